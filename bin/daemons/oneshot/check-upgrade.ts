@@ -1,7 +1,7 @@
 /** `flotilla __check-upgrade`, which upgrade-host.sh runs on a host that it has just upgraded. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease, Machine } from '../../../crds/index.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
@@ -39,7 +39,10 @@ function createFleetQueries(reader: Reader, machineName: string | undefined): Fl
     findLeaderProblem: async () => {
       try {
         const [leader] = await assess(reader, [{ kind: CONTROL_PLANE, name: 'leader' }])
-        return leader?.cause?.message
+        if (leader?.cause) return leader.cause.message
+        // The diagnosis tolerates an election, but the new controllers may never win it.
+        const { spec } = await client.get(Lease, CONTROLLERS_LEASE, { namespace: 'default', signal })
+        return spec?.holderIdentity ? undefined : 'the controllers have not elected a leader'
       } catch (error) {
         return String(error)
       }

@@ -2,7 +2,8 @@
 /** The calls of lib/upgrade, through the agents of this release and of the two before it. */
 import * as assert from 'uvu/assert'
 import { type Api, openApi } from '../../../bin/cli/client/api.ts'
-import { Machine } from '../../../crds/index.ts'
+import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
+import { Lease, Machine } from '../../../crds/index.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import { type DebianPackage, readPackage } from '../../../lib/os/debian-package.ts'
 import { readCheckSettings } from '../../../lib/upgrade/checks.ts'
@@ -126,6 +127,17 @@ step('SIGKILL of a service repeats the health check instead of failing it', asyn
   const waitForCheck = 'until [ -e /var/lib/flotilla-upgrade/work/verdict ]; do sleep 0.1; done'
   await hosts.on('server', `${waitForCheck}; sleep 1; systemctl kill -s KILL flotilla-controllers`)
   assert.equal(await waitForResult('server', 'first'), { id: 'first', state: 'upgraded', message: '' })
+})
+
+step('a single server is confirmed only when its new controllers lead', async () => {
+  const isLeading = async (): Promise<boolean> => {
+    const { spec } = await typedClient(api).get(Lease, CONTROLLERS_LEASE, { namespace: 'default' })
+    return spec?.holderIdentity === `server-${await hosts.pids('server', 'flotilla-controllers')}`
+  }
+  await until(isLeading, { what: 'a leader', timeoutMs: WAIT_TIMEOUT_MS })
+  await start('server', 'second', rebuilt)
+  assert.is((await waitForResult('server', 'second')).state, 'upgraded')
+  assert.ok(await isLeading())
 })
 
 step('a purge removes the copies', async () => {

@@ -37,7 +37,6 @@ if [[ $(cat "$out/inputs" 2>/dev/null) != "$inputs" ]]; then
   mv "$work"/*.deb "$out/current.deb"
   dpkg-deb --raw-extract "$out/current.deb" "$work/tree"
   variant rebuilt 'echo 1 >usr/lib/flotilla/rebuilt'
-  variant rebuilt-again 'echo 2 >usr/lib/flotilla/rebuilt'
   variant rebuilt-agent-hangs 'hang agent'
   sed -i 's/^Version: .*/Version: 9.0.0/' "$work/tree/DEBIAN/control"
   sed -i 's/name:"flotilla",version:"[^"]*"/name:"flotilla",version:"9.0.0"/' "$work"/tree/usr/lib/flotilla/dist/*.js
