@@ -6,6 +6,7 @@ import { isFinished, replacedStateMachine } from '../../crds/machine/volume-tran
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isGlobal, isParent } from '../../crds/unit/unit-set.ts'
 import { getPlacementRequest } from '../scheduler/rules/placement-request.ts'
+import { sharesPort } from '../scheduler/rules/unit-ports.ts'
 import { buildCluster, diagnoseIn } from '../scheduler/simulate.ts'
 import { chooseMachine, type Refusal } from './choose-machine.ts'
 import { describeRival, findRefusal } from './failures.ts'
@@ -64,7 +65,8 @@ function admitRelocation(
   const unsuitable = findUnsuitableMachines(unit, units, observed)
   const check = (machine: string): Refusal | undefined =>
     unsuitable.get(machine) ?? findSharedState(units, machine, observed)
-  const placement = chooseMachine({ requested, excluded: sourceMachine, check }, observed)
+  const avoided = findMachinesWithPortConflict(units, observed)
+  const placement = chooseMachine({ requested, excluded: sourceMachine, avoided, check }, observed)
   if ('refusal' in placement) return fail(transfer, placement.refusal)
   return report(transfer, {
     phase: 'Copying',
@@ -110,6 +112,14 @@ function findSharedState(units: Units, machine: string, observed: Observed): Ref
     return { refusal: `unit/${name} also uses ${STATE_ROOT}/${shared} on ${machine}; ${advice}` }
   }
   return undefined
+}
+
+function findMachinesWithPortConflict(units: Units, observed: Observed): string[] {
+  const requests = units.map(getPlacementRequest)
+  return observed
+    .listUnits()
+    .filter((other) => requests.some((request) => sharesPort(request, getPlacementRequest(other))))
+    .flatMap(({ spec }) => spec.machineName ?? [])
 }
 
 function findUnsuitableMachines(unit: Readonly<Unit>, units: Units, observed: Observed): Map<string, Refusal> {

@@ -14,18 +14,22 @@ interface Choice {
   readonly excluded: string | undefined
   /** In order of preference. */
   readonly preferred?: readonly (string | undefined)[]
+  /** Chosen only if no other machine is suitable. */
+  readonly avoided?: readonly string[]
   readonly check: (machineName: string) => Refusal | undefined
 }
 
 /** The requested machine, else the first preferred one that is suitable, else the one with the fewest workloads. */
-export function chooseMachine({ requested, excluded, preferred = [], check }: Choice, observed: Observed): Placement {
+export function chooseMachine(choice: Choice, observed: Observed): Placement {
+  const { requested, excluded, preferred = [], avoided = [], check } = choice
   if (requested && !hasMachine(requested, observed))
     return { refusal: `machine ${requested} does not exist; run "flotilla get machines"` }
   if (requested) return check(requested) ?? { machineName: requested }
 
   const names = sortByLoad(observed).filter((name) => name !== excluded)
+  const notAvoided = names.filter((name) => !avoided.includes(name))
   const refusals: Refusal[] = []
-  for (const machineName of new Set([...preferred, ...names])) {
+  for (const machineName of new Set([...preferred, ...notAvoided, ...names])) {
     if (machineName === undefined || !names.includes(machineName)) continue
     const refusal = check(machineName)
     if (refusal === undefined) return { machineName }

@@ -21,6 +21,7 @@ import { runsPods } from './runs-pods.ts'
 import { schedulable } from './schedulable.ts'
 import { spread } from './spread.ts'
 import { noExecute, noSchedule, preferNoSchedule } from './taints.ts'
+import { unitPorts } from './unit-ports.ts'
 
 /** Filters, in the order in which rejections are reported. */
 export const FILTERS: readonly Rule[] = [
@@ -54,6 +55,7 @@ export const PREFERENCES: readonly Rule[] = [
   preferred,
   nodeAffinity,
   claims,
+  unitPorts,
   podAffinity,
   spread,
   podSpread,

@@ -10,9 +10,39 @@ import { brief, east, fields, file, host, on, tainted, west } from './placement-
 
 const test = suite('placement rules')
 
+const listener = (name: string, port: number, spec = {}) =>
+  unit(name, { spec: { ports: [{ port, protocol: 'TCP' }], ...spec } })
+const loadOnM2 = [unit('x.service', { spec: on('m2') }), unit('y.service', { spec: on('m2') })]
+
 type Row = readonly [title: string, units: readonly Unit[], machines: readonly Machine[], expect: readonly string[]]
 /** One table per rule. A new rule must add its table here. */
 const TABLES: Readonly<Record<string, readonly Row[]>> = {
+  unitPorts: [
+    [
+      'a free port outweighs the load',
+      [listener('a.service', 80), listener('b.service', 80, on('m1')), ...loadOnM2],
+      [east, west],
+      ['a.service bind m2'],
+    ],
+    [
+      'a different port is no conflict',
+      [listener('a.service', 81), listener('b.service', 80, on('m1')), ...loadOnM2],
+      [east, west],
+      ['a.service bind m1'],
+    ],
+    [
+      'units that are placed in one round avoid each other',
+      [listener('a.service', 80), listener('b.service', 80), ...loadOnM2],
+      [east, west],
+      ['a.service bind m1', 'b.service bind m2'],
+    ],
+    [
+      'units share a port if no other machine fits',
+      [listener('a.service', 80), listener('b.service', 80, on('m1'))],
+      [east],
+      ['a.service bind m1'],
+    ],
+  ],
   ready: [
     [
       'only ready machines get units',

@@ -36,6 +36,17 @@ for (const [message, prepare] of Object.entries(REFUSALS))
     assert.match(status.message ?? '', message)
   })
 
+test('a move avoids the machine on which another unit declares the same port', async () => {
+  const fleet = new Simulation()
+  const ports = [{ port: 5432, protocol: 'TCP' }]
+  addUnit(fleet, 'db.service', 'db', { ports })
+  addUnit(fleet, 'standby.service', 'standby', { ports, machineName: 'm2' })
+  for (const name of ['a', 'b']) addUnit(fleet, `${name}.service`, name, { machineName: 'm3' })
+  await fleet.run()
+  const status = await fleet.transfer('t', { unitName: 'db.service' })
+  assert.is(status.machineName, 'm3')
+})
+
 test('units that are tied together run only where their state is, whenever the move is canceled', async () => {
   const outcomes = new Set<string>()
   for (let faultStep = 0; faultStep < 25; faultStep++) {
