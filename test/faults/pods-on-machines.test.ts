@@ -19,7 +19,7 @@ import { removeTree } from '../support/temp-dir.ts'
 import { parseTranscript } from '../support/transcript/parse.ts'
 import { runScene } from '../support/transcript/play.ts'
 import { namespaceStage, shellOf } from '../support/transcript/stage.ts'
-import { until } from '../support/until.ts'
+import { until, untilMatches } from '../support/until.ts'
 
 const test = suiteOf('pods on machines', { needs: [...FAULT_REQUIREMENTS, 'docker', 'kubectl'] })
 const IN_DEFAULT = { namespace: 'default' }
@@ -85,6 +85,35 @@ test('a Service routes to a pod and a unit, and "why" reports a port without a l
     'deaf',
     /has no working endpoints\n {2}pod\/both does not listen on port 7071\n {2}unit\/both.service does not /,
   )
+})
+
+test('apply --atomic reverts a targetPort on which nothing listens, and keeps one that works', async () => {
+  const { admin, kubeconfig } = fleet.product
+  const labels = { app: 'retargeted' }
+  const containers = [7080, 7081].map((port) => ({
+    name: `port-${port}`,
+    image: 'busybox:1.28',
+    command: ['busybox', 'nc', '-ll', '-p', String(port), '-e', 'echo', String(port)],
+  }))
+  await admin.create(Pod, { metadata: { name: 'retargeted', labels }, spec: { containers } }, IN_DEFAULT)
+  const apply = (targetPort: number, ...flags: string[]) => {
+    const spec = { selector: labels, ports: [{ port: 80, targetPort }] }
+    const input = JSON.stringify({ apiVersion: 'v1', kind: 'Service', metadata: { name: 'retargeted' }, spec })
+    return flotilla(['apply', '-f', '-', ...flags], { kubeconfig, input, timeoutMs: 120_000 })
+  }
+  await apply(7080)
+  const { clusterIP } = (await admin.get(Service, 'retargeted', IN_DEFAULT)).spec
+  const call = () => fleet.on('m2', `busybox nc -w 2 ${clusterIP} 80 </dev/null`)
+  await untilMatches(call, /7080/, { timeoutMs: 60_000 })
+
+  const broken = await apply(7082, '--atomic', '--min-ready=1s', '--timeout=15s')
+  assert.is(broken.code, 1, broken.stderr)
+  assert.match(broken.stderr, /no endpoint of service\S+retargeted listens on port 7082/)
+  await untilMatches(call, /7080/, { timeoutMs: 60_000 })
+
+  const working = await apply(7081, '--atomic', '--min-ready=1s')
+  assert.is(working.code, 0, working.stderr)
+  await untilMatches(call, /7081/, { timeoutMs: 60_000 })
 })
 
 /** Must run before other tests kill agents, because the machine shells go through them. */

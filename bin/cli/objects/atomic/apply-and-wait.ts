@@ -17,6 +17,7 @@ import { type Change, isWorkload } from './change.ts'
 import { changesValues, findReaders, isConfiguration, type Reader } from './readers.ts'
 import { trackRegressions } from './regressions.ts'
 import { type Baseline, CONFIGURATION_DELAY_MS, rollBack } from './roll-back.ts'
+import { findWorkingServices, requireListener } from './service-connections.ts'
 import { isAwaited, targetOf, untestedReason } from './targets.ts'
 import { applyAll, dryRunAll, type Transaction } from './transaction.ts'
 
@@ -97,20 +98,26 @@ async function rollOut(run: Run, manifests: readonly Manifest[]): Promise<boolea
   const plan = [...planned.values()]
   const readers = await findReaders(session, plan)
   run.baseline = { ...run.baseline, ...(await observeBaseline(session, plan.filter(isAwaited), readers)) }
+  const workingServices = await findWorkingServices(session, plan)
   // Workloads that restart must find the new values.
   const configuration = manifests.filter((manifest) => isConfiguration(planned.get(manifest) as Change))
   if (!(await applyAll(transaction, configuration))) return false
   if (changes.some(changesValues) && plan.some(isWorkload))
     await sleep(systemClock, CONFIGURATION_DELAY_MS, interrupted)
   if (!(await applyAll(transaction, manifests))) return false
-  const failure = await waitForApplied(run, session)
-  if (failure === undefined) await reportSuccess(run, session)
-  else await printFailure(session, failure)
-  run.unhealthyObjects = failure?.unhealthy.map(({ target }) => target) ?? []
-  return failure === undefined
+  const untilMs = deadlineAfter(run.timeoutMs)
+  const failure = await waitForApplied(run, session, untilMs)
+  if (failure !== undefined) {
+    await printFailure(session, failure)
+    run.unhealthyObjects = failure.unhealthy.map(({ target }) => target)
+    return false
+  }
+  for (const service of workingServices) await requireListener(session, service, untilMs)
+  await reportSuccess(run, session)
+  return true
 }
 
-async function waitForApplied({ transaction, baseline, timeoutMs, minReadyMs }: Run, session: Session) {
+async function waitForApplied({ transaction, baseline, minReadyMs }: Run, session: Session, untilMs: number) {
   const { applied, changes } = transaction
   const following = new AbortController()
   setMaxListeners(0, following.signal)
@@ -118,7 +125,7 @@ async function waitForApplied({ transaction, baseline, timeoutMs, minReadyMs }: 
   const awaited = unique([...applied.values()].filter(isAwaited)).map((change) => targetOf(client, change))
   const detectionMs = Math.max(DEFAULT_MIN_READY_MS, ...baseline.readers.map((reader) => reader.detectionMs))
   return await waitUntilHealthy(session, unique([...awaited, ...baseline.healthy]), {
-    untilMs: deadlineAfter(timeoutMs),
+    untilMs,
     stableMs: changes.length === 0 ? 0 : Math.max(minReadyMs ?? detectionMs, CONTROLLER_DELAY_MS),
     findRegressions: changes.length === 0 ? undefined : baseline.regressions?.find,
   }).finally(() => following.abort())
