@@ -9,10 +9,12 @@ import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.
 import { limitRange } from './limit-range.ts'
 import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index.ts'
 import { validatingPolicies } from './policies/index.ts'
+import { PORT_CLAIM_ADMISSION } from './port-claims.ts'
 import { resourceQuota } from './quota/index.ts'
 import { runtimeClass } from './runtime-class.ts'
 import { INACTIVE_POLICIES_MIGRATION, inactivePolicyAdmission } from './stored-policies.ts'
 import { TEMPLATE_DEFAULTS } from './template-defaults.ts'
+import { unitPortWarnings } from './unit-ports.ts'
 import { mutatingWebhooks } from './webhooks/mutating.ts'
 import { validatingWebhooks } from './webhooks/validating.ts'
 import { wireguardAdmission } from './wireguard.ts'
@@ -40,8 +42,10 @@ export async function startAdmission(
     ingressAdmission(registry, ingressMarking),
     wireguardAdmission(registry),
     retentionWarnings(context),
+    unitPortWarnings(registry),
     podSecurity(registry, namespaceMarking),
     mutatingWebhooks(context, webhooks),
+    PORT_CLAIM_ADMISSION,
     validatingPolicies(context),
     validatingWebhooks(context, webhooks),
     resourceQuota(context),

@@ -64,6 +64,8 @@ export interface AdmissionPlugin {
   readonly mutate?: Step
   /** Called after the mutating plugins. If any returns true, they all run a second time. */
   readonly needsReinvocation?: (request: AdmissionRequest) => boolean
+  /** Sets server-managed metadata in place. Runs after schema validation, so no webhook can change the result. */
+  readonly stamp?: Step
   readonly validate?: Step
   /** Receives the stored object that is about to be deleted. */
   readonly validateDelete?: Step
@@ -74,7 +76,7 @@ export interface AdmissionPlugin {
 export interface Admission {
   readonly warnings: readonly string[]
   mutate(object: ApiObject): Promise<void>
-  run(step: 'validate' | 'validateDelete', object: ApiObject): Promise<void>
+  run(step: 'stamp' | 'validate' | 'validateDelete', object: ApiObject): Promise<void>
   commit(object: ApiObject, commit: Commit): Promise<bigint | null>
 }
 
@@ -95,7 +97,7 @@ export function createAdmission(
   const subresource = viaSubresource ?? (target.part === 'status' ? 'status' : undefined)
   const warn = (text: string) => void warnings.add(text)
   const request: AdmissionRequest = { subresource, author, annotate, warn, ...target, ...attempt }
-  const run = async (step: 'mutate' | 'validate' | 'validateDelete', object: ApiObject) => {
+  const run = async (step: 'mutate' | 'stamp' | 'validate' | 'validateDelete', object: ApiObject) => {
     for (const plugin of selected) if (plugin[step]) await plugin[step](object, request)
   }
   return {
@@ -121,6 +123,7 @@ export async function admitWrite(
   if (admission) await admission.mutate(input)
   const { object, warnings } = admit(kind, input, options.validatesAsNew ? undefined : previous, options)
   if (previous === undefined) options.guard?.(object, object)
+  if (admission) await admission.run('stamp', object)
   if (admission) await admission.run('validate', object)
   const own = part === undefined ? kind.warn?.(object, previous) : undefined
   return { object, warnings: [...(admission?.warnings ?? []), ...warnings, ...(own ?? [])] }

@@ -1,6 +1,7 @@
 /** Determines which ports of LoadBalancer Services are taken on a machine, and describes them. Pure. */
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { byPortPrecedence, opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
+import { opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
+import { comparePortClaims, formatClaim } from '../../crds/kubernetes/port-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { keyOf } from '../../lib/client/informer.ts'
@@ -23,35 +24,51 @@ export interface Conflict {
   readonly holder: string
 }
 
+interface PortRequest {
+  readonly service: Readonly<Service>
+  readonly port: string
+  /** The claims that lead to this port at the host's address. */
+  readonly claims: readonly string[]
+  readonly isNodePort: boolean
+}
+
 const MAX_NAMED = 3
 
-/** Assigns the host's ports as its agent does: to its own processes and pods, then to the oldest Service. */
+/** Assigns the host's ports as its agent does: to its own processes and pods, then to the earliest claim. */
 export function findConflicts(services: readonly Readonly<Service>[], host: Host): Conflict[] {
   const reports = groupBy(host.machine.status?.portConflicts ?? [], ({ service }) => service)
-  const owners = new Map<string, Readonly<Service>>()
+  const requests = services.flatMap((service) => listRequests(service, host))
   const conflicts: Conflict[] = []
-  for (const service of services.toSorted(byPortPrecedence)) {
-    for (const port of listNodePorts(service)) if (!owners.has(port)) owners.set(port, service)
-    for (const port of listServicePorts(service, host)) {
-      const report = reports.get(keyOf(service))?.find((each) => formatPort(each) === port)
-      const holder = report ? describeLocalHolder(report, host.machine) : describeOwner(owners.get(port), service)
-      if (holder === undefined) owners.set(port, service)
+  for (const [port, rivals] of groupBy(requests, (request) => request.port)) {
+    let owner: Readonly<Service> | undefined
+    for (const { service, isNodePort } of rivals.toSorted((a, b) =>
+      comparePortClaims(a.service, b.service, a.claims),
+    )) {
+      if (isNodePort) {
+        owner ??= service
+        continue
+      }
+      const report = reports.get(keyOf(service))?.find((each) => formatClaim(each) === port)
+      const holder = report ? describeLocalHolder(report, host.machine) : describeOwner(owner, service)
+      if (holder === undefined) owner = service
       else conflicts.push({ service, host, port, holder })
     }
   }
   return conflicts
 }
 
-function listNodePorts({ spec }: Readonly<Service>): string[] {
-  return (spec.ports ?? []).flatMap(({ nodePort, protocol }) =>
-    nodePort ? formatPort({ port: nodePort, protocol }) : [],
-  )
-}
-
-/** Empty unless the Service wants its own ports at the host's address. */
-function listServicePorts({ spec }: Readonly<Service>, { address }: Host): string[] {
+/** Lists the ports that the Service wants at the host's address. */
+function listRequests(service: Readonly<Service>, { address }: Host): PortRequest[] {
+  const { spec } = service
   const isExposed = opensLoadBalancerPorts(spec) || spec.externalIPs?.includes(address)
-  return isExposed ? (spec.ports ?? []).map(formatPort) : []
+  const wanted = (spec.ports ?? []).flatMap(({ port, nodePort, protocol }) => [
+    ...(nodePort ? [{ port: nodePort, protocol, isNodePort: true }] : []),
+    ...(isExposed ? [{ port, protocol, isNodePort: false }] : []),
+  ])
+  return wanted.map((each) => {
+    const port = formatClaim(each)
+    return { service, port, claims: [port, formatClaim(each, address)], isNodePort: each.isNodePort }
+  })
 }
 
 /** Summarizes the conflicts of one Service. */
@@ -66,10 +83,6 @@ export function describeConflicts(conflicts: readonly Conflict[], hostCount: num
 
 export function runsIngressProxy({ status }: Readonly<Machine>): boolean {
   return findCondition(status?.conditions, INGRESS_READY)?.status === 'True'
-}
-
-function formatPort({ port, protocol = 'TCP' }: { readonly port: number; readonly protocol?: string }): string {
-  return `${port}/${protocol}`
 }
 
 function describeLocalHolder({ holder, port, protocol }: PortConflict, machine: Readonly<Machine>): string {

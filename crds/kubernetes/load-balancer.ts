@@ -16,11 +16,3 @@ export function findPortsError({ status }: Readonly<Service>): ServiceCondition 
 export function opensLoadBalancerPorts(spec: Readonly<Service['spec']>): boolean {
   return spec.type === 'LoadBalancer' && spec.loadBalancerClass === undefined && !spec.loadBalancerSourceRanges?.length
 }
-
-/** Orders Services that want the same port. The first, which is the oldest, gets it. */
-export function byPortPrecedence(a: Pick<Service, 'metadata'>, b: Pick<Service, 'metadata'>): number {
-  const fields = ['creationTimestamp', 'name', 'namespace'] as const
-  const field = fields.find((each) => a.metadata[each] !== b.metadata[each])
-  if (field === undefined) return 0
-  return String(a.metadata[field]) < String(b.metadata[field]) ? -1 : 1
-}

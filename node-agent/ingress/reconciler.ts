@@ -1,8 +1,10 @@
 /** The loop that keeps the machine's proxy up to date. It changes nothing until it has heard from the API server. */
+
 import { setMaxListeners } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import * as kinds from '../../crds/kubernetes/network.ts'
+import { findClaimTimeMs, formatClaim } from '../../crds/kubernetes/port-claims.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
@@ -148,17 +150,18 @@ function createRouteSync(
 
 /**
  * A LoadBalancer Service, such as that of a user's own ingress controller, holds its ports without a socket, and would
- * lose them to HAProxy. It keeps them unless an Ingress is older.
+ * lose them to HAProxy. It keeps them unless an Ingress is older than its claim.
  */
 function requireNoLoadBalancer(services: readonly Readonly<Service>[], { verdicts }: IngressPlan): void {
   const served = [...verdicts.values()].filter(({ state }) => state === 'Served')
-  const [oldest = '~'] = served.map(({ ingress }) => ingress.metadata.creationTimestamp ?? '').sort()
-  for (const { metadata, spec } of services) {
-    if (spec.type !== 'LoadBalancer' || spec.loadBalancerClass || (metadata.creationTimestamp ?? '') > oldest) continue
-    const taken = spec.ports?.find(({ port, protocol = 'TCP' }) => protocol === 'TCP' && INGRESS_PORTS.includes(port))
+  const oldestMs = Math.min(...served.map(({ ingress }) => Date.parse(ingress.metadata.creationTimestamp ?? '')))
+  // A creationTimestamp has whole seconds. The Service wins within the same second.
+  const cutoffMs = oldestMs + 1_000
+  for (const service of services.filter(({ spec }) => spec.type === 'LoadBalancer')) {
+    const taken = INGRESS_PORTS.find((port) => findClaimTimeMs(service, [formatClaim({ port })]) < cutoffMs)
     if (taken === undefined) continue
     // Every namespace with an Ingress sees this message, so it does not name the Service.
-    const message = `port ${taken.port} is in use by a LoadBalancer Service; find it with "kubectl get services -A" and change its port or type`
+    const message = `port ${taken} is in use by a LoadBalancer Service; find it with "kubectl get services -A" and change its port or type`
     throw new ProxyUnavailable('PortInUse', message)
   }
 }

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
-import { byPortPrecedence } from '../../crds/kubernetes/load-balancer.ts'
+import { comparePortClaims, formatClaim } from '../../crds/kubernetes/port-claims.ts'
 import { isServerSlice } from '../../crds/subnet/server-slices.ts'
 import { addToGroup, removeFromGroup } from '../../lib/client/object-index.ts'
 import type { DepartingPorts } from './departures.ts'
@@ -82,11 +82,20 @@ export function createFrontendIndex(departing?: Pick<DepartingPorts, 'extend'>):
 type UpdateWinners = (changes: Iterable<ServiceState>, listensAt: ListensAt) => Frontends['frontends']
 
 interface ServiceFrontends {
-  readonly metadata: Readonly<Service>['metadata']
+  readonly service: Readonly<Service>
   readonly frontends: readonly Frontend[]
 }
 
-/** If Services conflict on an address, protocol and port, the oldest wins. The machine's units and host ports precede them all. */
+/** Lists the claims through which a Service can want the frontend's address and port. */
+function listMatchingClaims(frontend: Frontend, { addresses }: MachineContext): string[] {
+  const asExternalIP = formatClaim(frontend, frontend.address)
+  return addresses.includes(frontend.address) ? [asExternalIP, formatClaim(frontend)] : [asExternalIP]
+}
+
+/**
+ * If Services conflict on an address, protocol and port, the earliest claim wins. The machine's units and host ports
+ * precede them all.
+ */
 function createWinners(context: MachineContext, servers: readonly Endpoint[]): UpdateWinners {
   // A Service must never intercept a machine's traffic to its API servers.
   const isAllowed = ({ address, port }: Frontend) => !servers.includes(endpointAt(address, port))
@@ -101,14 +110,17 @@ function createWinners(context: MachineContext, servers: readonly Endpoint[]): U
   let lastListensAt: ListensAt | undefined
   const decide = (key: string, listensAt: ListensAt): void => {
     const found = [...(contenders.get(key) ?? [])].flatMap((service) => offers.get(service) ?? [])
-    const [winner] = found
-      .toSorted(byPortPrecedence)
-      .flatMap(({ metadata, frontends }) =>
-        frontends.filter(
-          (each) => frontendKey(each) === key && !capturesPort(each, metadata.namespace, context, listensAt),
-        ),
-      )
-    if (winner) winners.set(key, winner)
+    const candidates = found.flatMap(({ service, frontends }) =>
+      frontends
+        .filter(
+          (each) => frontendKey(each) === key && !capturesPort(each, service.metadata.namespace, context, listensAt),
+        )
+        .map((frontend) => ({ service, frontend })),
+    )
+    const [winner] = candidates.toSorted((a, b) =>
+      comparePortClaims(a.service, b.service, listMatchingClaims(a.frontend, context)),
+    )
+    if (winner) winners.set(key, winner.frontend)
     else winners.delete(key)
     if (found.length === 0) onMachine.delete(key)
   }
@@ -119,7 +131,7 @@ function createWinners(context: MachineContext, servers: readonly Endpoint[]): U
     offers.delete(name)
     if (service === undefined) return before
     const frontends = serviceFrontends(service, slices, context).filter(isAllowed)
-    offers.set(name, { metadata: service.metadata, frontends })
+    offers.set(name, { service, frontends })
     for (const frontend of frontends) {
       addToGroup(contenders, frontendKey(frontend), name)
       if (context.addresses.includes(frontend.address)) onMachine.add(frontendKey(frontend))

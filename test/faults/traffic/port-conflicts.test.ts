@@ -1,10 +1,11 @@
 // deadline: 300 s
 /** LoadBalancer Services whose port is taken, on three machines. Every address that one lists must lead to it. */
+import { setTimeout as delay } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { Pod, Service } from '../../../crds/index.ts'
 import { findPortsError } from '../../../crds/kubernetes/load-balancer.ts'
 import { send } from '../../support/ingress/objects.ts'
-import { FAULT_REQUIREMENTS } from '../../support/lab/lab-faults.ts'
+import { FAULT_REQUIREMENTS, labFaults } from '../../support/lab/lab-faults.ts'
 import type { LabFleet } from '../../support/lab/lab-fleet.ts'
 import { findNodeBinary } from '../../support/pods/host-mounted-pod.ts'
 import { flotilla } from '../../support/product.ts'
@@ -41,6 +42,33 @@ async function waitForService(name: string, answers: readonly string[], error?: 
   await until(check, { what: `the addresses of ${name}`, ...SLOW })
 }
 
+/** Returns the distinct answers and errors at this port of the machines while `change` runs. */
+async function collectAnswers(port: number, change: () => Promise<void>): Promise<string[]> {
+  const answers = new Set<string>()
+  let isRunning = true
+  const clients = fleet.addresses.map(async (address) => {
+    while (isRunning) {
+      answers.add(await send(address, 'http://any.example/', { port, agent: false }).then(({ body }) => body, String))
+      await delay(20)
+    }
+  })
+  try {
+    await change()
+  } finally {
+    isRunning = false
+    await Promise.all(clients)
+  }
+  return [...answers]
+}
+
+async function restartAgent(machine: string): Promise<void> {
+  const faults = labFaults(lab.product)
+  const readPid = () => faults.inside(machine, 'systemctl show -P MainPID flotilla-agent')
+  const killed = await readPid()
+  await faults.killAgent(machine)
+  await until(async () => ![killed, '0'].includes(await readPid()), { what: 'the next agent', ...SLOW })
+}
+
 test.before(async () => {
   fleet = await startIngressFleet((started) => {
     lab = started
@@ -61,6 +89,26 @@ test('the newer of two Services reports the conflict, and takes over when the ol
   assert.match(await lab.kubectl('get', 'events', '--field-selector=reason=PortInUse'), error)
   await lab.kubectl('delete', 'service', 'blog')
   await waitForService('wiki', ['v1', 'v1', 'v1'])
+})
+
+test('an older Service that is edited never takes the port, even after a restart of an agent', async () => {
+  const error = 'port 7011/TCP is in use by the Service holder on every machine'
+  await expose('early', 7_010, 'unit')
+  await lab.kubectl('create', 'service', 'clusterip', 'early-internal', '--tcp=7011')
+  await expose('holder', 7_011)
+  await waitForService('holder', ['v1', 'v1', 'v1'])
+  const answers = await collectAnswers(7_011, async () => {
+    await lab.kubectl('patch', 'service', 'early', '--type=merge', '-p', '{"spec":{"ports":[{"port":7011}]}}')
+    await lab.kubectl('patch', 'service', 'early-internal', '-p', '{"spec":{"type":"LoadBalancer"}}')
+    await waitForService('early', [], error)
+    await waitForService('early-internal', [], error)
+    await restartAgent('m3')
+    // A new Service works on m3 only once its agent has recomputed the rules.
+    await expose('marker', 7_012)
+    await waitForService('marker', ['v1', 'v1', 'v1'])
+    await waitForService('holder', ['v1', 'v1', 'v1'])
+  })
+  assert.equal(answers, ['v1'])
 })
 
 test('a machine is not listed while one of its programs has the port', async () => {

@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/load-balancer/plan.ts'
 import type { Service } from '../../../../crds/kubernetes/index.ts'
+import { PORT_CLAIMS } from '../../../../crds/kubernetes/port-claims.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { isolated } from '../../../support/network-conditions.ts'
 import { machine } from '../../../support/objects.ts'
@@ -72,6 +73,13 @@ for (const [what, rival, holder] of RIVALS)
     assert.is(update?.portsError, holder && `port 30000/TCP is in use by ${holder} on every machine`)
     assert.is(update?.ingress.length, holder ? 0 : 1)
   })
+
+test('an older Service that claimed the port later does not take it', () => {
+  const edited = older({})
+  edited.metadata.annotations = { [PORT_CLAIMS]: '{"30000/TCP":"2030-01-01T00:00:00.000Z"}' }
+  const errors = plan([WEB, edited], [HOST]).map(({ portsError }) => portsError)
+  assert.equal(errors, [undefined, 'port 30000/TCP is in use by the Service web on every machine'])
+})
 
 test('a machine that reports the port as taken is left out', () => {
   const portConflicts = [{ ...PORT, service: 'a/web', holder: 'Process' as const }]

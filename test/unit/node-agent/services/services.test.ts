@@ -5,6 +5,7 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { EndpointSlice, Service } from '../../../../crds/kubernetes/index.ts'
+import { PORT_CLAIMS, recordPortClaims } from '../../../../crds/kubernetes/port-claims.ts'
 import { parseRange } from '../../../../crds/subnet/ipv4-range.ts'
 import { diffElements, type Elements, formatChanges, readListing } from '../../../../node-agent/network/listing.ts'
 import { TABLE } from '../../../../node-agent/network/rules.ts'
@@ -239,6 +240,16 @@ test('the older of two conflicting Services gets the address and port', () => {
   const wanted = { externalIPs: ['198.51.100.1'], ports }
   const both = [service('new', wanted, 2), service('old', wanted, 1)]
   assert.equal(shown(both, [slice('old', [NEAR]), slice('new', [FAR])]), [`198.51.100.1:80 ~> ${NEAR}:8080`])
+})
+
+test('an older Service that adds an address keeps its own port, and does not take the new one', () => {
+  const wanted = { externalIPs: ['198.51.100.1'], ports }
+  const edited = service('old', { ...wanted, type: 'LoadBalancer' }, 1)
+  const claims = recordPortClaims(edited, service('old', { type: 'LoadBalancer', ports }, 1), new Date())
+  edited.metadata.annotations = { [PORT_CLAIMS]: claims ?? '' }
+  const both = [edited, service('new', { ...wanted, type: 'LoadBalancer' }, 2)]
+  const frontends = shown(both, [slice('old', [NEAR]), slice('new', [FAR])])
+  assert.equal(frontends, [`198.51.100.1:80 ~> ${FAR}:8080`, `192.0.2.1:80 ~> ${NEAR}:8080`])
 })
 
 const front = (endpoints: readonly string[], more: Partial<Frontend> = {}): Frontend => ({
