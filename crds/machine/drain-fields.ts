@@ -21,6 +21,7 @@ const DrainMove = z.strictObject({
   volumes: z.array(z.string()).describe('The claims that move together, or a Unit.'),
   state: z.enum(['Pending', 'Started', 'Moved']).describe('Whether their VolumeTransfers exist or have succeeded.'),
   availableReplicas: z.int().describe('Number of their pods or units that were available before the move.'),
+  availableTime: z.string().optional().describe('Time since which that many have been available again.'),
 })
 export type DrainMove = z.infer<typeof DrainMove>
 

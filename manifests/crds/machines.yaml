@@ -596,6 +596,9 @@ spec:
                           type: integer
                           description: Number of their pods or units that were available before the move.
                           format: int64
+                        availableTime:
+                          description: Time since which that many have been available again.
+                          type: string
                       required:
                         - volumes
                         - state

@@ -6,10 +6,14 @@ import { transferTarget, type VolumeTransfer } from '../../../crds/machine/volum
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { TRANSFERS, UNITS } from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
+import { type Replica, toUnitReplica } from '../../../lib/workloads/volume-replicas.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { listIfAllowed } from '../volumes/backups.ts'
+import { list, listIfAllowed } from '../volumes/backups.ts'
 import { createTransferPrinter, type Print, type TransferPrinter } from '../volumes/transfers.ts'
+import { awaitReplicas, noteUnavailable } from '../workloads/await-replicas.ts'
+
+const START_TIMEOUT_MS = 5_000
 
 export interface UnitProgress {
   /** Prints the units that have left since the last call. */
@@ -34,6 +38,25 @@ export async function trackUnits(session: Session, machine: string): Promise<Uni
       }
     },
     result: () => ({ moved: Object.fromEntries(moved), left: [...present].toSorted() }),
+  }
+}
+
+/** A machine is drained as soon as its last unit has stopped, so this waits briefly for the units to start elsewhere. */
+export async function warnOfUnavailableUnits(session: Session, progress: UnitProgress): Promise<void> {
+  const moved = new Set(Object.keys(progress.result().moved))
+  if (moved.size === 0) return
+  const read = async (): Promise<Replica[]> =>
+    (await list<Unit>(session, UNITS))
+      .filter(({ metadata }) => moved.has(metadata.name) && !metadata.deletionTimestamp)
+      .filter(({ spec }) => spec.desiredState !== 'inactive')
+      .map(toUnitReplica)
+  const isDone = (replicas: readonly Replica[]): boolean =>
+    replicas.every(({ isAvailable, hasFailed }) => isAvailable || hasFailed)
+  try {
+    noteUnavailable(session, 'warning: ', await awaitReplicas(session, { read, isDone, timeoutMs: START_TIMEOUT_MS }))
+  } catch (error) {
+    if (session.signal.aborted) throw error
+    session.out.note('warning: the moved units could not be checked; run: flotilla status')
   }
 }
 

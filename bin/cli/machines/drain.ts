@@ -10,7 +10,7 @@ import { drainOperation } from '../../../lib/diagnosis/drain.ts'
 import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { trackUnits } from './drain-progress.ts'
+import { trackUnits, warnOfUnavailableUnits } from './drain-progress.ts'
 import { followDrain } from './follow-drain.ts'
 import { findMovableData, type MovableData, warnOfLocalData } from './local-data.ts'
 import { changeSpec, requestDrain } from './request-drain.ts'
@@ -91,6 +91,7 @@ async function requestAndFollow(session: Session, name: string, options: Options
     // A server of release 0.3.0 or older has recorded only the drain.
     await deleteMachine(session, name)
   }
+  if (drained) await warnOfUnavailableUnits(session, units)
   return drained ? 0 : 1
 }
 

@@ -101,7 +101,8 @@ function readRequestState(machine: Readonly<Machine>): DrainState | undefined {
     case 'Waiting':
       return { outcome: 'draining', message, line: message }
     case 'Draining':
-      return { message, ...drain, outcome: 'draining' }
+      // The condition becomes True before the request has confirmed that no data is left.
+      return drain?.outcome === 'draining' ? drain : { outcome: 'draining', message }
     case 'Removing':
       return { outcome: 'removing', message, line: machine.metadata.deletionTimestamp ? message : drain?.line }
     case 'Succeeded':

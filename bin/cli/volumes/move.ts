@@ -1,6 +1,7 @@
 /** `flotilla volume move`. */
 
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
@@ -8,17 +9,17 @@ import { CLAIMS, PODS, type ResourceType, VOLUMES, WORKLOAD_TYPES } from '../../
 import { findClaimGroup, type Workload } from '../../../lib/workloads/claim-groups.ts'
 import { claimsOn } from '../../../lib/workloads/machine-data.ts'
 import type { Session } from '../client/session.ts'
+import { type Application, awaitRecovery, countExpectedReplicas } from './application.ts'
 import { list, parseSource } from './backups.ts'
-import { noteReplacedData } from './replaced-data.ts'
+import { noteReplacedData, noteRevert } from './replaced-data.ts'
 import { runTransfers, type TransferRequest } from './transfers.ts'
 
 interface Options {
   readonly namespace?: string
   readonly to: string
+  readonly timeout: string
 }
 
-/** A Unit, or claims that move together. */
-type Application = readonly BackupSource[]
 /** Undefined if the user may not list volumes. */
 type Volumes = readonly PersistentVolume[] | undefined
 
@@ -28,9 +29,10 @@ const REPLICATION_CONTROLLERS: ResourceType = {
   plural: 'replicationcontrollers',
 }
 
-/** Moves one application at a time. Returns 1 if any has failed. */
+/** Moves one application at a time, and stops at one that does not recover. Returns 1 if any has failed. */
 export async function move(session: Session, words: readonly string[], options: Options): Promise<number> {
   const { namespace = session.api.namespace, to } = options
+  const timeoutMs = parseDurationMs(options.timeout) || Number.POSITIVE_INFINITY
   const named = words.map((word) => parseSource(word, namespace))
   const volumes = await list<PersistentVolume>(session, VOLUMES).catch(ignoreApiError(403))
   const applications = await groupByApplication(session, named, volumes)
@@ -43,10 +45,19 @@ export async function move(session: Session, words: readonly string[], options: 
   }
 
   let exitCode = 0
-  for (const application of applications) {
+  for (const [index, application] of applications.entries()) {
+    const expected = await countExpectedReplicas(session, application)
     const transfers = await runTransfers(session, toRequests(application, to))
-    if (transfers) noteReplacedData(session, transfers)
-    else exitCode = 1
+    if (transfers === undefined) {
+      exitCode = 1
+    } else if (await awaitRecovery(session, application, expected, timeoutMs)) {
+      noteReplacedData(session, transfers)
+    } else {
+      noteRevert(session, transfers)
+      const skipped = applications.slice(index + 1).flat()
+      if (skipped.length > 0) session.out.note(`not moved: ${skipped.map(sourceKey).join(', ')}`)
+      return 1
+    }
   }
   return exitCode
 }

@@ -8,6 +8,7 @@ import {
 } from '../../../crds/machine/volume-transfer.ts'
 import { objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import type { Session } from '../client/session.ts'
+import { warnOfStop } from './application.ts'
 import { list, parseSource } from './backups.ts'
 import { affects, runTransfers } from './transfers.ts'
 
@@ -26,7 +27,9 @@ export async function revert(session: Session, word: string, options: Options): 
 
   const operation = transferOperation(newest).toLowerCase()
   await out.line(`${key}: switching back to the data from before the ${operation} at ${newest.status?.phaseTime}`)
-  const requests = findMembers(newest, transfers).map((member) => ({
+  const members = findMembers(newest, transfers)
+  await warnOfStop(session, members.map(transferTarget))
+  const requests = members.map((member) => ({
     target: transferTarget(member),
     spec: { revertTransferName: member.metadata.name },
   }))
@@ -64,10 +67,15 @@ function describeDiscard(transfer: VolumeTransfer): string {
 }
 
 /** Prints the commands for the data that the transfers of one application have replaced. */
-export function noteReplacedData({ out }: Session, transfers: readonly VolumeTransfer[]): void {
-  const keys = transfers.filter(hasReplacedData).map((transfer) => sourceKey(transferTarget(transfer)))
-  if (keys.length > 0) out.note(`to switch back: flotilla volume revert ${keys[0]}`)
-  for (const key of keys) out.note(`to delete the replaced data: flotilla volume discard ${key}`)
+export function noteReplacedData(session: Session, transfers: readonly VolumeTransfer[]): void {
+  noteRevert(session, transfers)
+  for (const transfer of transfers.filter(hasReplacedData))
+    session.out.note(`to delete the replaced data: flotilla volume discard ${sourceKey(transferTarget(transfer))}`)
+}
+
+export function noteRevert({ out }: Session, transfers: readonly VolumeTransfer[]): void {
+  const transfer = transfers.find(hasReplacedData)
+  if (transfer) out.note(`to switch back: flotilla volume revert ${sourceKey(transferTarget(transfer))}`)
 }
 
 /** Of the target's namespace, newest first. */

@@ -55,6 +55,7 @@ export function addTransferCommands(volume: Command, io: Io): void {
   ])
     .argument('<volume...>', 'pvc/NAME or unit/NAME')
     .requiredOption('--to <machine>', 'machine that receives the data')
+    .option('--timeout <duration>', 'how long to wait for the application after the copy; 0 means no limit', '5m')
     .action((words, options) =>
       runClient(io, options, async (session) => (await import('./move.ts')).move(session, words, options)),
     )

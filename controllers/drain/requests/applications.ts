@@ -1,21 +1,11 @@
 /** Finds the data that must leave a machine, and the replicas that use it. Volumes are named by `sourceKey`. Pure. */
 import { type BackupSource, parseSourceKey, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
-import { findDrainGroups } from '../../../crds/machine/drain.ts'
 import type { DrainRequest } from '../../../crds/machine/drain-fields.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import { findClaimGroup } from '../../../lib/workloads/claim-groups.ts'
 import { selectStatefulUnits } from '../../../lib/workloads/machine-data.ts'
-import { controllerKind } from '../../../lib/workloads/owner-references.ts'
-import { isActive, isPodAvailable } from '../../../lib/workloads/pod-state.ts'
-import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
+import { listClaimReplicas, listUnitReplicas, type Replica } from '../../../lib/workloads/volume-replicas.ts'
 import type { Observed } from './steps.ts'
-
-export interface Replica {
-  /** As `flotilla why` accepts it. */
-  readonly name: string
-  readonly isAvailable: boolean
-}
 
 /** Sorted. Omits ephemeral claims, which are deleted with their pod. */
 export function listRemaining({ remove = false }: DrainRequest, observed: Observed): string[] {
@@ -48,19 +38,10 @@ export function listReplicas(volumes: readonly string[], observed: Observed): Re
   const sources = volumes.flatMap((volume) => parseSourceKey(volume) ?? [])
   const [first] = sources
   if (first === undefined) return []
-  if (first.kind === 'Unit') return listUnitReplicas(first.name, observed)
-  const { pods } = observed.getClaimScope(first.namespace)
-  return pods
-    .filter((pod) => isActive(pod) && controllerKind(pod) !== 'Job')
-    .filter(({ spec }) => sources.some(({ name }) => podSources(spec).claims.includes(name)))
-    .map((pod) => ({ name: `pod/${first.namespace}/${pod.metadata.name}`, isAvailable: isPodAvailable(pod) }))
-}
-
-function listUnitReplicas(name: string, observed: Observed): Replica[] {
-  const unit = observed.getUnit(name)
-  if (unit === undefined || unit.spec.desiredState === 'inactive') return []
-  const machine = unit.spec.machineName ?? ''
-  const group = findDrainGroups(machine, observed.listUnitsOn(machine)).find(({ units }) => units.includes(unit))
-  const members = group?.units ?? [unit]
-  return members.map((member) => ({ name: `unit/${member.metadata.name}`, isAvailable: isUnitAvailable(member) }))
+  if (first.kind === 'Unit') {
+    const unit = observed.getUnit(first.name)
+    return listUnitReplicas(unit, observed.listUnitsOn(unit?.spec.machineName ?? ''))
+  }
+  const claimNames = sources.map(({ name }) => name)
+  return listClaimReplicas(claimNames, observed.getClaimScope(first.namespace).pods)
 }

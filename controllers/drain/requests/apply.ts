@@ -63,7 +63,8 @@ function patchMachine(change: { spec: object } | { status: object }, context: Co
 }
 
 async function report(progress: Progress, context: Context): Promise<void> {
-  const { phase, message, remaining = null, move = null } = progress
+  const { phase, message, remaining = null } = progress
+  const move = progress.move ? { availableTime: null, ...progress.move } : null
   const machine = phase === 'Failed' ? await endHeldDrain(context) : context.machine
   const stored = requestStatus(machine)
   const phaseTime = stored?.phase === phase ? stored.phaseTime : context.now.toISOString()

@@ -4,6 +4,7 @@ import type { DrainMove, DrainRequest } from '../../../crds/machine/drain-fields
 import { hasActiveRequest, REQUESTED_BY, requestKey, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isFinished, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { STABLE_MS } from '../../../lib/workloads/volume-replicas.ts'
 import { REBOOT_LOCK_ANNOTATION } from '../../update/reboot-lock.ts'
 import { findApplication, listRemaining, listReplicas } from './applications.ts'
 import { fail, type Incomplete, type Observed } from './steps.ts'
@@ -49,15 +50,23 @@ function findOwnTransfer(volume: string, { machine, transfers }: Observed): Read
     .find((transfer) => sourceKey(transferTarget(transfer)) === volume)
 }
 
-function awaitReplicas(move: DrainMove, observed: Observed): Incomplete | undefined {
+function awaitReplicas({ availableTime, ...move }: DrainMove, observed: Observed): Incomplete | undefined {
+  if (move.availableReplicas === 0) return undefined
   const replicas = listReplicas(move.volumes, observed)
   const unavailable = replicas.filter(({ isAvailable }) => !isAvailable)
-  if (replicas.length - unavailable.length >= move.availableReplicas) return undefined
+  if (replicas.length - unavailable.length >= move.availableReplicas)
+    return awaitStability(move, availableTime ?? observed.now.toISOString(), observed)
   const { phase, phaseTime = '' } = requestStatus(observed.machine) ?? {}
   const waitedMs = phase === 'Waiting' ? observed.now.getTime() - Date.parse(phaseTime) : 0
   if (unavailable.length === 0 && waitedMs > REPLACEMENT_TIMEOUT_MS) return undefined
   const awaited = unavailable[0]?.name ?? `the workload of ${move.volumes.join(', ')}`
   return { phase: 'Waiting', message: `waiting for ${awaited} to become available after its move`, move }
+}
+
+function awaitStability(move: DrainMove, availableTime: string, { now }: Observed): Incomplete | undefined {
+  if (Math.abs(now.getTime() - Date.parse(availableTime)) >= STABLE_MS) return undefined
+  const message = `checking that the workload of ${move.volumes.join(', ')} stays available`
+  return { phase: 'Waiting', message, move: { ...move, availableTime } }
 }
 
 /** A Unit that fails over or is stopped no longer shows that the machine has its state. */

@@ -185,10 +185,12 @@ const rebalance: Operation = {
   },
 }
 
-async function moveBothVolumes(fleet: Fleet): Promise<void> {
+async function moveBothVolumes(fleet: Fleet, firstTimeout = '5m', firstExitCode = 0): Promise<void> {
   const first = await fleet.findVolumes('m1')
   const second = await fleet.findVolumes('m2')
-  await Promise.all(first.map((volume) => fleet.run(`volume move ${volume} --to m3`)))
+  await Promise.all(
+    first.map((volume) => fleet.run(`volume move ${volume} --to m3 --timeout ${firstTimeout}`, firstExitCode)),
+  )
   await Promise.all(second.map((volume) => fleet.run(`volume move ${volume} --to m1`)))
 }
 
@@ -197,7 +199,7 @@ const volumeMove: Operation = {
   servers: buildServers({ isStateful: true }),
   run: moveBothVolumes,
   runStalled: async (fleet) => {
-    const completion = moveBothVolumes(fleet)
+    const completion = moveBothVolumes(fleet, '3s', 1)
     await untilBothAwaited(fleet, 'volumetransfers')
     return { completion }
   },

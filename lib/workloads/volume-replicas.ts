@@ -1,0 +1,66 @@
+/** The pods and units that use an application's volumes, and whether they are available. Pure. */
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { podSources } from '../../crds/kubernetes/pod/sources.ts'
+import { findDrainGroups } from '../../crds/machine/drain.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { controllerKind } from './owner-references.ts'
+import { isActive, isPodAvailable } from './pod-state.ts'
+import { failure, isRunningUnready, isUnitAvailable, unschedulableReason } from './unit-state.ts'
+
+/** How long a moved replica must stay available. One without a probe is briefly available even if it exits at once. */
+export const STABLE_MS = 2_000
+
+export interface Replica {
+  /** As `flotilla why` accepts it. */
+  readonly name: string
+  readonly isAvailable: boolean
+  /** It is unavailable, and waiting is unlikely to help. */
+  readonly hasFailed: boolean
+  /** Completes a sentence that starts with the name. Meaningless while the replica is available. */
+  readonly problem: string
+}
+
+/** Those of a namespace's pods that use one of the claims and are meant to keep running. */
+export function listClaimReplicas(claimNames: readonly string[], pods: readonly Readonly<Pod>[]): Replica[] {
+  return pods
+    .filter((pod) => isActive(pod) && controllerKind(pod) !== 'Job')
+    .filter(({ spec }) => podSources(spec).claims.some((name) => claimNames.includes(name)))
+    .map((pod) => ({
+      name: `pod/${pod.metadata.namespace}/${pod.metadata.name}`,
+      isAvailable: isPodAvailable(pod),
+      hasFailed: false,
+      problem: describePodProblem(pod),
+    }))
+}
+
+/** The unit, and those of `units` that move with it. */
+export function listUnitReplicas(unit: Readonly<Unit> | undefined, units: readonly Readonly<Unit>[]): Replica[] {
+  if (unit === undefined || unit.spec.desiredState === 'inactive') return []
+  const group = findDrainGroups(unit.spec.machineName ?? '', units).find((each) => each.units.includes(unit))
+  return (group?.units ?? [unit]).map(toUnitReplica)
+}
+
+export function toUnitReplica(unit: Readonly<Unit>): Replica {
+  const isAvailable = isUnitAvailable(unit)
+  return {
+    name: `unit/${unit.metadata.name}`,
+    isAvailable,
+    hasFailed: !isAvailable && (failure(unit) ?? unschedulableReason(unit)) !== undefined,
+    problem: describeUnitProblem(unit),
+  }
+}
+
+function describeUnitProblem(unit: Readonly<Unit>): string {
+  const { machineName } = unit.spec
+  if (!machineName) return `is on no machine: ${unschedulableReason(unit) ?? 'it is not scheduled yet'}`
+  const message = failure(unit)
+  if (message !== undefined) return `has failed on ${machineName}: ${message}`
+  return isRunningUnready(unit) ? `is not ready on ${machineName}` : `has not started on ${machineName}`
+}
+
+function describePodProblem({ spec, status }: Readonly<Pod>): string {
+  if (!spec.nodeName) return 'is not scheduled'
+  const containers = [...(status?.initContainerStatuses ?? []), ...(status?.containerStatuses ?? [])]
+  const reason = containers.map(({ state }) => state?.waiting?.reason).find(Boolean)
+  return `is not ready on ${spec.nodeName}${reason ? `: ${reason}` : ''}`
+}
