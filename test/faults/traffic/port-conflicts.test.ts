@@ -1,6 +1,5 @@
 // deadline: 300 s
 /** LoadBalancer Services whose port is taken, on three machines. Every address that one lists must lead to it. */
-import { setTimeout as delay } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { Pod, Service } from '../../../crds/index.ts'
 import { findPortsError } from '../../../crds/kubernetes/load-balancer.ts'
@@ -47,10 +46,11 @@ async function collectAnswers(port: number, change: () => Promise<void>): Promis
   const answers = new Set<string>()
   let isRunning = true
   const clients = fleet.addresses.map(async (address) => {
-    while (isRunning) {
+    const sample = async (): Promise<boolean> => {
       answers.add(await send(address, 'http://any.example/', { port, agent: false }).then(({ body }) => body, String))
-      await delay(20)
+      return !isRunning
     }
+    await until(sample, { what: 'the change has finished', timeoutMs: 300_000 })
   })
   try {
     await change()
