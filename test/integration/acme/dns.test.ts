@@ -30,7 +30,7 @@ const ZONES = {
     '*.apps CNAME balancer.elsewhere.test.',
     '_acme-challenge.lost CNAME lost.elsewhere.test.',
   ],
-  'legacy.test': ['_acme-challenge CNAME legacy.shop.test.'],
+  'legacy.test': ['_acme-challenge CNAME legacy.shop.test.', '_acme-challenge.team CNAME legacy-team.shop.test.'],
   '_acme-challenge.child.test': [],
   'slow.test': [],
   'cloud.test': [],
@@ -170,14 +170,15 @@ test('only the listed namespaces order in a zone, also through a CNAME', async (
   await fleet.admin.create(Namespace, { metadata: { name: 'team' } })
   await succeed(`acme zone set legacy.test --namespaces team --delegated --nameservers ${knot.address}`)
   await createIngress('direct', ['*.team.shop.test'], { namespace: 'team' })
-  await createIngress('indirect', ['legacy.test'], { namespace: 'team' })
+  // No other test may validate this name: if the CA reuses an authorization, no record is written to shop.test.
+  await createIngress('indirect', ['team.legacy.test'], { namespace: 'team' })
   for (const name of ['direct', 'indirect']) await failed(name, /team may not order .* zone shop.test/, 'team')
   assert.equal(relay.ordersOf('*.team.shop.test'), [])
   assert.match((await flotilla('why ingress/team/direct')).stdout, 'flotilla acme zone set shop.test')
   assert.match((await setZone('shop.test')).stderr, 'cannot order or renew Secret team/direct')
   await succeed('acme zone set shop.test --namespaces default,team')
   assert.equal(await issuedNames('direct', 'team'), ['*.team.shop.test'])
-  assert.equal(await issuedNames('indirect', 'team'), ['legacy.test'])
+  assert.equal(await issuedNames('indirect', 'team'), ['team.legacy.test'])
 })
 
 test('validation waits for a secondary, and a restart resumes the order or removes its records', async () => {
