@@ -50,6 +50,10 @@ export function toUnitReplica(unit: Readonly<Unit>): Replica {
   }
 }
 
+export function countAvailable(replicas: readonly Replica[]): number {
+  return replicas.filter(({ isAvailable }) => isAvailable).length
+}
+
 function describeUnitProblem(unit: Readonly<Unit>): string {
   const { machineName } = unit.spec
   if (!machineName) return `is on no machine: ${unschedulableReason(unit) ?? 'it is not scheduled yet'}`

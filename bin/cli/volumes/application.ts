@@ -4,7 +4,12 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isFinished, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { PODS, TRANSFERS, UNITS } from '../../../lib/client/resources.ts'
-import { listClaimReplicas, listUnitReplicas, type Replica } from '../../../lib/workloads/volume-replicas.ts'
+import {
+  countAvailable,
+  listClaimReplicas,
+  listUnitReplicas,
+  type Replica,
+} from '../../../lib/workloads/volume-replicas.ts'
 import type { Session } from '../client/session.ts'
 import { awaitReplicas, noteUnavailable } from '../workloads/await-replicas.ts'
 import { list, listIfAllowed } from './backups.ts'
@@ -71,8 +76,4 @@ async function readReplicas(session: Session, application: Application): Promise
   }
   const claimNames = application.map(({ name }) => name)
   return listClaimReplicas(claimNames, await listIfAllowed<Pod>(session, PODS, first?.namespace))
-}
-
-function countAvailable(replicas: readonly Replica[]): number {
-  return replicas.filter(({ isAvailable }) => isAvailable).length
 }

@@ -203,5 +203,5 @@ function hasReceivedData(target: BackupSource, backup: Backup, inventory: Invent
 
 function isAvailable(location: Location | undefined, inventory: Inventory): boolean {
   const machine = location && findOriginalMachine(location, inventory)
-  return machine !== undefined && isMachineReady(machine)
+  return isMachineReady(machine)
 }

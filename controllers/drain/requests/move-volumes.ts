@@ -4,7 +4,7 @@ import type { DrainMove, DrainRequest } from '../../../crds/machine/drain-fields
 import { hasActiveRequest, REQUESTED_BY, requestKey, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isFinished, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import { STABLE_MS } from '../../../lib/workloads/volume-replicas.ts'
+import { countAvailable, STABLE_MS } from '../../../lib/workloads/volume-replicas.ts'
 import { REBOOT_LOCK_ANNOTATION } from '../../update/reboot-lock.ts'
 import { findApplication, listRemaining, listReplicas } from './applications.ts'
 import { fail, type Incomplete, type Observed } from './steps.ts'
@@ -54,7 +54,7 @@ function awaitReplicas({ availableTime, ...move }: DrainMove, observed: Observed
   if (move.availableReplicas === 0) return undefined
   const replicas = listReplicas(move.volumes, observed)
   const unavailable = replicas.filter(({ isAvailable }) => !isAvailable)
-  if (replicas.length - unavailable.length >= move.availableReplicas)
+  if (countAvailable(replicas) >= move.availableReplicas)
     return awaitStability(move, availableTime ?? observed.now.toISOString(), observed)
   const { phase, phaseTime = '' } = requestStatus(observed.machine) ?? {}
   const waitedMs = phase === 'Waiting' ? observed.now.getTime() - Date.parse(phaseTime) : 0
@@ -118,6 +118,6 @@ function chooseMove(request: DrainRequest, remaining: readonly string[], observe
   if (!allowedVolumes.includes(next)) return fail(`${next} is on ${name}, but is not in spec.drain.allowedVolumes`)
   if (findOwnTransfer(next, observed)) return fail(`${next} has returned to ${name} since it was moved`)
   const volumes = findApplication(next, observed)
-  const availableReplicas = listReplicas(volumes, observed).filter(({ isAvailable }) => isAvailable).length
+  const availableReplicas = countAvailable(listReplicas(volumes, observed))
   return describeMove({ volumes, state: 'Pending', availableReplicas })
 }
