@@ -11,6 +11,7 @@ import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
+import { formatTime } from '../../lib/time/format.ts'
 import { controllerKind } from '../../lib/workloads/owner-references.ts'
 import { isActive, isReady } from '../../lib/workloads/pod-state.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
@@ -100,7 +101,7 @@ export function applyToPod(
 }
 
 function buildUnreadyConditions({ status }: Readonly<Pod>, message: string, now: Date): PodStatus['conditions'] {
-  const lastTransitionTime = now.toISOString().replace(/\.\d+Z$/, 'Z')
+  const lastTransitionTime = formatTime(now)
   const others = (status?.conditions ?? []).filter(({ type }) => type !== 'Ready')
   return [...others, { type: 'Ready', status: 'False', reason: LOST, message, lastTransitionTime }]
 }

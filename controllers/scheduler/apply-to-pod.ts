@@ -7,6 +7,7 @@ import { SCHEDULED } from '../../crds/unit/unit-conditions.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
+import { formatTime } from '../../lib/time/format.ts'
 import { controllerUid } from '../../lib/workloads/owner-references.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import type { Action } from './plan.ts'
@@ -44,7 +45,7 @@ export async function applyToPod(
   if (action.do === 'explain') {
     const scheduled = action.conditions.find(({ type }) => type === SCHEDULED)
     if (scheduled === undefined) return
-    const lastTransitionTime = new Date().toISOString().replace(/\.\d+Z$/, 'Z')
+    const lastTransitionTime = formatTime(new Date())
     const podCondition = {
       type: 'PodScheduled',
       status: 'False',

@@ -5,6 +5,7 @@ import { CHANNEL_READY, releaseOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
+import { formatTime } from '../../lib/time/format.ts'
 import { isAhead, releaseName } from '../../lib/update/members.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
@@ -128,10 +129,6 @@ function othersIn({ membership: { others } }: Rollout): string | undefined {
 function describeWindow(opening: WindowState): string {
   if (opening.isOpen) return opening.closesAt ? `until ${formatTime(opening.closesAt)}` : 'always'
   return opening.opensAt ? `the next one opens at ${formatTime(opening.opensAt)}` : 'none opens soon'
-}
-
-function formatTime(date: Date): string {
-  return date.toISOString().replace(/\.\d+Z$/, 'Z')
 }
 
 function summarizePhase(rollout: Rollout): PhaseSummary {

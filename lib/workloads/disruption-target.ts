@@ -3,6 +3,7 @@
  * podFailurePolicy can ignore it. The Eviction API, the controllers and the agent all set it through this module. Pure.
  */
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { formatTime } from '../time/format.ts'
 
 type PodCondition = NonNullable<PodStatus['conditions']>[number]
 
@@ -41,8 +42,4 @@ export function clearDisruptionTarget(status: PodStatus | undefined, now: Date):
 function withCondition(status: PodStatus | undefined, condition: PodCondition): PodStatus {
   const others = (status?.conditions ?? []).filter(({ type }) => type !== condition.type)
   return { ...status, conditions: [...others, condition] }
-}
-
-function formatTime(time: Date): string {
-  return time.toISOString().replace(/\.\d+Z$/, 'Z')
 }

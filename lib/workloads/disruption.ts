@@ -9,6 +9,7 @@ import { isRecord, recordAt, recordsAt } from '../../crds/kind/record.ts'
 import { Deployment, type Pod, ReplicaSet, ReplicationController, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
+import { formatTime } from '../time/format.ts'
 import { isPodAvailable, isTerminal } from './pod-state.ts'
 import { type FindMachine, isPodCutOff, isUnitCutOff } from './reachability.ts'
 import { isUnitAvailable } from './unit-state.ts'
@@ -197,7 +198,7 @@ export function recordDisruptions(
   names: readonly string[],
   now: Date,
 ): ApiObject {
-  const at = `${now.toISOString().slice(0, 19)}Z`
+  const at = formatTime(now)
   const disruptedPods = Object.fromEntries([...pendingDisruptions(budget, now), ...names.map((name) => [name, at])])
   const disruptionsAllowed = Math.max(0, observed.disruptionsAllowed - names.length)
   return withBudgetStatus(budget, { ...observed, disruptionsAllowed, disruptedPods }, now)
@@ -214,8 +215,7 @@ function conditionsOf(budget: ApiObject, { disruptionsAllowed }: BudgetStatus, n
     status,
     reason: disruptionsAllowed > 0 ? 'SufficientPods' : 'InsufficientPods',
     message: '',
-    lastTransitionTime:
-      before?.status === status ? before.lastTransitionTime : now.toISOString().replace(/\.\d+Z$/, 'Z'),
+    lastTransitionTime: before?.status === status ? before.lastTransitionTime : formatTime(now),
     ...(budget.metadata.generation !== undefined && { observedGeneration: budget.metadata.generation }),
   }
   return [...known.filter((one) => one.type !== type), condition]

@@ -1,5 +1,6 @@
 /** Computes a pod's status from its observed containers. Pure. */
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { formatTime } from '../../lib/time/format.ts'
 import { withDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
 import type { EngineContainer } from './engine.ts'
 import { attemptOf, hasExited, hasStarted, hasSucceeded, isExitUnknown, isRunning } from './observed-pod.ts'
@@ -90,7 +91,7 @@ export function computePodStatus(view: PodView, { address }: Host): PodStatus {
     conditions: conditionsOf(view, phase, main, now),
     hostIP: address,
     hostIPs: [{ ip: address }],
-    startTime: pod.status?.startTime ?? now.toISOString().replace(/\.\d+Z$/, 'Z'),
+    startTime: pod.status?.startTime ?? formatTime(now),
     ...(podIP && { podIP, podIPs: [{ ip: podIP }] }),
     containerStatuses: main,
     ...(init.length > 0 && { initContainerStatuses: init }),

@@ -1,6 +1,7 @@
 /** Builds the update status of a Machine. Pure. */
 import type { Machine } from '../../crds/machine/machine.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
+import { formatTime } from '../../lib/time/format.ts'
 import type { Slot, UpdateEngine } from './engine.ts'
 import type { Phase } from './plan.ts'
 import type { UpdateReport } from './updater.ts'
@@ -115,7 +116,7 @@ export function updateStatus(
   now: Date,
 ): UpdateStatus {
   const isSamePhase = before?.phase === update.phase && before.since !== undefined
-  const since = isSamePhase ? before.since : now.toISOString().replace(/\.\d+Z$/, 'Z')
+  const since = isSamePhase ? before.since : formatTime(now)
   const mergedConditions = conditions.flatMap((one) =>
     setCondition(
       before?.conditions?.filter(({ type }) => type === one.type),
