@@ -1,0 +1,65 @@
+/** The phases that change no host: inspects all hosts, decides what each becomes, and checks them. */
+import type { DebianPackage } from '../../../lib/os/debian-package.ts'
+import { machineNameOfHost } from '../../daemons/machine-name.ts'
+import { listFailed, RETRY_HINT, runPhase, type SetupContext } from './context.ts'
+import { type Fleet, findFleet, isSameFleet } from './fleet.ts'
+import { type Host, inspectHost } from './host.ts'
+import type { HostSpec } from './host-spec.ts'
+import { choosePackage } from './packages.ts'
+
+/** A host, and what it is to become. */
+export interface Candidate extends HostSpec {
+  readonly host: Host
+  readonly name: string
+  /** False if it is a server already. */
+  readonly becomesServer: boolean
+  /** Undefined if the host needs no package. */
+  readonly deb: DebianPackage | undefined
+}
+
+export interface Survey {
+  readonly candidates: readonly Candidate[]
+  /** Undefined if a fleet has to be created. */
+  readonly fleet: Fleet | undefined
+}
+
+type InspectedHost = HostSpec & Pick<Candidate, 'host'>
+
+/** Reports the problems of all hosts, and rejects if any host has one. */
+export async function surveyHosts(context: SetupContext): Promise<Survey> {
+  const inspected = await runPhase(context.specs, context, async (spec) => {
+    return { ...spec, host: await inspectHost(spec.target, context) }
+  })
+  const hosts = inspected.map(({ host }) => host)
+  const fleet = hosts.length > 0 ? await findFleet(context.kubeconfig, hosts, context) : undefined
+  if (fleet) context.note(`using the fleet in ${context.kubeconfig}`)
+
+  const candidates = await runPhase(inspected, context, async (host) => planHost(host, fleet, context))
+  const checked = await runPhase(candidates, context, async (candidate) => {
+    assertUniqueName(candidate, candidates)
+    return candidate
+  })
+  const failed = listFailed(context.specs, checked)
+  if (failed.length > 0) throw new Error(`no host was changed, because of ${failed.join(', ')}; ${RETRY_HINT}`)
+  return { candidates, fleet }
+}
+
+function planHost(inspected: InspectedHost, fleet: Fleet | undefined, context: SetupContext): Candidate {
+  const { host } = inspected
+  if (host.ca !== undefined && !isSameFleet(host.ca, fleet?.ca))
+    throw new Error('it belongs to another fleet: pass that --kubeconfig, or run "apt purge flotilla" on it')
+  const name = host.machineName ?? inspected.name ?? machineNameOfHost(host.hostname ?? '')
+  if (inspected.name !== undefined && inspected.name !== name)
+    throw new Error(`it has joined as ${name}, and a machine cannot be renamed: omit name=${inspected.name}`)
+
+  const position = context.specs.findIndex(({ target }) => target === host.target)
+  const createsFleet = fleet === undefined && position === 0
+  const becomesServer = !host.isServer && (createsFleet || position < context.serverCount)
+  return { ...inspected, name, becomesServer, deb: choosePackage(host, context.packages, fleet?.version) }
+}
+
+function assertUniqueName(candidate: Candidate, candidates: readonly Candidate[]): void {
+  const owner = candidates.find(({ name }) => name === candidate.name) ?? candidate
+  if (owner !== candidate && candidate.host.machineName === undefined)
+    throw new Error(`${owner.target} has the same name: list this host as ${candidate.target},name=NAME`)
+}
