@@ -55,7 +55,7 @@ export function createTable(): Table {
   let seen: ObservedTable | undefined
   let [foreignChanges, lastUnread, lastRepaired] = [0, 0, 0]
   const settle = async (own: Ranges, isTrusted: boolean): Promise<readonly string[]> => {
-    if (!isTrusted && seen && (await readStamp()) !== seen.stamp) seen = undefined
+    if (!isTrusted && seen && (await readStamp()) !== seen?.stamp) seen = undefined
     const changesBefore = foreignChanges
     const before = seen ?? (await observeTable(own))
     seen = undefined // until all is written
@@ -88,8 +88,10 @@ export function createTable(): Table {
       serialize(async () => {
         const own = ranges
         if (own === undefined) return undefined
-        seen ??= await observeTable(own)
-        wanted = change(seen.elements)
+        const changesBefore = foreignChanges
+        const current = seen ?? (await observeTable(own))
+        if (foreignChanges === changesBefore) seen = current
+        wanted = change(current.elements)
         await settle(own, true).catch(() => settle(own, false)) // another process may just have changed it
         return wanted
       }),
