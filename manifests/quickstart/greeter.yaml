@@ -11,6 +11,7 @@ spec:
 
     [Service]
     ExecStart=/usr/bin/perl -MIO::Socket::INET -e '\
+      $$SIG{PIPE} = "IGNORE"; \
       my $$server = IO::Socket::INET->new_from_fd(3, "+<") or die "no socket was passed"; \
       while (my $$client = $$server->accept) { print $$client "hello\\n"; close $$client }'
 ---

@@ -1,4 +1,5 @@
 # A small web server that systemd restarts whenever it exits. In a unit file, write $ as $$ and \ as \\.
+# Each connection gets its own process and 10 seconds, so a slow client delays no other.
 #   kubectl get unit web.service -o wide
 #   flotilla journal web.service -f
 apiVersion: flotilla.dev/v1
@@ -13,13 +14,20 @@ spec:
 
     [Service]
     ExecStart=/usr/bin/perl -MIO::Socket::INET -e '\
+      $$SIG{CHLD} = "IGNORE"; \
+      my $$server = IO::Socket::INET->new(LocalPort => 8080, Listen => 128, ReuseAddr => 1) \
+        or die "port 8080: $$!"; \
       $$| = 1; \
-      my $$server = IO::Socket::INET->new(LocalPort => 8080, Listen => 64, ReuseAddr => 1) or die "port 8080: $$!"; \
       print "listening on port 8080\\n"; \
       while (my $$client = $$server->accept) { \
-        print "request: ", scalar <$$client>; \
+        if (fork // 1) { close $$client; next } \
+        close $$server; \
+        alarm 10; \
+        my $$request = <$$client> // exit; \
+        print "request: $$request"; \
+        while (<$$client>) { last unless /\\S/ } \
         print $$client "HTTP/1.0 200 OK\\r\\nContent-Type: text/plain\\r\\n\\r\\nhello from the fleet\\n"; \
-        close $$client; \
+        exit; \
       }'
     Restart=always
     RestartSec=200ms
