@@ -2,7 +2,13 @@
 
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
-import { CONTROL_PLANE, type FleetReport, type ObjectQuery, type ObjectReport } from '../../lib/diagnosis/report.ts'
+import {
+  CONTROL_PLANE,
+  type FleetReport,
+  type Notice,
+  type ObjectQuery,
+  type ObjectReport,
+} from '../../lib/diagnosis/report.ts'
 import type { Condition, MemberReport } from '../../lib/server-api/control-plane.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
@@ -21,6 +27,7 @@ export interface Permissions {
 export interface DiagnosisService {
   fleet(permissions: Permissions): Promise<FleetReport>
   objects(permissions: Permissions, query: ObjectQuery): Promise<ObjectReport>
+  backupAges(): Promise<readonly Notice[]>
   /** The number of problems by the kind of their top-level object, including zeros. */
   countProblems(): Promise<ReadonlyMap<string, number>>
 }
@@ -63,6 +70,10 @@ export function createDiagnosisService(options: DiagnosisOptions, registry: Regi
     objects: async (permissions, query) => {
       const [diagnoser, viewer] = await prepare(permissions)
       return diagnoser.objects(viewer, query)
+    },
+    backupAges: async () => {
+      const [diagnoser, viewer] = await prepare({ canRead: () => true, canSeeServers: false })
+      return diagnoser.backupAges(viewer)
     },
     countProblems: async () => {
       const { problems, counts } = await fleet({ canRead: () => true, canSeeServers: true })

@@ -55,8 +55,10 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
   const notable = assessments.filter(({ health, object }) => health === 'healthy' && NOTABLE.has(object.kind))
   const controlPlane = assessControlPlane(await state, view)
   const problems: Problem[] = [...controlPlane, ...unhealthy].flatMap(
-    ({ object, verdict, cause, affected = 1, operation }) =>
-      cause ? [{ object, summary: verdict, cause, affected, ...(operation && { operation }) }] : [],
+    ({ object, verdict, cause, affected = 1, otherCauses, isDown, operation }) =>
+      cause
+        ? [{ object, summary: verdict, cause, affected, otherCauses, isDown, ...(operation && { operation }) }]
+        : [],
   )
   const backups = await checkBackups(view)
   problems.push(...backups.problems, ...(await checkRestoreTests(view)))

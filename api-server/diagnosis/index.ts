@@ -5,7 +5,7 @@
 import { type Assessment, CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
 import { assess } from './assess.ts'
 import { reportFleet } from './fleet-report.ts'
-import { explainBackups } from './health/backup.ts'
+import { explainBackups, listBackupAges } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
 import { explainRestoreTests } from './health/restore-test.ts'
 import { forEachYielding, Indexes } from './object-index.ts'
@@ -16,6 +16,7 @@ export function createDiagnoser(source: ObjectSource, now: () => Date = () => ne
   const shared = { source, indexes: new Indexes(source), parsed: new WeakMap() }
   return {
     fleet: (viewer) => reportFleet(new View(shared, viewer.canRead, now()), viewer),
+    backupAges: (viewer) => listBackupAges(new View(shared, viewer.canRead, now())),
     objects: async (viewer, query) => {
       const view = new View(shared, viewer.canRead, now(), query)
       const assessments: Assessment[] = []

@@ -1,6 +1,6 @@
 /** What the diagnosis needs from its host: the API server, or the CLI when the server predates the diagnosis API. */
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import type { FleetReport, ObjectQuery, ObjectReport } from '../../lib/diagnosis/report.ts'
+import type { FleetReport, Notice, ObjectQuery, ObjectReport } from '../../lib/diagnosis/report.ts'
 import type { ServerStatus } from '../../lib/server-api/server-status.ts'
 
 /** A handle to one version of an object. */
@@ -50,6 +50,7 @@ export interface Viewer {
 export interface Diagnoser {
   fleet(viewer: Viewer): Promise<FleetReport>
   objects(viewer: Viewer, query: ObjectQuery): Promise<ObjectReport>
+  backupAges(viewer: Viewer): Promise<readonly Notice[]>
 }
 
 export function objectKey(namespace: string | undefined, name: string): string {

@@ -55,7 +55,15 @@ export interface Operation {
   readonly cancel?: string | undefined
 }
 
-export interface Assessment extends Explanation {
+/** How far the failure of a replicated object extends beyond its first cause. */
+export interface Extent {
+  /** One cause for each further reason among the failed pods or instances. */
+  readonly otherCauses?: readonly Cause[] | undefined
+  /** Set if no pod or instance is available. */
+  readonly isDown?: true | undefined
+}
+
+export interface Assessment extends Explanation, Extent {
   readonly object: ObjectRef
   readonly health: Health
   /** Set exactly if `health` is `failed`. */
@@ -70,7 +78,7 @@ export interface Assessment extends Explanation {
 }
 
 /** A failed top-level object. */
-export interface Problem {
+export interface Problem extends Extent {
   readonly object: ObjectRef
   /** Completes a sentence that starts with the object's name. */
   readonly summary: string

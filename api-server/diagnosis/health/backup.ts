@@ -16,14 +16,15 @@ import {
   sourceOf,
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
+import { Lease, Machine, PersistentVolume, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
 import { age } from '../../../crds/kind/age.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
-import type { Assessment, Cause, Notice, Problem } from '../../../lib/diagnosis/report.ts'
+import { type Assessment, type Cause, CONTROL_PLANE, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
 import type { Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
 import { assessRepository, findRepositoryNotices, findRepositoryProblems } from './backup-repository.ts'
@@ -55,11 +56,8 @@ export async function checkBackups(view: View): Promise<{ problems: Problem[]; n
   const repository = findRepository(view)
   const problems = repository ? findRepositoryProblems(repository) : []
   const notices = repository ? findRepositoryNotices(repository) : []
-  const candidates = [...view.list(PersistentVolumeClaim), ...(await view.listGroup<Unit>(Unit, byState, 'stateful'))]
-  for (const subject of candidates.filter(needsBackups)) {
-    const history = await readHistory(subject, view)
-    if (history === undefined) continue
-    const object = toObjectRef(subject)
+  for (const history of await readHistories(view)) {
+    const object = toObjectRef(history.subject)
     const summary = describeState(history, view)
     const findings = checkHistory(history, view)
     for (const finding of findings)
@@ -67,6 +65,35 @@ export async function checkBackups(view: View): Promise<{ problems: Problem[]; n
     if (findings.length === 0) notices.push(...findNotices(history, view).map((message) => ({ object, message })))
   }
   return { problems, notices }
+}
+
+/** The age of the last backup of the control plane, and of each claim and Unit with data, oldest first. */
+export async function listBackupAges(view: View): Promise<Notice[]> {
+  const lastBackupMs = ({ latest }: History): number => (latest ? backupTimeMs(latest) : 0)
+  const histories = (await readHistories(view)).sort((a, b) => lastBackupMs(a) - lastBackupMs(b))
+  return [
+    { object: { kind: CONTROL_PLANE, name: 'backup' }, message: describeServerBackup(view) },
+    ...histories.map((history) => ({ object: toObjectRef(history.subject), message: describeState(history, view) })),
+  ]
+}
+
+function describeServerBackup(view: View): string {
+  const leases = view.list(Lease, BACKUP_LEASE_NAMESPACE)
+  const times = leases.flatMap((lease) => readBackupStatus(lease)?.lastSuccess?.time ?? [])
+  const uploadTime = findRepository(view)?.status?.serverBackup?.lastSuccessTime
+  const local = times.length > 0 ? `was last taken ${age(times.sort().at(-1), view.now)} ago` : 'has no scheduled copy'
+  const remote = uploadTime ? `was last uploaded ${age(uploadTime, view.now)} ago` : 'is in no backup repository'
+  return `${local} on a server, and ${remote}`
+}
+
+async function readHistories(view: View): Promise<History[]> {
+  const candidates = [...view.list(PersistentVolumeClaim), ...(await view.listGroup<Unit>(Unit, byState, 'stateful'))]
+  const histories: History[] = []
+  for (const subject of candidates.filter(needsBackups)) {
+    const history = await readHistory(subject, view)
+    if (history) histories.push(history)
+  }
+  return histories
 }
 
 function findRepository(view: View): Readonly<BackupRepository> | undefined {

@@ -4,6 +4,7 @@ import {
   type Assessment,
   type Cause,
   type Explanation,
+  type Extent,
   formatOperation,
   type Health,
   type ObjectRef,
@@ -11,7 +12,7 @@ import {
 } from '../../../lib/diagnosis/report.ts'
 import type { PartialObject, View } from '../view.ts'
 
-export interface HealthResult {
+export interface HealthResult extends Extent {
   readonly health: Health
   readonly cause?: Cause | undefined
   readonly affected?: number | undefined
@@ -61,10 +62,19 @@ export function afterGrace(failure: HealthResult, graceMs: number, view: View): 
   return since === undefined || view.isOlderThan(since, graceMs) ? failure : PROGRESSING
 }
 
-/** The failure of the first failed part, with the number of failed parts. */
+/** The failure of the first failed part, with the number of failed parts and their other reasons. */
 export function firstFailure(parts: readonly HealthResult[]): HealthResult | undefined {
   const failures = parts.filter(({ health }) => health === 'failed')
-  return failures[0] && { health: 'failed', cause: failures[0].cause, affected: failures.length }
+  if (failures.length === 0) return undefined
+  const byReason = new Map<string, Cause>()
+  for (const { cause } of failures) if (cause && !byReason.has(cause.reason)) byReason.set(cause.reason, cause)
+  const [cause, ...otherCauses] = byReason.values()
+  return { health: 'failed', cause, affected: failures.length, ...(otherCauses.length > 0 && { otherCauses }) }
+}
+
+/** Marks a failure that leaves no replica available. */
+export function withAvailability(result: HealthResult, available: number, desired: number): HealthResult {
+  return result.cause && available === 0 && desired > 0 ? { ...result, isDown: true } : result
 }
 
 export function isAnyProgressing(parts: readonly HealthResult[]): boolean {
@@ -82,10 +92,11 @@ export function checkDeletion(object: PartialObject, view: View): HealthResult |
 }
 
 export function toAssessment(object: PartialObject, explanation: Explanation, result: HealthResult): Assessment {
-  const { health, cause, affected, waitingFor } = result
+  const { health, cause, affected, waitingFor, otherCauses, isDown } = result
   const { verdict, because, next } = explanation
   const tone = health === 'failed' ? 'bad' : explanation.tone
-  return { object: toObjectRef(object), verdict, tone, because, next, health, cause, affected, waitingFor }
+  const extent = { affected, otherCauses, isDown }
+  return { object: toObjectRef(object), verdict, tone, because, next, health, cause, waitingFor, ...extent }
 }
 
 /** Adds an unfinished operation and its commands. The object is then progressing, unless it has failed. */

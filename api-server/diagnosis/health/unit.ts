@@ -36,6 +36,7 @@ import {
   PROGRESSING,
   toAssessment,
   toObjectRef,
+  withAvailability,
   withOperation,
 } from './result.ts'
 import { checkUnscheduled, diagnoseScheduling } from './scheduling.ts'
@@ -48,7 +49,9 @@ export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Asse
   const diagnosis = isPending ? await diagnoseScheduling(unit, view) : undefined
   const explanation = explainUnit({ unit, machine, isMachineHidden, diagnosis, now: view.now })
   const operation = findUnfinishedRestart(unit) && restartOperation(unit)
-  return withOperation(toAssessment(unit, explanation, await checkUnit(unit, view)), operation)
+  const { readyReplicas = 0, desiredReplicas = 0 } = unit.status ?? {}
+  const result = withAvailability(await checkUnit(unit, view), readyReplicas, desiredReplicas)
+  return withOperation(toAssessment(unit, explanation, result), operation)
 }
 
 export async function checkUnit(unit: Readonly<Unit>, view: View): Promise<HealthResult> {

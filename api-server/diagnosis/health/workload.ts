@@ -19,6 +19,7 @@ import {
   isAnyProgressing,
   PROGRESSING,
   toAssessment,
+  withAvailability,
 } from './result.ts'
 import { UNSCHEDULABLE } from './scheduling.ts'
 
@@ -75,7 +76,8 @@ export async function assessWorkload(workload: Workload, view: View): Promise<As
   const pods = await checkOwnedPods(workload, view)
   const result = checkDeletion(workload, view) ?? (await checkWorkload(workload, rollout, pods, view))
   const shown = result.health === 'healthy' ? [] : pods
-  return assessWithPods(workload, describeRollout(workload, rollout, result), result, shown, view)
+  const verdict = describeRollout(workload, rollout, result)
+  return assessWithPods(workload, verdict, withAvailability(result, rollout.available, rollout.desired), shown, view)
 }
 
 async function checkWorkload(
