@@ -2,11 +2,13 @@
  * Content negotiation and response encoding: object, Table or metadata, as JSON or YAML. Small responses are sent in
  * one write, and large ones are streamed with backpressure.
  */
+
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Writable } from 'node:stream'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { createGzip } from 'node:zlib'
 import type { FastifyReply } from 'fastify'
+import { drained } from '../../lib/async/drained.ts'
 import { parseJson, toJson } from '../../lib/encoding/json.ts'
 import { badRequest, formatErrorValue, type Status, StatusError } from '../registry/errors.ts'
 import type { IncludeObject } from '../registry/table.ts'
@@ -177,19 +179,6 @@ async function* yamlParts(head: string, pieces: Iterable<Buffer | string>, tail:
     await nextTurn()
   }
   if (isEmpty) yield Buffer.from(whole)
-}
-
-/** Resolves when the stream drains or closes. */
-export function drained(stream: NodeJS.WritableStream): Promise<void> {
-  return new Promise((resolve) => {
-    const done = (): void => {
-      stream.off('drain', done)
-      stream.off('close', done)
-      resolve()
-    }
-    stream.on('drain', done)
-    stream.on('close', done)
-  })
 }
 
 type Form = 'object' | 'table' | 'partial'

@@ -8,8 +8,8 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { type Duplex, Writable } from 'node:stream'
 import { type WebSocket, WebSocketServer } from 'ws'
 import type { Kind } from '../../../crds/kind/kind.ts'
+import { drained } from '../../../lib/async/drained.ts'
 import { badRequest } from '../../registry/errors.ts'
-import { drained } from '../reply.ts'
 
 /** Limits sending to a fifth of the server's time, with at most MAX_PAUSE_MS of added latency. */
 const PAUSE_FACTOR = 4

@@ -5,11 +5,11 @@
 import type { ServerResponse } from 'node:http'
 import type { FastifyInstance, FastifyReply } from 'fastify'
 import { MASTERS_GROUP } from '../../../crds/access/identity.ts'
+import { drained } from '../../../lib/async/drained.ts'
 import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
 import { forbidden, methodNotAllowed, tooManyRequests, unauthorized } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'
-import { drained } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 
 /** Each running backup makes the store retain an old revision. */

@@ -1,5 +1,5 @@
 /** Command output with colors and backpressure. A closed pipe (`| head`) ends the command silently. */
-import { once } from 'node:events'
+import { drained } from '../../../lib/async/drained.ts'
 import type { Io, OutputStream } from './io.ts'
 
 export interface Output {
@@ -27,9 +27,19 @@ export function createOutput(io: Io, onBroken: () => void): Output {
   stdout.on('error', breakOff)
   // A closed stderr cannot be reported anywhere.
   stderr.on('error', ignore)
+  // Concurrent writers share one wait, and with it one set of listeners.
+  const waits = new Map<OutputStream, Promise<void>>()
+  const waitForReader = async (stream: OutputStream): Promise<void> => {
+    stream.on('error', breakOff)
+    await drained(stream)
+    stream.off('error', breakOff)
+    waits.delete(stream)
+  }
   const write = async (stream: OutputStream, data: string | Uint8Array): Promise<void> => {
     if (isBroken || stream.destroyed || stream.write(data)) return
-    await Promise.race([once(stream, 'drain'), once(stream, 'close')]).catch(breakOff)
+    const wait = waits.get(stream) ?? waitForReader(stream)
+    waits.set(stream, wait)
+    await wait
   }
   return {
     isTerminal: stdout.isTTY === true,
