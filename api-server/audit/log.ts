@@ -1,13 +1,14 @@
 /**
- * The audit log: one JSON line for each attempted write and each rejected client, in a file rotated by size. Requests
- * never wait for it. Lines are batched for FLUSH_AFTER_MS. If the buffer fills while the disk is slow or full, lines
- * are dropped and the log reports their number.
+ * The audit log: one JSON line for each attempted write that is not routine and each rejected client, in a file rotated
+ * by size. Requests never wait for it. Lines are batched for FLUSH_AFTER_MS. If the buffer fills while the disk is slow
+ * or full, lines are dropped and the log reports their number.
  */
 
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import type { ClaimedIdentity } from '../auth/claimed-identity.ts'
+import { isLeaseRenewal, isRoutineWrite } from './routine.ts'
 
 export const MAX_PATH_LENGTH = 200
 
@@ -31,7 +32,9 @@ export interface AuditOptions {
   readonly maxBackups?: number
   /** Size limit of the write buffer. */
   readonly maxWaitingBytes?: number
-  /** Whether to log Lease renewals, which are most of an idle fleet's writes. Defaults to true. */
+  /** Whether to log the routine writes of components. Defaults to false. */
+  readonly withRoutine?: boolean
+  /** False omits every successful Lease renewal, even by a user or with `withRoutine`. */
   readonly withHeartbeats?: boolean
   /** Whether to log writes of etcd v2 keys that do not represent an API object. Defaults to false. */
   readonly withEtcdKeys?: boolean
@@ -47,6 +50,8 @@ export interface AuditRecord {
   /** Undefined if authentication failed. */
   readonly user?: string | undefined
   readonly groups?: readonly string[] | undefined
+  /** The pod that the caller's token is bound to. */
+  readonly pod?: string | undefined
   /** The authenticated user, if `user` is impersonated. */
   readonly impersonatedBy?: string | undefined
   /** Undefined if the request could not be parsed. */
@@ -95,6 +100,7 @@ export async function openAuditLog(options: AuditOptions, log: Logger): Promise<
     maxBytes = MAX_BYTES,
     maxBackups = KEEP,
     maxWaitingBytes = MAX_WAITING_BYTES,
+    withRoutine = false,
     withHeartbeats = true,
   } = options
   const target = new RotatedFile(file, maxBytes, maxBackups)
@@ -123,7 +129,8 @@ export async function openAuditLog(options: AuditOptions, log: Logger): Promise<
       return dropped
     },
     write: (record) => {
-      if (!withHeartbeats && isHeartbeat(record)) return
+      if (!withRoutine && isRoutineWrite(record)) return
+      if (!withHeartbeats && isLeaseRenewal(record)) return
       if (bytes > maxWaitingBytes) {
         dropped++
         return
@@ -139,16 +146,6 @@ export async function openAuditLog(options: AuditOptions, log: Logger): Promise<
       await target.close()
     },
   }
-}
-
-/** A failed renewal is always logged. */
-function isHeartbeat({ group, resource, verb, code }: AuditRecord): boolean {
-  return (
-    group === 'coordination.k8s.io' &&
-    resource === 'leases' &&
-    (verb === 'update' || verb === 'patch') &&
-    (code ?? 0) < 300
-  )
 }
 
 /** `file`, `file.1` (newer) … `file.<keep>` (oldest). */

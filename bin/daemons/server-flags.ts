@@ -62,15 +62,16 @@ export interface AuditFlags {
   readonly auditLog?: string
   readonly auditLogMaxSize: number
   readonly auditExclude?: 'heartbeats'
-  readonly auditInclude?: 'etcd-keys'
+  readonly auditInclude?: readonly string[]
 }
 
+const AUDIT_INCLUSIONS = ['routine', 'etcd-keys']
 const MIB = 1024 * 1024
 
 export const auditOptions = () => [
   new Option(
     '--audit-log <file>',
-    'JSON lines log of every write, or "none" (default: audit.log in the data directory)',
+    'JSON lines log of writes, or "none" (default: audit.log in the data directory)',
   ).env('FLOTILLA_AUDIT_LOG'),
   new Option('--audit-log-max-size <mib>', 'size at which the audit log is rotated; eight files are kept')
     .env('FLOTILLA_AUDIT_LOG_MAX_SIZE')
@@ -78,20 +79,29 @@ export const auditOptions = () => [
     .default(64),
   new Option(
     '--audit-exclude <what>',
-    'omit from the audit log: heartbeats (successful Lease renewals of machines and leaders)',
+    'omit from the audit log: heartbeats (all successful Lease renewals, even those of users)',
   )
     .env('FLOTILLA_AUDIT_EXCLUDE')
     .choices(['heartbeats']),
-  new Option('--audit-include <what>', 'add to the audit log: etcd-keys (writes of ordinary etcd v2 keys)')
+  new Option(
+    '--audit-include <what>',
+    "add to the audit log, separated by commas: routine (components' Lease renewals, status updates, Events and pod tokens), etcd-keys (writes of ordinary etcd v2 keys)",
+  )
     .env('FLOTILLA_AUDIT_INCLUDE')
-    .choices(['etcd-keys']),
+    .argParser(parseAuditInclusions),
 ]
+
+function parseAuditInclusions(text: string, previous: readonly string[] = []): readonly string[] {
+  const values = text.split(',')
+  if (values.every((value) => AUDIT_INCLUSIONS.includes(value))) return [...previous, ...values]
+  throw new InvalidArgumentError(`Allowed choices are ${AUDIT_INCLUSIONS.join(', ')}.`)
+}
 
 export function resolveAuditFlags({
   auditLog,
   auditLogMaxSize,
   auditExclude,
-  auditInclude,
+  auditInclude = [],
 }: AuditFlags): Required<Pick<ApiServerOptions, 'audit'>> {
   if (auditLog === 'none') return { audit: false }
   return {
@@ -99,7 +109,8 @@ export function resolveAuditFlags({
       ...(auditLog !== undefined && { file: resolve(auditLog) }),
       maxBytes: auditLogMaxSize * MIB,
       withHeartbeats: auditExclude !== 'heartbeats',
-      withEtcdKeys: auditInclude === 'etcd-keys',
+      withEtcdKeys: auditInclude.includes('etcd-keys'),
+      withRoutine: auditInclude.includes('routine'),
     },
   }
 }

@@ -135,6 +135,7 @@ function auditRecordOf(
     requestId: id,
     user: caller?.identity.user,
     groups: caller?.identity.groups,
+    pod: caller?.identity.extra?.['authentication.kubernetes.io/pod-name']?.[0],
     impersonatedBy: caller?.impersonatedBy?.user,
     verb,
     path: target === undefined ? request.url?.replace(/\?.*/s, '').slice(0, MAX_PATH_LENGTH) : undefined,

@@ -57,6 +57,36 @@ for (const [what, changed, isLeftOut] of [
     }
   })
 
+test('the routine writes of components are logged only on request', async () => {
+  const routine: Record<string, Partial<AuditRecord>> = {
+    renewal: {},
+    conflict: { user: 'flotilla:controllers', code: 409 },
+    operator: { user: 'system:serviceaccount:default:operator', pod: 'operator-0' },
+    status: { resource: 'pods', subresource: 'status' },
+    event: { resource: 'events', verb: 'create' },
+    token: { resource: 'serviceaccounts', subresource: 'token', verb: 'create' },
+  }
+  const notable: Record<string, Partial<AuditRecord>> = {
+    person: { user: 'alice' },
+    script: { user: 'system:serviceaccount:default:robot' },
+    impersonated: { impersonatedBy: 'alice' },
+    denied: { code: 403 },
+    forwarded: { api: 'etcd-v2' },
+    deletion: { verb: 'delete' },
+    certificate: { resource: 'certificatesigningrequests', subresource: 'status' },
+  }
+  const all = { ...routine, ...notable }
+  for (const options of [{}, { withRoutine: true }]) {
+    const file = join(tempDir(), 'audit.log')
+    const audit = await openAuditLog({ file, ...options }, log)
+    for (const [name, fields] of Object.entries(all))
+      audit.write({ ...record(name), ...RENEWAL, user: 'machine:m1', ...fields })
+    await audit.close()
+    const names = linesOf(file).map(({ name }) => name)
+    assert.equal(names, Object.keys(options.withRoutine ? all : notable))
+  }
+})
+
 test('closing flushes all lines in order', async () => {
   const file = join(tempDir(), 'audit.log')
   const audit = await openAuditLog({ file }, log)
