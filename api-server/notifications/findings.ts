@@ -2,6 +2,7 @@
 
 import { listsFailedMachine } from '../../lib/diagnosis/message-compat.ts'
 import {
+  type Cause,
   CONTROL_PLANE,
   type FleetReport,
   formatRef,
@@ -29,9 +30,12 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
   const withReason = (...reasons: string[]) =>
     report.problems.filter((problem) => isInfrastructure(problem) && reasons.includes(problem.cause.reason))
   const [storeOutage] = withReason('StoreUnavailable', 'QuorumLost')
-  // Without the store, the rest of the report is outdated.
-  const problems = storeOutage ? [storeOutage] : report.problems
   const suspects = [...withReason(...OUTAGES), ...withReason(...IMPAIRMENTS)]
+  const isOwnCause = (problem: Problem, cause: Cause): boolean =>
+    cause.object.kind !== 'Machine' &&
+    !suspects.some((suspect) => explains(suspect, { ...problem, cause }, () => creationTimeOf(problem.object)))
+  // Without the store, the rest of the report is outdated.
+  const problems = storeOutage ? [storeOutage] : report.problems.map((problem) => preferOwnCauses(problem, isOwnCause))
   const owners = new Map(problems.toReversed().map((problem) => [formatRef(problem.object), problem]))
   const findings = new Map<string, Finding>()
   const unsettled = new Set([...report.progressing, ...withReason(...OUTAGES)].map(({ object }) => formatRef(object)))
@@ -45,18 +49,32 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
     // The reason of a workload alternates during one failure, but a new reason of a machine or a backup is a new failure.
     const key =
       formatRef(root.object) + (isInfrastructure(root) || isBackupProblem(root) ? ` ${root.cause.reason}` : '')
-    if (!findings.has(key)) findings.set(key, { ...root, others: [] })
-    if (formatRef(root.object) === formatRef(object)) continue
-    findings.get(key)?.others.push(formatRef(object))
+    const finding: Finding = findings.get(key) ?? { ...root, others: [] }
+    findings.set(key, finding)
+    if (formatRef(root.object) === formatRef(object)) {
+      const otherCauses = [...(finding.otherCauses ?? []), cause]
+      if (cause !== finding.cause && !isInfrastructure(root)) findings.set(key, { ...finding, otherCauses })
+      continue
+    }
+    finding.others.push(formatRef(object))
     unsettled.add(formatRef(object))
   }
   return {
+    report,
     findings,
     /** Whether an object without a finding of its own cannot be called healthy yet. */
     isUnsettled: (object: string): boolean => storeOutage !== undefined || unsettled.has(object),
     isStoreDown: storeOutage !== undefined,
     isControlPlaneWorking: !storeOutage && withReason('NoLeader', 'StoreFull').length === 0,
   }
+}
+
+/** A replica on a failed machine must not hide the replicas that fail by themselves. */
+function preferOwnCauses(problem: Problem, isOwnCause: (problem: Problem, cause: Cause) => boolean): Problem {
+  if (problem.otherCauses === undefined) return problem
+  const ownCauses = [problem.cause, ...problem.otherCauses].filter((cause) => isOwnCause(problem, cause))
+  const [cause = problem.cause, ...otherCauses] = ownCauses
+  return { ...problem, cause, otherCauses }
 }
 
 /** Whether the second problem follows from the first, although the diagnosis lists it with a cause of its own. */

@@ -1,6 +1,6 @@
 /** Encodes messages as the requests that each kind of receiver accepts. */
 import type { NotificationReceiver } from '../../crds/notification/receiver.ts'
-import { type Message, textOf } from './message.ts'
+import { listAlerts, type Message, textOf } from './message.ts'
 import type { Payload } from './webhook.ts'
 
 /** Discord accepts 2,000 characters, which is the least among the services that accept Slack's format. */
@@ -26,14 +26,14 @@ function toSlack(message: Message): object {
 }
 
 /** The labels identify an alert, so a resolution has those of its problem. */
-function toAlert(message: Message, receiver: string): object {
-  const { type, reason: alertname, object, summary, since, time } = message
-  return {
-    labels: { alertname, object, severity: since ? 'critical' : 'info', source: 'flotilla', receiver },
+function toAlerts(message: Message, receiver: string): object[] {
+  const { type, fleet, object, summary, since, time } = message
+  return listAlerts(message).map((labels) => ({
+    labels: { ...labels, fleet, object, severity: since ? 'critical' : 'info', source: 'flotilla', receiver },
     annotations: { summary: `${object} ${summary}`, description: textOf(message) },
     startsAt: since ?? time,
     endsAt: type === 'resolved' ? time : new Date(Date.now() + ALERT_LIFETIME_MS).toISOString(),
-  }
+  }))
 }
 
 /** Only Alertmanager takes more than one message. */
@@ -41,10 +41,10 @@ export function toPayload({ metadata: { name }, spec }: NotificationReceiver, qu
   const messages = queued.map((each) => (spec.includeLogs ? each : { ...each, log: undefined }))
   const message = messages[0] as Message
   const asJson = (value: object) => ({ headers: JSON_HEADERS, body: JSON.stringify(value) })
-  if (spec.format === 'json') return asJson({ ...message, receiver: name, text: textOf(message) })
-  if (spec.format === 'slack') return asJson(toSlack(message))
+  if (spec.format === 'json') return asJson({ ...message, alerts: undefined, receiver: name, text: textOf(message) })
+  if (spec.format === 'slack') return { ...asJson(toSlack(message)), isChat: true }
   if (spec.format === 'alertmanager')
-    return { ...asJson(messages.map((each) => toAlert(each, name))), defaultPath: '/api/v2/alerts' }
+    return { ...asJson(messages.flatMap((each) => toAlerts(each, name))), defaultPath: '/api/v2/alerts' }
   const title = `Flotilla ${message.type}: ${message.object}`.replace(/[^ -~]/g, '?')
   const headers = {
     'content-type': 'text/plain; charset=utf-8',

@@ -7,14 +7,30 @@ import type { Evidence, RecentChange } from '../../lib/diagnosis/evidence.ts'
 import { formatRef } from '../../lib/diagnosis/report.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import type { Finding } from './findings.ts'
+import type { RepeatReason } from './repeats.ts'
 
 type Texts = Record<'object' | 'summary' | 'reason', string> &
   Partial<Record<'id' | 'since' | 'cause' | 'change' | 'undo' | 'affected', string | undefined>>
 
+/** The labels that distinguish the alerts of one object in Alertmanager. */
+interface AlertLabels {
+  readonly alertname: string
+  readonly escalation?: string
+  readonly part?: string
+}
+
 export interface Message extends Readonly<Texts> {
-  readonly type: 'problem' | 'resolved' | 'update' | 'test'
+  readonly type: 'problem' | 'resolved' | 'update' | 'summary' | 'test'
   readonly time: string
   readonly log?: readonly string[] | undefined
+  /** Set on delivery. */
+  readonly fleet?: string | undefined
+  /** Why a problem is sent again. */
+  readonly repeat?: RepeatReason
+  /** The lines of a summary. */
+  readonly items?: readonly string[]
+  /** Defaults to one alert that is named after the reason. */
+  readonly alerts?: readonly AlertLabels[] | undefined
 }
 
 /** A halted update is not among these, because the diagnosis reports it as a problem. */
@@ -23,11 +39,17 @@ export const UPDATE_RESULTS: ReadonlyMap<string | undefined, string> = new Map([
   ['Incomplete', 'has finished its update, but not on every machine'],
   ['RolledBack', 'has rolled back its update'],
 ])
+const REPEAT_LABELS: Readonly<Record<RepeatReason, string>> = {
+  worse: 'worse',
+  'new-cause': 'new cause',
+  reminder: 'still open',
+}
+const MAX_ALERTS = 8
 const MAX_LINE_LENGTH = 400
 const RECENT_CREATION_MS = 15 * 60_000
 
 /** One bounded line without control characters, direction overrides or split surrogate pairs. */
-function toLine(text: string): string {
+export function toLine(text: string): string {
   const line = stripVTControlCharacters(text.slice(0, MAX_LINE_LENGTH)).replace(/[\p{C}\p{Zl}\p{Zp}]/gu, ' ')
   return text.length > MAX_LINE_LENGTH ? `${line}…` : line
 }
@@ -68,8 +90,21 @@ function undoCommand({ object, action, canUndo, time }: RecentChange, finding: F
   return isNew && !kind.startsWith('PersistentVolume') ? command : undefined
 }
 
-export function describeResolution({ id, object, reason, since }: Message): Message {
-  return createMessage('resolved', { id, object, summary: `no longer has the problem ${reason}`, reason, since })
+export function listAlerts({ alerts, reason }: Message): readonly AlertLabels[] {
+  return alerts ?? [{ alertname: reason }]
+}
+
+/** Alertmanager notifies only of new labels, so an escalation adds an alert. The earlier ones keep firing. */
+export function describeRepeat(previous: Message, current: Message, repeat: RepeatReason): Message {
+  const alerts = [...listAlerts(previous)]
+  const escalation = String(Number(alerts.at(-1)?.escalation ?? 0) + 1)
+  if (repeat !== 'reminder') alerts.push({ alertname: current.reason, escalation })
+  return { ...current, id: previous.id, since: previous.since, repeat, alerts: alerts.slice(-MAX_ALERTS) }
+}
+
+export function describeResolution({ id, object, reason, since, alerts }: Message): Message {
+  const summary = `no longer has the problem ${reason}`
+  return { ...createMessage('resolved', { id, object, summary, reason, since }), alerts }
 }
 
 export function describeUpdate({ metadata, status: { phase, haltedReason, conditions } = {} }: UpdatePolicy): Message {
@@ -81,11 +116,11 @@ export function describeUpdate({ metadata, status: { phase, haltedReason, condit
 /** The most important lines come first, because some formats cut the end. */
 export function textOf(message: Message): string {
   const { type, object, summary, reason, cause, change, undo, since, time, affected, log = [] } = message
+  const { fleet, repeat, items = [] } = message
   const times = type === 'problem' ? { since, details: `flotilla why ${object}` } : { since, at: time }
-  const facts = Object.entries({ cause, 'last change': change, 'to undo it': undo, ...times, 'also affects': affected })
-  const lines = facts.flatMap(([label, text]) => (text ? `${label}: ${text}` : []))
+  const facts = { fleet, cause, 'last change': change, 'to undo it': undo, ...times, 'also affects': affected }
+  const lines = Object.entries(facts).flatMap(([label, text]) => (text ? `${label}: ${text}` : []))
   const suffix = type === 'problem' && !summary.includes(reason) ? ` (${reason})` : ''
-  return [`${type.toUpperCase()}: ${object} ${summary}${suffix}`, ...lines, ...log.map((line) => `| ${line}`)].join(
-    '\n',
-  )
+  const heading = repeat ? `PROBLEM (${REPEAT_LABELS[repeat]})` : type.toUpperCase()
+  return [`${heading}: ${object} ${summary}${suffix}`, ...lines, ...items, ...log.map((line) => `| ${line}`)].join('\n')
 }

@@ -35,6 +35,7 @@ export async function run(deps: NotifierDeps, signal: AbortSignal): Promise<void
       senders.set(receiver.metadata.uid, sender)
       sender.update(receiver, observation)
     }
+    if (observation.isControlPlaneWorking) sendHeartbeats([...senders.values()])
     const pollMs = Math.min(...receivers.map(({ spec }) => durationOr(spec.after, 0))) / POLL.timesPerDelay
     return { requeueAfterMs: Math.max(POLL.minMs, Math.min(POLL.maxMs, pollMs)) }
   }
@@ -43,6 +44,12 @@ export async function run(deps: NotifierDeps, signal: AbortSignal): Promise<void
   const subscribe = (deliver: () => void) => registry.feed.cache(UpdatePolicy).watchers.add({ deliver }, undefined)
   await runReconciler({ name: 'notifications', log, watch, subscribe, debounceMs: 500, reconcile }, signal)
   await Promise.all([...senders.values()].map((sender) => sender.stop()))
+}
+
+/** One working receiver reports the failures of the others. Without one, only a missing heartbeat reaches the owner. */
+function sendHeartbeats(senders: readonly Sender[]): void {
+  if (!senders.some((sender) => sender.canDeliver)) return
+  for (const sender of senders) void sender.sendHeartbeat()
 }
 
 /** Unlike the controllers' election, this keeps the leader while the store is down, so that the outage is sent. */

@@ -3,6 +3,7 @@ import type { UpdatePolicy } from '../../crds/index.ts'
 import { formatRef } from '../../lib/diagnosis/report.ts'
 import { type Finding, isInfrastructure, type Observation } from './findings.ts'
 import { type Message, UPDATE_RESULTS } from './message.ts'
+import type { Baseline } from './repeats.ts'
 
 /** One root cause over time. Times are Unix milliseconds, because another server may continue from them. */
 export interface Incident {
@@ -14,6 +15,8 @@ export interface Incident {
   readonly resolutions: number
   /** Set from the problem message until the resolved message. */
   message?: Message
+  /** Set together with `message`, except by 0.3.0. */
+  baseline?: Baseline
 }
 
 const MAX_INCIDENTS = 500

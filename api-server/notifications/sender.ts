@@ -1,7 +1,7 @@
 /** Fills and delivers one receiver's queue in the background, so that a slow receiver delays nothing else. */
+import { createHash } from 'node:crypto'
 import type { Logger } from 'pino'
-import { Secret, UpdatePolicy } from '../../crds/index.ts'
-import { durationOr } from '../../crds/kind/duration.ts'
+import { Namespace, Secret, UpdatePolicy } from '../../crds/index.ts'
 import { type NotificationReceiver, urlSecretOf } from '../../crds/notification/receiver.ts'
 import { gatherEvidence } from '../../lib/diagnosis/evidence.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
@@ -9,10 +9,12 @@ import { withDeadline } from '../../lib/time/deadline.ts'
 import type { DiagnosisService } from '../diagnosis/diagnosis-service.ts'
 import type { AgentProxy } from '../http/subresources/agent-proxy.ts'
 import type { Registry } from '../registry/registry.ts'
+import { enqueueDueMessages } from './enqueue.ts'
 import type { Observation } from './findings.ts'
 import { toPayload } from './formats.ts'
-import { createMessage, describeProblem, describeResolution, describeUpdate, type Message } from './message.ts'
-import { planIncidents, planUpdates } from './plan.ts'
+import { createMessage, type Message } from './message.ts'
+import { Outbox } from './outbox.ts'
+import type { Outcome } from './responses.ts'
 import { loadState, type State, saveState } from './state.ts'
 import { list, read, readEvidence, withStoreTimeout } from './storage.ts'
 import { callWebhook } from './webhook.ts'
@@ -26,46 +28,60 @@ export interface NotifierDeps {
   readonly log: Logger
 }
 
-const MAX_QUEUED = 100
 /** A long queue is sent in batches, between which problems are observed and tests are sent. */
 const BATCH_SIZE = 10
-const BACKOFF = { firstMs: 1_000, maxMs: 60_000, maxRequestedMs: 3_600_000 }
-const REPEAT_MS = { alerts: 60_000, heartbeat: 50_000, failedHeartbeat: 15_000 }
+const HEARTBEAT = { intervalMs: 50_000, retryMs: 15_000 }
+/** Slack accepts one message per second. */
+const SLACK_INTERVAL_MS = 1_000
+const LOG_LINES = 5
 
 export class Sender {
   readonly #deps: NotifierDeps
   readonly #state: State
+  readonly #outbox: Outbox
   readonly #abort = new AbortController()
-  /** The URLs with their monotonic due times, which a change of the settings resets. */
-  #target = { settings: '', url: '', heartbeatUrl: '', failures: 0, deliveryMs: 0, alertsMs: 0, heartbeatMs: 0 }
+  /** The settings of the current pass. */
+  #receiver: NotificationReceiver
+  #urls = { url: '', heartbeatUrl: '' }
+  /** Monotonic. */
+  #nextHeartbeatMs = 0
   #saved = ''
   #pass: Promise<void> | undefined
+  #hasPassFailed = false
   #isStopping = false
 
   constructor(deps: NotifierDeps, receiver: NotificationReceiver) {
     this.#deps = deps
+    this.#receiver = receiver
     this.#state = loadState(deps.registry, receiver)
+    const log = deps.log.child({ receiver: receiver.metadata.name })
+    this.#outbox = new Outbox(this.#state, (messages) => this.#post(messages), log)
+  }
+
+  /** False from a failed delivery until the next successful one. */
+  get canDeliver(): boolean {
+    return !this.#state.deliveryError && !this.#hasPassFailed
   }
 
   /** Starts a pass, unless the last one is still running. */
   update(receiver: NotificationReceiver, observation: Observation): void {
-    const { data } = read<Secret>(this.#deps.registry, { kind: Secret, ...urlSecretOf(receiver.metadata.name) }) ?? {}
-    const decode = (key: string) =>
-      Buffer.from(data?.[key] ?? '', 'base64')
-        .toString()
-        .trim()
-    const urls = { url: decode('url'), heartbeatUrl: decode('heartbeatUrl') }
-    const settings = JSON.stringify([receiver.spec, urls])
-    if (settings !== this.#target.settings) {
-      if (this.#target.settings) this.#state.deliveryError = undefined
-      this.#target = { settings, ...urls, failures: 0, deliveryMs: 0, alertsMs: 0, heartbeatMs: 0 }
-    }
-    if (!urls.url) this.#state.deliveryError = 'its Secret has no URL; repeat "flotilla notify add"'
-    if (!urls.heartbeatUrl) this.#state.heartbeatError = undefined
-    else if (observation.isControlPlaneWorking) void this.#sendHeartbeat()
-    this.#pass ??= this.#runPass(receiver, observation)
-      .catch((err: unknown) => this.#deps.log.error({ err }, 'failed to send notifications, will retry'))
+    if (this.#pass) return
+    this.#configure(receiver)
+    this.#pass = this.#runPass(observation)
+      .catch((err: unknown) => {
+        this.#hasPassFailed = true
+        this.#deps.log.error({ err }, 'failed to send notifications, will retry')
+      })
       .finally(() => (this.#pass = undefined))
+  }
+
+  /** Calls the heartbeat URL if there is one and it is due. Never rejects. */
+  async sendHeartbeat(): Promise<void> {
+    const startMs = performance.now()
+    if (!this.#urls.heartbeatUrl || startMs < this.#nextHeartbeatMs) return
+    this.#nextHeartbeatMs = startMs + HEARTBEAT.intervalMs
+    this.#state.heartbeatError = (await callWebhook(this.#urls.heartbeatUrl, this.#abort.signal)).error
+    if (this.#state.heartbeatError) this.#nextHeartbeatMs = startMs + HEARTBEAT.retryMs
   }
 
   /** Lets a request finish, so that its message is not repeated after a restart. */
@@ -75,78 +91,88 @@ export class Sender {
     this.#abort.abort()
   }
 
-  async #runPass(receiver: NotificationReceiver, observation: Observation): Promise<void> {
-    const [state, target, { metadata, spec, status }] = [this.#state, this.#target, receiver]
-    // Delivery continues from memory while the store is down.
-    const save = async () => observation.isStoreDown || (await this.#save(receiver))
-    const isDue = () => !this.#isStopping && performance.now() >= target.deliveryMs
+  #configure(receiver: NotificationReceiver): void {
+    const { registry } = this.#deps
+    const state = this.#state
+    this.#receiver = receiver
+    this.#urls = readUrls(registry, receiver)
+    const settings = JSON.stringify([receiver.spec, this.#urls])
+    const settingsHash = createHash('sha256').update(settings).digest('hex')
+    if (state.settingsHash !== undefined && state.settingsHash !== settingsHash) {
+      state.deliveryError = undefined
+      this.#outbox.reset()
+      this.#nextHeartbeatMs = 0
+    }
+    state.settingsHash = settingsHash
+    state.fleetName = receiver.spec.fleetName ?? defaultFleetName(registry)
+    if (!this.#urls.url) state.deliveryError = 'its Secret has no URL; repeat "flotilla notify add"'
+    if (!this.#urls.heartbeatUrl) state.heartbeatError = undefined
+  }
+
+  async #runPass(observation: Observation): Promise<void> {
+    const state = this.#state
+    const outbox = this.#outbox
+    const { metadata, spec, status } = this.#receiver
     if (status?.requestedTest && status.requestedTest !== state.completedTest) {
       const texts = { object: `notificationreceiver/${metadata.name}`, summary: 'works', reason: 'NotificationTest' }
-      await this.#post(receiver, [createMessage('test', texts)])
+      await outbox.sendTest(createMessage('test', texts))
       state.completedTest = status.requestedTest
     }
-    await this.#enqueue(receiver, observation)
-    await save()
-    for (let count = 0; count < BATCH_SIZE && state.queue.length > 0 && isDue(); count++) {
-      if (await this.#post(receiver, state.queue.slice(0, 1))) state.queue.shift()
-      await save()
-      // Slack accepts one message per second.
-      if (spec.format === 'slack') await sleep(systemClock, 1_000, this.#abort.signal)
+    outbox.expireRejections()
+    await this.#enqueue(observation)
+    await this.#save(observation)
+    const delivered: Message[] = []
+    for (let count = 0; count < BATCH_SIZE && state.queue.length > 0 && outbox.isDue && !this.#isStopping; count++) {
+      delivered.push(...(await outbox.deliverNext()))
+      await this.#save(observation)
+      if (spec.format === 'slack') await sleep(systemClock, SLACK_INTERVAL_MS, this.#abort.signal)
     }
-    if (spec.format !== 'alertmanager' || state.queue.length > 0 || !isDue()) return
-    const firing = Object.values(state.incidents).flatMap(({ message }) => message ?? [])
-    if (performance.now() >= target.alertsMs && (firing.length === 0 || (await this.#post(receiver, firing))))
-      target.alertsMs = performance.now() + REPEAT_MS.alerts
+    if (spec.format === 'alertmanager' && !this.#isStopping) await outbox.repeatAlerts(delivered)
+    this.#hasPassFailed = false
   }
 
-  async #enqueue({ metadata, spec }: NotificationReceiver, observation: Observation): Promise<void> {
-    const [state, { registry, proxy }] = [this.#state, this.#deps]
-    const [findings, self] = [new Map(observation.findings), `notificationreceiver/${metadata.name}`]
+  async #enqueue(observation: Observation): Promise<void> {
+    const { registry, proxy, diagnosis } = this.#deps
+    const { metadata, spec } = this.#receiver
+    const findings = new Map(observation.findings)
+    const self = `notificationreceiver/${metadata.name}`
     // A receiver would learn of its own failure only after it has recovered.
     if (findings.get(self)?.cause.reason === 'DeliveryFailed') findings.delete(self)
-    const { updates, ended } = planUpdates(state.updates, list(registry, UpdatePolicy))
-    if (state.queue.length + ended.length <= MAX_QUEUED) {
-      state.updates = updates
-      state.queue.push(...ended.map(describeUpdate))
-    }
-    const options = { nowMs: Date.now(), afterMs: durationOr(spec.after, 0), room: MAX_QUEUED - state.queue.length }
-    const { incidents, opened, resolved } = planIncidents(state.incidents, { ...observation, findings }, options)
-    const readText = (path: string) => readEvidence(registry, proxy, path)
-    const problems = opened.map(async ([incident, finding]) => {
-      const evidence = await gatherEvidence(finding.cause, readText, spec.includeLogs ? 5 : 0)
-      incident.message = describeProblem(finding, evidence, incident.startMs)
-      return incident.message
+    const readText = (path: string): Promise<string> => readEvidence(registry, proxy, path)
+    await enqueueDueMessages(this.#state, {
+      spec,
+      observation: { ...observation, findings },
+      policies: list(registry, UpdatePolicy),
+      nowMs: Date.now(),
+      readEvidence: (cause) => gatherEvidence(cause, readText, spec.includeLogs ? LOG_LINES : 0),
+      readBackupAges: () => diagnosis.backupAges(),
     })
-    state.queue.push(...resolved.map(describeResolution), ...(await Promise.all(problems)))
-    state.incidents = incidents
   }
 
-  async #post(receiver: NotificationReceiver, messages: readonly Message[]): Promise<boolean> {
-    const target = this.#target
-    const { error, retryAfterMs = 0 } = await callWebhook(target.url, this.#abort.signal, toPayload(receiver, messages))
-    this.#state.deliveryError = error
-    const backoffMs = Math.min(BACKOFF.firstMs * 2 ** target.failures, BACKOFF.maxMs)
-    target.failures = error ? target.failures + 1 : 0
-    target.deliveryMs = error
-      ? performance.now() + Math.max(backoffMs, Math.min(retryAfterMs, BACKOFF.maxRequestedMs))
-      : 0
-    return error === ''
+  #post(messages: readonly Message[]): Promise<Outcome> {
+    const named = messages.map((message) => ({ ...message, fleet: this.#state.fleetName }))
+    return callWebhook(this.#urls.url, this.#abort.signal, toPayload(this.#receiver, named))
   }
 
-  async #sendHeartbeat(): Promise<void> {
-    const [target, startMs] = [this.#target, performance.now()]
-    if (startMs < target.heartbeatMs) return
-    target.heartbeatMs = startMs + REPEAT_MS.heartbeat
-    this.#state.heartbeatError = (await callWebhook(target.heartbeatUrl, this.#abort.signal)).error
-    if (this.#state.heartbeatError) target.heartbeatMs = startMs + REPEAT_MS.failedHeartbeat
-  }
-
-  async #save(receiver: NotificationReceiver): Promise<void> {
+  /** While the store is down, delivery continues from memory. */
+  async #save({ isStoreDown }: Observation): Promise<void> {
     const encoded = JSON.stringify(this.#state)
-    if (encoded === this.#saved || this.#abort.signal.aborted) return
-    await withStoreTimeout(() => saveState(this.#deps.registry, receiver, this.#state)).then(
+    if (isStoreDown || encoded === this.#saved || this.#abort.signal.aborted) return
+    await withStoreTimeout(() => saveState(this.#deps.registry, this.#receiver, this.#state)).then(
       () => (this.#saved = encoded),
       (err: unknown) => this.#deps.log.warn({ err }, 'failed to save the state of notifications, will retry'),
     )
   }
+}
+
+function readUrls(registry: Registry, { metadata }: NotificationReceiver): Record<'url' | 'heartbeatUrl', string> {
+  const { data = {} } = read<Secret>(registry, { kind: Secret, ...urlSecretOf(metadata.name) }) ?? {}
+  const decode = (encoded = ''): string => Buffer.from(encoded, 'base64').toString().trim()
+  return { url: decode(data.url), heartbeatUrl: decode(data.heartbeatUrl) }
+}
+
+/** By Kubernetes' convention, the UID of kube-system identifies a cluster. It outlasts every server and CA. */
+function defaultFleetName(registry: Registry): string {
+  const { uid = '' } = read(registry, { kind: Namespace, namespace: undefined, name: 'kube-system' })?.metadata ?? {}
+  return `fleet-${uid.slice(0, 8)}`
 }

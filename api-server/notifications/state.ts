@@ -9,10 +9,26 @@ import type { Message } from './message.ts'
 import type { Incident } from './plan.ts'
 import { put, read } from './storage.ts'
 
+interface Rejection {
+  readonly message: Message
+  readonly error: string
+  readonly atMs: number
+}
+
 export interface State {
   incidents: Readonly<Record<string, Incident>>
   updates: Readonly<Record<string, string>>
   readonly queue: Message[]
+  /** The messages that were taken out of the queue, oldest first. */
+  rejected: readonly Rejection[]
+  /** The resolutions that are still repeated to Alertmanager. */
+  resolutions: readonly Message[]
+  /** When the last weekly summary was queued. */
+  summaryMs?: number | undefined
+  fleetName?: string
+  /** Identifies the spec and the URLs that the errors apply to. */
+  settingsHash?: string
+  isUrlRevoked?: boolean
   /** Empty after a success, and absent before the first request. */
   deliveryError?: string | undefined
   heartbeatError?: string | undefined
@@ -21,13 +37,17 @@ export interface State {
 
 const locate = (uid = '') => ({ kind: Secret, namespace: 'kube-system', name: `flotilla-notifications-${uid}` })
 
-/** A missing or damaged state counts as empty. */
+export function createState(): State {
+  return { incidents: {}, updates: {}, queue: [], rejected: [], resolutions: [] }
+}
+
+/** A missing or damaged state counts as empty. That of an older release lacks some fields. */
 export function loadState(registry: Registry, { metadata }: NotificationReceiver): State {
   try {
     const stored = Buffer.from(read<Secret>(registry, locate(metadata.uid))?.data?.state ?? '', 'base64')
-    return JSON.parse(gunzipSync(stored).toString())
+    return { ...createState(), ...JSON.parse(gunzipSync(stored).toString()) }
   } catch {
-    return { incidents: {}, updates: {}, queue: [] }
+    return createState()
   }
 }
 
@@ -40,13 +60,21 @@ export async function saveState(registry: Registry, receiver: NotificationReceiv
   const withStatus = (current: ApiObject): ApiObject => {
     const { status } = current as NotificationReceiver
     const conditions = setCondition(status?.conditions, { type: 'Ready', ...readinessOf(state) }, new Date())
-    const { queue, completedTest = '' } = state
-    return { ...current, status: { ...status, queued: queue.length, completedTest, conditions } }
+    const { queue, fleetName, completedTest = '' } = state
+    const rejected = state.rejected.map(({ message }) => `${message.type} ${message.object}`)
+    return { ...current, status: { ...status, fleetName, queued: queue.length, rejected, completedTest, conditions } }
   }
   await registry.update({ kind: NotificationReceiver, namespace: undefined, name }, withStatus, 'status')
 }
 
-function readinessOf({ deliveryError: error, heartbeatError }: State): Omit<NewCondition, 'type'> {
+function readinessOf({ deliveryError: error, heartbeatError, rejected }: State): Omit<NewCondition, 'type'> {
+  const rejection = rejected.at(-1)
+  if (rejection && (!error || error === rejection.error)) {
+    // The receiver gets this text too, so it quotes nothing of what was rejected.
+    const count = rejected.length === 1 ? 'a message' : `${rejected.length} messages`
+    const message = `it rejected ${count}: ${rejection.error}; run "flotilla status" to see all problems`
+    return { status: 'False', reason: 'MessageRejected', message }
+  }
   if (error) return { status: 'False', reason: 'DeliveryFailed', message: `cannot deliver a message: ${error}` }
   if (heartbeatError)
     return { status: 'False', reason: 'HeartbeatFailed', message: `cannot call the heartbeat URL: ${heartbeatError}` }

@@ -15,12 +15,20 @@ const Spec = z.strictObject({
   format: Format.default('json').describe('Format of the requests. Discord and Mattermost accept slack.'),
   after: z.string().default('1m').describe('How long a problem must last before it is sent, such as 90s or 5m.'),
   includeLogs: z.boolean().default(false).describe('If true, messages include the last log lines of the cause.'),
+  fleetName: z
+    .string()
+    .regex(/^[A-Za-z0-9][\w .-]{0,62}$/, 'must be up to 63 letters, digits, spaces, dots, hyphens and underscores')
+    .optional()
+    .describe('Name of the fleet in messages. Defaults to "fleet-" and the start of the UID of kube-system.'),
+  weeklySummary: z.boolean().optional().describe('If true, notices and the ages of backups are sent every 7 days.'),
 })
 const Status = z.strictObject({
+  fleetName: z.string().optional().describe('Name of the fleet in messages.'),
+  rejected: z.array(z.string()).optional().describe('Type and object of each recently rejected message.'),
   queued: z.int().optional().describe('Number of messages that are waiting for delivery.'),
   requestedTest: z.string().optional().describe('A client sets this to a new value to request a test message.'),
   completedTest: z.string().optional().describe('The last value of requestedTest whose result is in the conditions.'),
-  conditions: Conditions.optional().describe('Ready is False if the last message or heartbeat was not delivered.'),
+  conditions: Conditions.optional().describe('Ready is False if a message or the last heartbeat was not delivered.'),
 })
 
 export const NotificationReceiver = defineKind({
@@ -37,6 +45,7 @@ export const NotificationReceiver = defineKind({
     { name: 'Logs', type: 'boolean', jsonPath: '.spec.includeLogs', description: 'Whether log lines are sent.' },
     { name: 'Status', type: 'string', jsonPath: '.status.conditions[0].reason', description: 'The last result.' },
     { name: 'Queued', type: 'integer', jsonPath: '.status.queued', description: 'Number of waiting messages.' },
+    { name: 'Fleet', type: 'string', jsonPath: '.status.fleetName', description: 'Name of the fleet in messages.' },
     { name: 'Age', type: 'date', jsonPath: '.metadata.creationTimestamp', description: 'Time since creation.' },
   ],
   checkName: dnsLabel,

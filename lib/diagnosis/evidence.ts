@@ -12,6 +12,7 @@ export interface RecentChange {
   readonly time: string
   /** The changed fields; empty for a creation or a deletion. */
   readonly summary: string
+  /** False also for a change that is too old to be the likely cause. */
   readonly canUndo: boolean
 }
 
@@ -26,6 +27,8 @@ type ReadText = (path: string) => Promise<string>
 
 const MAX_LINE_LENGTH = 300
 const MAX_INPUTS = 8
+/** A bad edit of a nightly job takes a day to fail. */
+const MAX_CHANGE_AGE_MS = 48 * 3_600_000
 /** systemd's own messages about a failing unit, which are skipped, can outnumber the unit's. */
 const SYSTEMD_LINES = 10
 
@@ -38,7 +41,9 @@ export async function gatherEvidence(cause: Cause, readText: ReadText, lines = 5
   ])
   const found = changes.filter((change) => change !== undefined)
   const [change] = found.sort((a, b) => Date.parse(b.time) - Date.parse(a.time))
-  return { log, change }
+  const failedMs = cause.since ? Date.parse(cause.since) : Date.now()
+  const isOld = change !== undefined && failedMs - Date.parse(change.time) > MAX_CHANGE_AGE_MS
+  return { log, change: isOld ? { ...change, canUndo: false } : change }
 }
 
 async function readLog({ object, logPath }: Cause, readText: ReadText, count: number): Promise<string[]> {

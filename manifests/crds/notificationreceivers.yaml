@@ -38,6 +38,10 @@ spec:
           type: integer
           jsonPath: .status.queued
           description: Number of waiting messages.
+        - name: Fleet
+          type: string
+          jsonPath: .status.fleetName
+          description: Name of the fleet in messages.
         - name: Age
           type: date
           jsonPath: .metadata.creationTimestamp
@@ -78,10 +82,25 @@ spec:
                   default: false
                   description: If true, messages include the last log lines of the cause.
                   type: boolean
+                fleetName:
+                  description: Name of the fleet in messages. Defaults to "fleet-" and the start of the UID of kube-system.
+                  type: string
+                  pattern: ^[A-Za-z0-9][\w .-]{0,62}$
+                weeklySummary:
+                  description: If true, notices and the ages of backups are sent every 7 days.
+                  type: boolean
             status:
               description: Most recently observed state of the object.
               type: object
               properties:
+                fleetName:
+                  description: Name of the fleet in messages.
+                  type: string
+                rejected:
+                  description: Type and object of each recently rejected message.
+                  type: array
+                  items:
+                    type: string
                 queued:
                   description: Number of messages that are waiting for delivery.
                   type: integer
@@ -93,7 +112,7 @@ spec:
                   description: The last value of requestedTest whose result is in the conditions.
                   type: string
                 conditions:
-                  description: Ready is False if the last message or heartbeat was not delivered.
+                  description: Ready is False if a message or the last heartbeat was not delivered.
                   type: array
                   items:
                     type: object

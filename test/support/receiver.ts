@@ -15,7 +15,7 @@ export async function startReceiver() {
   const requests: { method: string; headers: IncomingHttpHeaders; body: string; isAccepted: boolean }[] = []
   const server = createServer((request, response) => {
     const record = (body: string) => {
-      receiver.respond(response)
+      receiver.respond(response, body)
       const isAccepted = response.writableEnded && response.statusCode < 300
       requests.push({ method: request.method ?? '', headers: request.headers, body, isAccepted })
     }
@@ -34,7 +34,7 @@ export async function startReceiver() {
   const receiver = {
     url,
     requests,
-    respond: (response: ServerResponse): unknown => response.end(),
+    respond: (response: ServerResponse, _body: string): unknown => response.end(),
     /** The accepted messages of the json format. */
     messages,
     /** The types of the messages whose subject is the object. */

@@ -10,5 +10,6 @@ export function assessReceiver(receiver: Readonly<NotificationReceiver>, view: V
   if (ready?.status !== 'False') return toBriefAssessment(receiver, 'has no failed request', HEALTHY)
   const failure = failed(receiver, ready.reason, ready.message, { since: ready.lastTransitionTime, inputs: [] })
   const next = [`flotilla notify test ${receiver.metadata.name}`, 'to replace its URLs, repeat "flotilla notify add"']
-  return toBriefAssessment(receiver, 'is failing', afterGrace(failure, APPLY_GRACE_MS, view), next)
+  const assessment = toBriefAssessment(receiver, 'is failing', afterGrace(failure, APPLY_GRACE_MS, view), next)
+  return { ...assessment, because: (receiver.status?.rejected ?? []).map((message) => `rejected: ${message}`) }
 }

@@ -15,16 +15,18 @@ export function addNotifyCommands(program: Command, io: Io): void {
       })
   const formats = ['json', 'slack', 'ntfy', 'alertmanager']
   add('add', 'add a receiver, or replace all settings of an existing one', [
-    'FLOTILLA_NOTIFY_URL=$(cat webhook.txt) flotilla notify add chat --format slack',
+    'FLOTILLA_NOTIFY_URL=$(cat webhook.txt) flotilla notify add chat --format slack --fleet-name production',
     'flotilla notify add phone --format ntfy --url https://ntfy.sh/TOPIC --heartbeat-url https://hc-ping.com/UUID',
   ])
     .option('--url <url>', 'where to send messages (default: $FLOTILLA_NOTIFY_URL)')
     .addOption(new Option('--format <format>', 'format of the requests').choices(formats).default('json'))
     .option('--after <duration>', 'how long a problem must last before it is sent', '1m')
+    .option('--fleet-name <name>', 'name of this fleet in messages (default: "fleet-" and a unique ID)')
+    .option('--weekly-summary', 'send the notices and the age of each backup, now and every 7 days')
     .option('--include-logs', 'include the last log lines, which may contain secrets')
     .option(
       '--heartbeat-url <url>',
-      'called every minute while the control plane works (default: $FLOTILLA_HEARTBEAT_URL)',
+      'called every minute while problems can be detected and delivered (default: $FLOTILLA_HEARTBEAT_URL)',
     )
   withExamples(withKubeconfig(notify.command('list')), ['flotilla notify list'])
     .description('list the receivers with the results of their last requests')

@@ -13,6 +13,8 @@ import { SECRETS } from '../ingress/objects.ts'
 type AddOptions = receivers.NotificationReceiver['spec'] & { readonly url?: string; readonly heartbeatUrl?: string }
 
 const contentType = 'application/merge-patch+json'
+/** An older server must reject the settings that it would ignore. */
+const query = { fieldValidation: 'Strict' }
 /** Long enough for another server to take over. */
 const TEST_TIMEOUT_MS = 90_000
 
@@ -27,16 +29,23 @@ function encodeUrl(source: string, text: string): string {
 }
 
 export async function add({ api, io, out, signal }: Session, name: string, options: AddOptions): Promise<void> {
-  const write = async (type: ResourceType, path: string, body: ApiObject) =>
-    (await api.request('PATCH', path, { body, contentType, signal }).catch(ignoreApiError(404))) ??
-    (await api.request('POST', collectionPath(type, body.metadata.namespace), { body, signal }))
+  const write = async (type: ResourceType, path: string, body: ApiObject, patch: object = body) =>
+    (await api.request('PATCH', path, { body: patch, contentType, query, signal }).catch(ignoreApiError(404))) ??
+    (await api.request('POST', collectionPath(type, body.metadata.namespace), { body, query, signal }))
+  const { fleetName, weeklySummary } = options
   const { format, after, includeLogs = false, heartbeatUrl: heartbeat = io.env.FLOTILLA_HEARTBEAT_URL } = options
   const url = encodeUrl('--url or FLOTILLA_NOTIFY_URL', options.url ?? io.env.FLOTILLA_NOTIFY_URL ?? '')
   const data = { url, heartbeatUrl: heartbeat ? encodeUrl('--heartbeat-url or FLOTILLA_HEARTBEAT_URL', heartbeat) : '' }
   const { apiVersion, kind } = receivers.NotificationReceiver
   // The receiver comes first, so that a caller who may write only Secrets changes nothing.
-  const receiver = { apiVersion, kind, metadata: { name }, spec: { format, after, includeLogs } }
-  const { code, value } = await write(RECEIVERS, pathOf(name), receiver)
+  const receiver = {
+    apiVersion,
+    kind,
+    metadata: { name },
+    spec: { format, after, includeLogs, fleetName, weeklySummary },
+  }
+  const patch = { spec: { ...receiver.spec, fleetName: fleetName ?? null, weeklySummary: weeklySummary ?? null } }
+  const { code, value } = await write(RECEIVERS, pathOf(name), receiver, patch)
   const ownerReferences = [{ apiVersion, kind, name, uid: (value as ApiObject).metadata.uid ?? '' }]
   const metadata = { ...receivers.urlSecretOf(name), ownerReferences }
   const secret = { apiVersion: 'v1', kind: 'Secret', metadata, type: receivers.RECEIVER_SECRET_TYPE, data }

@@ -48,6 +48,7 @@ alertmanager('an alert fires, is repeated and is resolved', async () => {
   await breakIngress(server)
   const { labels, endsAt } = await eventually('the alert', () => alertOf(INGRESS))
   assert.is(labels.alertname, 'ClassNotFound')
+  assert.match(labels.fleet ?? '', /^fleet-[0-9a-f]{8}$/)
   await eventually('its repetition', async () => ((await alertOf(INGRESS))?.endsAt ?? '') > endsAt)
   await run(server, 'delete ingress shop')
   await eventually('its resolution', async () => (await alertOf(INGRESS)) === undefined)
@@ -136,6 +137,25 @@ test('the heartbeat needs the controllers, and only administrators configure rec
   heartbeat.respond = (response) => response.end('OK')
   await eventually('the recovery', () => receiver.about('notificationreceiver/hook').includes('resolved'))
   assert.is(heartbeat.requests[0]?.method, 'GET')
+})
+
+test('the heartbeat stops while no receiver accepts problems', async () => {
+  await using server = await startProduct(['server'])
+  await using dead = await startReceiver()
+  await using working = await startReceiver()
+  await using heartbeat = await startReceiver()
+  dead.respond = (response) => response.writeHead(404).end()
+  const discord = ['--format', 'slack', '--url', new URL('/api/webhooks/1/token/slack', dead.url).href]
+  const status = async () => (await runCommand(['status'], server)).stdout
+  await eventually('the missing leader', async () => (await status()).includes('controlplane/leader'))
+  await dead.addTo(server, 'dead', ...discord, '--after', '1s', '--heartbeat-url', heartbeat.url)
+  await eventually('the failure', async () => (await status()).includes('create a new webhook'))
+  await using _controllers = await startFlotilla(['controllers', '--kubeconfig', server.kubeconfig], server.kubeconfig)
+  await eventually('the queued resolution', async () => /DeliveryFailed +2 /.test(await run(server, 'notify list')))
+  assert.equal([heartbeat.requests.length, dead.requests.length], [0, 1])
+  assert.match(dead.requests[0]?.headers['user-agent'] ?? '', /^DiscordBot \(https:\S+, [\d.]+\)$/)
+  await working.addTo(server, 'working', '--after', '1s')
+  await eventually('the heartbeat', () => heartbeat.requests.length > 0)
 })
 
 test('finished, halted and rolled-back updates are sent', async () => {

@@ -85,4 +85,20 @@ test('a test message reports a redirect or a success, and bad input changes noth
   assert.match((await flotilla('get secret flotilla-receiver-hook -n kube-system')).stderr, 'not found')
 })
 
+test('a rejected message is reported and can be sent again, and every message names the fleet', async () => {
+  receiver.respond = (response, body) => response.writeHead(body.includes(INGRESS) ? 400 : 200).end()
+  await receiver.addTo(target(), 'hook', '--after', '0s', '--fleet-name', 'production', '--weekly-summary')
+  const find = (reason: string) => eventually(reason, () => receiver.messages().find((each) => each.reason === reason))
+  assert.match((await find('WeeklySummary')).text, /\nfleet: production\n.*\nbackup: controlplane\/backup /s)
+  await flotilla('apply -f -', listOf([ingress('shop', 'shop', { ingressClassName: 'missing' })]))
+  await find('MessageRejected')
+  assert.is(receiver.requests.filter(({ isAccepted }) => !isAccepted).length, 1)
+  assert.match((await flotilla('why notificationreceiver/hook')).stdout, `rejected: problem ${INGRESS}`)
+  await restart()
+  receiver.respond = (response) => response.end()
+  await receiver.addTo(target(), 'hook', '--after', '0s')
+  assert.match((await find('ClassNotFound')).fleet ?? '', /^fleet-[0-9a-f]{8}$/)
+  assert.equal(receiver.about('fleet'), ['summary'])
+})
+
 test.run()
