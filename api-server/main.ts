@@ -42,6 +42,7 @@ import {
   startAnnouncing,
 } from './reconcilers/endpoint-reconciler.ts'
 import { startReachabilityProbes } from './reconcilers/reachability.ts'
+import { deleteServerLeases } from './reconcilers/removed-servers.ts'
 import { startRootCaPublisher } from './reconcilers/root-ca-publisher.ts'
 import { startTokenSecrets } from './reconcilers/token-secrets.ts'
 import { startInBackground } from './registry/reconciler.ts'
@@ -243,12 +244,17 @@ async function openEncryptedStore(
 }
 
 async function announce(
-  { advertise, advertiseHost, dataDir, log }: ApiServerOptions,
+  { advertise, advertiseHost, controlPlane, dataDir, log }: ApiServerOptions,
   registry: Registry,
   pki: Pki,
   addresses: readonly Address[],
   urls: readonly string[],
 ): Promise<Cleanup> {
+  controlPlane?.onHostRemoved((host) =>
+    deleteServerLeases(registry, host).catch((err: unknown) =>
+      log.warn({ err, host }, 'failed to delete the Leases of a removed server; they stay until they expire'),
+    ),
+  )
   const authority = () => pki.caHash
   if (advertise !== undefined)
     return startAnnouncing(registry, { host: advertise, url: urls[0] ?? '', authority, dataDir }, log)

@@ -5,7 +5,8 @@ import { Machine, Unit, VolumeTransfer } from '../../crds/index.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { DrainRequest } from '../../crds/machine/drain-fields.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
-import type { ResourceAttributes } from './authorize.ts'
+import { MEMBERS_PATH } from '../../lib/server-api/control-plane.ts'
+import type { Attributes, ResourceAttributes } from './authorize.ts'
 import type { Authorizer } from './rbac/authorizer.ts'
 
 const CREATE_TRANSFERS = { verb: 'create', group: VolumeTransfer.group, resource: VolumeTransfer.plural }
@@ -34,12 +35,15 @@ export function drainRequestGuard(
     }
     if (spec?.drain && !sameJson(spec.drain, previous?.spec?.drain)) authorize('spec.drain', spec.drain)
     if (previous && !sameJson(status?.drain, previous.status?.drain))
-      authorize('status.drain', { remove: true, moveVolumes: true })
+      authorize('status.drain', { remove: true, moveVolumes: true, etcdMember: previous.spec?.drain?.etcdMember })
   }
 }
 
-function requiredPermissions(name: string, request: Omit<DrainRequest, 'id'>): ResourceAttributes[] {
-  const removal = request.remove ? [{ verb: 'delete', group: Machine.group, resource: Machine.plural, name }] : []
+function requiredPermissions(name: string, request: Omit<DrainRequest, 'id'>): Attributes[] {
+  const removal: Attributes[] = request.remove
+    ? [{ verb: 'delete', group: Machine.group, resource: Machine.plural, name }]
+    : []
+  if (request.etcdMember) removal.push({ verb: 'delete', path: `${MEMBERS_PATH}/${request.etcdMember}` })
   if (!request.moveVolumes) return removal
   // A new object has not been validated yet.
   if (!Array.isArray(request.allowedVolumes)) return [...removal, CREATE_TRANSFERS, UPDATE_UNITS]

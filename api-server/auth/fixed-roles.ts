@@ -14,7 +14,7 @@ import {
   machineOf,
 } from '../../crds/access/identity.ts'
 import { TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
-import { CONTROL_PLANE_PATH } from '../../lib/server-api/control-plane.ts'
+import { MEMBERS_PATH } from '../../lib/server-api/control-plane.ts'
 
 /** A check that needs the object; see `meetsCondition`. */
 export type Condition =
@@ -108,7 +108,11 @@ const CONTROLLERS: Role = {
     // Upgrades run a script on each machine. Creating Units already lets the controllers run code there as root.
     { verbs: ['create', 'get'], groups: [FLOTILLA], resources: ['machines'], subresources: ['exec'] },
   ],
-  paths: [...DISCOVERY_PATHS, { verbs: ['get'], paths: [`${CONTROL_PLANE_PATH}/members`] }],
+  paths: [
+    ...DISCOVERY_PATHS,
+    { verbs: ['get'], paths: [MEMBERS_PATH] },
+    { verbs: ['delete'], paths: [`${MEMBERS_PATH}/*`] },
+  ],
 }
 
 const CERTIFICATES = {

@@ -10,6 +10,7 @@ import {
   type ObjectReport,
 } from '../../lib/diagnosis/report.ts'
 import type { Condition, MemberReport } from '../../lib/server-api/control-plane.ts'
+import { displayName, isVoter } from '../../lib/server-api/membership.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { announcedStatuses } from '../reconcilers/endpoint-reconciler.ts'
@@ -42,6 +43,8 @@ type StoreFailure = ControlPlaneState['storeFailures'][number]
 const STORE_TIMEOUT_MS = 3_000
 /** Polling clients share one query of etcd's members. */
 const MEMBERS_CACHE_MS = 2_000
+/** A new member normally responds within a few seconds. */
+const JOIN_GRACE_SECONDS = 15
 const ALWAYS_COUNTED = [CONTROL_PLANE, 'Machine', 'UpdatePolicy', 'Unit', 'PersistentVolume']
 
 /** The checks include the controllers' rules, so they are loaded on first use. */
@@ -117,6 +120,15 @@ interface EtcdReport {
   readonly conditions: readonly Condition[]
 }
 
+function checkJoin(member: MemberReport): StoreFailure[] {
+  const { answers, observedSeconds = 0, peerUrls } = member
+  if (isVoter(member) || answers || observedSeconds < JOIN_GRACE_SECONDS) return []
+  const remedy = `check its firewall and join it again, or run "flotilla cluster remove ${displayName(member)}"`
+  return [
+    { reason: 'MemberNotStarted', message: `the server at ${peerUrls[0]} has not finished joining etcd: ${remedy}` },
+  ]
+}
+
 /** A member that is still joining is not a failure, and neither is a cluster too small to tolerate one. */
 function findMemberFailures({ members, conditions }: EtcdReport): StoreFailure[] {
   const [available, space] = ['Available', 'SpaceLeft'].map((name) => conditions.find(({ type }) => type === name))
@@ -124,6 +136,7 @@ function findMemberFailures({ members, conditions }: EtcdReport): StoreFailure[]
   const reason = available?.status === 'False' ? 'QuorumLost' : 'MemberUnreachable'
   return [
     ...(isDegraded ? [{ reason, message: `etcd: ${available?.message}` }] : []),
+    ...members.flatMap(checkJoin),
     ...(space?.status === 'False' ? [{ reason: 'StoreFull', message: space.message }] : []),
     ...members
       .filter(({ alarms }) => alarms.includes('CORRUPT'))

@@ -2,7 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import { limiter } from '../../lib/async/limiter.ts'
+import { hostOfMemberName } from '../../lib/diagnosis/report.ts'
 import type { Condition, MemberReport } from '../../lib/server-api/control-plane.ts'
+import { checkMemberRemoval, countTolerableFailures, displayName, isVoter } from '../../lib/server-api/membership.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { StatusError } from '../registry/errors.ts'
 import {
@@ -18,6 +21,7 @@ interface AdministrationDeps {
   /** The last known client URLs. */
   readonly urls: () => readonly string[]
   readonly tls: EtcdTls
+  readonly observedSeconds?: MemberMonitor['observedSeconds']
 }
 
 const STATE_TIMEOUT_MS = 1_500
@@ -31,9 +35,11 @@ interface ProbedMember {
 
 export function createEtcdAdmin(deps: AdministrationDeps) {
   const use = <T>(work: (cluster: EtcdCluster) => Promise<T>) => withCluster(deps, work)
+  // Each check of the quorum must see the result of the previous removal.
+  const oneAtATime = limiter(1)
   return {
-    members: () => use(report),
-    remove: (name: string) => use((cluster) => remove(cluster, name)),
+    members: () => use((cluster) => report(cluster, deps)),
+    remove: (name: string) => oneAtATime(() => use((cluster) => remove(cluster, name, deps.tls))),
     defragment: () => use(defragment),
     disarm: () => use(disarm),
   }
@@ -54,9 +60,11 @@ async function withCluster<T>(
   }
 }
 
-async function report(cluster: EtcdCluster) {
+async function report(cluster: EtcdCluster, { observedSeconds }: AdministrationDeps) {
   const [probed, alarms] = await Promise.all([probeMembers(cluster), cluster.alarms().catch((): Alarm[] => [])])
-  const members = probed.map((each) => reportOf(each, alarms))
+  const members = probed.map(
+    (each): MemberReport => ({ ...reportOf(each, alarms), observedSeconds: observedSeconds?.(each.member) ?? 0 }),
+  )
   return { members, conditions: conditionsOf(members) }
 }
 
@@ -76,6 +84,7 @@ async function probeMember(cluster: EtcdCluster, member: Member): Promise<Probed
 }
 
 const formatMemberId = (id: string): string => BigInt(id).toString(16)
+const parseMemberId = (hex: string): string => BigInt(`0x${hex}`).toString()
 
 function reportOf({ member, state, problem }: ProbedMember, alarms: readonly Alarm[]): MemberReport {
   const { ID, name, clientURLs, peerURLs } = member
@@ -101,10 +110,9 @@ function roleOf({ ID, name, isLearner }: Member, state: MemberState | undefined)
 
 /** Summarizes the cluster's health as conditions. */
 export function conditionsOf(members: readonly MemberReport[]): Condition[] {
-  const voters = members.filter(({ role }) => role === 'leader' || role === 'member')
+  const voters = members.filter(isVoter)
   const unreachable = voters.filter(({ answers }) => !answers)
-  const needed = Math.floor(voters.length / 2) + 1
-  const spare = voters.length - unreachable.length - needed
+  const spare = countTolerableFailures(members)
   const full = members.filter(({ alarms }) => alarms.includes('NOSPACE')).map(({ name }) => name)
   const unreachableText =
     unreachable.length === 0 ? '' : `; unreachable: ${unreachable.map(({ name }) => name).join(', ')}`
@@ -133,40 +141,24 @@ function noSpaceMessage(members: readonly string[]): string {
   return `${members.join(', ')} ran out of space, so writes are rejected: delete unneeded objects and run "flotilla cluster defrag", or raise --etcd-quota-bytes on every server; then "flotilla cluster disarm"`
 }
 
-async function remove(cluster: EtcdCluster, name: string) {
-  const probed = await probeMembers(cluster)
-  const assessed = probed.map(({ member, state }) => ({
-    id: member.ID,
-    name: member.name || formatMemberId(member.ID),
-    isLearner: member.isLearner,
-    answers: state?.leader !== undefined,
-  }))
-  const target = assessed.find((each) => each.name === name || formatMemberId(each.id) === name)
-  const known = assessed.map((each) => each.name).join(', ')
+async function remove(cluster: EtcdCluster, name: string, tls: EtcdTls): Promise<{ removed: string; id: string }> {
+  const members = (await probeMembers(cluster)).map((probed) => reportOf(probed, []))
+  const target = members.find((member) => displayName(member) === name || member.id === name)
+  const known = members.map(displayName).join(', ')
   if (target === undefined) throw new StatusError(404, 'NotFound', `member ${name} not found; members: ${known}`, {})
-  const refusal = checkMemberRemoval(assessed, target)
+  const refusal = checkMemberRemoval(members, target)
   if (refusal !== undefined) throw new StatusError(409, 'Conflict', `${target.name} was not removed: ${refusal}`, {})
-  await cluster.remove(target.id)
-  return { removed: target.name, id: formatMemberId(target.id) }
-}
 
-interface MemberHealth {
-  readonly id: string
-  readonly name: string
-  readonly isLearner: boolean
-  readonly answers: boolean
-}
-
-/** Returns why `target` cannot be removed, if so. A quorum of the remaining members must be healthy. */
-export function checkMemberRemoval(members: readonly MemberHealth[], target: MemberHealth): string | undefined {
-  if (target.isLearner) return undefined
-  const remaining = members.filter(({ id, isLearner }) => id !== target.id && !isLearner)
-  if (remaining.length === 0) return `${target.name} is the only voting member, so removing it would destroy the store`
-  const needed = Math.floor(remaining.length / 2) + 1
-  const responsive = remaining.filter(({ answers }) => answers)
-  if (responsive.length >= needed) return undefined
-  const unreachable = remaining.filter(({ answers }) => !answers).map(({ name }) => name)
-  return `of the ${remaining.length} remaining members, a quorum of ${needed} must respond, but ${unreachable.join(', ')} ${unreachable.length === 1 ? 'does' : 'do'} not: all writes would fail. Bring ${unreachable.length === 1 ? 'it' : 'them'} back first, or remove ${unreachable.length === 1 ? 'it' : 'them'} instead`
+  const staying = members.filter((member) => member !== target && isVoter(member) && member.answers)
+  const [successor] = staying
+  if (successor === undefined) throw new Error('no other member responds')
+  // A failed transfer only costs an election, during which writes pause.
+  if (target.role === 'leader')
+    await cluster.moveLeader(target.clientUrls[0] ?? '', parseMemberId(successor.id)).catch(() => undefined)
+  // The target could stop before it has confirmed its own removal.
+  const urls = (): string[] => staying.flatMap(({ clientUrls }) => clientUrls)
+  await withCluster({ urls, tls }, (others) => others.remove(parseMemberId(target.id)))
+  return { removed: displayName(target), id: target.id }
 }
 
 /**
@@ -242,6 +234,8 @@ interface MemberMonitorDeps {
   readonly onUrls: (urls: readonly string[]) => Promise<void>
   /** Called when the cluster no longer lists the local member. Its etcd may be unable to learn that itself. */
   readonly onRemoved: () => void
+  /** Called when the last member with this host name has left the cluster. */
+  readonly onHostRemoved: (hostname: string) => void
   readonly log: Logger
 }
 
@@ -249,6 +243,8 @@ interface MemberMonitor {
   readonly urls: readonly string[]
   /** The current problem with etcd and how to fix it. */
   readonly problem: string | undefined
+  /** The time since the member was first seen as a learner, or as a voter. */
+  observedSeconds(member: Member): number
   /** Settles when `signal` has aborted. */
   run(signal: AbortSignal): Promise<void>
 }
@@ -262,9 +258,20 @@ export function createMemberMonitor(deps: MemberMonitorDeps): MemberMonitor {
   let { urls } = deps
   let problem: string | undefined
   let absences = 0
+  let hostnames: readonly string[] = []
+  let firstSeenMs = new Map<string, number>()
+  const roleKey = ({ ID, isLearner }: Member): string => `${ID}/${isLearner}`
+  const seenSinceMs = (member: Member): number => firstSeenMs.get(roleKey(member)) ?? performance.now()
+  function track(members: readonly Member[]): void {
+    firstSeenMs = new Map(members.map((member) => [roleKey(member), seenSinceMs(member)]))
+    const previous = hostnames
+    hostnames = members.map(({ name }) => hostOfMemberName(name))
+    for (const hostname of previous) if (!hostnames.includes(hostname)) deps.onHostRemoved(hostname)
+  }
   async function round(cluster: EtcdCluster, signal: AbortSignal): Promise<void> {
     const members = await cluster.members(signal)
     const alarms = await cluster.alarms(signal)
+    track(members)
     problem = problemOf(members, alarms)
     absences = members.some(({ name }) => name === deps.name) ? 0 : absences + 1
     if (absences >= ABSENT_POLLS) deps.onRemoved()
@@ -281,6 +288,7 @@ export function createMemberMonitor(deps: MemberMonitorDeps): MemberMonitor {
     get problem() {
       return problem
     },
+    observedSeconds: (member) => Math.round((performance.now() - seenSinceMs(member)) / 1_000),
     async run(signal) {
       let cluster = createClusterClient(urls, deps.tls)
       while (!signal.aborted) {

@@ -51,6 +51,7 @@ function manageMember({ options, data }: MemberContext, { child, member, pki, ce
   const { dataDir, log, quotaBytes } = options
   const { client: tls } = certificates
   const followers = new Set<(urls: readonly string[]) => void>()
+  const removalListeners = new Set<(hostname: string) => void>()
   const urls = [member.clientUrl, ...member.endpoints.filter((url) => url !== member.clientUrl)]
   let onRemoved = (): void => undefined
   const unlisted = new Promise<Error>((resolve) => {
@@ -60,6 +61,9 @@ function manageMember({ options, data }: MemberContext, { child, member, pki, ce
     ownUrl: member.clientUrl,
     name: member.name,
     onRemoved,
+    onHostRemoved(hostname) {
+      for (const listener of removalListeners) listener(hostname)
+    },
     urls,
     tls,
     log,
@@ -71,7 +75,7 @@ function manageMember({ options, data }: MemberContext, { child, member, pki, ce
   const stop = new AbortController()
   const monitoring = monitor.run(stop.signal)
   const stopRenewal = pki.startRenewal(certificates.renew, log)
-  const operations = createEtcdAdmin({ urls: () => monitor.urls, tls })
+  const operations = createEtcdAdmin({ urls: () => monitor.urls, tls, observedSeconds: monitor.observedSeconds })
   const restart = async () => {
     for (const use of followers) use(monitor.urls.filter((url) => url !== member.clientUrl))
     await child.restart()
@@ -90,6 +94,7 @@ function manageMember({ options, data }: MemberContext, { child, member, pki, ce
     controlPlane: {
       check: { name: 'etcd', live: false, failing: () => monitor.problem },
       credentials: async () => ({ ...(await readClusterCa(dataDir)), endpoints: monitor.urls }),
+      onHostRemoved: (listener) => void removalListeners.add(listener),
       ...operations,
     },
     host: sharedHost(member),

@@ -6,6 +6,7 @@ import { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
 import { addressText, parseListen } from '../../api-server/address.ts'
 import type { ApiServer } from '../../api-server/main.ts'
+import { EXIT_REMOVED, isRemovedServer } from '../../api-server/managed-etcd/removal.ts'
 import { CONTROLLER_CONNECTIONS, runControllers } from '../../controllers/main.ts'
 import { connect } from '../../lib/client/client.ts'
 import { knownServers } from '../../lib/client/known-servers.ts'
@@ -29,6 +30,7 @@ const CONNECTION = {
 }
 
 export async function controllers(flags: ControllersFlags): Promise<void> {
+  rejectRemovedServer(flags.dataDir)
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
   const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
   if (outdated !== undefined) throw new Error(outdated)
@@ -40,12 +42,31 @@ export async function controllers(flags: ControllersFlags): Promise<void> {
   // Controllers started by `up` use its PID, so that a restarted process resumes the leader lease immediately.
   const identity = `${hostname()}-${process.connected ? process.ppid : process.pid}`
   exitWithParent()
+  stopWithRemovedServer(flags.dataDir)
   try {
     await runControllers({ client, identity, log, servers, leaseDurationMs: flags.leaseDuration, signal })
   } finally {
     metrics?.close()
   }
   await client.close()
+  rejectRemovedServer(flags.dataDir)
+}
+
+const REMOVAL_POLL_MS = 1_000
+
+/** They would otherwise fail over to another server, and could lead the fleet from a host that has left it. */
+function stopWithRemovedServer(dataDir: string): void {
+  const timer = setInterval(() => {
+    if (!isRemovedServer(dataDir)) return
+    clearInterval(timer)
+    process.kill(process.pid, 'SIGTERM')
+  }, REMOVAL_POLL_MS).unref()
+}
+
+function rejectRemovedServer(dataDir: string): void {
+  if (!isRemovedServer(dataDir)) return
+  process.exitCode = EXIT_REMOVED
+  throw new Error("this host's server was removed from the etcd cluster, so its controllers no longer run")
 }
 
 async function listenForMetrics(listen: string, log: Logger): Promise<{ close(): void }> {

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { readKeyFile } from '../../api-server/backups/key-files.ts'
 import { startApiServer } from '../../api-server/main.ts'
 import { MemberRemovedError } from '../../api-server/managed-etcd/failures.ts'
+import { EXIT_REMOVED } from '../../api-server/managed-etcd/removal.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { readHostNetworks } from '../../lib/os/host-networks.ts'
 import { aborted } from '../../lib/time/clock.ts'
@@ -39,9 +40,6 @@ export interface ServerFlags
   readonly logLevel: string
   readonly store: 'embedded' | 'etcd' | 'memory'
 }
-
-/** EX_CONFIG. The service is not restarted after it. */
-const EXIT_REMOVED = 78
 
 export function server(flags: ServerFlags): Promise<void> {
   return serve(flags).catch((error: unknown) => {

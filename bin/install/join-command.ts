@@ -1,7 +1,7 @@
 /** `flotilla join`. */
 import type { Command } from 'commander'
 import { isBootstrapUrl } from '../../lib/join/bootstrap-url.ts'
-import { CONFIG_DIR } from '../../lib/os/installation.ts'
+import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
 import { hideInProcessList } from '../../lib/os/process-list.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { type CommandContext, runLocalCommand, withExamples } from '../cli/client/session.ts'
@@ -86,8 +86,12 @@ async function joinFleet(
   const joined = await join(invitation, { name, configDir }, print, signal)
   const { kubeconfig } = joined
   if (!invitation.asServer) return print(`joined as ${joined.name}: ${kubeconfig}`)
+  const { rejectDeadMembers } = await import('./dead-members.ts')
+  await rejectDeadMembers(kubeconfig, advertiseHost, signal)
   await print(`admitted as a server for an hour: ${kubeconfig}`)
   if (!starts) return print(await serverStartCommand(kubeconfig, invitation.server, advertiseHost))
   if (advertiseHost !== undefined) settings.set('FLOTILLA_ADVERTISE_HOST', advertiseHost)
+  const { setAsideRemovedData } = await import('../../api-server/managed-etcd/removal.ts')
+  await setAsideRemovedData(DATA_DIR)
   await installServer(settings.set('FLOTILLA_STORE', 'etcd').set('FLOTILLA_JOIN', kubeconfig), session)
 }

@@ -14,6 +14,11 @@ export const DrainRequest = z.strictObject({
     .describe('Limits the moves to these, as pvc/NAMESPACE/NAME or unit/NAME. Other data fails the request.'),
   parallel: z.int().min(1).optional().describe('Number of units to move at once when the drain starts.'),
   remove: z.boolean().optional().describe('If true, the Machine is deleted once it is drained.'),
+  etcdMember: z
+    .string()
+    .regex(/^[0-9a-f]{1,16}$/)
+    .optional()
+    .describe('ID of the etcd member to remove with the Machine, as "flotilla cluster members" shows it.'),
 })
 export type DrainRequest = z.infer<typeof DrainRequest>
 
@@ -56,6 +61,7 @@ export function checkDrainRequest(machine: ApiObject, previous: ApiObject | unde
   const invalid = (message: string): Violation[] => [{ path: ['spec', 'drain'], message }]
   if (!spec.unschedulable) return invalid('requires spec.unschedulable')
   if (!request.moveVolumes && !request.remove) return invalid('requires moveVolumes or remove')
+  if (request.etcdMember && !request.remove) return invalid('etcdMember requires remove')
   if (request.allowedVolumes && !request.moveVolumes) return invalid('allowedVolumes requires moveVolumes')
   if (request.allowedVolumes?.some((key) => parseSourceKey(key) === undefined))
     return invalid('each of allowedVolumes must be pvc/NAMESPACE/NAME or unit/NAME')

@@ -2,6 +2,7 @@
 import type { KeyPair } from '../pki/certificates.ts'
 
 export const CONTROL_PLANE_PATH = '/flotilla.dev/control-plane'
+export const MEMBERS_PATH = `${CONTROL_PLANE_PATH}/members`
 
 /** One line of `flotilla cluster members`. */
 export interface MemberReport {
@@ -16,6 +17,8 @@ export interface MemberReport {
   readonly clientUrls: readonly string[]
   readonly peerUrls: readonly string[]
   readonly alarms: readonly ('NOSPACE' | 'CORRUPT')[]
+  /** For how long the reporting server has seen it vote, or wait for its promotion. Absent up to 0.3.0. */
+  readonly observedSeconds?: number
   /** Why the member is unhealthy. */
   readonly problem?: string
 }

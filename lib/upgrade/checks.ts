@@ -1,9 +1,8 @@
 /** Reads the state of the fleet that is checked before and after a host's upgrade. */
 import { type Machine, Pod, Unit, UpdatePolicy } from '../../crds/index.ts'
-import { isApiError } from '../client/api-error.ts'
 import type { Requests } from '../client/transport.ts'
 import { typedClient } from '../client/typed-client.ts'
-import { CONTROL_PLANE_PATH, type MemberReport } from '../server-api/control-plane.ts'
+import { readMembers } from '../server-api/member-requests.ts'
 import { type CheckSettings, readTrialSettings, type Workload } from '../update/health-gates.ts'
 import { assignMachines } from '../update/reboot-membership.ts'
 import { isPodAvailable } from '../workloads/pod-state.ts'
@@ -85,12 +84,6 @@ export async function listWorkloads(
 
 /** Names an etcd member that does not respond. Undefined if all do, or if the servers do not manage etcd. */
 export async function findDownMember(api: Requests, signal: AbortSignal): Promise<string | undefined> {
-  try {
-    const { value } = await api.request('GET', `${CONTROL_PLANE_PATH}/members`, { signal })
-    const { members } = value as { members: MemberReport[] }
-    return members.find(({ answers }) => !answers)?.name
-  } catch (error) {
-    if (isApiError(error, 404)) return undefined
-    throw error
-  }
+  const members = await readMembers(api, signal)
+  return members?.find(({ answers }) => !answers)?.name
 }

@@ -158,6 +158,10 @@ spec:
                     remove:
                       description: If true, the Machine is deleted once it is drained.
                       type: boolean
+                    etcdMember:
+                      description: ID of the etcd member to remove with the Machine, as "flotilla cluster members" shows it.
+                      type: string
+                      pattern: ^[0-9a-f]{1,16}$
                   required:
                     - id
                 desiredUpdate:

@@ -20,6 +20,8 @@ export interface ControlPlane {
   members(): Promise<object>
   /** `member` is a name or an ID. */
   remove(member: string): Promise<object>
+  /** Calls the listener when a host no longer has a member, whichever server removed it. */
+  onHostRemoved(listener: (hostname: string) => void): void
   defragment(): Promise<object>
   disarm(): Promise<object>
 }

@@ -35,6 +35,8 @@ export interface EtcdCluster {
   addLearner(peerUrl: string, signal?: AbortSignal): Promise<void>
   promote(id: string, signal?: AbortSignal): Promise<void>
   remove(id: string, signal?: AbortSignal): Promise<void>
+  /** Transfers the leadership from the leader at `url` to the member `id`. */
+  moveLeader(url: string, id: string): Promise<void>
   updatePeerUrl(id: string, peerUrl: string, signal?: AbortSignal): Promise<void>
   alarms(signal?: AbortSignal): Promise<readonly Alarm[]>
   disarm(alarm: Alarm, signal?: AbortSignal): Promise<void>
@@ -68,6 +70,10 @@ export function createClusterClient(urls: readonly string[], tls: EtcdTls): Etcd
     addLearner: (peerUrl, signal) => change('Cluster.MemberAdd', { peerURLs: [peerUrl], isLearner: true }, signal),
     promote: (id, signal) => change('Cluster.MemberPromote', { ID: id }, signal),
     remove: (id, signal) => change('Cluster.MemberRemove', { ID: id }, signal),
+    moveLeader: async (url, id) => {
+      const limits = { timeoutMs: TIMEOUTS.attemptMs }
+      await callMember(url, tls, (endpoint) => endpoint.call('Maintenance.MoveLeader', { targetID: id }, limits))
+    },
     updatePeerUrl: (id, url, signal) => change('Cluster.MemberUpdate', { ID: id, peerURLs: [url] }, signal),
     alarms: (signal) => listAlarms(endpoints, signal),
     disarm: async ({ memberId, what }, signal) => {

@@ -132,6 +132,8 @@ const MAINTENANCE = {
     dbSizeInUse: int64(9),
     isLearner: flag(10),
   }),
+  MoveLeaderRequest: message({ targetID: uint64(1) }),
+  MoveLeaderResponse: message(HEADER),
   DefragmentRequest: message({}),
   DefragmentResponse: message(HEADER),
 }
@@ -160,7 +162,7 @@ const SERVICES = {
   KV: service('Range', 'Txn', 'Compact'),
   Watch: { methods: { Watch: WATCH } },
   Cluster: service('MemberAdd', 'MemberRemove', 'MemberUpdate', 'MemberList', 'MemberPromote'),
-  Maintenance: service('Alarm', 'Status', 'Defragment'),
+  Maintenance: service('Alarm', 'Status', 'Defragment', 'MoveLeader'),
 }
 
 /** Longs as text: revisions become bigint, and the ids of members and clusters use all 64 bits. */

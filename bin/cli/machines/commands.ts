@@ -80,12 +80,15 @@ function addSimulate(program: Command, io: Io): void {
 
 export function addMachineRemoveCommand(machine: Command, io: Io): void {
   const remove = withKubeconfig(
-    machine.command('remove').description('drain a machine and revoke its credentials; rejoining requires a new token'),
+    machine
+      .command('remove')
+      .description('drain a machine, revoke its credentials and remove its etcd member, if it is a server'),
   )
     .argument('<machine>', 'machine name')
     .option('--timeout <duration>', 'how long to wait; the removal continues afterward; 0 means no limit', '5m')
     .option('--move-volumes', 'first move its volumes and unit state to other machines; --timeout excludes the copying')
     .option('--force', 'skip the drain, for a machine that is permanently gone')
+    .option('--keep-server', 'remove only the Machine, and leave the server and etcd member on its host running')
     .addOption(new Option('--cancel', 'cancel the removal and uncordon the machine').conflicts('force'))
     .action((name, options) =>
       runClient(io, options, async (session) => (await import('./drain.ts')).removeMachine(session, name, options)),

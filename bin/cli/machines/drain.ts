@@ -7,6 +7,7 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
 import { drainOperation } from '../../../lib/diagnosis/drain.ts'
+import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
 import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -14,6 +15,7 @@ import { trackUnits, warnOfUnavailableUnits } from './drain-progress.ts'
 import { followDrain } from './follow-drain.ts'
 import { findMovableData, type MovableData, warnOfLocalData } from './local-data.ts'
 import { changeSpec, requestDrain } from './request-drain.ts'
+import { chooseMember, removeMember, reportMember, retryWhileSettling } from './server-removal.ts'
 
 interface Options {
   readonly timeout: string
@@ -21,33 +23,50 @@ interface Options {
   readonly output?: string
   readonly moveVolumes?: boolean
   readonly force?: boolean
+  readonly keepServer?: boolean
   readonly cancel?: boolean
+}
+
+interface Removal {
+  /** The etcd member that is removed with the machine. */
+  readonly member: MemberReport | undefined
 }
 
 /** Returns 0 when the machine is drained, and 1 after a failure or the timeout. */
 export async function drain(session: Session, word: string, options: Options): Promise<number> {
   const name = machineNameOf(word)
-  return options.cancel ? await cancel(session, name, 'drain') : await requestAndFollow(session, name, options, false)
+  return options.cancel ? await cancel(session, name, 'drain') : await requestAndFollow(session, name, options)
 }
 
 export async function removeMachine(session: Session, word: string, options: Options): Promise<number> {
   const name = machineNameOf(word)
-  const { force, moveVolumes } = options
+  const { force = false, moveVolumes } = options
   if (options.cancel) return await cancel(session, name, 'removal')
   if (force && moveVolumes) throw new Error('--force skips the drain, so it cannot be combined with --move-volumes')
+  if (options.keepServer) await rejectRequestedMemberRemoval(session, name)
+  const member = options.keepServer ? undefined : await chooseMember(session, name, force)
   if (force) {
     await warnOfLocalData(session, name)
-    await deleteMachine(session, name)
-  } else if ((await requestAndFollow(session, name, options, true)) !== 0) {
+    await removeDirectly(session, name, member)
+  } else if ((await requestAndFollow(session, name, options, { member })) !== 0) {
     if (!moveVolumes)
       session.out.note(`to remove it anyway, with its workloads: flotilla machine remove ${name} --force`)
     return 1
   }
+  if (member) await reportMember(session, name, member)
   await session.out.line(`machine/${name} removed: its certificate is revoked and its name can be reused`)
   return 0
 }
 
-async function requestAndFollow(session: Session, name: string, options: Options, remove: boolean): Promise<number> {
+async function rejectRequestedMemberRemoval({ api, signal }: Session, name: string): Promise<void> {
+  const machine = (await readObject(api, MACHINES, name, { signal })) as Machine
+  if (activeRequest(machine)?.etcdMember)
+    throw new Error(`${name} is being removed with its server; first run: flotilla machine remove ${name} --cancel`)
+}
+
+async function requestAndFollow(session: Session, name: string, options: Options, removal?: Removal): Promise<number> {
+  const remove = removal !== undefined
+  const member = removal?.member
   const { api, out, signal } = session
   const { moveVolumes = false, timeout } = options
   const timeoutMs = parseDurationMs(timeout) || Number.POSITIVE_INFINITY
@@ -64,7 +83,12 @@ async function requestAndFollow(session: Session, name: string, options: Options
   // Following the moves of another user needs no permission to list volumes.
   const moving = !movable && joined?.moveVolumes ? await findMovable().catch(ignoreApiError(403)) : movable
   const localData = await warnOfLocalData(session, name, moving)
-  const machine = await requestDrain(session, name, { remove, parallel, volumes: movable?.volumes })
+  const machine = await requestDrain(session, name, {
+    remove,
+    etcdMember: member?.id,
+    parallel,
+    volumes: movable?.volumes,
+  })
   const request = activeRequest(machine)
   if (request?.remove && !remove)
     out.note(`warning: ${name} is being removed; to cancel that: flotilla uncordon ${name}`)
@@ -89,7 +113,7 @@ async function requestAndFollow(session: Session, name: string, options: Options
     noteContinuation(session, machine)
   } else if (remove && request === undefined) {
     // A server of release 0.3.0 or older has recorded only the drain.
-    await deleteMachine(session, name)
+    await removeDirectly(session, name, member)
   }
   if (drained) await warnOfUnavailableUnits(session, units)
   return drained ? 0 : 1
@@ -100,6 +124,15 @@ function noteContinuation({ out }: Session, machine: Readonly<Machine>): void {
   const operation = drainOperation(name, activeRequest(machine))
   out.note(`the ${operation.type.toLowerCase()} of ${name} continues; to cancel it: ${operation.cancel}`)
   out.note(`to follow it: ${operation.follow}`)
+}
+
+/** Needs no controller. The member goes first, because a repeated command finds it through the Machine. */
+async function removeDirectly(session: Session, name: string, member: MemberReport | undefined): Promise<void> {
+  if (member === undefined) return await deleteMachine(session, name)
+  // A deletion that the server would refuse must not cost the member.
+  await session.api.request('DELETE', objectPath(MACHINES, name), { query: { dryRun: 'All' }, signal: session.signal })
+  await removeMember(session, member)
+  await retryWhileSettling(session, () => deleteMachine(session, name).catch(ignoreApiError(404)))
 }
 
 /** Deleting the Machine revokes its certificate. The Lease is deleted too, so that a later machine cannot inherit it. */

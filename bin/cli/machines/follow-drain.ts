@@ -26,6 +26,8 @@ interface DrainState {
   readonly message: string
   /** Printed when it changes. */
   readonly line?: string | undefined
+  /** Printed after the line, when it changes. */
+  readonly detail?: string | undefined
 }
 
 const POLL_INTERVAL_MS = 200
@@ -40,7 +42,8 @@ export async function followDrain(session: Session, drain: Drain): Promise<Drain
   const poll = createPoll(session, drain)
   let startMs = performance.now()
   let state = PENDING
-  let printed: string | undefined
+  const printLine = printChanges(drain.print)
+  const printDetail = printChanges(drain.print)
   for (;;) {
     try {
       state = (await poll()) ?? state
@@ -50,11 +53,20 @@ export async function followDrain(session: Session, drain: Drain): Promise<Drain
     if (state.outcome === 'copying') startMs = performance.now()
     const elapsedMs = performance.now() - startMs
     const line = state === PENDING && elapsedMs > NO_CONTROLLER_AFTER_MS ? NO_CONTROLLER : state.line
-    if (line !== undefined && line !== printed) await drain.print(line)
-    printed = line ?? printed
+    await printLine(line)
+    await printDetail(state.detail)
     if (state.outcome === 'done' || state.outcome === 'failed' || elapsedMs >= drain.timeoutMs) return state
     await sleep(systemClock, Math.min(POLL_INTERVAL_MS, drain.timeoutMs - elapsedMs), signal)
     signal.throwIfAborted()
+  }
+}
+
+function printChanges(print: Print): (line: string | undefined) => Promise<void> {
+  let printed: string | undefined
+  return async (line) => {
+    if (line === undefined || line === printed) return
+    printed = line
+    await print(line)
   }
 }
 
@@ -103,8 +115,10 @@ function readRequestState(machine: Readonly<Machine>): DrainState | undefined {
     case 'Draining':
       // The condition becomes True before the request has confirmed that no data is left.
       return drain?.outcome === 'draining' ? drain : { outcome: 'draining', message }
-    case 'Removing':
-      return { outcome: 'removing', message, line: machine.metadata.deletionTimestamp ? message : drain?.line }
+    case 'Removing': {
+      const canTakeLong = machine.metadata.deletionTimestamp || machine.spec?.drain?.etcdMember
+      return { outcome: 'removing', message, line: drain?.line, detail: canTakeLong ? message : undefined }
+    }
     case 'Succeeded':
       return { message, ...drain, outcome: 'done' }
     case 'Failed':

@@ -3,13 +3,15 @@ import { randomUUID } from 'node:crypto'
 import { drainTaint, isDraining, withDrain } from '../../../crds/machine/drain.ts'
 import { activeRequest, hasFailedRequest } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
 import { patchWithRetry } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 
 interface Intent {
   readonly remove: boolean
+  /** The ID of the etcd member to remove with the machine. */
+  readonly etcdMember: string | undefined
   readonly parallel: number | undefined
   /** The volumes that are to move, as the client sees them. Undefined without `--move-volumes`. */
   readonly volumes: readonly string[] | undefined
@@ -34,8 +36,17 @@ export async function changeSpec(
   return { machine: stored as Machine, isChanged: patch !== undefined }
 }
 
-/** Resolves with the stored Machine. */
+/** Resolves with the stored Machine. Its request lacks the member if the user may not remove that. */
 export async function requestDrain(session: Session, name: string, intent: Intent): Promise<Readonly<Machine>> {
+  if (intent.etcdMember !== undefined) {
+    const machine = await writeRequest(session, name, intent).catch(ignoreApiError(403))
+    // A server of release 0.3.0 or older drops the request, and needs the taint instead.
+    if (machine?.spec?.drain) return machine
+  }
+  return await writeRequest(session, name, { ...intent, etcdMember: undefined })
+}
+
+async function writeRequest(session: Session, name: string, intent: Intent): Promise<Readonly<Machine>> {
   const write = (allowedVolumes: readonly string[] | null): Promise<Changed> =>
     changeSpec(session, name, (current) => buildDrainPatch(current, intent, allowedVolumes))
   const { machine } = await write(null).catch((error: unknown) => {
@@ -60,15 +71,27 @@ function buildDrainPatch(
   const moveVolumes = intent.volumes !== undefined || active?.moveVolumes === true
   const remove = intent.remove || active?.remove === true
   const parallel = intent.parallel ?? active?.parallel
+  const etcdMember = intent.etcdMember ?? active?.etcdMember
   const patch: Record<string, unknown> = {}
 
   const changesParallel = intent.parallel !== undefined && drainTaint(machine)?.value !== String(parallel)
-  // With moves, the controller starts the drain after them.
-  if (isDraining(machine) ? changesParallel : !moveVolumes) patch.taints = withDrain(machine, parallel)
+  // Otherwise the controller starts the drain, after its check of the quorum and after the moves.
+  const startsNow = !moveVolumes && etcdMember === undefined
+  if (isDraining(machine) ? changesParallel : startsNow) patch.taints = withDrain(machine, parallel)
 
-  const hasSameSteps = moveVolumes === Boolean(active?.moveVolumes) && remove === Boolean(active?.remove)
+  const hasSameSteps =
+    moveVolumes === Boolean(active?.moveVolumes) &&
+    remove === Boolean(active?.remove) &&
+    etcdMember === active?.etcdMember
   if (!hasSameSteps || (active && parallel !== active.parallel))
-    patch.drain = { id: active?.id ?? randomUUID(), moveVolumes, remove, parallel: parallel ?? null, allowedVolumes }
+    patch.drain = {
+      id: active?.id ?? randomUUID(),
+      moveVolumes,
+      remove,
+      etcdMember: etcdMember ?? null,
+      parallel: parallel ?? null,
+      allowedVolumes,
+    }
   else if (hasFailedRequest(machine)) patch.drain = null
 
   return Object.keys(patch).length > 0 ? { unschedulable: true, ...patch } : undefined

@@ -9,14 +9,16 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../../lib/client/client.ts'
+import type { Requests } from '../../../lib/client/transport.ts'
 import type { ControllerDeps } from '../../../lib/controller/controller.ts'
+import { deleteMember } from '../../../lib/server-api/member-requests.ts'
 import { type Action, fail, type Progress } from './steps.ts'
 
 /** Lease annotation: the UID of a Machine that is being deleted. The Lease is deleted once that Machine is gone. */
 export const REMOVED_MACHINE = 'flotilla.dev/removed-machine'
 
 interface Context extends Pick<ControllerDeps, 'events'> {
-  readonly client: ApiWriter
+  readonly client: ApiWriter & Requests
   readonly machine: Readonly<Machine>
   readonly now: Date
   readonly signal: AbortSignal
@@ -41,6 +43,8 @@ function perform(action: Action, context: Context): Promise<unknown> {
       return createTransfers(action.volumes, context)
     case 'start drain':
       return patchMachine({ spec: { taints: withDrain(machine, machine.spec?.drain?.parallel) } }, context)
+    case 'remove member':
+      return deleteMember(context.client, action.id, context.signal)
     case 'delete machine':
       return deleteMachine(context)
     case 'clear request':

@@ -1,24 +1,34 @@
 /**
- * Carries out `spec.drain` of Machines: moves their volumes, starts their drain and deletes them. It owns `status.drain`
- * and the VolumeTransfers that it creates, and keeps no state, so any leader can continue a request.
+ * Carries out `spec.drain` of Machines: moves their volumes, starts their drain, and deletes them and their etcd
+ * members. It owns `status.drain` and the VolumeTransfers that it creates, and keeps no state, so any leader can
+ * continue a request.
  */
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
-import { hasActiveRequest, isMovingVolumes, REQUESTED_BY, requestKey } from '../../../crds/machine/drain-request.ts'
+import {
+  activeRequest,
+  hasActiveRequest,
+  isMovingVolumes,
+  REQUESTED_BY,
+  requestKey,
+} from '../../../crds/machine/drain-request.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import { isFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import type { ApiClient } from '../../../lib/client/client.ts'
 import { filterSubscription, type Informer, namespaceOf } from '../../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { readMembers } from '../../../lib/server-api/member-requests.ts'
 import { machinesOfUnit } from '../../../lib/workloads/unit-state.ts'
 import { type VolumeTransfersOptions, WORKLOAD_INFORMERS } from '../../volume-transfer/index.ts'
 import { apply, REMOVED_MACHINE } from './apply.ts'
 import { plan } from './plan.ts'
-import type { Observed } from './steps.ts'
+import type { Observed, ObservedEtcd } from './steps.ts'
 
 export interface DrainRequestsOptions extends VolumeTransfersOptions {
+  readonly client: ApiClient
   readonly leases: Informer<Lease>
 }
 
@@ -30,7 +40,7 @@ const MARKED = 'marked'
 export function createDrainRequests(options: DrainRequestsOptions): Runnable {
   const { machines, events, log } = options
   const warnings = { events, objectOf: machines.get }
-  // A single worker, so that two machines cannot start a move at the same time.
+  // A single worker, so that two machines cannot start a move or leave etcd at the same time.
   const controller = createController({ name: 'drain-request', reconcile: advance(options), warnings, log })
   const sweeper = createController({ name: 'drain-request-sweep', reconcile: sweep(options), log })
   const changes = [
@@ -87,6 +97,7 @@ async function observe(
     machine,
     others: others.filter((other) => other !== undefined),
     transfers,
+    etcd: activeRequest(machine)?.etcdMember ? await observeEtcd(client, signal) : undefined,
     getClaim: (namespace, claim) => claims.get(`${namespace}/${claim}`),
     getVolume: (volume) => volumes.get(volume),
     getUnit: (unit) => units.get(unit),
@@ -99,6 +110,13 @@ async function observe(
     }),
     now: new Date(),
   }
+}
+
+async function observeEtcd(client: ApiClient, signal: AbortSignal): Promise<ObservedEtcd | undefined> {
+  const members = await readMembers(client, signal)
+  if (members === undefined) return undefined
+  const { items: machines } = await client.list(Machine, { signal })
+  return { members, machines }
 }
 
 /** Deletes what outlives a request: the Lease of a removed machine, and the transfers of a canceled request. */

@@ -10,10 +10,19 @@ import { isFinished } from '../../../crds/machine/volume-transfer.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { checkQuorum, isLostServer, removeMember, removeUnreachableMember } from './etcd-member.ts'
 import { moveVolumes } from './move-volumes.ts'
 import { type Action, fail, type Incomplete, type Observed, type Step } from './steps.ts'
 
-const STEPS: readonly Step[] = [moveVolumes, awaitTransfers, drain, deleteMachine]
+const STEPS: readonly Step[] = [
+  checkQuorum,
+  moveVolumes,
+  awaitTransfers,
+  removeUnreachableMember,
+  drain,
+  removeMember,
+  deleteMachine,
+]
 const REPORTED_FIELDS = ['phase', 'message', 'remaining', 'move'] as const
 /** Lets a polling client read the result of the drain, which names the workloads that stay. */
 const DELETION_DELAY_MS = 500
@@ -53,7 +62,9 @@ function awaitTransfers(_: DrainRequest, { machine, transfers }: Observed): Inco
   return outgoing && { phase: 'MovingVolumes', message: `waiting for volumetransfer/${outgoing.metadata.name}` }
 }
 
-function drain(_: DrainRequest, { machine }: Observed): Incomplete | undefined {
+function drain(request: DrainRequest, observed: Observed): Incomplete | undefined {
+  if (isLostServer(request, observed)) return undefined
+  const { machine } = observed
   const progress = { phase: 'Draining', message: 'moving its workloads' } as const
   if (!isDraining(machine)) return { ...progress, action: { do: 'start drain' } }
   const drained = findCondition(machine.status?.conditions, DRAINED)

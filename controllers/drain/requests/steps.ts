@@ -4,13 +4,22 @@ import type { DrainRequest, DrainStatus } from '../../../crds/machine/drain-fiel
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
 import type { ClaimScope } from '../../../lib/workloads/claim-groups.ts'
+
+export interface ObservedEtcd {
+  readonly members: readonly MemberReport[]
+  /** All Machines, for the other removals in progress. */
+  readonly machines: readonly Readonly<Machine>[]
+}
 
 export interface Observed {
   readonly machine: Readonly<Machine>
   /** The other machines whose volumes are moving. */
   readonly others: readonly Readonly<Machine>[]
   readonly transfers: readonly Readonly<VolumeTransfer>[]
+  /** Only for a request that names a member, and only if the servers manage etcd. */
+  readonly etcd?: ObservedEtcd | undefined
   readonly getClaim: (namespace: string, name: string) => Readonly<PersistentVolumeClaim> | undefined
   readonly getVolume: (name: string) => Readonly<PersistentVolume> | undefined
   readonly getUnit: (name: string) => Readonly<Unit> | undefined
@@ -26,6 +35,7 @@ export type Action =
   | { readonly do: 'report'; readonly progress: Progress }
   /** Creates the transfers that do not exist yet. */
   | { readonly do: 'start move'; readonly volumes: readonly string[] }
+  | { readonly do: 'remove member'; readonly id: string }
   | { readonly do: 'start drain' | 'delete machine' | 'clear request' | 'clear status' }
 
 export interface Incomplete extends Progress {

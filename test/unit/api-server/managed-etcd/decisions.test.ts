@@ -1,17 +1,14 @@
 /** The pure logic of managed etcd: join steps, member removal and messages. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import {
-  checkMemberRemoval,
-  conditionsOf,
-  voterClientUrls,
-} from '../../../../api-server/managed-etcd/administration.ts'
+import { conditionsOf, voterClientUrls } from '../../../../api-server/managed-etcd/administration.ts'
 import { checkEtcdVersion } from '../../../../api-server/managed-etcd/binary.ts'
 import { CLIENT_NAME, PEER_USER } from '../../../../api-server/managed-etcd/certificates.ts'
 import { type ListedMember, planJoinStep } from '../../../../api-server/managed-etcd/join.ts'
 import { type EtcdCommand, etcdArguments, parseEtcdLogLine } from '../../../../api-server/managed-etcd/supervisor.ts'
 import { buildEndpointSlices } from '../../../../api-server/reconcilers/server-endpoints.ts'
 import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
+import { checkMemberRemoval, type MemberHealth } from '../../../../lib/server-api/membership.ts'
 
 const test = suite('managed etcd: decisions')
 
@@ -48,11 +45,11 @@ for (const [what, [member, hasData, isRunning, step]] of Object.entries(STEPS))
     assert.is(planJoinStep({ members, name: 'b', peerUrl: OURS, hasData, isRunning }).do, step)
   })
 
-const judged = (name: string, responses: boolean, isLearner = false) => ({
+const judged = (name: string, responses: boolean, isLearner = false): MemberHealth => ({
   id: name,
   name,
   answers: responses,
-  isLearner,
+  role: isLearner ? 'learner' : 'member',
 })
 
 const REMOVALS: Readonly<Record<string, readonly [states: string, refused: RegExp | undefined]>> = {

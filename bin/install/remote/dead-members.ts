@@ -1,0 +1,19 @@
+/** The check for unreachable etcd members, through the fleet's `flotilla` command. */
+import { explainDeadMembers } from '../dead-members.ts'
+import type { RunFlotilla } from './fleet.ts'
+
+/** Resolves with why the hosts at `ownAddresses` cannot become servers now. Rejects without a managed etcd. */
+export function findJoinBlocker(
+  flotilla: RunFlotilla,
+  ownAddresses: readonly string[],
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  return explainDeadMembers(
+    {
+      readMembers: async () => JSON.parse(await flotilla('cluster', 'members', '-o', 'json')),
+      readMachines: async () => JSON.parse(await flotilla('get', 'machines.flotilla.dev', '-o', 'json')).items,
+      ownAddresses,
+    },
+    signal,
+  )
+}
