@@ -3,7 +3,7 @@
  * additionally requires CLIENT_NAME of clients and PEER_USER of peers. External signing requests may not use either
  * name.
  */
-import { mkdir } from 'node:fs/promises'
+import { mkdir, readFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { join } from 'node:path'
@@ -74,6 +74,18 @@ export async function ensureEtcdCertificates(pki: Pki, dataDir: string, member: 
       client = await issue(pki, hosts)
       for (const listener of listeners) listener()
     },
+  }
+}
+
+/** The API server's stored client credentials, for another process. Issues nothing. */
+export async function readClientTls(dataDir: string, member: Addresses): Promise<EtcdTls> {
+  const read = (file: string): Promise<Buffer> => readFile(join(dataDir, 'pki', file))
+  return {
+    ca: await read('ca.crt'),
+    certificate: await read('etcd-client.crt'),
+    key: await read('etcd-client.key'),
+    serverName: SERVER_NAME,
+    redirects: new Map([[member.clientUrl, localClientUrl(member)]]),
   }
 }
 

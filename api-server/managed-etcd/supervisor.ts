@@ -242,7 +242,7 @@ export async function killOrphanedEtcd(pidFile: string, dataDirectory: string, l
   }
 }
 
-async function isManagedEtcd(pid: number, dataDirectory: string): Promise<boolean> {
+export async function isManagedEtcd(pid: number, dataDirectory: string): Promise<boolean> {
   if (!Number.isInteger(pid) || pid <= 1) return false
   return (await commandOf(pid)).includes(`--data-dir=${dataDirectory}`)
 }

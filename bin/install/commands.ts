@@ -17,10 +17,24 @@ export function addInstallCommands(program: Command, io: Io = processIo): void {
     .command('cloud-config')
     .description("apply this machine's cloud-config at every boot")
     .action(() => runLocalCommand(io, async (session) => (await import('./install.ts')).installCloudConfig(session)))
-  program
+  addUninstall(program, io)
+}
+
+function addUninstall(program: Command, io: Io): void {
+  const command = program
     .command('uninstall')
-    .description("remove the services and stop the fleet's units on this host; keeps data and settings")
-    .action(() => runLocalCommand(io, async (session) => (await import('./install.ts')).uninstall(session)))
+    .description("remove the services and stop the fleet's units and pods on this host; keeps data and settings")
+    .option('--force', 'proceed even if etcd loses its quorum without this server')
+    .action(({ force = false }) =>
+      runLocalCommand(io, async (session) => {
+        const { uninstall } = await import('./uninstall.ts')
+        io.setExitCode(await uninstall(session, force))
+      }),
+    )
+  withExamples(command, [
+    'flotilla uninstall',
+    'flotilla uninstall --force      on each server, to give up the whole fleet',
+  ])
 }
 
 function addInstallServer(install: Command, io: Io): void {

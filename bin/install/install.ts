@@ -1,5 +1,5 @@
 /**
- * `flotilla install` and `uninstall`: manages Flotilla's systemd services. Unit files come from manifests/install,
+ * `flotilla install`: manages Flotilla's systemd services. Unit files come from manifests/install,
  * unless a package provides them.
  */
 import { existsSync } from 'node:fs'
@@ -19,15 +19,12 @@ import { readTextIfExists } from '../../lib/os/files.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { removeCompatUnits } from '../../node-agent/compat-units/generator.ts'
-import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
 import { openApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
 import { describeBackups } from '../daemons/backup-flags.ts'
-import { createLog } from '../daemons/daemon.ts'
 import { join } from '../daemons/join/join.ts'
 import { machineNameFor } from '../daemons/machine-name.ts'
-import { installedSchedule, prepareBackups, removeBackupDropIn, savedSetting } from './backups.ts'
+import { installedSchedule, prepareBackups, savedSetting } from './backups.ts'
 
 /** Option values by environment variable name (FLOTILLA_*). */
 export type Settings = ReadonlyMap<string, string>
@@ -180,29 +177,20 @@ export async function installBootstrap(settings: Settings, { print }: Pick<Insta
   await install('bootstrap', { settings }, print)
 }
 
-/** Stops and removes the services and stops the fleet's units. Keeps data and settings. */
-export async function uninstall({ print }: Pick<InstallContext, 'print'>): Promise<void> {
-  requireHost()
+/** Stops and disables all services, and deletes the unit files that `install` wrote. */
+export async function removeServices(print: InstallContext['print']): Promise<void> {
   for (const part of ['cloud-config', 'bootstrap', 'agent', 'names', 'controllers', 'server'] as const) {
     if ((await fragmentOf(part)) === '') continue
     await systemctl('disable', '--now', serviceOf(part))
     if (!(await hasCustomUnitFile(part))) await rm(unitPath(part), { force: true })
     await print(`${serviceOf(part)}: stopped`)
   }
-  await systemctl('stop', PROXY_SERVICE).catch(() => undefined) // it exists only while there is an Ingress
-  await rm(RUN_DIRECTORY, { recursive: true, force: true })
-  await removeCompatUnits()
-  await removeBackupDropIn()
-  await systemctl('daemon-reload')
-  if (existsSync(joinPath(DATA_DIR, 'agent/units'))) {
-    const { openUnitDriver } = await import('../../node-agent/units/open.ts')
-    const { driver } = await openUnitDriver({ kind: 'system', dataDir: DATA_DIR, log: createLog('warn', 'uninstall') })
-    await driver.close({ stopUnits: true })
-    await print('fleet units: stopped')
-  }
-  const { leaveNetwork } = await import('../../node-agent/network/teardown.ts')
-  if (await leaveNetwork(DATA_DIR, print)) await print('fleet network: removed')
-  await print(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
+  await systemctl('reset-failed', 'flotilla-*')
+}
+
+/** Whether the service runs, or starts at the next boot. */
+export async function isServiceInUse(part: Component): Promise<boolean> {
+  return (await property(part, 'UnitFileState')) === 'enabled' || (await property(part, 'ActiveState')) === 'active'
 }
 
 /** Whether the current user can install services on this host. */
@@ -210,7 +198,7 @@ export function canInstallServices(): boolean {
   return process.getuid?.() === 0 && existsSync('/run/systemd/system')
 }
 
-function requireHost(): void {
+export function requireHost(): void {
   if (process.getuid?.() !== 0) throw new Error('managing system services requires root: run this with sudo')
   if (!existsSync('/run/systemd/system'))
     throw new Error('this host does not run systemd: start the components manually, see "flotilla server --help"')
@@ -305,7 +293,7 @@ export async function removeSetting(part: Component, name: string): Promise<void
   if (others.length < lines.length) await writeDurable(settingsOf(part), others.join('\n'), PRIVATE)
 }
 
-async function systemctl(...argv: readonly string[]): Promise<string> {
+export async function systemctl(...argv: readonly string[]): Promise<string> {
   const what = `systemctl ${argv.join(' ')}`
   const { code, stdout, stderr } = await run('systemctl', argv, { ...SYSTEMD_TOOL_OPTIONS, what })
   if (code !== 0) throw new Error(`${what}: ${stderr.trim() || `exit status ${code}`}`)

@@ -96,6 +96,7 @@ SH
 store_format() { grep -oP '^export const FORMAT = \K\d+' "api-server/store/$1"; }
 
 # Adds the Debian packaging. The lmdb addon determines the minimum libc version.
+# wireguard-tools recommends wireguard-modules, for which apt would install a kernel unless this package provided it.
 fill_package() {
   local doc=$root/usr/share/doc/flotilla
   mkdir -p "$root"/{DEBIAN,usr/{bin,lib/systemd/system}} "$doc"
@@ -103,6 +104,10 @@ fill_package() {
   ln -s ../../../lib/flotilla/docs "$doc/manual"
   ln -s ../../../lib/flotilla/manifests "$doc/examples"
   cp manifests/install/*.service "$root/usr/lib/systemd/system/"
+  install -D -m 644 manifests/install/network-manager.conf "$root/usr/lib/NetworkManager/conf.d/flotilla.conf"
+  # A link instead of a conffile, about which dpkg could prompt during an unattended upgrade.
+  mkdir -p "$root/etc/needrestart/conf.d"
+  ln -s /usr/lib/flotilla/manifests/install/needrestart.conf "$root/etc/needrestart/conf.d/flotilla.conf"
   { cat LICENSE && printf '\nLicenses of bundled software: /usr/lib/flotilla/licences\n'; } >"$doc/copyright"
   install -m 755 manifests/install/deb/* "$root/DEBIAN/"
   cat >"$root/DEBIAN/control" <<CONTROL
@@ -114,6 +119,7 @@ Installed-Size: $(du -sk "$root/usr" | cut -f1)
 Depends: libc6 (>= 2.34), libstdc++6 (>= 11), systemd (>= 249), dbus${libnode:+, $libnode}
 Recommends: iproute2, nftables, conntrack, wireguard-tools, wireguard-go, haproxy, restic, rsync, attr, openssh-client, ca-certificates, docker.io | docker-ce
 Suggests: etcd-server
+Provides: wireguard-modules (= 1.0.0)
 Flotilla-Store-Formats: embedded=$(store_format embedded/format.ts) etcd=$(store_format etcd/layout.ts)
 Flotilla-Upgrade-Controller: yes
 Section: admin

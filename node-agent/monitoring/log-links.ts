@@ -8,11 +8,12 @@ import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
 import { attemptOf, type ObservedPod } from '../pods/observed-pod.ts'
 
+const LOG_DIRECTORY = '/var/log'
 const MAX_NAME_LENGTH = 255
 const SUFFIX = '.log'
 
 /** Returns the function to call with every listing of the pods. It does nothing unless their containers changed. */
-export function createLogLinks(log: Logger, root = '/var/log'): (pods: readonly ObservedPod[]) => Promise<void> {
+export function createLogLinks(log: Logger, root = LOG_DIRECTORY): (pods: readonly ObservedPod[]) => Promise<void> {
   /** The target of each link that has been made. Undefined until dangling links have been removed. */
   let applied: ReadonlyMap<string, string> | undefined
   let lastFailure: string | undefined
@@ -22,7 +23,7 @@ export function createLogLinks(log: Logger, root = '/var/log'): (pods: readonly 
     const links = new Map(planLinks(root, latest ?? []))
     latest = undefined
     try {
-      if (applied === undefined) await removeDangling(root)
+      if (applied === undefined) await removeDanglingLogLinks(root)
       for (const path of applied?.keys() ?? []) if (!links.has(path)) await removeIfDangling(path, root)
       for (const [path, target] of links) if (applied?.get(path) !== target) await link(path, target)
       applied = links
@@ -70,7 +71,7 @@ async function link(path: string, target: string): Promise<void> {
   await symlink(target, path)
 }
 
-async function removeDangling(root: string): Promise<void> {
+export async function removeDanglingLogLinks(root: string = LOG_DIRECTORY): Promise<void> {
   await prune(join(root, 'pods'), 2)
   await prune(join(root, 'containers'), 0)
 }

@@ -17,7 +17,7 @@ import { hasFinished, MIN_GRACE_SECONDS, stopOrder } from './plan.ts'
 import { type StepDependencies, stepTargetOf, stopContainer } from './steps.ts'
 
 const AGENT_UNIT = 'flotilla-agent.service'
-const ORDER_UNIT = 'flotilla-pods-order.service'
+export const ORDER_UNIT = 'flotilla-pods-order.service'
 /** Both fit into the 90 s that systemd gives the agent to stop. */
 const MAX_GRACE_SECONDS = 30
 const SHUTDOWN_MS = 55_000

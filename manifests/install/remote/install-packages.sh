@@ -41,17 +41,25 @@ receive_package() {
 }
 
 install_packages() {
+  had_haproxy=false
+  if command -v haproxy >/dev/null; then had_haproxy=true; fi
+
   progress 'running apt'
   retry_while_locked apt-get -q update ||
     progress 'warning: "apt-get update" failed, so the existing package lists are used'
   # apt refuses to run until an interrupted installation has been completed.
   retry_while_locked dpkg --force-confold --configure --pending || true
 
+  count=$(apt-get --simulate --reinstall --install-recommends install "$@" 2>/dev/null | grep -c '^Inst ') || true
+  [ "$count" -le 1 ] || progress "installing $count packages"
   has_failed=false
   retry_while_locked apt-get -qy --no-remove --reinstall --install-recommends \
     -o Dpkg::Options::=--force-confold install "$@" || has_failed=true
 
-  # The server runs etcd itself. Debian's service may have started even if apt failed.
+  # Flotilla runs HAProxy and etcd itself. Debian's services may have started even if apt failed.
+  if [ "$had_haproxy" = false ]; then
+    systemctl --quiet disable --now haproxy 2>/dev/null || true
+  fi
   if [ "$with_etcd" = true ]; then
     systemctl --quiet disable --now etcd 2>/dev/null || true
   fi
