@@ -1,10 +1,12 @@
 /** Opens the etcd v2 and fleet v1 APIs and their optional dedicated listeners. */
+
 import type { Logger } from 'pino'
 import { listenError } from '../lib/http/serve.ts'
 import { parseListen } from './address.ts'
 import type { AuditLog } from './audit/log.ts'
 import type { Authorizer } from './auth/rbac/authorizer.ts'
 import type { LegacyApi } from './http/routes/legacy-routes.ts'
+import { type ClientPolicy, watchClientPolicy } from './legacy/client-policy.ts'
 import { createEtcdV2Api, type EtcdV2Api } from './legacy/etcd-v2/api.ts'
 import { createTlsHandler, type ListenerTls, listenEtcdV2 } from './legacy/etcd-v2/listen.ts'
 import type { ObjectAccess } from './legacy/etcd-v2/projection/index.ts'
@@ -61,13 +63,14 @@ export async function openLegacyApis(
   const fleetV1 = await openFleetV1({
     ...running,
     listen: fleetAddresses(options.fleetListen),
+    policy: etcdV2.policy,
     allowedHosts,
     audit,
     log,
   })
   cleanups.push(fleetV1.close)
   return {
-    apis: [createTlsHandler(etcdV2.api), createFleetTlsHandler(fleetV1.api)],
+    apis: [createTlsHandler(etcdV2.api, etcdV2.policy), createFleetTlsHandler(fleetV1.api)],
     etcdV2Url: etcdV2.url,
     fleetV1Url: fleetV1.url,
     notices: [...(etcdV2.notice === undefined ? [] : [etcdV2.notice]), ...fleetV1.notices],
@@ -96,6 +99,7 @@ interface EtcdV2Listen {
 
 interface OpenedEtcdV2 {
   readonly api: EtcdV2Api
+  readonly policy: ClientPolicy
   /** URL of the dedicated listener, such as `http://127.0.0.1:4001`. */
   readonly url: string | undefined
   /** Set if the default listener was skipped. */
@@ -124,6 +128,7 @@ async function openEtcdV2(options: EtcdV2ServerOptions): Promise<OpenedEtcdV2> {
   let url: string | undefined
   const clientUrls = () => (url === undefined ? [] : [url])
   const api = await createEtcdV2Api({ store, objects, audit, log, strict, clientUrls })
+  const policy = watchClientPolicy(objects.registry, api.closeWatches)
   try {
     const opened =
       listen &&
@@ -132,7 +137,7 @@ async function openEtcdV2(options: EtcdV2ServerOptions): Promise<OpenedEtcdV2> {
         flag: '--legacy-listen HOST:PORT',
         where: `${listen.host}:${listen.port}`,
         isDefault: listen.isDefault,
-        open: () => listenEtcdV2(api, { ...listen, ...(tls && { tls }), allowedHosts }),
+        open: () => listenEtcdV2(api, { ...listen, ...(tls && { tls }), allowedHosts, policy }),
       }))
     const listener = typeof opened === 'object' ? opened : undefined
     url = listener?.url
@@ -140,7 +145,7 @@ async function openEtcdV2(options: EtcdV2ServerOptions): Promise<OpenedEtcdV2> {
       await api.close()
       await listener?.close()
     }
-    return { api, url, notice: typeof opened === 'string' ? opened : undefined, close }
+    return { api, policy, url, notice: typeof opened === 'string' ? opened : undefined, close }
   } catch (error) {
     await api.close()
     throw error
@@ -165,6 +170,7 @@ interface OpenedFleetV1 {
 interface FleetV1ServerOptions {
   readonly registry: Registry
   readonly authorizer: Authorizer
+  readonly policy: ClientPolicy
   readonly listen: FleetV1Listen | undefined
   readonly allowedHosts?: readonly string[]
   readonly audit: AuditLog | undefined

@@ -48,12 +48,11 @@ import { startTokenSecrets } from './reconcilers/token-secrets.ts'
 import { startInBackground } from './registry/reconciler.ts'
 import type { Registry } from './registry/registry.ts'
 import { type Backends, startBackends } from './running-backends.ts'
-import { type Cleanup, type RunningRegistry, startRegistry } from './running-registry.ts'
-import type { ServiceRangeOptions } from './service-range.ts'
+import { type Cleanup, type NewFleetOptions, type RunningRegistry, startRegistry } from './running-registry.ts'
 import { type EncryptedStore, withEncryption } from './store/encryption/sealed.ts'
 import { type OpenOptions, openStore } from './store/open.ts'
 
-export interface ApiServerOptions extends LegacyApiOptions, ServiceRangeOptions {
+export interface ApiServerOptions extends LegacyApiOptions, NewFleetOptions {
   readonly dataDir: string
   /** `HOST:PORT`. Port 0 selects a free port. */
   readonly listen: string

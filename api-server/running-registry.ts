@@ -2,6 +2,7 @@
 
 import { setMaxListeners } from 'node:events'
 import type { Logger } from 'pino'
+import { SECURE_SETTINGS } from '../crds/access/fleet-settings.ts'
 import { isComponentUser } from '../crds/access/identity.ts'
 import { KINDS } from '../crds/index.ts'
 import { startAdmission } from './admission/index.ts'
@@ -28,6 +29,11 @@ import { createUserEventRecorder, type UserEventRecorder } from './user-events/i
 
 export type Cleanup = () => Promise<unknown>
 
+export interface NewFleetOptions extends ServiceRangeOptions {
+  /** Has no effect on an existing fleet. */
+  readonly secureDefaults?: boolean | undefined
+}
+
 export interface RunningRegistry {
   readonly registry: Registry
   readonly authorizer: Authorizer
@@ -45,7 +51,7 @@ export async function startRegistry(
   store: Store,
   log: Logger,
   cleanups: Cleanup[],
-  options: ServiceRangeOptions = {},
+  options: NewFleetOptions = {},
 ): Promise<RunningRegistry> {
   const feed = new Feed(store, withDefinitions(KINDS), log)
   const registry = new Registry(store, feed)
@@ -75,7 +81,7 @@ export async function startRegistry(
     return Promise.all(loops)
   })
   registry.serviceRange = await ensureServiceRange(registry, options)
-  await ensureNamespaces(registry)
+  await ensureNamespaces(registry, options.secureDefaults ? SECURE_SETTINGS : undefined)
   await allocateStoredServiceAddresses(registry, log)
   loops.push((await startMigration(registry, PAUSE_POLICIES_MIGRATION, log, stop.signal)).ended)
   loops.push((await startMigration(registry, grantAnnouncedNames(registry), log, stop.signal)).ended)

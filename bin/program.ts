@@ -55,7 +55,7 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Set up hosts:': ['os', 'install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
   'Access and security:': ['user', 'certs', 'authority', 'secrets'],
   'Storage and backup:': ['volume', 'backup', 'restore', 'cluster'],
-  'Use the etcd v2 and fleet APIs:': ['lock', 'elect', 'discovery', 'fleet-socket'],
+  'Use the etcd v2 and fleet APIs:': ['lock', 'elect', 'discovery', 'legacy-clients', 'fleet-socket'],
   'Run a single component:': ['server', 'controllers', 'agent', 'dns'],
 }
 const OTHER_GROUP = 'Other commands:'
@@ -104,7 +104,7 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addAccessCommands(program, io)
   addCloudConfigCommands(program, io)
   addCaCommands(program, io)
-  addEtcdV2Commands(program)
+  addEtcdV2Commands(program, io)
   addStoreCommands(program, io)
   addVolumeCommands(program, io)
   addNotifyCommands(program, io)

@@ -8,6 +8,7 @@ import packageFile from '../../package.json' with { type: 'json' }
 
 /** The CA, and the certificates that every server keeps renewed. */
 const CERTIFICATE_FILES = ['ca.crt', 'server.crt', 'api-server.crt', 'controllers.crt', 'admin.crt']
+const RELEASE = { version: packageFile.version, canDenyLegacyClients: true }
 const PUBLISHED_FOR_MS = 30_000
 
 /** Never rejects: omits what cannot be read. */
@@ -16,7 +17,7 @@ export async function readServerStatus(dataDir: string): Promise<ServerStatus> {
   const certificates = await Promise.all(CERTIFICATE_FILES.map((file) => readValidity(dataDir, file).catch(() => [])))
   return {
     name: hostname(),
-    version: packageFile.version,
+    ...RELEASE,
     disk: space && { path: dataDir, freeBytes: space.bavail * space.bsize, totalBytes: space.blocks * space.bsize },
     certificates: certificates.flat(),
   }
@@ -29,7 +30,7 @@ async function readValidity(dataDir: string, file: string): Promise<ServerStatus
 
 /** Returns a function that gives the annotation's value. It refreshes in the background, so a slow disk delays no renewal. */
 export function createStatusAnnotation(dataDir: string): () => string {
-  let value = JSON.stringify({ name: hostname(), version: packageFile.version, certificates: [] })
+  let value = JSON.stringify({ name: hostname(), ...RELEASE, certificates: [] })
   let dueMs = 0
   return () => {
     if (performance.now() >= dueMs) {

@@ -5,6 +5,7 @@
  */
 
 import type { Logger } from 'pino'
+import { SETTINGS_NAMESPACE } from '../../crds/access/fleet-settings.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Namespace, Pod, ServiceAccount } from '../../crds/index.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind/kind.ts'
@@ -24,13 +25,19 @@ const SYSTEM_NAMESPACES = ['default', 'kube-system', 'kube-public', NODE_LEASES,
 
 export const namespaceLocation = (name: string) => ({ kind: Namespace as Kind, namespace: undefined, name })
 
-export async function ensureNamespaces(registry: Registry): Promise<void> {
+/** `settings` are the initial settings of a new fleet. */
+export async function ensureNamespaces(registry: Registry, settings?: Readonly<Record<string, string>>): Promise<void> {
   for (const name of SYSTEM_NAMESPACES) {
     if (registry.find(namespaceLocation(name))) continue
+    const annotations = name === SETTINGS_NAMESPACE ? settings : undefined
     const object = {
       apiVersion: 'v1',
       kind: 'Namespace',
-      metadata: { name, labels: { 'kubernetes.io/metadata.name': name } },
+      metadata: {
+        name,
+        labels: { 'kubernetes.io/metadata.name': name },
+        ...(annotations && { annotations: { ...annotations } }),
+      },
     }
     await registry.create(Namespace as Kind, undefined, object).catch(ignoreStatus(409))
   }

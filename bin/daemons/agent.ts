@@ -1,4 +1,5 @@
 /** `flotilla agent`: loads credentials, selects a unit driver and runs the node agent. */
+
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { KubeConfig } from '@kubernetes/client-node'
@@ -9,6 +10,7 @@ import { knownServers } from '../../lib/client/known-servers.ts'
 import { serverOf, serversFile } from '../../lib/client/server-addresses.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
 import { CONFIG_DIR } from '../../lib/os/installation.ts'
+import { ROOT_ETCD_SOCKET } from '../../lib/server-api/legacy-forwarding.ts'
 import type { LegacySettings } from '../../node-agent/etcd-v2-forward/listeners.ts'
 import { certificateRenewal, type Renewal } from '../../node-agent/machine/certificate.ts'
 import { runAgent } from '../../node-agent/main.ts'
@@ -60,6 +62,7 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const { driver, reason } = await openUnitDriver({ kind: flags.driver, dataDir, log })
   log.info({ name, driver: driver.kind, reason }, 'agent starts')
   const fleetSocket = flags.fleetSocket ?? (driver.kind === 'system' ? '/run/fleet.sock' : undefined)
+  const rootSocket = driver.kind === 'system' ? ROOT_ETCD_SOCKET : undefined
   const client = connect({ kubeconfig, servers: servers.list, userAgent: 'flotilla-agent', dropsManagedFields: true })
   const renewal = createRenewal({ client, name, kubeconfig, path: flags.kubeconfig, tls, log })
   const reverseTunnels = new ReverseTunnels({ kubeconfig, client, servers, log })
@@ -78,7 +81,7 @@ export async function agent(flags: AgentFlags): Promise<void> {
       evictionHard: flags.evictionHard,
       ...(flags.dockerOverlay && { dockerOverlay: true }),
       ...(serve && { serve: { ...serve, address, reverseTunnels } }),
-      ...(legacy && { etcdV2: { ...legacy, fleetSocket } }),
+      ...(legacy && { etcdV2: { ...legacy, fleetSocket, rootSocket } }),
       ...(renewal && { renewal }),
       ...(address !== undefined && { address }),
     })

@@ -27,6 +27,10 @@ export const serverOptions = () => [
     .default('embedded'),
   leaseDurationOption("the fleet's machine lease; timeouts scale with it (2s to 5m)"),
   logLevelOption(),
+  new Option(
+    '--secure-defaults',
+    'a new fleet denies legacy clients and uses WireGuard and live-restore; an existing fleet is not changed',
+  ).env('FLOTILLA_SECURE_DEFAULTS'),
   ...etcdOptions(),
   ...listenOptions(),
   ...oidcOptions(),

@@ -38,6 +38,7 @@ export interface ServerFlags
     BackupScheduleFlags {
   readonly dataDir: string
   readonly logLevel: string
+  readonly secureDefaults?: true
   readonly store: 'embedded' | 'etcd' | 'memory'
 }
 

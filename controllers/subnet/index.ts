@@ -5,7 +5,8 @@
  */
 
 import type { Logger } from 'pino'
-import type { Pod, Service } from '../../crds/kubernetes/index.ts'
+import { hasSecureDefaults, SETTINGS_NAMESPACE } from '../../crds/access/fleet-settings.ts'
+import { Namespace, type Pod, type Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { NETWORK_READY } from '../../crds/machine/network-isolation.ts'
 import { publishedServiceRange } from '../../crds/subnet/service-range.ts'
@@ -88,7 +89,8 @@ function nameOf(action: Action): string {
 
 async function perform(client: SubnetOptions['client'], action: Action, signal: AbortSignal): Promise<void> {
   if (action.do === 'create') {
-    const spec = { cidr: action.cidr, backend: { type: 'vxlan' } } as const
+    const isSecure = hasSecureDefaults(await client.get(Namespace, SETTINGS_NAMESPACE, { signal }))
+    const spec = { cidr: action.cidr, backend: { type: isSecure ? 'wireguard' : 'vxlan' } } as const
     await client.create(Subnet, { metadata: { name: ROOT_NAME }, spec }, { signal })
     return
   }

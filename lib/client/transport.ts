@@ -12,6 +12,7 @@ export interface RequestOptions {
   readonly query?: Query
   readonly body?: unknown
   readonly contentType?: string
+  readonly headers?: Readonly<Record<string, string>>
   /** Defaults to that of the transport. */
   readonly accept?: string
   /** Skips parsing a successful response. */
@@ -76,13 +77,14 @@ export function createTransport(
   const silence = createOutageDetector(silenceMs, credentials.reconnect)
   const urlOf = (path: string, { query }: RequestOptions) => `${credentials.server}${path}${queryString(query)}`
   const describe = (
-    { headers }: Access,
+    access: Access,
     method: Dispatcher.HttpMethod,
-    { body, accept = settings.accept ?? 'application/json', contentType = 'application/json' }: RequestOptions,
+    { body, headers, accept = settings.accept ?? 'application/json', contentType = 'application/json' }: RequestOptions,
   ) => ({
     method,
     headers: {
       ...headers,
+      ...access.headers,
       accept,
       'user-agent': userAgent,
       ...(body !== undefined && { 'content-type': contentType }),

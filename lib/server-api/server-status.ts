@@ -5,6 +5,7 @@ import * as z from 'zod'
 export interface ServerStatus {
   readonly name: string
   readonly version: string
+  readonly canDenyLegacyClients?: boolean | undefined
   /** The file system of the data directory. */
   readonly disk?: { readonly path: string; readonly freeBytes: number; readonly totalBytes: number } | undefined
   readonly certificates: readonly { readonly file: string; readonly validFrom: string; readonly validTo: string }[]
@@ -18,6 +19,7 @@ export const SERVER_STATUS_ANNOTATION = 'flotilla.dev/server-status'
 const Published = z.object({
   name: z.string(),
   version: z.string(),
+  canDenyLegacyClients: z.boolean().optional(),
   disk: z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() }).optional(),
   certificates: z.array(z.object({ file: z.string(), validFrom: z.string(), validTo: z.string() })),
 })

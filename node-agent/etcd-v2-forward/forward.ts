@@ -54,14 +54,14 @@ export interface Forward {
 }
 
 /** The paths and error formats of a legacy API. */
-export interface RelayedApi extends Pick<Upstreams['api'], 'name' | 'sendUnavailable'> {
+export interface RelayedApi extends Pick<Upstreams['api'], 'name' | 'isRootOnly' | 'sendUnavailable'> {
   /** Whether a raw request target (path and query) may be forwarded. */
   isForwarded(target: string): boolean
   refuse(response: ServerResponse, cause: string): void
   sendNotFound(response: ServerResponse): void
 }
 
-const ETCD_V2: RelayedApi = { name: 'etcd-v2', isForwarded, refuse: refuseCaller, sendNotFound, sendUnavailable }
+export const ETCD_V2: RelayedApi = { name: 'etcd-v2', isForwarded, refuse: refuseCaller, sendNotFound, sendUnavailable }
 
 const LIMITS: ForwardLimits = { connections: 1_024, connectMs: 2_000, headMs: 15_000 }
 /** Shorter than the servers' idle timeout, so that a server does not close a connection that is about to be reused. */

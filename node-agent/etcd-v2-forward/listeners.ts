@@ -1,4 +1,5 @@
 /** Keeps the agent's listeners for legacy clients open. An unavailable address does not prevent the agent from running. */
+
 import type { Logger } from 'pino'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
@@ -9,6 +10,7 @@ import { follow } from '../network/kernel.ts'
 import { type BridgeOptions, bridgeAddresses, createBridgeGuard } from './bridge.ts'
 import { fleetSocket } from './fleet-socket.ts'
 import { type Forward, type ForwardOptions, forwardEtcdV2, type Upstream } from './forward.ts'
+import { rootSocket } from './root-socket.ts'
 import {
   type Address,
   ETCD_CLIENT_PORT,
@@ -25,6 +27,8 @@ export interface LegacySettings extends Upstream, Pick<ForwardOptions, 'allowedH
   readonly bridgePorts?: readonly number[]
   /** The path of the socket for fleetctl. */
   readonly fleetSocket?: string | undefined
+  /** The path of root's etcd v2 socket. */
+  readonly rootSocket?: string | undefined
   /** The settings file of a server on this host, whose addresses are left free. */
   readonly serverSettings?: string
 }
@@ -50,8 +54,10 @@ export function legacyListeners(given: LegacyOptions): Runnable[] {
     renewed = tls
   })
   const options = { ...given, renewedTls: () => renewed }
-  const path = options.fleetSocket
-  return [etcdV2Listeners(options), ...(path ? [fleetSocket({ ...options, path })] : [])]
+  const listeners = [etcdV2Listeners(options)]
+  if (options.fleetSocket) listeners.push(fleetSocket({ ...options, path: options.fleetSocket }))
+  if (options.rootSocket) listeners.push(rootSocket({ ...options, path: options.rootSocket }))
+  return listeners
 }
 
 function etcdV2Listeners(options: LegacyOptions): Runnable {

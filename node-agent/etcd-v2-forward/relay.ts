@@ -4,12 +4,14 @@
  * Fails over to the next server if the connection fails or, for read-only requests, if no response begins. A write is
  * never sent twice: the client gets a 503 because its outcome is unknown.
  */
+
 import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http'
 // biome-ignore lint/style/noRestrictedImports: a streaming proxy
 import { type Agent, request as open } from 'node:https'
 import { isIP } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import type { ServerAddress, ServerList } from '../../lib/client/server-list.ts'
+import { FORWARDED_API_HEADER, ROOT_CLIENT_HEADER } from '../../lib/server-api/legacy-forwarding.ts'
 
 export interface Upstreams {
   readonly servers: ServerList
@@ -19,6 +21,8 @@ export interface Upstreams {
   readonly api: {
     /** Tells the server which API the client addressed. */
     readonly name: 'etcd-v2' | 'fleet-v1'
+    /** Only root can connect to the listener. */
+    readonly isRootOnly?: boolean
     sendUnavailable(response: ServerResponse, path: string, cause: string): void
   }
 }
@@ -140,7 +144,11 @@ function openRequest(
   { host, port, serverName = isIP(host) ? '' : host }: ServerAddress,
   { agent, api }: Upstreams,
 ): ClientRequest {
-  const own = { 'x-forwarded-proto': 'http', 'x-flotilla-door': api.name }
+  const own = {
+    'x-forwarded-proto': 'http',
+    [FORWARDED_API_HEADER]: api.name,
+    ...(api.isRootOnly && { [ROOT_CLIENT_HEADER]: 'true' }),
+  }
   return open({
     agent,
     host,

@@ -2,6 +2,7 @@
  * The API's dedicated listener: plain HTTP on an address that only trusted clients can reach, or TLS with the
  * operator's certificates, as in etcd 2.
  */
+
 import type { IncomingHttpHeaders, IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { createServer as createTlsServer, type ServerOptions, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
@@ -21,6 +22,8 @@ import {
   isPeerCertificateExpired,
   withBrowserGuard,
 } from '../../../lib/http/serve.ts'
+import { FORWARDED_API_HEADER, ROOT_CLIENT_HEADER } from '../../../lib/server-api/legacy-forwarding.ts'
+import { ALLOW_ALL, type ClientPolicy, DENIAL_MESSAGE } from '../client-policy.ts'
 import type { EtcdV2Api } from './api.ts'
 import { isDiscoveryPath } from './discovery.ts'
 import { failure, failureBody, failureStatus } from './failure.ts'
@@ -36,6 +39,8 @@ interface ListenOptions {
   readonly tls?: ListenerTls
   /** Additional Host header values to accept on plain HTTP. */
   readonly allowedHosts?: readonly string[]
+  /** Does not apply if `tls` requires client certificates. */
+  readonly policy?: ClientPolicy
 }
 
 /** PEM. */
@@ -58,14 +63,19 @@ const MAX_CONNECTIONS = 25_000
 /** Rejects with the system error if the address cannot be bound. */
 export async function listenEtcdV2(
   api: Pick<EtcdV2Api, 'handleFastPath' | 'handle'>,
-  { host, port, tls, allowedHosts = [] }: ListenOptions,
+  { host, port, tls, allowedHosts = [], policy = ALLOW_ALL }: ListenOptions,
 ): Promise<EtcdV2Listener> {
-  const serve = serializeRequests((request, response) => api.handle(request, response, callerOf(request.socket)))
+  const serve = serializeRequests((request, response) => {
+    if (tls?.ca === undefined && isDenied(request, policy)) refuseCaller(response, DENIAL_MESSAGE)
+    else api.handle(request, response, callerOf(request.socket))
+  })
   const names = [host, ...allowedHosts]
   const server = tls
     ? createTlsListener({ ...LENIENT_PARSER_OPTIONS, ...tlsOptions(tls) }, serve)
     : createPlaintextServer(LENIENT_PARSER_OPTIONS, { allowedHosts: names, serve, refuse: refuseCaller })
-  const fastPath = tls ? undefined : createFastPath(guardFastPath(api.handleFastPath, createBrowserGuard(names)))
+  const fastPath = tls
+    ? undefined
+    : createFastPath(guardFastPath(api.handleFastPath, createBrowserGuard(names), policy))
   const connections = manageConnections(server, { max: MAX_CONNECTIONS, ...(fastPath && { begin: fastPath.begin }) })
   if (tls) closeOnCertificateExpiry(server as TlsServer)
   await new Promise<void>((resolve, reject) => {
@@ -89,9 +99,14 @@ function createTlsListener(options: ServerOptions, serve: RequestListener) {
   return createTlsServer(options, withBrowserGuard(createBrowserGuard('any'), serveValid, refuseCaller))
 }
 
-/** Passes requests that the guard blocks to node:http, which rejects them. */
-function guardFastPath(handler: FastPathHandler, guard: BrowserGuard): FastPathHandler {
-  return (request, answer) => guard(request) === undefined && handler(request, answer)
+/** Passes requests that the guard or the policy blocks to node:http, which rejects them. */
+function guardFastPath(handler: FastPathHandler, guard: BrowserGuard, policy: ClientPolicy): FastPathHandler {
+  return (request, answer) => !policy.isDenied && guard(request) === undefined && handler(request, answer)
+}
+
+/** The version and the health check stay public, as they are in the Kubernetes API. */
+function isDenied({ url = '' }: IncomingMessage, policy: ClientPolicy): boolean {
+  return policy.isDenied && !SHARED_PATHS.has(url)
 }
 
 function callerOf(socket: Socket): Caller {
@@ -112,12 +127,12 @@ interface TlsHandler {
 
 /** On this port these paths belong to the Kubernetes API, unless an agent forwards an etcd client's request. */
 const SHARED_PATHS: ReadonlySet<string> = new Set(['/version', '/health'])
-const isPassedOn = (headers: IncomingHttpHeaders) => headers['x-flotilla-door'] === 'etcd-v2'
+const isPassedOn = (headers: IncomingHttpHeaders) => headers[FORWARDED_API_HEADER] === 'etcd-v2'
 
 const guard = createBrowserGuard('any')
 
 /** Serves the API on the server's TLS port, where, unlike on the dedicated listener, clients must be authorized. */
-export function createTlsHandler(api: EtcdV2Api): TlsHandler {
+export function createTlsHandler(api: EtcdV2Api, policy: ClientPolicy): TlsHandler {
   return {
     owns: (path, headers) =>
       path === '/v2' ||
@@ -126,6 +141,8 @@ export function createTlsHandler(api: EtcdV2Api): TlsHandler {
       isFleetLockPath(path) ||
       (SHARED_PATHS.has(path) && isPassedOn(headers)),
     handle: (request, response, identity) => {
+      const isAnonymousClient = isPassedOn(request.headers) && request.headers[ROOT_CLIENT_HEADER] === undefined
+      if (isAnonymousClient && isDenied(request, policy)) return refuseCaller(response, DENIAL_MESSAGE)
       if (identity === undefined || !mayUse(identity)) return refuse(response)
       const caller = { from: protocolOf(request), isAdministrator: isAdministrator(identity), identity }
       // A browser presents its client certificate even when a foreign page submits a form.

@@ -2,14 +2,17 @@
  * The fleet v1 API, used by fleetctl. It is stateless: each request reads or writes Unit and Machine objects in the
  * registry with the caller's permissions. The listener provides the caller's identity.
  */
+
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Logger } from 'pino'
 import { ANONYMOUS, FLEET_V1_USER, type Identity } from '../../../crds/access/identity.ts'
 import { splitUrl, withoutQuery } from '../../../lib/http/query.ts'
+import { FORWARDED_API_HEADER } from '../../../lib/server-api/legacy-forwarding.ts'
 import { type AuditedWrite, beginLegacyWrite, isWriteMethod } from '../../audit/legacy-writes.ts'
 import type { AuditLog } from '../../audit/log.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import type { Registry } from '../../registry/registry.ts'
+import { type ClientPolicy, DENIAL_MESSAGE } from '../client-policy.ts'
 import {
   type Call,
   createBodyReader,
@@ -33,6 +36,7 @@ import { deleteUnit, getUnit, listUnits, putUnit } from './units.ts'
 export interface FleetV1Options {
   readonly registry: Registry
   readonly authorizer: Authorizer
+  readonly policy: ClientPolicy
   readonly audit?: AuditLog | undefined
   readonly log: Logger
 }
@@ -45,12 +49,14 @@ export interface FleetV1Api {
 /** The identity of all clients of the dedicated listener. */
 const LOCAL: Identity = { user: FLEET_V1_USER, groups: ['system:authenticated'] }
 
-export function createFleetV1Api({ registry, authorizer, audit, log }: FleetV1Options): FleetV1Api {
+export function createFleetV1Api({ registry, authorizer, policy, audit, log }: FleetV1Options): FleetV1Api {
   const bodies = createBodyReader()
   const stops = createStopTracker()
   const serve = async (request: IncomingMessage, identity: Identity, audited?: AuditedWrite): Promise<Reply> => {
     const target = splitUrl(request.url ?? '/')
-    if (request.headers['x-flotilla-door'] === 'fleet-v1') checkSocketEnabled(authorizer, identity)
+    const isForwarded = request.headers[FORWARDED_API_HEADER] === 'fleet-v1'
+    if (policy.isDenied && (isForwarded || identity === LOCAL)) throw new FleetApiError(403, DENIAL_MESSAGE)
+    if (isForwarded) checkSocketEnabled(authorizer, identity)
     const route = routeOf(target.path, request.method ?? 'GET')
     if (audited)
       Object.assign(audited, route.item === undefined ? { kind: MACHINE } : { kind: UNIT, names: [route.item] })

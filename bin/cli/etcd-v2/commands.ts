@@ -1,18 +1,39 @@
-/** Commands for the legacy APIs: locks, leader election, cluster discovery and the socket for fleetctl. */
+/** Commands for the legacy APIs: locks, leader election, cluster discovery and the access of their clients. */
 import { type Command, Option } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
-import { processIo } from '../terminal/io.ts'
+import type { Io } from '../terminal/io.ts'
 import { DEFAULT_ENDPOINT, endpointsFromEnvironment, endpointsOption } from './endpoints.ts'
 import type { LockFlags } from './lock/hold.ts'
 
-export function addEtcdV2Commands(program: Command): void {
+export function addEtcdV2Commands(program: Command, io: Io): void {
   addLock(program)
   addElect(program)
   addDiscovery(program)
-  addFleetSocket(program)
+  addLegacyClients(program, io)
+  addFleetSocket(program, io)
 }
 
-function addFleetSocket(program: Command): void {
+function addLegacyClients(program: Command, io: Io): void {
+  const load = () => import('./legacy-clients.ts')
+  const parent = program
+    .command('legacy-clients')
+    .summary('allow or deny etcdctl, fleetctl and other clients without credentials')
+    .description(
+      'The etcd v2 and fleet APIs (ports 4001 and 49153) require no credentials, so any local user of a server can run units as root on all machines. A fleet from "flotilla machine init" denies their clients; other fleets allow them. A change applies to all hosts at once, without a restart.',
+    )
+  withKubeconfig(parent.command('status').description('print whether they are allowed')).action((options) =>
+    runClient(io, options, async (session) => (await load()).showLegacyClients(session)),
+  )
+  withKubeconfig(parent.command('allow').description('serve every local user')).action((options) =>
+    runClient(io, options, async (session) => (await load()).allowLegacyClients(session)),
+  )
+  withKubeconfig(parent.command('deny').description('respond with 403; keys and units are kept')).action((options) =>
+    runClient(io, options, async (session) => (await load()).denyLegacyClients(session)),
+  )
+  withExamples(parent, ['flotilla legacy-clients deny', 'flotilla legacy-clients allow'])
+}
+
+function addFleetSocket(program: Command, io: Io): void {
   const load = () => import('./fleet-socket.ts')
   const socket = program
     .command('fleet-socket')
@@ -22,9 +43,9 @@ function addFleetSocket(program: Command): void {
     )
   withKubeconfig(
     socket.command('enable').description('allow fleetctl; grants root on all machines to each machine'),
-  ).action((options) => runClient(processIo, options, async (session) => (await load()).enableFleetSocket(session)))
+  ).action((options) => runClient(io, options, async (session) => (await load()).enableFleetSocket(session)))
   withKubeconfig(socket.command('disable').description('deny fleetctl; units keep running')).action((options) =>
-    runClient(processIo, options, async (session) => (await load()).disableFleetSocket(session)),
+    runClient(io, options, async (session) => (await load()).disableFleetSocket(session)),
   )
   withExamples(socket, ['flotilla fleet-socket enable', 'fleetctl list-machines          then, on any machine'])
 }

@@ -1,15 +1,22 @@
 /** Endpoints of an etcd v2 API, served by Flotilla or by etcd itself. */
+
 import { Option } from 'commander'
 import { trimEnd } from '../../../lib/encoding/trim.ts'
+import { ROOT_ETCD_SOCKET } from '../../../lib/server-api/legacy-forwarding.ts'
 
 export interface Endpoint {
   /** Scheme, host, port and path prefix, without a slash at the end and without credentials. */
   readonly url: string
   /** Value of the Authorization header, where the URL held a user. */
   readonly authorization: string | undefined
+  /** The Unix socket to use instead if the fleet denies legacy clients. */
+  readonly rootSocket?: string
 }
 
 export const DEFAULT_ENDPOINT = 'http://127.0.0.1:4001'
+
+/** On a machine, these lead to the same fleet as root's socket. */
+const LOCAL_ENDPOINT = /^http:\/\/(?:127\.0\.0\.1|localhost):(?:4001|2379)$/
 
 /** Honors etcdctl's variables, so that both tools use the same cluster in one shell. */
 export const endpointsOption = (): Option =>
@@ -27,6 +34,12 @@ export function endpointsFromEnvironment(env: Readonly<Record<string, string | u
 export function parseEndpoints(text: string): Endpoint[] {
   const urls = text.split(',').map((part) => part.trim())
   return urls.filter((url) => url !== '').map(parseEndpoint)
+}
+
+/** Lets root use a local endpoint while the fleet denies legacy clients. */
+export function withRootSocket(endpoint: Endpoint): Endpoint {
+  const canUseSocket = process.getuid?.() === 0 && LOCAL_ENDPOINT.test(endpoint.url)
+  return canUseSocket ? { ...endpoint, rootSocket: ROOT_ETCD_SOCKET } : endpoint
 }
 
 const PASSWORD = /(?<=\/\/[^/@:]*:)[^/]+(?=@)/g

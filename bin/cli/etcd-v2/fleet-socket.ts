@@ -1,13 +1,19 @@
 /** `flotilla fleet-socket`: manages the ClusterRoleBinding that lets machines forward fleetctl's requests. */
+
 import { FLEET_V1_USER, MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { ClusterRoleBinding } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import type { Session } from '../client/session.ts'
+import { isDenialStored } from './legacy-clients.ts'
 
 const NAME = 'flotilla:fleet-socket'
 
-export async function enableFleetSocket({ api, out, signal }: Session): Promise<void> {
+export async function enableFleetSocket(session: Session): Promise<void> {
+  const { api, out, signal } = session
+  // The user may be allowed to create the binding, but not to read the setting.
+  if (await isDenialStored(session).catch(ignoreApiError(403)))
+    throw new Error('this fleet denies legacy clients, including fleetctl: run "flotilla legacy-clients allow" first')
   const apiGroup = ClusterRoleBinding.group
   const roleRef = { apiGroup, kind: 'ClusterRole', name: FLEET_V1_USER }
   const subjects = [{ apiGroup, kind: 'Group', name: MACHINES_GROUP }]

@@ -5,6 +5,7 @@
  * Each call goes to one server; after a failure, the next call goes to the next server. Retrying is left to callers,
  * which know whether a write is idempotent.
  */
+import { existsSync } from 'node:fs'
 // biome-ignore lint/style/noRestrictedImports: failover during a long poll needs a separate connect timeout
 import { Agent, type Dispatcher, request } from 'undici'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
@@ -65,18 +66,30 @@ interface KeysRequest {
 export function createKeysClient(endpoints: readonly Endpoint[]): KeysClient {
   const [first] = endpoints
   if (first === undefined) throw new Error('no etcd v2 endpoint was specified')
-  const agent = new Agent({
-    connect: { timeout: scaledTimeout(CONNECT_TIMEOUT_MS) },
-    // Watches are long and idle, so each call has its own deadline instead.
-    headersTimeout: 0,
-    bodyTimeout: 0,
-    maxResponseSize: MAX_ANSWER_BYTES,
-  })
+  const agent = createAgent()
+  let socketAgent: Agent | undefined
+  const send = async (
+    endpoint: Endpoint,
+    sent: KeysRequest,
+    signal: AbortSignal,
+  ): Promise<KeysResponse | undefined> => {
+    const { rootSocket } = endpoint
+    try {
+      return await exchange(agent, endpoint, sent, signal)
+    } catch (refusal) {
+      if (rootSocket === undefined || !(refusal instanceof DeniedError)) throw refusal
+      // The socket is also missing while the agent restarts, so this failure is not final.
+      if (!existsSync(rootSocket))
+        throw new UnavailableError(rootSocket, `is not served by an agent: ${refusal.message}`)
+      socketAgent ??= createAgent(rootSocket)
+      return exchange(socketAgent, endpoint, sent, signal)
+    }
+  }
   let preferred = 0
   const call = async (sent: KeysRequest, { signal, timeoutMs }: Call): Promise<KeysResponse | undefined> => {
     const endpoint = endpoints[preferred % endpoints.length] ?? first
     try {
-      return await withDeadline(signal, timeoutMs, (limit) => exchange(agent, endpoint, sent, limit))
+      return await withDeadline(signal, timeoutMs, (limit) => send(endpoint, sent, limit))
     } catch (error) {
       if (error instanceof KeysError || signal.aborted) throw error
       preferred += 1
@@ -100,8 +113,20 @@ export function createKeysClient(endpoints: readonly Endpoint[]): KeysClient {
       must({ method: 'DELETE', path: pathOf(key), query: { prevIndex: String(modifiedIndex) } }, how),
     nextEvent: (key, index, how) =>
       call({ method: 'GET', path: pathOf(key), query: { wait: 'true', waitIndex: String(index) } }, how),
-    close: () => agent.destroy(),
+    close: async () => {
+      await Promise.all([agent.destroy(), socketAgent?.destroy()])
+    },
   }
+}
+
+function createAgent(socketPath?: string): Agent {
+  return new Agent({
+    connect: { timeout: scaledTimeout(CONNECT_TIMEOUT_MS), ...(socketPath && { socketPath }) },
+    // Watches are long and idle, so each call has its own deadline instead.
+    headersTimeout: 0,
+    bodyTimeout: 0,
+    maxResponseSize: MAX_ANSWER_BYTES,
+  })
 }
 
 /** `/locks/backup` to the path below an endpoint. */
@@ -136,6 +161,8 @@ function read(url: string, status: number, text: string, etcdIndex: number): Key
   const body = tryParseObject(text)
   if (body?.node !== undefined && status < 300) return { ...(body as unknown as KeysResponse), etcdIndex }
   if (status >= 500) throw new UnavailableError(url, `is unavailable: ${body?.message ?? `HTTP ${status}`}`)
+  if (status === 403 && body?.errorCode === ETCD_ERROR_CODES.unauthorized)
+    throw new DeniedError(body as unknown as ErrorBody)
   if (typeof body?.errorCode === 'number') throw new KeysError(body as unknown as ErrorBody)
   throw new Error(`${url} does not serve the etcd v2 API (HTTP ${status}); etcd 3 needs --enable-v2`)
 }
@@ -153,6 +180,7 @@ export const ETCD_ERROR_CODES = {
   compareFailed: 101,
   notAFile: 102,
   alreadyExists: 105,
+  unauthorized: 110,
   watcherCleared: 400,
   eventIndexCleared: 401,
 } as const
@@ -169,6 +197,9 @@ export class KeysError extends Error {
     this.index = index
   }
 }
+
+/** The listener refuses the client. In contrast, etcd's own authentication responds with 401. */
+class DeniedError extends KeysError {}
 
 interface ErrorBody {
   readonly errorCode: number

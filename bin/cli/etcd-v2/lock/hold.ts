@@ -11,7 +11,7 @@ import { parseDurationMs } from '../../../../crds/kind/duration.ts'
 import { hideInProcessList } from '../../../../lib/os/process-list.ts'
 import { systemClock } from '../../../../lib/time/clock.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
-import { parseEndpoints, passwordsIn } from '../endpoints.ts'
+import { parseEndpoints, passwordsIn, withRootSocket } from '../endpoints.ts'
 import { createKeysClient, type KeyNode, type KeysClient, UnavailableError } from '../keys-client.ts'
 import { acquire, attempt, type Candidate, releaseKey } from './campaign.ts'
 import { CannotRunError, type GuardedCommand, listenForSignals, runGuarded, type Signals } from './guarded-command.ts'
@@ -233,7 +233,7 @@ export async function runLock({ value, ...request }: LockRequest, flags: LockFla
   } satisfies Omit<Hold, 'keys'>
   if (value === '') throw new Error('--value must not be empty: it identifies the leader')
   hideInProcessList(passwordsIn(flags.endpoints))
-  const keys = createKeysClient(parseEndpoints(flags.endpoints))
+  const keys = createKeysClient(parseEndpoints(flags.endpoints).map(withRootSocket))
   try {
     process.exitCode = await hold({ ...options, keys })
   } finally {
