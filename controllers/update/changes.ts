@@ -8,6 +8,7 @@ import type { PolicyLimits } from './limits.ts'
 import { buildChange, type Change } from './machine-change.ts'
 import {
   beginLock,
+  clearBlockedReboot,
   type Desired,
   followDrainedPods,
   hasAcknowledged,
@@ -53,13 +54,7 @@ function planLockHolderChange(
       return change && { ...change, lock: { policy: policy.metadata.name, holder: grant.holder, bootID } }
     }
     case 'withdrawn': {
-      const change = planRevocation(
-        policy,
-        member,
-        verdict.why,
-        limits,
-        revokeLock(machine, limits, verdict.isRetryFutile),
-      )
+      const change = planRevocation(policy, member, verdict.why, limits, revokeLock(machine, limits, verdict))
       const event = { type: 'Warning', reason: 'UpdateTurnWithdrawn', message: verdict.why } as const
       return change && { ...change, event }
     }
@@ -113,7 +108,7 @@ export function planIdleChanges(policy: Policy, members: readonly Candidate[], l
     const isFetch = updateState === 'behind' && !hasDesiredUpdate(member) && member.desired?.rollback !== true
     if (isFetch && fetching >= limits.maxDownloads) return []
     if (isFetch) fetching++
-    return buildChange(machine, atRest(policy, member), undefined, reasonFor(member)) ?? []
+    return buildChange(machine, atRest(policy, member), clearBlockedReboot(machine), reasonFor(member)) ?? []
   })
 }
 

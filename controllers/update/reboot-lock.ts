@@ -5,10 +5,10 @@
 import { DRAINED, drainTaint, isDraining, withDrain, withoutDrain } from '../../crds/machine/drain.ts'
 import { hasActiveRequest, hasFailedRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { AWAITED_PODS, type Grant, holderOf } from '../../crds/update-policy/reboot-locks.ts'
+import { AWAITED_PODS, type Grant, holderOf, REBOOT_BLOCKED } from '../../crds/update-policy/reboot-locks.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import type { Phase } from '../../lib/update/members.ts'
+import { needsReboot, type Phase } from '../../lib/update/members.ts'
 import { REBOOTING_PHASES } from '../../lib/update/rebooting.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { awaitedPods, awaitedPodsPatch, DRAINED_OWNERS, drainedOwners, type ListPods } from './drained-pods.ts'
@@ -24,6 +24,9 @@ export const POSTPONED_ANNOTATION = 'flotilla.dev/update-postponed'
 export const REBOOT_DEADLINE_MS = 15 * 60_000
 /** Margin for clock skew: an unreachable agent may use its lock until it expires by the agent's own clock. */
 export const CLOCK_SKEW_MS = 60_000
+
+/** A budget also holds up a healthy drain, while a replacement starts. */
+const BLOCKED_DRAIN_MS = 4 * 60_000
 
 /** Final phases, which an agent reports only for the current boot. */
 const ENDED: ReadonlySet<Phase | undefined> = new Set<Phase>(['Idle', 'Confirmed', 'FellBack', 'RolledBack'])
@@ -73,7 +76,7 @@ export function evaluateLock(
   if (objection !== undefined) return { is: 'withdrawn', why: objection, isRetryFutile: false }
   if (hasActiveRequest(machine)) return { is: 'withdrawn', why: 'the machine is being emptied', isRetryFutile: false }
   const { windowState, now } = rules
-  if (!windowState.isOpen) return { is: 'withdrawn', why: 'the maintenance window has closed', isRetryFutile: false }
+  if (!windowState.isOpen) return evaluateClosedWindow(machine, now)
   if (!isMachineReady(machine)) return { is: 'withdrawn', why: 'the machine is not ready', isRetryFutile: false }
   if (isPostponed(machine, now)) return { is: 'withdrawn', why: 'the reboot lock was revoked', isRetryFutile: false }
   const { allowReboot, until } = machine.spec?.desiredUpdate ?? {}
@@ -87,6 +90,15 @@ export function evaluateLock(
     }
   }
   return evaluateDrain(machine, rules)
+}
+
+/** In a window that is shorter than the drain's timeout, a blocked drain never times out. */
+function evaluateClosedWindow({ status }: Readonly<Machine>, now: Date): Verdict {
+  const why = 'the maintenance window has closed'
+  const drained = findCondition(status?.conditions, DRAINED)
+  const isBlocked =
+    drained?.reason === 'Held' && now.getTime() - Date.parse(drained.lastTransitionTime) > BLOCKED_DRAIN_MS
+  return { is: 'withdrawn', why: isBlocked ? `${why}: ${drained.message}` : why, isRetryFutile: isBlocked }
 }
 
 function evaluateDrain(machine: Readonly<Machine>, rules: RebootLockRules): Verdict {
@@ -193,7 +205,7 @@ const SETTLED_MS = 30_000
 export function revokeLock(
   machine: Readonly<Machine>,
   { now, drainTimeoutMs }: RebootLockRules,
-  isRetryFutile: boolean,
+  { why, isRetryFutile }: Extract<Verdict, { is: 'withdrawn' }>,
 ): MachinePatch | undefined {
   const marks = restoreMachine(machine)
   if (marks === undefined && isPostponed(machine, now)) return undefined
@@ -201,8 +213,18 @@ export function revokeLock(
   return {
     spec: {},
     ...marks,
-    annotations: { ...marks?.annotations, [POSTPONED_ANNOTATION]: postponedTo.toISOString() },
+    annotations: {
+      ...marks?.annotations,
+      [POSTPONED_ANNOTATION]: postponedTo.toISOString(),
+      ...(isRetryFutile && { [REBOOT_BLOCKED]: why }),
+    },
   }
+}
+
+/** Returns undefined unless the machine has the record of a blocked reboot that it no longer needs. */
+export function clearBlockedReboot(machine: Readonly<Machine>): MachinePatch | undefined {
+  const isOutdated = machine.metadata.annotations?.[REBOOT_BLOCKED] !== undefined && !needsReboot(machine)
+  return isOutdated ? { annotations: { [REBOOT_BLOCKED]: null }, spec: {} } : undefined
 }
 
 /** Whether the lock has been cleaned off the machine and the machine can no longer use it. */

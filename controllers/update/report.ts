@@ -1,12 +1,13 @@
 /** Builds the status and the Events of a policy. Pure. */
 import type { Condition } from '../../crds/kind/metadata.ts'
+import { REBOOT_BLOCKED } from '../../crds/update-policy/reboot-locks.ts'
 import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { CHANNEL_READY, releaseOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
 import { formatTime } from '../../lib/time/format.ts'
-import { isAhead, releaseName } from '../../lib/update/members.ts'
+import { hasPendingRebootRequest, isAhead, releaseName } from '../../lib/update/members.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import type { Rollout } from './rollout.ts'
@@ -75,7 +76,9 @@ function stageIn({ policy, progress }: Rollout): Pick<Status, 'stage' | 'wellSin
 function updatedIn({ policy, members }: Rollout): number {
   const release = releaseOf(policy)
   return members.filter(({ machine, updateState }) =>
-    release === undefined ? updateState === 'there' : isRunning(machine.status?.update, release.version),
+    release === undefined
+      ? updateState === 'there' && !hasPendingRebootRequest(machine)
+      : isRunning(machine.status?.update, release.version),
   ).length
 }
 
@@ -141,10 +144,10 @@ function summarizePhase(rollout: Rollout): PhaseSummary {
   if (policy.spec.channel && releaseOf(policy) === undefined)
     return { phase: 'NoRelease', message: channelFault(policy) ?? 'the channel has not been read yet' }
   if (members.length === 0) return { phase: 'NoMachines', message: othersIn(rollout) ?? 'it selects no machine' }
-  if (!isLeft && locks.grants.length === 0)
-    return { phase: direction.mode === 'back' ? 'RolledBack' : 'Complete', message: summary }
+  const isIdle = locks.grants.length === 0 && !members.some(({ machine }) => hasPendingRebootRequest(machine))
+  if (!isLeft && isIdle) return { phase: direction.mode === 'back' ? 'RolledBack' : 'Complete', message: summary }
   const isOver = members.every(({ updateState }) => updateState !== 'behind' && updateState !== 'staged')
-  if (isOver && locks.grants.length === 0) return { phase: 'Incomplete', message: summary }
+  if (isOver && isIdle) return { phase: 'Incomplete', message: summary }
   const phase = direction.mode === 'back' ? 'RollingBack' : 'RollingOut'
   if (locks.grants.length > 0) return { phase, message: summary }
   if (progress?.awaiting) return { phase: 'AwaitingApproval', message: progress.awaiting.message }
@@ -169,6 +172,7 @@ function summaryOf(rollout: Rollout): string {
     ['cannot be updated', named('unable')],
     ['reboots are off', named('manual')],
     ['already newer', members.filter(({ machine }) => isAhead(machine, policy)).map(nameOf)],
+    ['reboot blocked', members.filter(({ machine }) => machine.metadata.annotations?.[REBOOT_BLOCKED]).map(nameOf)],
     ['retrying', retrying],
     ['not ready', silent],
     ['channel', [channelFault(policy) ?? []].flat()],

@@ -105,3 +105,6 @@ export function isRebootOff({ metadata }: Pick<Readonly<Machine>, 'metadata'>): 
 
 /** Machine annotation: the drained pods that must be ready on the machine again before its update succeeds. */
 export const AWAITED_PODS = 'flotilla.dev/update-awaited-pods'
+
+/** Machine annotation: why its last attempt to reboot was given up. Removed once it no longer needs the reboot. */
+export const REBOOT_BLOCKED = 'flotilla.dev/reboot-blocked'

@@ -1,5 +1,6 @@
 /** Determines each machine's update state. Pure. */
 import type { Machine, UPDATE_PHASES } from '../../crds/machine/machine.ts'
+import { wantsReboot } from '../../crds/update-policy/reboot-locks.ts'
 import { isOlder, isSameRelease, type Release, releaseOf, sourceOf } from '../../crds/update-policy/release.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 
@@ -22,6 +23,16 @@ export type UpdateState =
 const AT_REST: ReadonlySet<Phase> = new Set(['Idle', 'Confirmed', 'Held'])
 /** Phases in which a machine waits for a reboot lock. */
 export const AWAITING_LOCK_PHASES: ReadonlySet<Phase> = new Set(['Staged', 'Queued', 'Granted'])
+
+/** Whether a user has requested a reboot that the machine's agent is able to perform. */
+export function hasPendingRebootRequest(machine: Readonly<Machine>): boolean {
+  const phase = machine.status?.update?.phase
+  return wantsReboot(machine) && phase !== undefined && phase !== 'Unable'
+}
+
+export function needsReboot(machine: Readonly<Machine>): boolean {
+  return hasPendingRebootRequest(machine) || AWAITING_LOCK_PHASES.has(machine.status?.update?.phase ?? 'Idle')
+}
 
 /** Whether a rejection or a block covers the release. One with a source ends when the URL or a setting changes. */
 export function coversRelease(entry: Named & { readonly source?: string | undefined }, release: Release): boolean {
