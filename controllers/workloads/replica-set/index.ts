@@ -23,13 +23,17 @@ export function createReplicaSets(options: ReplicaSetOptions): Runnable {
     owners: options.sets,
     owns: { pods: ownPods(options.pods, selectorOf, { adopts: (_, pod) => isActive(pod) }) },
     plan: (set, { pods, nowMs }) => {
-      const { missing, surplus, status, requeueAfterMs } = plan(set, pods.items, nowMs, options.machines?.get)
+      const { missing, surplus, expired, status, requeueAfterMs } = plan(set, pods.items, nowMs, options.machines?.get)
       const { template } = set.spec
       const creates = template
         ? Array.from({ length: missing }, () => () => pods.create(podFromTemplate(set, template)))
         : []
       return {
-        writes: [...surplus.map((pod) => () => pods.delete(pod)), ...creates],
+        writes: [
+          ...surplus.map((pod) => () => pods.delete(pod)),
+          ...creates,
+          ...expired.map((pod) => () => pods.delete(pod)),
+        ],
         status,
         statusOnFailure: (error) =>
           withReplicaFailure(status, missing > 0 ? 'FailedCreate' : 'FailedDelete', error, nowMs),

@@ -3,19 +3,23 @@
 import type { Selector } from '../../../crds/kind/label-selector.ts'
 import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { isActive, isPodAvailable } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import type { FindMachine } from '../../../lib/workloads/reachability.ts'
-import { isAvailableFor, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
-import { timestamp } from '../shared/values.ts'
+import { finishedAt, isAvailableFor, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
+import { shortestDelay, timestamp } from '../shared/values.ts'
 
 export type PodSet = ReplicaSet | ReplicationController
 type Status = NonNullable<ReplicaSet['status']>
 
 export const REPLICA_FAILURE = 'ReplicaFailure'
+/** The newest terminated pods are kept for a while, for their status and logs. */
+const DEAD_PODS = { max: 3, retentionMs: 86_400_000 }
 
 export interface Plan {
   readonly missing: number
   readonly surplus: readonly Readonly<Pod>[]
+  /** Terminated pods that are no longer kept. */
+  readonly expired: readonly Readonly<Pod>[]
   readonly status: Status
   readonly requeueAfterMs: number | undefined
 }
@@ -32,7 +36,13 @@ export function plan(
   const labels = Object.entries(template?.metadata?.labels ?? {})
   const { conditions: before = [], ...previous } = set.status ?? {}
   const conditions = before.filter(({ type }) => type !== REPLICA_FAILURE || missing !== 0)
+  const dead = pods
+    .filter((pod) => isTerminal(pod) && !pod.metadata.deletionTimestamp)
+    .sort((a, b) => finishedAt(b) - finishedAt(a))
+  const untilExpiryMs = (pod: Readonly<Pod>): number => finishedAt(pod) + DEAD_PODS.retentionMs - nowMs
+  const kept = dead.slice(0, DEAD_PODS.max).filter((pod) => untilExpiryMs(pod) > 0)
   return {
+    expired: dead.slice(kept.length),
     missing: Math.max(0, missing),
     surplus: missing < 0 ? sortForDeletion(active, findMachine).slice(0, -missing) : [],
     status: {
@@ -46,7 +56,7 @@ export function plan(
       observedGeneration: set.metadata.generation ?? 0,
       ...(conditions.length > 0 && { conditions }),
     },
-    requeueAfterMs: untilNextAvailableMs(active, set.spec, nowMs),
+    requeueAfterMs: shortestDelay([untilNextAvailableMs(active, set.spec, nowMs), ...kept.map(untilExpiryMs)]),
   }
 }
 
