@@ -41,6 +41,7 @@ import { createStaleTargetCleaner } from './disruption/stale-targets.ts'
 import { createDrain } from './drain/index.ts'
 import { createDrainRequests } from './drain/requests/index.ts'
 import { createEndpointSlices } from './endpoint-slices/index.ts'
+import { createFailureCounter } from './failures/index.ts'
 import { createGarbageCollector } from './garbage-collector/index.ts'
 import type { SharedInformers } from './garbage-collector/kinds.ts'
 import { createIngress } from './ingress/index.ts'
@@ -218,6 +219,11 @@ function createWorkloadControllers(
     createCronJobs({ ...shared, cronJobs, jobs }),
     createDaemonSets({ ...shared, sets: daemons, revisions, pods }),
     createStatefulSets({ ...shared, sets: statefulSets, claims, revisions, pods }),
+    createFailureCounter({
+      ...shared,
+      pods,
+      owners: [deployments, sets, controllers, daemons, statefulSets, shared.units],
+    }),
   ]
 }
 
