@@ -273,7 +273,7 @@ async function release({ client, events, clock }: ApplyDeps, action: Release, si
 
 /** The status last reported by the agent can no longer be trusted. */
 function notHeld(unit: Readonly<Unit>, message: string, clock: Clock) {
-  const gone = { machineName: null, systemd: null, listens: null, fencingToken: null }
+  const gone = { machineName: null, systemd: null, listens: null, trigger: null, fencingToken: null }
   return { ...gone, currentState: 'inactive', ...activeUnknown(unit, message, clock) }
 }
 

@@ -4,7 +4,7 @@ import { age } from '../kind/age.ts'
 import type { ApiObject, Column } from '../kind/kind.ts'
 import type { Condition } from '../kind/metadata.ts'
 import type { UnitSockets } from '../machine/listening-sockets.ts'
-import { ACTIVE, type ActiveReason, PROGRESSING, READY, SCHEDULED } from './unit-conditions.ts'
+import { ACTIVE, type ActiveReason, findAwaitedTrigger, PROGRESSING, READY, SCHEDULED } from './unit-conditions.ts'
 import { INSTANCE_OF } from './unit-set.ts'
 
 export const UNIT_COLUMNS: readonly Column[] = [
@@ -22,7 +22,13 @@ export const UNIT_COLUMNS: readonly Column[] = [
     description: 'Active state in systemd, or ready and desired instances of a replicated or Global unit.',
     cell: activeCell,
   },
-  { name: 'Sub', type: 'string', jsonPath: '.status.systemd.subState', description: 'Sub-state in systemd.' },
+  {
+    name: 'Sub',
+    type: 'string',
+    jsonPath: '.status.systemd.subState',
+    description: 'Sub-state in systemd, or waiting if a timer, socket or path unit will start the unit.',
+    cell: subStateCell,
+  },
   {
     name: 'Restarts',
     type: 'integer',
@@ -101,7 +107,13 @@ export const UNIT_COLUMNS: readonly Column[] = [
 interface Status {
   readonly listens?: UnitSockets
   readonly machineName?: string
-  readonly systemd?: { readonly activeState?: string; readonly result?: string; readonly exitStatus?: number }
+  readonly trigger?: { readonly name: string }
+  readonly systemd?: {
+    readonly activeState?: string
+    readonly subState?: string
+    readonly result?: string
+    readonly exitStatus?: number
+  }
   readonly conditions?: readonly Condition[]
   readonly readyReplicas?: number
   readonly desiredReplicas?: number
@@ -115,6 +127,11 @@ function statusOf({ status }: ApiObject): Status {
 function activeCell(unit: ApiObject): string | null {
   const { systemd, readyReplicas, desiredReplicas } = statusOf(unit)
   return desiredReplicas === undefined ? (systemd?.activeState ?? null) : `${readyReplicas ?? 0}/${desiredReplicas}`
+}
+
+function subStateCell(unit: ApiObject): string | null {
+  const status = statusOf(unit)
+  return findAwaitedTrigger(status) ? 'waiting' : (status.systemd?.subState ?? null)
 }
 
 /** `Failed: exit-code 1` */

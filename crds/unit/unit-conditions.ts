@@ -31,3 +31,18 @@ export const READY = 'Ready'
 export const PROGRESSING = 'Progressing'
 /** A reason of Progressing: no instance was updated or became available for `progressDeadlineSeconds`. */
 export const DEADLINE_EXCEEDED = 'ProgressDeadlineExceeded'
+
+interface TriggeredStatus {
+  readonly trigger?: { readonly name: string } | undefined
+  readonly systemd?: { readonly activeState?: string | undefined } | undefined
+  readonly conditions?: readonly { readonly type: string; readonly reason: string }[] | undefined
+}
+
+const IDLE_REASONS: ReadonlySet<string> = new Set<ActiveReason>(['Stopped', 'Completed', 'Exited'])
+
+/** The timer, socket or path unit that an idle unit is waiting for, if any. */
+export function findAwaitedTrigger(status: TriggeredStatus | undefined): string | undefined {
+  if (status?.trigger === undefined || status.systemd?.activeState !== 'inactive') return undefined
+  const isIdle = status.conditions?.some(({ type, reason }) => type === ACTIVE && IDLE_REASONS.has(reason))
+  return isIdle ? status.trigger.name : undefined
+}

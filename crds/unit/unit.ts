@@ -15,6 +15,7 @@ import { RestartStatus, RolloutStatus } from './unit-rollout.ts'
 import { isGlobal } from './unit-set.ts'
 import { SYSTEMD_STATUS_FIELDS, type SystemdStatus } from './unit-systemd.ts'
 import { warnAboutTemplate } from './unit-template.ts'
+import { TriggerStatus } from './unit-trigger.ts'
 
 const SystemdState = z.strictObject(
   Object.fromEntries(
@@ -120,6 +121,7 @@ export const Unit = defineKind({
           .describe(
             'For an exclusive unit, the FLOTILLA_FENCING_TOKEN of the current holder. It is greater than that of every previous holder.',
           ),
+        trigger: TriggerStatus.optional().describe('The active timer, socket or path Unit that starts this unit.'),
         listens: UnitSockets.optional().describe('Sockets on which the processes of the unit are listening.'),
         replicas: z.int().optional().describe('Number of instances that exist.'),
         activeReplicas: z.int().optional().describe('Number of active instances, whether or not they are up to date.'),

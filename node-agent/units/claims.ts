@@ -199,6 +199,7 @@ export function releasePatch(unit: Readonly<Unit>, machineName: string, now: Dat
     { op: 'add', path: '/status/currentState', value: 'inactive' },
     ...(status?.systemd === undefined ? [] : [{ op: 'remove' as const, path: '/status/systemd' }]),
     ...(status?.listens === undefined ? [] : [{ op: 'remove' as const, path: '/status/listens' }]),
+    ...(status?.trigger === undefined ? [] : [{ op: 'remove' as const, path: '/status/trigger' }]),
     ...(status?.hash === undefined ? [] : [{ op: 'remove' as const, path: '/status/hash' }]),
     ...(status?.fencingToken === undefined ? [] : [{ op: 'remove' as const, path: '/status/fencingToken' }]),
     { op: 'remove', path: '/status/machineName' },

@@ -6,6 +6,7 @@ import type { Logger } from 'pino'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, type ActiveReason, READY } from '../../crds/unit/unit-conditions.ts'
+import type { Trigger } from '../../crds/unit/unit-trigger.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
@@ -20,6 +21,7 @@ import { createListenerTracker, type ListenerTracker, type ListenerTrackerOption
 import { type DesiredUnit, nameOwners } from './plan.ts'
 import { createReadiness, type Readiness } from './readiness.ts'
 import { buildUnitReport, eventForTransition, type UnitEvent, type UnitReport } from './status.ts'
+import { computeTriggerStatus, findActiveTriggers } from './triggers.ts'
 
 interface StatusWriterDeps extends Pick<ListenerTrackerOptions, 'isPodContainer' | 'onHostSockets'> {
   readonly client: Pick<ApiClient, 'patch'>
@@ -119,12 +121,20 @@ type ReportParts = readonly unknown[]
 function createReportTracker({ state, machineName }: StatusWriterDeps) {
   let held: ReadonlyMap<string, DesiredUnit> = new Map()
   let owners: ReadonlyMap<string, DesiredUnit> = new Map()
+  let triggers: ReadonlyMap<string, Trigger> = new Map()
   let parts: ReadonlyMap<string, ReportParts> = new Map()
   const partsOf = (unit: DesiredUnit): ReportParts => {
     const { uid, unitName } = unit
     const onMachine = [state.observed.get(unitName), state.installed.get(unitName), owners.get(unitName)?.uid]
     const inTransition = [state.justStarted.has(uid), state.departingSinceMs.has(uid)]
-    return [unit, ...onMachine, ...inTransition, state.records.get(uid), state.refusals.get(uid)]
+    return [
+      unit,
+      ...onMachine,
+      ...inTransition,
+      state.records.get(uid),
+      state.refusals.get(uid),
+      triggers.get(unitName),
+    ]
   }
   return {
     /** Returns the UIDs of the units whose report may have changed. */
@@ -132,6 +142,7 @@ function createReportTracker({ state, machineName }: StatusWriterDeps) {
       const before = parts
       held = new Map(desired.filter(({ holder }) => holder === machineName).map((unit) => [unit.uid, unit]))
       owners = nameOwners(desired, state.records)
+      triggers = findActiveTriggers(held.values(), state.observed)
       parts = new Map([...held].map(([uid, unit]) => [uid, partsOf(unit)]))
       const isOther = ([uid, now]: [string, ReportParts]) =>
         now.some((part, index) => part !== before.get(uid)?.[index])
@@ -140,7 +151,7 @@ function createReportTracker({ state, machineName }: StatusWriterDeps) {
     /** Undefined if the unit is gone, not held or not yet started. */
     of(uid: string): UnitReport | undefined {
       const unit = held.get(uid)
-      return unit && buildUnitReport(unit, owners.get(unit.unitName), state)
+      return unit && buildUnitReport(unit, owners.get(unit.unitName), state, triggers.get(unit.unitName))
     },
   }
 }
@@ -230,6 +241,7 @@ export function statusPatch(
     ...change('currentState', status.currentState, report.currentState),
     ...change('systemd', status.systemd, report.systemd),
     ...('listens' in report ? change('listens', status.listens, report.listens) : []),
+    ...change('trigger', status.trigger, computeTriggerStatus(status, report, now)),
     ...change('hash', status.hash, report.hash),
     ...change('observedGeneration', status.observedGeneration, report.generation),
     ...change('conditions', status.conditions, conditions),

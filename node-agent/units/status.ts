@@ -5,6 +5,7 @@
 import type { UnitSockets } from '../../crds/machine/listening-sockets.ts'
 import type { ActiveReason } from '../../crds/unit/unit-conditions.ts'
 import type { SystemdStatus } from '../../crds/unit/unit-systemd.ts'
+import type { Trigger } from '../../crds/unit/unit-trigger.ts'
 import {
   describeInactiveReason,
   describeJobResult,
@@ -34,6 +35,7 @@ export interface UnitReportInput {
   readonly conflictingUnit: string | undefined
   /** The unit stops or restarts as soon as it has left its Services. */
   readonly isDeparting?: boolean
+  readonly trigger?: Trigger | undefined
 }
 
 export interface UnitReport {
@@ -42,6 +44,8 @@ export interface UnitReport {
   /** Hash of the installed content, if any. */
   readonly hash: string | undefined
   readonly active: ActiveVerdict
+  /** The active timer, socket or path unit that starts the unit. */
+  readonly trigger?: Trigger | undefined
   /** Undefined if the unit has no sockets; absent before the first scan. */
   readonly listens?: UnitSockets | undefined
   /** The generation of the spec that the report describes. */
@@ -60,6 +64,7 @@ export function buildUnitReport(
   unit: DesiredUnit,
   owner: DesiredUnit | undefined,
   state: AgentState,
+  trigger?: Trigger,
 ): UnitReport | undefined {
   const conflictingUnit = owner === undefined || owner.uid === unit.uid ? undefined : owner.name
   const record = state.records.get(unit.uid)
@@ -74,6 +79,7 @@ export function buildUnitReport(
     record,
     refusal,
     conflictingUnit,
+    trigger,
     isDeparting: state.departingSinceMs.has(unit.uid),
     observed: state.observed.get(unit.unitName),
     installedHash: record ? state.installed.get(unit.unitName)?.contentHash : undefined,
@@ -97,6 +103,7 @@ export function report(facts: UnitReportInput): UnitReport {
     systemd: isHere && facts.observed ? toSystemdStatus(facts.observed) : undefined,
     hash: isHere ? facts.installedHash : undefined,
     active,
+    trigger: facts.trigger,
     generation: facts.unit.generation,
     needsExplanation:
       active.reason === 'Failed' || (active.reason === 'Refused' && facts.conflictingUnit === undefined),
@@ -182,8 +189,12 @@ function isHealthy({ result }: ObservedUnit): boolean {
   return result === 'success' || result === ''
 }
 
-function inactiveVerdict(seen: ObservedUnit, { unit, record }: UnitReportInput): ActiveVerdict {
-  if (unit.desiredState === 'loaded') return activeFalse('Stopped', 'loaded, not started')
+function inactiveVerdict(seen: ObservedUnit, { unit, record, trigger }: UnitReportInput): ActiveVerdict {
+  // A run that could not begin leaves the unit inactive. After `failed`, it is inactive only if a user has reset it.
+  if (trigger && seen.jobResult !== undefined && seen.jobResult !== 'failed')
+    return activeFalse('Failed', describeJobResult(seen.jobResult))
+  if (unit.desiredState === 'loaded')
+    return activeFalse('Stopped', trigger ? `waiting for ${trigger.name}` : 'loaded, not started')
   if (!record?.started) return activeFalse('Stopped', 'not started yet')
   if (seen.jobResult !== undefined) return activeFalse('Failed', describeJobResult(seen.jobResult))
   if (!isHealthy(seen) && seen.rest?.how !== 'skipped') return activeFalse('Stopped', `not started: ${seen.result}`)

@@ -8,6 +8,7 @@ import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoredSettings } from '../../../crds/unit/ignored-settings.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { findAwaitedTrigger } from '../../../crds/unit/unit-conditions.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { isBoundByOwner, isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
@@ -172,6 +173,14 @@ function state(snapshot: UnitSnapshot): Explanation | undefined {
   const active = findCondition(unit.status?.conditions, 'Active')
   if (!active) return undefined
   const where = unit.status?.machineName ?? unit.spec.machineName
+  const trigger = findAwaitedTrigger(unit.status)
+  if (trigger)
+    return {
+      verdict: `is waiting for ${trigger} on ${where}`,
+      tone: 'good',
+      because: describeSystemdState(unit),
+      next: [],
+    }
   const because = [
     `${active.reason}: ${active.message}`,
     ...describeSystemdState(unit),

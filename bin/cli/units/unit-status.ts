@@ -5,6 +5,7 @@
 
 import { age } from '../../../crds/kind/age.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { findAwaitedTrigger } from '../../../crds/unit/unit-conditions.ts'
 import { findUnfinishedRestart } from '../../../crds/unit/unit-restart.ts'
 import { INSTANCE_OF, isGlobal } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
@@ -48,10 +49,12 @@ function fleetRows({ metadata, spec, status }: Readonly<Unit>): string[] {
   const machine = status?.machineName || spec.machineName
   const holds = status?.machineName ? '' : ' (not yet claimed by its agent)'
   const set = metadata.annotations?.[INSTANCE_OF]
+  const trigger = findAwaitedTrigger(status)
   return [
     row('Machine', machine ? `${machine}${holds}` : 'none'),
     row('Desired', `${spec.desiredState}${spec.failover === 'reschedule' ? '' : `, failover ${spec.failover}`}`),
     ...(set === undefined ? [] : [row('Set', set)]),
+    ...(trigger === undefined ? [] : [row('State', printable(`waiting for ${trigger}`))]),
   ]
 }
 

@@ -41,9 +41,12 @@ export function unitState(cell: Cell): State {
   if (/^(?:Refused|NotSupported)/.test(reason)) return { label: 'refused', tone: 'broken' }
   // A crash loop: systemd keeps restarting the unit.
   if (active === 'activating' && /^Starting: ./.test(reason)) return { label: 'failing', tone: 'broken' }
+  if (active === 'inactive' && cell('Sub') === 'waiting') return { label: 'waiting', tone: 'quiet' }
+  if (active === 'inactive' && cell('Desired') === 'loaded' && reason === 'Stopped')
+    return { label: 'loaded', tone: 'quiet' }
   if (active === 'inactive' && /^(?:Completed|Loaded)/.test(reason)) return { label: 'done', tone: 'quiet' }
   if (active === 'active' && /^(?:ProbeFailed|NotAnswered)/.test(reason)) return { label: 'not ready', tone: 'warning' }
-  return ACTIVE[active] ?? { label: 'waiting', tone: 'working' }
+  return ACTIVE[active] ?? { label: 'pending', tone: 'working' }
 }
 
 function setState(ready: number, wanted: number): State {

@@ -1,11 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { parseTimeSpanMs } from '../../../../../crds/unit/time-span.ts'
 import {
   expandVariables,
   parseCommands,
   specifierExpander,
 } from '../../../../../node-agent/units/process/command-line.ts'
-import { BadSettingError, parseService, parseTimeSpanMs } from '../../../../../node-agent/units/process/service-spec.ts'
+import { BadSettingError, parseService } from '../../../../../node-agent/units/process/service-spec.ts'
 import { classifyExit, parseExitSet } from '../../../../../node-agent/units/process/service-state.ts'
 import { unsupportedOption } from '../../../../../node-agent/units/process/services.ts'
 import { parseEnvironmentFile, shouldRestart, startLimit } from '../../../../../node-agent/units/process/supervisor.ts'
