@@ -15,7 +15,7 @@ import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { announcedStatuses } from '../reconcilers/endpoint-reconciler.ts'
 import { readServerStatus } from '../reconcilers/server-status.ts'
-import { type Entry, objectOf, parseWithLazyManagedFields } from '../registry/entry.ts'
+import { type Entry, managedFieldsOf, objectOf, parseWithLazyManagedFields } from '../registry/entry.ts'
 import type { Feed } from '../registry/feed.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { CanRead, ControlPlaneState, Diagnoser, Handle, ObjectSource, Viewer } from './source.ts'
@@ -147,6 +147,8 @@ function findMemberFailures({ members, conditions }: EtcdReport): StoreFailure[]
   ]
 }
 
+const GENERATION = Buffer.from('"generation":')
+const MAX_DIGITS = 16
 const STATUS = Buffer.from(',"status":{')
 
 /** Every handle that this source returns is an entry. */
@@ -167,6 +169,8 @@ function createCacheSource(feed: Feed): ObjectSource {
     // The managedFields of a machine's Lease hold the server's time of the last heartbeat.
     read: (handle) => (handle.namespace === MACHINE_LEASES ? parseWithLazyManagedFields : objectOf)(handle as Entry),
     readStatus: (handle) => readStatus(bytesOf(handle)),
+    readGeneration: (handle) => readGeneration(bytesOf(handle)),
+    readManagedFields: (handle) => managedFieldsOf(handle as Entry),
     readLabels: (handle) => (handle as Entry).labels,
     contains: (handle, text) => {
       const needle = needles.get(text) ?? Buffer.from(text)
@@ -181,6 +185,15 @@ function createCacheSource(feed: Feed): ObjectSource {
             ?.since(revision)
             ?.map(({ key }) => key),
   }
+}
+
+/** For built-in workloads, in which only a label or annotation can have the same key. Their values are not numbers. */
+function readGeneration(bytes: Buffer): number {
+  const at = bytes.indexOf(GENERATION)
+  if (at < 0) return 0
+  const start = at + GENERATION.length
+  const generation = Number.parseInt(bytes.toString('latin1', start, start + MAX_DIGITS), 10)
+  return Number.isNaN(generation) ? (objectOf({ bytes }).metadata.generation ?? 0) : generation
 }
 
 /** The status is usually the last field. If it is not, the rest of the text is not one JSON value. */

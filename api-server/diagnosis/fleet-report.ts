@@ -1,22 +1,16 @@
 /** The report about the whole fleet: finds the objects that may be unhealthy, and assesses their top-level owners. */
 import {
-  CronJob,
   Machine,
   Namespace,
-  PersistentVolume,
   PersistentVolumeClaim,
   Pod,
   Service,
   Subnet,
   Unit,
   UpdatePolicy,
-  Upgrade,
 } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
-import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
 import * as network from '../../crds/kubernetes/network.ts'
-import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
-import { NotificationReceiver } from '../../crds/notification/receiver.ts'
 import {
   type Assessment,
   CONTROL_PLANE,
@@ -32,12 +26,14 @@ import { checkBackups } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
 import { awaitsNamespaceDeletion, findTerminating } from './health/deletion.ts'
 import { findExpiringCertificates } from './health/ingress.ts'
-import { checkMachine } from './health/machine.ts'
+import { findFailingWorkloads } from './health/repeated-failures.ts'
 import { checkRestoreTests } from './health/restore-test.ts'
 import { checkDeletion, toObjectRef } from './health/result.ts'
-import { byHealthPrecheck, MACHINE_PREFIX, UNIT_STATE_PREFIX } from './indexers.ts'
+import { findManualReboots } from './health/update.ts'
+import { byHealthPrecheck, UNIT_STATE_PREFIX } from './indexers.ts'
 import { forEachYielding } from './object-index.ts'
 import { findTopOwner, WORKLOADS } from './owners.ts'
+import { RULES } from './rules.ts'
 import type { Viewer } from './source.ts'
 import { hasStandardConditions } from './standard-conditions.ts'
 import type { PartialObject, View } from './view.ts'
@@ -54,12 +50,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
   const unhealthy = assessments.filter(({ health }) => health !== 'healthy')
   const notable = assessments.filter(({ health, object }) => health === 'healthy' && NOTABLE.has(object.kind))
   const controlPlane = assessControlPlane(await state, view)
-  const problems: Problem[] = [...controlPlane, ...unhealthy].flatMap(
-    ({ object, verdict, cause, affected = 1, otherCauses, isDown, operation }) =>
-      cause
-        ? [{ object, summary: verdict, cause, affected, otherCauses, isDown, ...(operation && { operation }) }]
-        : [],
-  )
+  const problems = [...controlPlane, ...unhealthy].flatMap(toProblems)
   const backups = await checkBackups(view)
   problems.push(...backups.problems, ...(await checkRestoreTests(view)))
   const machines = view.list<Machine>(Machine)
@@ -81,6 +72,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
     notices: [
       ...[...controlPlane, ...notable].filter(({ tone }) => tone === 'warn').map(toNotice),
       ...findNotices(view),
+      ...findManualReboots(view),
       ...backups.notices,
     ],
     notChecked: [
@@ -90,6 +82,14 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
         .map(({ kind, group, structure }) => (structure ? `${kind}.${group}` : kind)),
     ],
   }
+}
+
+/** The failures of a machine are independent, so one that its owner tolerates must not hide the others. */
+function toProblems({ object, verdict, cause, affected = 1, otherCauses, isDown, operation }: Assessment): Problem[] {
+  if (cause === undefined) return []
+  const problem = { object, summary: verdict, cause, affected, ...(operation && { operation }) }
+  if (object.kind !== Machine.kind) return [{ ...problem, otherCauses, isDown }]
+  return [problem, ...(otherCauses ?? []).map((other) => ({ ...problem, cause: other }))]
 }
 
 function toNotice({ object, verdict, waitingFor, operation }: Assessment): Notice {
@@ -122,33 +122,17 @@ async function findCandidates(view: View): Promise<PartialObject[]> {
   const add = (objects: readonly PartialObject[]) => {
     for (const object of objects) found.set(object.metadata.uid, object)
   }
-  add(view.list<Machine>(Machine).filter((machine) => checkMachine(machine, view).health !== 'healthy'))
-  add((await findCandidateVolumes(view)).map((volume) => findBoundClaim(volume, view) ?? volume))
-  for (const kind of [PersistentVolumeClaim, Unit, ...WORKLOADS, Pod])
-    await forEachYielding(await view.listCandidates(kind), (candidate) => add([findTopOwner(candidate, view)]))
-  for (const kind of [UpdatePolicy, Upgrade, CronJob, HorizontalPodAutoscaler, Service, network.Ingress])
-    add(view.list(kind))
-  add(view.list(NotificationReceiver))
-  add(view.list<VolumeTransfer>(VolumeTransfer).filter((transfer) => !isFinished(transfer)))
+  for (const { kind, list } of RULES) {
+    if (list) add(await list(view, kind))
+    else await forEachYielding(await view.listCandidates(kind), (candidate) => add([findTopOwner(candidate, view)]))
+  }
+  add(Array.from((await findFailingWorkloads(view)).values(), ({ workload }) => workload))
   for (const kind of [Namespace, ...view.storedKinds().filter(hasStandardConditions)])
     add(await view.listCandidates(kind))
   const ranks = new Map(CHECKED_KINDS.map(({ kind }, rank) => [kind, rank]))
   const rankOf = ({ kind }: PartialObject) => ranks.get(kind) ?? ranks.size + Number(kind !== Namespace.kind)
   const keyOf = ({ metadata }: PartialObject) => `${metadata.namespace}/${metadata.name}`
   return [...found.values()].sort((a, b) => rankOf(a) - rankOf(b) || (keyOf(a) < keyOf(b) ? -1 : 1))
-}
-
-async function findCandidateVolumes(view: View): Promise<Readonly<PersistentVolume>[]> {
-  const found = await view.listCandidates<PersistentVolume>(PersistentVolume)
-  for (const group of [...(await view.index(PersistentVolume, byHealthPrecheck)).groups.keys()])
-    if (group.startsWith(MACHINE_PREFIX) && !view.get(Machine, undefined, group.slice(MACHINE_PREFIX.length)))
-      found.push(...(await view.listGroup<PersistentVolume>(PersistentVolume, byHealthPrecheck, group)))
-  return found
-}
-
-function findBoundClaim({ spec: { claimRef } }: Readonly<PersistentVolume>, view: View): PartialObject | undefined {
-  const claim = claimRef && view.get(PersistentVolumeClaim, claimRef.namespace, claimRef.name ?? '')
-  return claim?.metadata.uid === claimRef?.uid ? claim : undefined
 }
 
 async function countUnitStates(view: View): Promise<Record<string, number>> {

@@ -20,11 +20,11 @@ import type {
 import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { directoryMachine, directoryState } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
+import { findAwaitedTrigger, PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { findUnfinishedRestart } from '../../crds/unit/unit-restart.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import { failure, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { Indexer } from './object-index.ts'
 import type { Handle, ObjectSource } from './source.ts'
 import { findUnhealthyCondition, hasStandardConditions, readConditions } from './standard-conditions.ts'
@@ -45,7 +45,17 @@ function byStatus<T extends { readonly status?: unknown }>(
   return (handle, source) => isSettled((source.readStatus(handle) ?? {}) as NonNullable<T['status']>)
 }
 
-const hasAllReplicas = byStatus<ReplicaSet>(
+/** A status that describes an earlier generation is not settled. */
+function byCurrentStatus<T extends Deployment | ReplicaSet | DaemonSet>(
+  isSettled: (status: NonNullable<T['status']>) => boolean,
+): HealthPrecheck {
+  return (handle, source) => {
+    const status = (source.readStatus(handle) ?? {}) as NonNullable<T['status']>
+    return isSettled(status) && (status.observedGeneration ?? 0) >= source.readGeneration(handle)
+  }
+}
+
+const hasAllReplicas = byCurrentStatus<ReplicaSet>(
   ({ replicas = 0, readyReplicas = 0, conditions = [] }) => replicas === readyReplicas && conditions.length === 0,
 )
 
@@ -58,7 +68,7 @@ const IS_SETTLED: Readonly<Record<string, HealthPrecheck>> = {
           ({ restartCount }) => restartCount < CRASH_LOOP_RESTARTS,
         )),
   ),
-  Deployment: byStatus<Deployment>(
+  Deployment: byCurrentStatus<Deployment>(
     ({ replicas = 0, updatedReplicas = 0, unavailableReplicas = 0, conditions = [] }) =>
       unavailableReplicas === 0 &&
       replicas === updatedReplicas &&
@@ -68,12 +78,14 @@ const IS_SETTLED: Readonly<Record<string, HealthPrecheck>> = {
   ReplicaSet: hasAllReplicas,
   ReplicationController: hasAllReplicas,
   StatefulSet: (handle, source) => {
-    const { spec, status } = source.read(handle) as unknown as StatefulSet
+    const { metadata, spec, status } = source.read(handle) as unknown as StatefulSet
+    if ((status?.observedGeneration ?? 0) < (metadata.generation ?? 0)) return false
     const counts = [status?.replicas, status?.availableReplicas, status?.updatedReplicas]
     return counts.every((count = 0) => count === (spec.replicas ?? 1))
   },
-  DaemonSet: byStatus<DaemonSet>(({ desiredNumberScheduled = 0, numberAvailable = 0, updatedNumberScheduled = 0 }) =>
-    [numberAvailable, updatedNumberScheduled].every((count) => count > 0 && count === desiredNumberScheduled),
+  DaemonSet: byCurrentStatus<DaemonSet>(
+    ({ desiredNumberScheduled = 0, numberAvailable = 0, updatedNumberScheduled = 0 }) =>
+      [numberAvailable, updatedNumberScheduled].every((count) => count > 0 && count === desiredNumberScheduled),
   ),
   Job: byStatus<Job>(({ conditions = [] }) =>
     conditions.some(({ type, status }) => type === 'Complete' && status === 'True'),
@@ -110,23 +122,32 @@ function classifyUnit(unit: Readonly<Unit>): string {
   if (spec.desiredState === 'inactive') return 'not wanted'
   if (isParent(unit)) return 'parents'
   if (!spec.machineName) return 'not placed'
+  if (findAwaitedTrigger(status)) return 'waiting'
   return status?.systemd?.activeState ?? 'not started'
 }
 
 function isUnitSettled(unit: Readonly<Unit>): boolean {
   const { metadata, spec, status } = unit
   if (metadata.deletionTimestamp) return false
-  if (spec.desiredState === 'inactive') return true
+  if (spec.desiredState === 'inactive') return !status?.machineName
+  if (isParent(unit) && status?.observedGeneration !== metadata.generation) return false
   if (isParent(unit))
     return findCondition(status?.conditions, PROGRESSING)?.reason === 'Complete' && !findUnfinishedRestart(unit)
+  // A unit that is only loaded is available whatever becomes of its runs.
+  if (failure(unit) !== undefined || status?.trigger?.runStartTime || status?.systemd?.subState === 'elapsed')
+    return false
   return isUnitAvailable(unit) && (status?.systemd?.restarts ?? 0) < CRASH_LOOP_RESTARTS
+}
+
+export function awaitsReclamation({ spec, status }: Readonly<PersistentVolume>): boolean {
+  return status?.phase === 'Released' && spec.persistentVolumeReclaimPolicy === 'Delete'
 }
 
 function groupVolume(volume: Readonly<PersistentVolume>): string[] {
   const machine = directoryMachine(volume)
   const isBroken = volume.status?.phase === 'Failed' || directoryState(volume) === 'Missing'
   return [
-    ...(isBroken || volume.metadata.deletionTimestamp ? [NO_NAMESPACE] : []),
+    ...(isBroken || awaitsReclamation(volume) || volume.metadata.deletionTimestamp ? [NO_NAMESPACE] : []),
     ...(machine === undefined ? [] : [MACHINE_PREFIX + machine]),
   ]
 }

@@ -28,6 +28,8 @@ export function createMemorySource(kinds: readonly Kind[], objects: readonly Api
     find: (kind, key) => entriesOf(kind).get(key),
     read,
     readStatus: (handle) => read(handle).status,
+    readGeneration: (handle) => read(handle).metadata.generation ?? 0,
+    readManagedFields: (handle) => read(handle).metadata.managedFields,
     readLabels: (handle) => read(handle).metadata.labels,
     contains: (handle, text) => toJson(read(handle)).includes(text),
     revision: () => 0n,

@@ -21,6 +21,8 @@ export interface ObjectSource {
   find(kind: Kind, key: string): Handle | undefined
   read(handle: Handle): ApiObject
   readStatus(handle: Handle): unknown
+  readGeneration(handle: Handle): number
+  readManagedFields(handle: Handle): unknown
   readLabels(handle: Handle): Readonly<Record<string, string>> | undefined
   /** Whether the object's JSON contains the text. */
   contains(handle: Handle, text: string): boolean

@@ -16,6 +16,12 @@ export interface SharedState {
   readonly parsed: WeakMap<Handle, ApiObject>
 }
 
+/** An entry of `managedFields`: the last time that one client changed the object or a subresource. */
+export interface Write {
+  readonly time?: string
+  readonly subresource?: string
+}
+
 export class View {
   readonly now: Date
   /** Undefined in a report about the whole fleet, which needs no explanations. */
@@ -29,6 +35,19 @@ export class View {
     this.#canRead = canRead
     this.now = now
     this.query = query
+  }
+
+  /** The same objects at another time, without explanations. */
+  at(time: Date): View {
+    return new View(this.#shared, this.#canRead, time)
+  }
+
+  /** Empty if a client has cleared the object's `managedFields`. */
+  listWrites({ apiVersion, kind, metadata }: PartialObject): readonly Write[] {
+    const { source } = this.#shared
+    const type = this.findKind({ kind, group: apiVersion.split('/').at(-2) ?? '' })
+    const handle = type && source.find(type, objectKey(metadata.namespace, metadata.name))
+    return ((handle && source.readManagedFields(handle)) ?? []) as readonly Write[]
   }
 
   /** Computes a value once per request. */

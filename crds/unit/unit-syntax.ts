@@ -53,7 +53,7 @@ export class UnitFileError extends Error {
 /** A unit file and its drop-ins, in the order in which they apply. */
 export interface UnitTexts {
   readonly content: string
-  readonly dropIns?: readonly { readonly name: string; readonly content: string }[]
+  readonly dropIns?: readonly { readonly name: string; readonly content: string }[] | undefined
 }
 
 export function parseUnitFile(text: string): UnitSections {

@@ -66,6 +66,8 @@ export interface Extent {
 export interface Assessment extends Explanation, Extent {
   readonly object: ObjectRef
   readonly health: Health
+  /** The health at this moment, if the object has failed only because of earlier crashes. */
+  readonly currentHealth?: Health | undefined
   /** Set exactly if `health` is `failed`. */
   readonly cause?: Cause | undefined
   /** The step that a progressing object is waiting for, such as an init container, if it is known. */

@@ -28,7 +28,7 @@ import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.t
 import type { Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
 import { assessRepository, findRepositoryNotices, findRepositoryProblems } from './backup-repository.ts'
-import { isOfKind, toObjectRef } from './result.ts'
+import { DAY_MS, isOfKind, toObjectRef } from './result.ts'
 
 const MAX_DELAY_MS = 3_600_000
 const MARGIN_MS = 60_000
@@ -139,7 +139,7 @@ function checkHistory(history: History, view: View): Finding[] {
   if (!repository?.spec.suspend && !repository?.spec.readOnly) {
     const policy = policyFor(view.list<BackupPolicy>(BackupPolicy), history.subject.metadata)
     if (policy === undefined) findings.push(checkUnselected(history, view), checkFailure(history))
-    else findings.push(checkFailure(history) ?? checkSchedule(history, policy, view))
+    else findings.push(checkFailure(history) ?? checkUnfinished(history, view) ?? checkSchedule(history, policy, view))
   }
   return findings.filter((finding) => finding !== undefined)
 }
@@ -168,6 +168,12 @@ function checkFailure({ all }: History): Finding | undefined {
   const { phase, message, completionTime } = all.find(isFinished)?.status ?? {}
   if (phase !== 'Failed') return undefined
   return { reason: 'BackupFailed', message: `the backup failed: ${message}`, since: completionTime }
+}
+
+function checkUnfinished({ all }: History, view: View): Finding | undefined {
+  const { name, creationTimestamp: since } = all.findLast((backup) => !isFinished(backup))?.metadata ?? {}
+  if (!since || !view.isOlderThan(since, DAY_MS)) return undefined
+  return { reason: 'BackupOverdue', message: `volumebackup/${name} has not finished in ${age(since, view.now)}`, since }
 }
 
 function checkSchedule(

@@ -72,6 +72,11 @@ export function assessControlPlane(state: ControlPlaneState | undefined, view: V
   })
 }
 
+/** Without controllers, everything is late for one reason. False if the caller may not see the leader. */
+export function isLeaderMissing(view: View): boolean {
+  return (checkLeader(view)?.failures.length ?? 0) > 0
+}
+
 function checkLeader(view: View): CheckResult | undefined {
   if (!view.canGet(Lease, 'default', CONTROLLERS_LEASE)) return undefined
   const lease = view.get<Lease>(Lease, 'default', CONTROLLERS_LEASE)
@@ -84,7 +89,9 @@ function checkLeader(view: View): CheckResult | undefined {
   if (lease === undefined) return failure('no leader has been elected')
   if (!holderIdentity) {
     const isHandover = renewTime && !view.isOlderThan(renewTime, ELECTION_GRACE_MS)
-    return isHandover ? { ...result, verdict: 'is being elected', failures: [] } : failure('the last leader stopped')
+    return isHandover
+      ? { ...result, verdict: 'is being elected', failures: [], isNotable: true }
+      : failure('the last leader stopped')
   }
   const durationMs = Math.min((leaseDurationSeconds ?? 0) * 1_000, MAX_RENEWAL_GAP_MS) + ELECTION_GRACE_MS
   if (Math.abs(view.now.getTime() - Date.parse(renewTime ?? '')) <= durationMs) return { ...result, failures: [] }

@@ -1,4 +1,4 @@
-/** The health of a CronJob: its failed runs, a run that blocks later ones, and runs that cannot start. */
+/** The health of a CronJob: runs that fail, hang, cannot start or are missed. */
 import { hashContainers, readFailedRun } from '../../../controllers/workloads/cron-job/failed-run.ts'
 import { SCHEDULED } from '../../../controllers/workloads/cron-job/plan.ts'
 import { finalCondition } from '../../../controllers/workloads/job/observed.ts'
@@ -8,17 +8,26 @@ import { controllerOf } from '../../../crds/kind/owners.ts'
 import { isTimeZone } from '../../../crds/kind/time-zone.ts'
 import { parseSchedule } from '../../../crds/kubernetes/cron-schedule.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import { formatTime } from '../../../lib/time/format.ts'
 import { listOwnedCandidates } from '../owners.ts'
 import type { View } from '../view.ts'
+import { isLeaderMissing } from './control-plane.ts'
 import { assessJob, createdMs } from './job.ts'
-import { failed, HEALTHY, toAssessment, toBriefAssessment, toObjectRef } from './result.ts'
+import {
+  failed,
+  HEALTHY,
+  HOUR_MS,
+  lastEditMs,
+  latestMs,
+  MINUTE_MS,
+  toAssessment,
+  toBriefAssessment,
+  toObjectRef,
+} from './result.ts'
+import { isHung, RUN_GRACE_MS } from './runs.ts'
 import { findCreateFailure } from './workload.ts'
 
-/** Skipping a run now and then is the purpose of `Forbid`. */
-const SKIPPED_RUN_GRACE_MS = 120_000
-/** A run that blocks others has hung if it takes this many times as long as any that succeeded. */
-const HUNG_FACTOR = 3
-/** Stands in for that duration if the successful Jobs are gone. */
+/** Stands in for the duration of a successful run if those Jobs are gone. */
 const UNKNOWN_RUN_MS = 20 * 60_000
 
 export async function assessCronJob(cronJob: Readonly<CronJob>, view: View): Promise<Assessment> {
@@ -27,13 +36,13 @@ export async function assessCronJob(cronJob: Readonly<CronJob>, view: View): Pro
   const jobs = (await listOwnedCandidates<Job>(cronJob, Job, view))
     .filter((job) => !job.metadata.deletionTimestamp)
     .sort((a, b) => createdMs(b) - createdMs(a))
-  const blocker =
-    spec.concurrencyPolicy === 'Forbid'
-      ? jobs.find((job) => !finalCondition(job) && job.metadata.annotations?.[SCHEDULED])
-      : undefined
-  const failure = (await assessRuns(cronJob, jobs, blocker, view)) ?? assessRecordedRun(cronJob)
-  const blocked = blocker && assessBlocker(cronJob, blocker, view)
-  if (failure ?? blocked) return failure ?? (blocked as Assessment)
+  const oldestRun = jobs.findLast((job) => !finalCondition(job) && job.metadata.annotations?.[SCHEDULED])
+  const blocker = spec.concurrencyPolicy === 'Forbid' ? oldestRun : undefined
+  const finding =
+    (await assessRuns(cronJob, jobs, blocker, view)) ??
+    assessRecordedRun(cronJob) ??
+    (oldestRun && assessLongRun(cronJob, oldestRun, view))
+  if (finding) return finding
   if (spec.startingDeadlineSeconds === 0) {
     const never = failed(cronJob, 'MissedSchedule', 'startingDeadlineSeconds is 0, so every run misses its deadline')
     return toBriefAssessment(cronJob, 'cannot start a run', never, [
@@ -43,6 +52,8 @@ export async function assessCronJob(cronJob: Readonly<CronJob>, view: View): Pro
   // Errors up to the end of the last run's minute may have been retried successfully.
   const rejected = await findCreateFailure(cronJob, view, Date.parse(status?.lastScheduleTime ?? '') + 59_000 || 0)
   if (rejected) return toBriefAssessment(cronJob, 'cannot create its Job', rejected)
+  const missed = blocker ? undefined : assessMissedRun(cronJob, view)
+  if (missed) return missed
   const last = status?.lastSuccessfulTime
   return toBriefAssessment(cronJob, last ? `last succeeded at ${last}` : 'has not completed a run yet', HEALTHY)
 }
@@ -96,29 +107,59 @@ function assessRecordedRun(cronJob: Readonly<CronJob>): Assessment | undefined {
   )
 }
 
-/** Undefined until the active run has caused a later one to be skipped. */
-function assessBlocker(cronJob: Readonly<CronJob>, job: Readonly<Job>, view: View): Assessment | undefined {
-  const { schedule: text, timeZone = 'UTC' } = cronJob.spec
+/** Undefined if the schedule is invalid, or has no later time. */
+function nextDueTimeMs({ spec }: Readonly<CronJob>, afterMs: number): number | undefined {
+  const { schedule: text, timeZone = 'UTC' } = spec
   const schedule = isTimeZone(timeZone) ? parseSchedule(text, timeZone) : ''
-  const [dueMs, nowMs] = [typeof schedule === 'string' ? undefined : schedule.next(createdMs(job)), view.now.getTime()]
-  if (dueMs === undefined || dueMs > nowMs) return undefined
-  const ranMs = nowMs - createdMs(job)
-  const isHung =
+  return typeof schedule === 'string' ? undefined : schedule.next(afterMs)
+}
+
+/** Undefined unless the active run has hung, or has caused a later one to be skipped. */
+function assessLongRun(cronJob: Readonly<CronJob>, job: Readonly<Job>, view: View): Assessment | undefined {
+  const { spec, status } = cronJob
+  const startMs = createdMs(job)
+  const nextDueMs = nextDueTimeMs(cronJob, startMs)
+  if (nextDueMs === undefined || nextDueMs > view.now.getTime()) return undefined
+  const ranMs = view.now.getTime() - startMs
+  const hasHung =
     job.spec.activeDeadlineSeconds === undefined &&
-    nowMs - dueMs > SKIPPED_RUN_GRACE_MS &&
-    ranMs > HUNG_FACTOR * longestSuccessMs(cronJob, view)
-  const message = `job/${job.metadata.name} has been active for ${humanDuration(ranMs)}, and concurrencyPolicy is Forbid`
-  const since = new Date(dueMs).toISOString().replace('.000', '')
+    isHung({ startMs, nextDueMs, longestSuccessMs: longestSuccessMs(cronJob, view) }, view)
+  const activity = `job/${job.metadata.name} has been active for ${humanDuration(ranMs)}`
+  const since = formatTime(new Date(nextDueMs))
   const next = [
     `if it hangs, end it: ${deleteCommand(job)}`,
     'to end such runs automatically, set activeDeadlineSeconds in spec.jobTemplate.spec',
   ]
-  const result = isHung ? failed(cronJob, 'RunBlocked', `runs are skipped: ${message}`, { since }) : HEALTHY
-  return toAssessment(
-    cronJob,
-    { verdict: 'is skipping runs', tone: 'warn', because: isHung ? [] : [message], next },
-    result,
-  )
+  if (spec.concurrencyPolicy === 'Forbid') {
+    const message = `${activity}, and concurrencyPolicy is Forbid`
+    const result = hasHung ? failed(cronJob, 'RunBlocked', `runs are skipped: ${message}`, { since }) : HEALTHY
+    return toAssessment(
+      cronJob,
+      { verdict: 'is skipping runs', tone: 'warn', because: hasHung ? [] : [message], next },
+      result,
+    )
+  }
+  const hasLaterSuccess = latestMs([status?.lastSuccessfulTime]) > nextDueMs
+  if (!hasHung || (hasLaterSuccess && ranMs < HOUR_MS)) return undefined
+  const message = `${activity}; active runs: ${status?.active?.length ?? 1}`
+  return toBriefAssessment(cronJob, 'has a run that does not end', failed(cronJob, 'RunHung', message, { since }), next)
+}
+
+/** A time that passed before the last edit or success is not missed: the CronJob may have been suspended or busy. */
+function assessMissedRun(cronJob: Readonly<CronJob>, view: View): Assessment | undefined {
+  const { metadata, spec, status } = cronJob
+  const lastRunMs = latestMs([status?.lastScheduleTime, status?.lastSuccessfulTime])
+  const dueMs = nextDueTimeMs(cronJob, Math.max(lastRunMs, lastEditMs(cronJob, view)))
+  if (dueMs === undefined || view.now.getTime() - dueMs <= RUN_GRACE_MS || isLeaderMissing(view)) return undefined
+  const since = formatTime(new Date(dueMs))
+  const failure = failed(cronJob, 'MissedSchedule', `no run has started since one was due at ${since}`, { since })
+  const { name, namespace } = metadata
+  const next = [
+    `to run it now: kubectl create job ${name}-${Math.floor(dueMs / MINUTE_MS)} --from cronjob/${name} -n ${namespace}`,
+  ]
+  if (spec.startingDeadlineSeconds !== undefined)
+    next.push('to let late runs start, raise or remove startingDeadlineSeconds')
+  return toBriefAssessment(cronJob, 'has missed a run', failure, next)
 }
 
 function longestSuccessMs({ metadata, status }: Readonly<CronJob>, view: View): number {

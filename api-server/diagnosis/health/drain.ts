@@ -1,9 +1,10 @@
 /** The health of drains, removals and volume transfers. */
 import { UNDO_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
+import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
-import { hasActiveRequest, hasFailedRequest, requestStatus } from '../../../crds/machine/drain-request.ts'
+import { hasActiveRequest, hasFailedRequest, REQUESTED_BY, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { isFinished, transferOperation, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { isFinished, transferOperation, transferTarget, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { drainOperation } from '../../../lib/diagnosis/drain.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
@@ -13,6 +14,7 @@ import {
   failed,
   HEALTHY,
   type HealthResult,
+  latestMs,
   PROGRESSING,
   toBriefAssessment,
   withOperation,
@@ -55,16 +57,35 @@ export function explainDrain(machine: Readonly<Machine>, assessment: Assessment)
   return withOperation({ ...assessment, ...explained, next }, operation)
 }
 
+/** The unfinished transfers, and the failed ones that were the last attempt for their data. */
+export function listOpenTransfers(view: View): Readonly<VolumeTransfer>[] {
+  const all = view.list<VolumeTransfer>(VolumeTransfer)
+  const changedMs = ({ metadata, status }: Readonly<VolumeTransfer>): number =>
+    latestMs([metadata.creationTimestamp, status?.phaseTime])
+  const oldestFirst = all.toSorted((a, b) => changedMs(a) - changedMs(b))
+  const latest = new Map(oldestFirst.map((transfer) => [sourceKey(transferTarget(transfer)), transfer]))
+  return [...all.filter((transfer) => !isFinished(transfer)), ...[...latest.values()].filter(hasOwnFailure)]
+}
+
+/** A drain reports the failure of its transfers, and the first transfer of a group that of the others. */
+function hasOwnFailure({ metadata, spec, status }: Readonly<VolumeTransfer>): boolean {
+  const isFollower = spec.group !== undefined && spec.group.claimNames[0] !== spec.claimName
+  return status?.phase === 'Failed' && !isFollower && metadata.annotations?.[REQUESTED_BY] === undefined
+}
+
 const TRANSFER_VERBS = { Move: 'moving', Restore: 'restoring', Revert: 'reverting' } as const
 
 export function assessTransfer(transfer: Readonly<VolumeTransfer>): Assessment {
   const { metadata, spec, status: { phase = NOT_STARTED, message = '' } = {} } = transfer
-  if (phase === 'Failed') return toBriefAssessment(transfer, 'has failed', failed(transfer, 'TransferFailed', message))
+  const object = `volumetransfer ${metadata.name} -n ${metadata.namespace}`
+  if (phase === 'Failed') {
+    const failure = failed(transfer, 'TransferFailed', message, { since: transfer.status?.phaseTime, inputs: [] })
+    return toBriefAssessment(transfer, 'has failed', failure, [`try again, or dismiss it: kubectl delete ${object}`])
+  }
   if (isFinished(transfer)) return toBriefAssessment(transfer, `has succeeded: ${message}`, HEALTHY)
   const subject = spec.unitName ? `unit/${spec.unitName}` : `pvc/${spec.claimName}`
   const progress = message ? `${phase}: ${message}` : phase
   const verdict = `is ${TRANSFER_VERBS[transferOperation(transfer)]} ${subject}: ${progress}`
-  const object = `volumetransfer ${metadata.name} -n ${metadata.namespace}`
   return withOperation(toBriefAssessment(transfer, verdict, PROGRESSING), {
     type: 'VolumeTransfer',
     follow: `kubectl get ${object} --watch`,

@@ -1,4 +1,4 @@
-/** The health of machines and of UpdatePolicies. */
+/** The health of machines. */
 import { Machine, PersistentVolume, Pod, Subnet, Unit, UpdatePolicy } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
@@ -12,7 +12,6 @@ import {
   NETWORK_UNAVAILABLE,
   PEERS_UNREACHABLE,
 } from '../../../crds/machine/network-isolation.ts'
-import { CHANNEL_READY } from '../../../crds/update-policy/release.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
@@ -33,9 +32,9 @@ import {
   isAnyProgressing,
   PROGRESSING,
   toAssessment,
-  toBriefAssessment,
 } from './result.ts'
 import { checkServiceRange } from './service-range.ts'
+import { checkBlockedReboot, checkUpdate } from './update.ts'
 
 /** The conditions that are a problem while False, with their reason and grace period. */
 const REQUIRED: Readonly<Record<string, readonly [reason: string, graceMs: number]>> = {
@@ -80,15 +79,18 @@ export function checkBoundMachine(workload: PartialObject, name: string, view: V
 export function checkMachine(machine: Readonly<Machine>, view: View): HealthResult {
   const down = checkMachineReady(machine, view)
   if (down) return down
-  const { conditions = [], update } = machine.status ?? {}
+  const conditions = (machine.status?.conditions ?? []).filter(({ type }) => !isConsequence(type, machine))
   const parts = conditions.map((condition) => checkCondition(machine, condition, view))
-  if (update?.phase === 'Failed' || update?.phase === 'FellBack') {
-    const message = `update: ${update.phase}: ${update.message ?? 'the agent reported no cause'}`
-    parts.push(failed(machine, `Update${update.phase}`, message, { since: update.since, inputs: [] }))
-  }
+  parts.push(checkUpdate(machine, view), checkBlockedReboot(machine))
   parts.push(checkServiceRange(machine, view), checkDrainRequest(machine, view))
   const isBusy = isAnyProgressing(parts) || isRebooting(machine, view)
   return { ...(firstFailure(parts) ?? (isBusy ? PROGRESSING : HEALTHY)), affected: undefined }
+}
+
+/** Each attempt to reboot drains the machine again, and the DNS server listens on the pod network. */
+function isConsequence(type: string, machine: Readonly<Machine>): boolean {
+  if (type === DRAINED) return checkBlockedReboot(machine).cause !== undefined
+  return type === 'NamesReady' && findCondition(machine.status?.conditions, NETWORK_READY)?.status === 'False'
 }
 
 function checkCondition(machine: Readonly<Machine>, condition: Condition, view: View): HealthResult {
@@ -112,7 +114,7 @@ function checkCondition(machine: Readonly<Machine>, condition: Condition, view: 
   return isConfirmed ? failure(name) : afterGrace(failure(name), graceMs, view)
 }
 
-function isAnyMachineDown(view: View): boolean {
+export function isAnyMachineDown(view: View): boolean {
   return view.memoize('any machine down', () => !view.list<Machine>(Machine).every(isMachineReady))
 }
 
@@ -140,28 +142,4 @@ export async function describeVolumesOn(name: string, view: View): Promise<strin
     name,
     await findLocalVolumes(machine, volumes, () => view.listGroup<Pod>(Pod, byMachine, name)),
   )
-}
-
-/** A rollout that waits for approval is healthy. */
-export function assessUpdatePolicy(policy: Readonly<UpdatePolicy>, view: View): Assessment {
-  const {
-    phase = 'new',
-    updated = 0,
-    total = 0,
-    haltedReason,
-    awaiting,
-    conditions,
-    holders = [],
-  } = policy.status ?? {}
-  const channel = findCondition(conditions, CHANNEL_READY)
-  const next = [`flotilla update status ${policy.metadata.name}`]
-  const counts = `${updated} of ${total} machines updated`
-  if (haltedReason !== undefined)
-    return toBriefAssessment(policy, `is halted: ${counts}`, failed(policy, 'UpdateHalted', haltedReason), next)
-  if (channel?.status === 'False') {
-    const failure = failed(policy, 'ChannelNotReady', channel.message, { since: channel.lastTransitionTime })
-    return toBriefAssessment(policy, 'cannot read its channel', afterGrace(failure, APPLY_GRACE_MS, view), next)
-  }
-  const assessment = toBriefAssessment(policy, `is ${phase}: ${counts}`, holders.length > 0 ? PROGRESSING : HEALTHY)
-  return awaiting ? { ...assessment, because: [awaiting.message], next } : assessment
 }

@@ -157,7 +157,7 @@ function checkFailedPod(pod: Readonly<Pod>): HealthResult {
   return failed(pod, exit.reason ?? 'Error', describeExit(containerLabel(pod, container.name), exit), details)
 }
 
-function logDetails(
+export function logDetails(
   { metadata: { namespace, name } }: Readonly<Pod>,
   container: string,
   isPrevious = false,

@@ -22,6 +22,9 @@ export interface HealthResult extends Extent {
 export const HEALTHY: HealthResult = { health: 'healthy' }
 export const PROGRESSING: HealthResult = { health: 'progressing' }
 
+export const MINUTE_MS = 60_000
+export const HOUR_MS = 60 * MINUTE_MS
+export const DAY_MS = 24 * HOUR_MS
 /** Objects that are applied together arrive in any order, so a missing reference is not a failure at once. */
 export const APPLY_GRACE_MS = 5_000
 /** How long a controller may take to react. */
@@ -54,6 +57,17 @@ export function failed(
 ): HealthResult {
   const ref = toObjectRef(object)
   return { health: 'failed', cause: { object: ref, reason, message, inputs: [ref], ...details } }
+}
+
+/** Ignores missing and invalid times, and returns 0 if none is left. */
+export function latestMs(times: readonly (string | null | undefined)[]): number {
+  return times.reduce<number>((latest, time) => Math.max(latest, Date.parse(time ?? '') || 0), 0)
+}
+
+/** When the object was created, or last changed other than in its status. */
+export function lastEditMs(object: PartialObject, view: View): number {
+  const edits = view.listWrites(object).filter(({ subresource }) => subresource !== 'status')
+  return latestMs([object.metadata.creationTimestamp, ...edits.map(({ time }) => time)])
 }
 
 /** Progressing until the failure has lasted for `graceMs`. */

@@ -19,7 +19,7 @@ import { mayRunPeriodically } from '../../../lib/workloads/periodic-units.ts'
 import { explainUnit } from '../explain/unit.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner, listOwnedCandidates } from '../owners.ts'
-import type { View } from '../view.ts'
+import type { PartialObject, View } from '../view.ts'
 import { checkBoundMachine } from './machine.ts'
 import { RECOVERY_MS, readinessGraceMs } from './pod.ts'
 import {
@@ -39,6 +39,7 @@ import {
   withAvailability,
   withOperation,
 } from './result.ts'
+import { checkElapsedTimer, checkTimerRun, explainRun } from './runs.ts'
 import { checkUnscheduled, diagnoseScheduling } from './scheduling.ts'
 
 export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Assessment> {
@@ -51,7 +52,7 @@ export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Asse
   const operation = findUnfinishedRestart(unit) && restartOperation(unit)
   const { readyReplicas = 0, desiredReplicas = 0 } = unit.status ?? {}
   const result = withAvailability(await checkUnit(unit, view), readyReplicas, desiredReplicas)
-  return withOperation(toAssessment(unit, explanation, result), operation)
+  return withOperation(toAssessment(unit, explainRun(unit, explanation, result), result), operation)
 }
 
 export async function checkUnit(unit: Readonly<Unit>, view: View): Promise<HealthResult> {
@@ -134,6 +135,8 @@ function checkInstance(unit: Readonly<Unit>, view: View): HealthResult {
 function checkProcess(unit: Readonly<Unit>, active: Condition, view: View): HealthResult {
   const { reason, message, lastTransitionTime: since } = active
   const { subState, result, restarts = 0 } = unit.status?.systemd ?? {}
+  const run = checkTimerRun(unit, unitLogPath(unit), view) ?? checkElapsedTimer(unit, since, view)
+  if (run) return run
   switch (reason) {
     case 'Failed':
       return failedWithLog(unit, reason, message, since)
@@ -143,7 +146,7 @@ function checkProcess(unit: Readonly<Unit>, active: Condition, view: View): Heal
     case 'ConfigMissing':
       return afterGrace(failed(unit, reason, message, { machine: unit.spec.machineName, since }), APPLY_GRACE_MS, view)
     case 'Starting':
-      if (subState !== 'auto-restart') return PROGRESSING
+      if (subState !== 'auto-restart') return unit.spec.desiredState === 'loaded' ? HEALTHY : PROGRESSING
       // With Restart=always and RestartSec, a service that succeeds runs periodically.
       if (result === 'success') return HEALTHY
       return restarts > 0 ? failedWithLog(unit, 'CrashLoop', message, since) : PROGRESSING
@@ -156,9 +159,13 @@ function checkProcess(unit: Readonly<Unit>, active: Condition, view: View): Heal
   }
 }
 
+export function unitLogPath({ metadata }: PartialObject): string {
+  return `/apis/${Unit.apiVersion}/units/${encodeURIComponent(metadata.name)}/log?output=json`
+}
+
 function failedWithLog(unit: Readonly<Unit>, reason: string, message: string, since: string): HealthResult {
-  const { metadata, spec, status } = unit
-  const logPath = `/apis/${Unit.apiVersion}/units/${encodeURIComponent(metadata.name)}/log?output=json`
+  const { spec, status } = unit
+  const logPath = unitLogPath(unit)
   const exitCode = status?.systemd?.exitStatus || undefined
   return failed(unit, reason, message, { machine: spec.machineName, since, exitCode, logPath })
 }

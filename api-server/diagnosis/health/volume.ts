@@ -6,7 +6,7 @@ import {
   isProvisionable,
   whyNotProvisionable,
 } from '../../../controllers/persistent-volumes/matching.ts'
-import { Machine, PersistentVolume, type PersistentVolumeClaim, StorageClass } from '../../../crds/index.ts'
+import { Machine, PersistentVolume, PersistentVolumeClaim, StorageClass } from '../../../crds/index.ts'
 import {
   describeSuperseded,
   directoryMachine,
@@ -18,7 +18,8 @@ import {
 } from '../../../crds/machine/volume-directories.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
-import type { View } from '../view.ts'
+import { byHealthPrecheck, MACHINE_PREFIX } from '../indexers.ts'
+import type { PartialObject, View } from '../view.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
@@ -90,4 +91,18 @@ export async function assessClaim(claim: Readonly<PersistentVolumeClaim>, view: 
 export function assessVolume(volume: Readonly<PersistentVolume>, view: View): Assessment {
   const verdict = `is ${volume.status?.phase ?? 'Pending'}`
   return toBriefAssessment(volume, verdict, checkVolume(volume, view), [`kubectl describe pv ${volume.metadata.name}`])
+}
+
+/** The volumes that may be unhealthy. A bound one is reported under its claim. */
+export async function findCandidateVolumes(view: View): Promise<PartialObject[]> {
+  const found = await view.listCandidates<PersistentVolume>(PersistentVolume)
+  for (const group of [...(await view.index(PersistentVolume, byHealthPrecheck)).groups.keys()])
+    if (group.startsWith(MACHINE_PREFIX) && !view.get(Machine, undefined, group.slice(MACHINE_PREFIX.length)))
+      found.push(...(await view.listGroup<PersistentVolume>(PersistentVolume, byHealthPrecheck, group)))
+  return found.map((volume) => findBoundClaim(volume, view) ?? volume)
+}
+
+function findBoundClaim({ spec: { claimRef } }: Readonly<PersistentVolume>, view: View): PartialObject | undefined {
+  const claim = claimRef && view.get(PersistentVolumeClaim, claimRef.namespace, claimRef.name ?? '')
+  return claim?.metadata.uid === claimRef?.uid ? claim : undefined
 }

@@ -2,6 +2,7 @@
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import type { Evidence } from '../../../lib/diagnosis/evidence.ts'
 import {
+  CONTROL_PLANE,
   type FleetReport,
   formatOperation,
   formatRef,
@@ -84,14 +85,23 @@ export async function printFleetStatus(session: Session, { isJson, isAll, lines 
     ...(inactive.length > 0 && { inactive }),
   }
   await out.write(isJson ? toJsonText(summary) : `${summaryLines(summary, isAll, out.paint).join('\n')}\n`)
-  return report.problemCount > 0
+  return report.problemCount > 0 || findUnlistedFailure(report) !== undefined
+}
+
+/** A report may count a failed unit without a problem: a rollout is replacing it, or the server is older. */
+function findUnlistedFailure({ problemCount, units, notices }: FleetReport): string | undefined {
+  if (problemCount > 0) return undefined
+  if (units.byState.failed) return 'a unit has failed: run "flotilla get units" to find it'
+  const isElecting = notices.some(({ object }) => object.kind === CONTROL_PLANE && object.name === 'leader')
+  return isElecting ? 'no controllers are running until a leader is elected; check again in a few seconds' : undefined
 }
 
 /** Problems with the same root cause, in the order of the report. The first of a group is nearest to the cause. */
 function groupByCause<T extends Problem>(problems: readonly T[]): [T, ...T[]][] {
   const groups = new Map<string, [T, ...T[]]>()
   for (const problem of problems) {
-    const key = formatRef(problem.cause.object)
+    const { object, reason } = problem.cause
+    const key = object.kind === 'Machine' ? `${formatRef(object)} ${reason}` : formatRef(object)
     const group = groups.get(key)
     if (group) group.push(problem)
     else groups.set(key, [problem])
@@ -112,7 +122,8 @@ function summarizeProblem(problem: Problem): ProblemSummary {
     return { object: `lease/${CONTROLLERS_LEASE}`, text: cause.message, command }
   }
   const text = isOwnCause(problem) ? cause.message : `${summary}: ${formatCause(cause)}`
-  return { object: formatRef(object), text, command: detailsCommand(object) }
+  const command = cause.reason === 'RebootLockOverdue' ? `flotilla why ${formatRef(object)}` : detailsCommand(object)
+  return { object: formatRef(object), text, command }
 }
 
 function summaryLines(summary: FleetSummary, isAll: boolean, paint: Paint): string[] {
@@ -145,7 +156,9 @@ function summaryLines(summary: FleetSummary, isAll: boolean, paint: Paint): stri
   lines.push(...noticeLines('In progress', progressing, isAll, paint), ...noticeLines('Notices', notices, isAll, paint))
   for (const { object, text, activate } of inactive) lines.push('', `${object}: ${text}`, `  ${activate}`)
   if (notChecked.length > 0) lines.push('', `not checked, or only in some namespaces: ${notChecked.join(', ')}`)
-  if (machines.total === 0 && !notChecked.includes('Machine'))
+  const unlisted = findUnlistedFailure(summary)
+  if (unlisted) lines.push('', paint('bad', unlisted))
+  else if (machines.total === 0 && !notChecked.includes('Machine'))
     lines.push('', 'no machine has joined: run "flotilla token create" to add one')
   else if (problems.length + inactive.length === 0) lines.push('', paint('good', 'no problems found'))
   return lines

@@ -83,12 +83,18 @@ export function deadlineAfter(timeoutMs: number): number {
 }
 
 export async function checkHealth(session: Session, targets: readonly WaitTarget[]): Promise<Checked[]> {
-  const assessments = await assess(session, targets)
+  const assessments = (await assess(session, targets)).map(ignoreEarlierFailures)
   const checked = targets.map((target, at) => withJobResult(session, target, assessments[at] as Assessment))
   return (await Promise.all(checked)).filter(
     ({ target, assessment: { cause } }) =>
       !(target.isOptional && isOwnCause(target, cause) && UNAVAILABLE.has(cause.reason)),
   )
+}
+
+/** Otherwise the change that fixes repeated crashes would time out, and be reverted, before their problem clears. */
+function ignoreEarlierFailures(assessment: Assessment): Assessment {
+  const { currentHealth } = assessment
+  return currentHealth ? { ...assessment, health: currentHealth, cause: undefined } : assessment
 }
 
 async function withJobResult({ signal }: Session, target: WaitTarget, assessment: Assessment): Promise<Checked> {

@@ -56,7 +56,7 @@ function rollout(script: string, metadata = {}): ApiObject[] {
 }
 
 function cronJob(lastSuccessfulTime: string, script = 'run'): ApiObject[] {
-  const spec = { jobTemplate: { spec: jobSpec(podSpec(script)) } }
+  const spec = { schedule: '@daily', jobTemplate: { spec: jobSpec(podSpec(script)) } }
   const owner = stored(manifest('batch/v1', 'CronJob', 'c', { spec }), { lastSuccessfulTime })
   const status = { conditions: [condition('Failed', 'True', 3_000, 'BackoffLimitExceeded')] }
   return [owner, stored(manifest('batch/v1', 'Job', 'c-1', { spec: jobSpec(podSpec('run')) }), status, ownedBy(owner))]
