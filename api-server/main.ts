@@ -8,8 +8,6 @@ import type { Server } from 'node:https'
 import { hostname } from 'node:os'
 import { join, resolve } from 'node:path'
 import type { Logger } from 'pino'
-import { CONTROLLERS_USER } from '../crds/access/identity.ts'
-import { type KubeconfigContent, renderKubeconfig, writeKubeconfig } from '../lib/client/kubeconfig.ts'
 import { listenError } from '../lib/http/serve.ts'
 import { writeDurable } from '../lib/os/durable-file.ts'
 import { type Address, addressText, parseListen } from './address.ts'
@@ -18,6 +16,7 @@ import { createAccountTokens } from './auth/account-tokens.ts'
 import { createIdTokens, type IdTokens, type OidcOptions } from './auth/oidc/id-tokens.ts'
 import { type BackupSchedule, startBackups } from './backups/index.ts'
 import { RepositoryManager } from './backups/repository.ts'
+import { ClientConfigService } from './client-config.ts'
 import { createDiagnosisService } from './diagnosis/diagnosis-service.ts'
 import { createLazyPredictor } from './dry-run/index.ts'
 import { type OldCaClients, trackOldCaClients } from './http/filters/old-ca-clients.ts'
@@ -29,6 +28,7 @@ import type { HealthCheck } from './http/routes/non-resource-routes.ts'
 import { createApp, type Services } from './http/server/app.ts'
 import { createMetrics, type Metrics } from './http/server/metrics.ts'
 import type { Limits } from './http/server/tls-server.ts'
+import { controllersKubeconfig, maintainCredentials } from './kubeconfigs.ts'
 import { type LegacyApiOptions, openLegacyApis } from './legacy-apis.ts'
 import { certificateNames, publishedAddress, urlOf, withHost } from './listen-addresses.ts'
 import { startNotifications } from './notifications/index.ts'
@@ -132,7 +132,7 @@ async function startComponents(
 ): Promise<ApiServer> {
   const { dataDir, log } = options
   const metrics = createMetrics()
-  const { store, pki } = await openEncryptedStore(options, metrics, cleanups)
+  const { store, pki, fleetID } = await openEncryptedStore(options, metrics, cleanups)
   const running = await startRegistry(store, log, cleanups, options)
   await applyPendingCaRotation({ registry: running.registry, pki, log })
   const backends = await startBackends(running.registry, pki, log, cleanups)
@@ -141,10 +141,12 @@ async function startComponents(
   const audit = await openAudit(options, cleanups)
   const backupDeps = { dataDir, store, registry: running.registry, pki, log, keyFile: options.backupKeyFile }
   const repository = new RepositoryManager(backupDeps, options.backups?.intervalMs)
+  const clientConfig = new ClientConfigService({ ...running, fleetID, controlPlane: options.controlPlane })
   const services = {
     ...createServices(options, running, audit, metrics, issuers),
     secretKeys: store.secretKeys,
     repository,
+    clientConfig,
   }
   const { limits, advertise, advertiseHost, tlsSan = [], allowedHosts = [] } = options
   const names = [advertise, advertiseHost, ...tlsSan].filter((name) => name !== undefined)
@@ -165,13 +167,15 @@ async function startComponents(
   const urls = await listenAll(addresses, serving, cleanups)
   const url = urls[0] ?? ''
   const announced = advertise && addressText(publishedAddress(addresses, urls, advertise))
+  if (announced) clientConfig.setAnnouncedAddress(announced)
   cleanups.push(startSigner(running.registry, pki, log))
   cleanups.push(startReachabilityProbes({ ...running, ...backends, pki, announced, log }))
   cleanups.push(startRootCaPublisher(running.registry, pki, log))
   cleanups.push(startTokenSecrets({ ...running, ...issuers, pki, log }))
   cleanups.push(await announce(options, running.registry, pki, addresses, urls))
   cleanups.push(async () => running.closing())
-  const kubeconfigPath = await maintainCredentials(options, pki, withHost(advertiseHost, url), cleanups)
+  const kubeconfigDeps = { ...running, dataDir, pki, clientConfig, log }
+  const kubeconfigPath = await maintainCredentials(kubeconfigDeps, withHost(advertiseHost, url), cleanups)
   const servers = options.servers ?? rotationParticipantsOf(running.registry, advertise, url)
   cleanups.push(startCaRotation({ ...running, pki, servers, oldClients: serving.oldClients.lastSeen, log }))
   const backups = startBackups(options.backups, backupDeps)
@@ -193,27 +197,13 @@ async function startComponents(
   }
 }
 
-/** Keeps the admin and controller credentials on disk renewed. Returns the path of the admin kubeconfig. */
-async function maintainCredentials(
-  { dataDir, log }: ApiServerOptions,
-  pki: Pki,
-  server: string,
-  cleanups: Cleanup[],
-): Promise<string> {
-  const path = join(dataDir, 'kubeconfig')
-  const writeAdminKubeconfig = async () => writeKubeconfig(path, await adminKubeconfig(pki, server))
-  await writeAdminKubeconfig()
-  cleanups.push(pki.startRenewal(writeAdminKubeconfig, log))
-  cleanups.push(pki.startRenewal(() => controllersPair(pki), log))
-  return path
-}
-
 async function pkiOf({ pki, dataDir, certificateDays }: ApiServerOptions): Promise<Pki> {
   return pki ?? openPki(dataDir, { ...(certificateDays && { leafDays: certificateDays }) })
 }
 
 interface OpenedStore {
   readonly store: EncryptedStore
+  readonly fleetID: string | undefined
   readonly pki: Pki
 }
 
@@ -239,7 +229,7 @@ async function openEncryptedStore(
   const store = await withEncryption(backend, { authorityKeys, incompatibleServers: serversWithoutCa, log })
   cleanups.push(startInBackground((signal) => store.secretKeys.run(signal)))
   cleanups.push(pki.startRenewal(() => store.secretKeys.rewrap(), log))
-  return { store, pki }
+  return { store, pki, fleetID: backend.shared?.storeID }
 }
 
 async function announce(
@@ -293,7 +283,7 @@ function createServices(
   audit: AuditLog | undefined,
   metrics: Metrics,
   { idTokens }: TokenIssuers,
-): Omit<Services, 'secretKeys' | 'repository'> {
+): Omit<Services, 'secretKeys' | 'repository' | 'clientConfig'> {
   const { controlPlane } = options
   const priority = createPriority(registry)
   metrics.addSources(registry, priority)
@@ -368,18 +358,6 @@ async function listenAll(
   return urls
 }
 
-function controllersPair(pki: Pki): Promise<unknown> {
-  return pki.storedClient('controllers', { commonName: CONTROLLERS_USER })
-}
-
-/** References the certificate files, so that long-running controllers pick up renewals. */
-async function controllersKubeconfig(pki: Pki, dataDir: string, server: string): Promise<string> {
-  await controllersPair(pki)
-  const file = (name: string) => join(dataDir, 'pki', name)
-  const files = { caFile: file('ca.crt'), certificateFile: file('controllers.crt'), keyFile: file('controllers.key') }
-  return renderKubeconfig({ server, user: CONTROLLERS_USER, ...files })
-}
-
 interface Endpoints {
   readonly api: string
   readonly etcdV2: string | undefined
@@ -388,9 +366,4 @@ interface Endpoints {
 
 async function writeEndpoints(dataDir: string, endpoints: Endpoints): Promise<void> {
   await writeDurable(join(dataDir, 'endpoints.json'), `${JSON.stringify(endpoints, null, 2)}\n`, 0o644)
-}
-
-async function adminKubeconfig(pki: Pki, server: string): Promise<KubeconfigContent> {
-  const { certificate, key } = await pki.adminCredentials()
-  return { server, caCertificate: pki.caCertificate, certificate, key, user: 'admin' }
 }

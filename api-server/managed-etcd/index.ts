@@ -93,6 +93,7 @@ function manageMember({ options, data }: MemberContext, { child, member, pki, ce
     },
     controlPlane: {
       check: { name: 'etcd', live: false, failing: () => monitor.problem },
+      countVoters: () => monitor.urls.length,
       credentials: async () => ({ ...(await readClusterCa(dataDir)), endpoints: monitor.urls }),
       onHostRemoved: (listener) => void removalListeners.add(listener),
       ...operations,

@@ -12,6 +12,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Lease, Service } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import type { FleetServer } from '../../lib/server-api/client-config.ts'
 import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../lib/server-api/server-status.ts'
 import { type Address, addressText, parseAddress } from '../address.ts'
 import { objectOf, storeKey } from '../registry/entry.ts'
@@ -64,6 +65,19 @@ interface AnnounceOptions {
 export function announcedServers(registry: Registry): string[] {
   const leases = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
   return leases.map((entry) => (objectOf(entry) as { spec?: { holderIdentity?: string } }).spec?.holderIdentity ?? '')
+}
+
+/** The running servers, sorted by URL. */
+export function listPublishedServers(registry: Registry): FleetServer[] {
+  const entries = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
+  const servers = entries.flatMap((entry) => {
+    const { metadata, spec } = objectOf(entry) as unknown as Partial<StoredLease>
+    const address = parseAddress(spec?.holderIdentity ?? '')
+    if (address === undefined || !isPublished(registry, address)) return []
+    const status = parseServerStatus(metadata?.annotations?.[SERVER_STATUS_ANNOTATION])
+    return { name: status?.name ?? address.host, url: `https://${addressText(address)}` }
+  })
+  return servers.toSorted((one, other) => one.url.localeCompare(other.url))
 }
 
 /** What the announced servers publish about themselves, and the addresses of those that publish nothing. */

@@ -131,7 +131,9 @@ export interface StoredFile {
 }
 
 /** Format control for a store that several servers share. */
-export interface SharedStoreFormat {
+export interface SharedStore {
+  /** Random. Creating or restoring the store assigns a new one. */
+  readonly storeID: string
   /** Releases without Secret encryption can still open this store. */
   readonly allowsOlderReleases: boolean
   /** Locks out those releases. Any that are running exit. */
@@ -140,7 +142,7 @@ export interface SharedStoreFormat {
 
 export interface Store extends Reads, Writes, Watches, AsyncDisposable {
   /** Undefined if a single process owns the store. */
-  readonly shared?: SharedStoreFormat
+  readonly shared?: SharedStore
   /** Newest durable revision that this process knows. */
   readonly revision: Revision
   /**

@@ -19,7 +19,7 @@ import { readTextIfExists } from '../../lib/os/files.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { openApi } from '../cli/client/api.ts'
+import { openApi, openPinnedApi } from '../cli/client/api.ts'
 import { loadKubeconfig } from '../cli/client/kubeconfig.ts'
 import { describeBackups } from '../daemons/backup-flags.ts'
 import { join } from '../daemons/join/join.ts'
@@ -76,7 +76,7 @@ export async function installServer(settings: Settings, { print, signal }: Insta
     for (const name of BOOTSTRAP_SETTINGS) if (!settings.has(name)) await removeSetting('server', name)
   await install('server', { settings, isOutdated: hasNewSandbox || !existsSync(forControllers) }, print)
   await waitUntilReady('server', signal, async () => {
-    const api = openApi({ kubeconfig }, {})
+    const api = openPinnedApi({ kubeconfig }, {})
     await api.request('GET', '/version', { signal }).finally(() => api.close())
     return existsSync(forControllers)
   }).catch(async (error: unknown) => {

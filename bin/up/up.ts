@@ -8,10 +8,9 @@ import type { Logger } from 'pino'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
 import { readHostNetworks } from '../../lib/os/host-networks.ts'
 import { aborted } from '../../lib/time/clock.ts'
-import { readKubeconfigs } from '../cli/client/api.ts'
 import { serveLinks } from '../console/server/link-socket.ts'
 import { startConsole } from '../console/server/loopback.ts'
-import { versionOfFiles } from '../console/server/upstream.ts'
+import { createFileSource } from '../console/server/upstream.ts'
 import { createLog, openDataDir, stopSignal } from '../daemons/daemon.ts'
 import { explainStartFailure } from '../daemons/full-disk.ts'
 import { machineNameOfHost } from '../daemons/machine-name.ts'
@@ -231,7 +230,7 @@ interface LocalConsole {
 async function startLocalConsole({ kubeconfigPath }: ApiServer): Promise<LocalConsole> {
   const paths = [kubeconfigPath] as const
   const running = await startConsole({
-    source: { load: () => readKubeconfigs(paths), version: () => versionOfFiles(paths) },
+    source: createFileSource(paths),
   })
   const link = running.createLink()
   try {

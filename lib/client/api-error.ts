@@ -73,6 +73,14 @@ export function isAuthenticationFailure(error: unknown): boolean {
   return isApiError(error, 401) || UNTRUSTED.test(innermost(error).code)
 }
 
+/** Whether no connection was established, so that the request was never sent. */
+export function isConnectFailure(error: unknown): boolean {
+  const { code, syscall } = innermost(error)
+  return (
+    syscall === 'connect' || syscall === 'getaddrinfo' || code === 'ECONNREFUSED' || code === 'UND_ERR_CONNECT_TIMEOUT'
+  )
+}
+
 const UNTRUSTED = /CERT|SIGNATURE|ERR_TLS|SELF_SIGNED/
 
 const CHECK_SERVICE = 'Check that its host is reachable, and run "systemctl status flotilla-server" there.'
@@ -90,11 +98,11 @@ export function explainUnreachable(server: string, cause: unknown, hint = CHECK_
 }
 
 /** Unwraps causes, including the message-less AggregateError of a multi-address connect. */
-function innermost(error: unknown): { readonly code: string; readonly message: string } {
-  const { code, message, cause, errors } = (error ?? {}) as Record<string, unknown>
+function innermost(error: unknown): { readonly code: string; readonly message: string; readonly syscall: unknown } {
+  const { code, message, syscall, cause, errors } = (error ?? {}) as Record<string, unknown>
   const inner = cause ?? (Array.isArray(errors) ? errors[0] : undefined)
   if (inner !== undefined && typeof code !== 'string') return innermost(inner)
-  return { code: typeof code === 'string' ? code : '', message: typeof message === 'string' ? message : '' }
+  return { code: typeof code === 'string' ? code : '', message: typeof message === 'string' ? message : '', syscall }
 }
 
 function isObject(value: unknown): value is object {

@@ -52,6 +52,8 @@ export type CredentialsSource = ({ readonly kubeconfigPath: string } | { readonl
   readonly servers?: ServerList
   /** For the TCP and TLS handshakes together. Default 3 000, scaled by the lease. */
   readonly connectTimeoutMs?: number
+  /** Destroys every socket. `close` leaves those that are still connecting, which keep the process alive. */
+  readonly signal?: AbortSignal
 }
 
 export const DEFAULT_CONNECTIONS = 16
@@ -66,8 +68,8 @@ export function createCredentials(source: CredentialsSource): Credentials {
   const cluster = kubeconfig.getCurrentCluster()
   if (!cluster) throw new Error('the kubeconfig names no current cluster')
   const server = trimEnd(cluster.server, '/')
-  const { servers, maxConnections = DEFAULT_CONNECTIONS, maxAgeMs = MAX_AGE_MS } = source
-  const dialing = { servers, timeoutMs: source.connectTimeoutMs ?? scaledTimeout(CONNECT_TIMEOUT_MS) }
+  const { servers, signal, maxConnections = DEFAULT_CONNECTIONS, maxAgeMs = MAX_AGE_MS } = source
+  const dialing = { servers, signal, timeoutMs: source.connectTimeoutMs ?? scaledTimeout(CONNECT_TIMEOUT_MS) }
   const limits = { connections: maxConnections, maxResponseSize: MAX_RESPONSE_BYTES }
   const [calls, leases] = [pooled(kubeconfig, limits, dialing), pooled(kubeconfig, limits, dialing)]
   const watches = pooled(kubeconfig, { bodyTimeout: 0 }, dialing)
@@ -144,6 +146,7 @@ interface Factory {
 
 interface DialOptions {
   readonly servers: ServerList | undefined
+  readonly signal: AbortSignal | undefined
   readonly timeoutMs: number
 }
 
@@ -187,14 +190,14 @@ function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: DialOpti
 function open(
   options: DispatcherOptions,
   limits: Agent.Options,
-  { servers, timeoutMs }: DialOptions,
+  { servers, signal, timeoutMs }: DialOptions,
   onConnected: (server: ServerAddress) => void,
 ): Dispatcher | undefined {
   if (options.type !== 'agent' && options.type !== 'none') return undefined
   const tls = options.type === 'agent' ? options.connect : {}
   // Shared, because a context per connection dominates the handshake cost and the memory of each watch.
   const secureContext = createSecureContext(tls as SecureContextOptions)
-  const connect = { ...tls, secureContext, timeout: timeoutMs } as buildConnector.BuildOptions
+  const connect = { ...tls, secureContext, signal, timeout: timeoutMs } as buildConnector.BuildOptions
   if (servers === undefined) return new Agent({ ...limits, keepAliveTimeout: 30_000, connect })
   // A watch sends nothing, so only TCP keepalive detects a server that lost power.
   const dial = buildConnector({ ...connect, keepAliveInitialDelay: KEEP_ALIVE_MS })

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { KubeConfig } from '@kubernetes/client-node'
+import { bracketed } from '../http/host.ts'
 import type { ServerAddress } from './server-list.ts'
 
 /** The name in every server's certificate. */
@@ -12,12 +13,18 @@ export const SERVER_NAME = 'flotilla'
 export function serverOf(kubeconfig: KubeConfig): ServerAddress {
   const cluster = kubeconfig.getCurrentCluster()
   if (!cluster) throw new Error('the kubeconfig names no current cluster')
-  const { hostname, port, protocol } = new URL(cluster.server)
-  const address = {
-    host: hostname.replace(/^\[(.*)\]$/, '$1'),
-    port: Number(port || (protocol === 'http:' ? 80 : 443)),
-  }
-  return cluster.tlsServerName === undefined ? address : { ...address, serverName: cluster.tlsServerName }
+  const { host, port } = parseServerUrl(cluster.server)
+  return cluster.tlsServerName === undefined ? { host, port } : { host, port, serverName: cluster.tlsServerName }
+}
+
+export function parseServerUrl(url: string): ServerAddress {
+  const { hostname, port, protocol } = new URL(url)
+  const defaultPort = protocol === 'http:' ? 80 : 443
+  return { host: hostname.replace(/^\[(.*)\]$/, '$1'), port: Number(port || defaultPort), serverName: SERVER_NAME }
+}
+
+export function formatServerUrl({ host, port }: ServerAddress): string {
+  return `https://${bracketed(host)}:${port}`
 }
 
 export function serversFile(dataDir: string, daemon: 'agent' | 'controllers'): string {

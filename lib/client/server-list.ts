@@ -3,6 +3,7 @@
  * excluded.
  */
 
+import type { Socket } from 'node:net'
 import type { buildConnector } from 'undici'
 import { type Clock, systemClock } from '../time/clock.ts'
 
@@ -74,29 +75,50 @@ function unique(servers: readonly ServerAddress[]): ServerAddress[] {
   return [...new Map(servers.map((server) => [keyOf(server), server])).values()].slice(0, MAX_SERVERS)
 }
 
-/**
- * Connects to the first reachable server. Attempts are staggered rather than sequential, because a host that lost power
- * never refuses the connection.
- */
+/** Connects to the first reachable server. */
 export function failOver(dial: Connector, servers: ServerList): Connector {
-  return (target, callback) => new ConnectionRace(dial, servers, target, callback).next()
+  return (target, callback) => {
+    const attempt: Attempt<Socket> = (server, onSuccess, onFailure) =>
+      dial(at(server, target), (...[error, socket]: Parameters<Callback>) =>
+        error ? onFailure(error) : onSuccess(socket),
+      )
+    new ServerRace(servers, attempt, {
+      resolve: (socket) => callback(null, socket),
+      reject: (error) => callback(error, null),
+      discard: (socket) => socket.on('error', () => undefined).destroy(),
+    }).next()
+  }
 }
 
-class ConnectionRace {
-  readonly #dial: Connector
+/** Resolves with the first attempt that succeeds, or rejects with the last failure. */
+export function raceServers<T>(servers: ServerList, call: (server: ServerAddress) => Promise<T>): Promise<T> {
+  const attempt: Attempt<T> = (server, onSuccess, onFailure) => void call(server).then(onSuccess, onFailure)
+  return new Promise((resolve, reject) => new ServerRace(servers, attempt, { resolve, reject }).next())
+}
+
+type Attempt<T> = (server: ServerAddress, onSuccess: (result: T) => void, onFailure: (error: Error) => void) => void
+
+interface RaceHandlers<T> {
+  resolve(result: T): void
+  reject(error: Error): void
+  /** Receives the results that come after the first. */
+  discard?(result: T): void
+}
+
+/** Attempts are staggered rather than sequential, because a host that lost power never refuses the connection. */
+class ServerRace<T> {
   readonly #servers: ServerList
-  readonly #target: Target
-  readonly #callback: Callback
+  readonly #attempt: Attempt<T>
+  readonly #handlers: RaceHandlers<T>
   readonly #waiting: ServerAddress[]
   #inFlight = 0
   #isSettled = false
   #timer: NodeJS.Timeout | undefined
 
-  constructor(dial: Connector, servers: ServerList, target: Target, callback: Callback) {
-    this.#dial = dial
+  constructor(servers: ServerList, attempt: Attempt<T>, handlers: RaceHandlers<T>) {
     this.#servers = servers
-    this.#target = target
-    this.#callback = callback
+    this.#attempt = attempt
+    this.#handlers = handlers
     this.#waiting = [...servers.inOrder()]
   }
 
@@ -106,31 +128,32 @@ class ConnectionRace {
     if (server === undefined) return
     this.#inFlight += 1
     const beganMs = performance.now()
-    this.#dial(at(server, this.#target), (...[error, socket]: Parameters<Callback>) => {
-      this.#inFlight -= 1
-      if (error) this.#onFailed(server, error)
-      else this.#onConnected(server, socket, performance.now() - beganMs)
-    })
+    this.#attempt(
+      server,
+      (result) => this.#onSuccess(server, result, performance.now() - beganMs),
+      (error) => this.#onFailure(server, error),
+    )
     if (this.#isSettled || this.#waiting.length === 0) return
     this.#timer = setTimeout(() => this.next(), this.#servers.fallbackDelayMs())
   }
 
-  #onFailed(server: ServerAddress, error: Error): void {
+  #onFailure(server: ServerAddress, error: Error): void {
+    this.#inFlight -= 1
     this.#servers.recordFailure(server)
     if (this.#isSettled) return
     if (this.#waiting.length > 0) this.next()
-    else if (this.#inFlight === 0) this.#callback(error, null)
+    else if (this.#inFlight === 0) this.#handlers.reject(error)
   }
 
-  #onConnected(server: ServerAddress, socket: NonNullable<Parameters<Callback>[1]>, tookMs: number): void {
+  #onSuccess(server: ServerAddress, result: T, tookMs: number): void {
     if (this.#isSettled) {
-      socket.on('error', () => undefined).destroy()
+      this.#handlers.discard?.(result)
       return
     }
     this.#isSettled = true
     clearTimeout(this.#timer)
     this.#servers.recordSuccess(server, tookMs)
-    this.#callback(null, socket)
+    this.#handlers.resolve(result)
   }
 }
 

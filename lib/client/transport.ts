@@ -126,7 +126,7 @@ export function createTransport(
     request: async <T>(...call: Parameters<Transport['exchange']>) => (await exchange(...call)).value as T,
     stream: async (path, options) => {
       const limits = { signal: options.signal, bodyTimeout: options.silenceMs, headersTimeout: timeoutMs }
-      const access = await credentials.access()
+      const access = await credentials.watchAccess()
       const { dispatcher } = access
       const response = await send(urlOf(path, options), { ...describe(access, 'GET', options), ...limits, dispatcher })
       if (response.statusCode >= 300) throw await readApiError(response)

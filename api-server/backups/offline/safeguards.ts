@@ -5,12 +5,13 @@
 
 import { BackupRepository, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
 import { isFinished as isBackupFinished, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
-import { PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
+import { EndpointSlice, PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
 import { withoutDrain } from '../../../crds/machine/drain.ts'
 import { activeRequest, isMovingVolumes } from '../../../crds/machine/drain-request.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { RESTORED_FROM } from '../../../crds/machine/volume-directories.ts'
 import { isFinished as isTransferFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { isServerSlice, SERVER_SLICES } from '../../../crds/subnet/server-slices.ts'
 import { isFinished as isUpgradeFinished, Upgrade } from '../../../crds/upgrade/upgrade.ts'
 import { encodeCredentials, type Repository } from '../../../lib/restic/repository.ts'
 import { kindPrefix, storeKey } from '../../registry/entry.ts'
@@ -25,6 +26,7 @@ import type { DownloadedBackup } from './download.ts'
 type Backup = Pick<VerifiedSnapshot, 'revision' | 'storedFiles'>
 
 const SECRET_KEY = storeKey(Secret, REPOSITORY_SECRET.namespace, REPOSITORY_SECRET.name)
+const SERVER_SLICES_PREFIX = storeKey(EndpointSlice, 'default', SERVER_SLICES)
 const INTERRUPTED = 'the server was restored from a backup in which this was unfinished'
 
 export class Safeguards {
@@ -56,7 +58,13 @@ export class Safeguards {
     if (item.key.startsWith(kindPrefix(VolumeTransfer))) return edit(item, this.#cancelTransfer)
     if (item.key.startsWith(kindPrefix(Upgrade))) return edit(item, this.#cancelUpgrade)
     if (item.key.startsWith(kindPrefix(Machine))) return edit(item, this.#cancelDrainRequest)
+    if (item.key.startsWith(SERVER_SLICES_PREFIX)) return edit(item, this.#forgetServers)
     return item
+  }
+
+  /** Clients and controllers would fail over to the original fleet, which accepts their certificates. */
+  readonly #forgetServers = (slice: EndpointSlice): void => {
+    if (isServerSlice(slice.metadata)) slice.endpoints = []
   }
 
   readonly #makeReadOnly = ({ spec }: BackupRepository): void => {

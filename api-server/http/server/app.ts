@@ -27,6 +27,7 @@ import { createProxyRelays } from '../relay/proxies.ts'
 import type { FindRelay } from '../relay/relay.ts'
 import { Backups, backupRoutes } from '../routes/backup.ts'
 import { backupRepositoryRoutes } from '../routes/backup-repository.ts'
+import { type ClientConfigSource, clientConfigRoutes } from '../routes/client-config.ts'
 import { type ControlPlane, controlPlaneRoutes } from '../routes/control-plane.ts'
 import { diagnosisRoutes } from '../routes/diagnosis.ts'
 import { issuerRoutes } from '../routes/issuer.ts'
@@ -72,6 +73,7 @@ export interface Services {
   readonly checks: readonly HealthCheck[]
   readonly secretKeys: SecretKeyManager
   readonly repository: RepositoryManager
+  readonly clientConfig: ClientConfigSource
   /** Undefined unless the server manages its own etcd. */
   readonly controlPlane?: ControlPlane | undefined
 }
@@ -115,6 +117,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(legacyRoutes, { apis: legacyApis })
   app.register(healthRoutes, { checks: services.checks })
   app.register(versionRoutes)
+  app.register(clientConfigRoutes, { source: services.clientConfig, access })
   app.register(metricsRoutes, { metrics: services.metrics })
   app.register(discoveryRoutes, { kinds, aggregator })
   app.register(openApiRoutes, { kinds, aggregator })

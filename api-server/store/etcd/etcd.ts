@@ -11,7 +11,7 @@ import type { Logger } from 'pino'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { historyPolicy } from '../history-policy.ts'
 import { writeSnapshot } from '../snapshot/file.ts'
-import { type SharedStoreFormat, type Store, UnavailableError } from '../store.ts'
+import { type SharedStore, type Store, UnavailableError } from '../store.ts'
 import { checkTransaction } from '../transaction.ts'
 import { type Bounds, createWatchHub, DEFAULT_BOUNDS, type WatchHub } from '../watch-hub.ts'
 import { Compaction } from './compaction.ts'
@@ -170,9 +170,10 @@ function createSharedControl({
   layout,
   metadata,
   now,
-}: Pick<Parts, 'endpoints' | 'layout' | 'metadata' | 'now'>): SharedStoreFormat {
+}: Pick<Parts, 'endpoints' | 'layout' | 'metadata' | 'now'>): SharedStore {
   let { format } = metadata
   return {
+    storeID: metadata.clusterName,
     get allowsOlderReleases() {
       return format < FORMAT
     },

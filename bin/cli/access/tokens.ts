@@ -18,7 +18,7 @@ import { humanDuration } from '../../../crds/kind/age.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { bracketed } from '../../../lib/http/host.ts'
+import { formatServerUrl } from '../../../lib/client/server-addresses.ts'
 import { formatJoinCommand, formatJoinUrl } from '../../../lib/join/credentials.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
 import { CONTROL_PLANE_PATH } from '../../../lib/server-api/control-plane.ts'
@@ -103,8 +103,10 @@ export async function reachableServer({ api, out, signal }: Session): Promise<st
   const own = Object.values(networkInterfaces()).flatMap((infos = []) => infos.map(({ address }) => address))
   const remote = urls.filter(({ host }) => !LOOPBACK.test(host))
   // Prefers the server that has just responded, because a lost one stays listed for some seconds.
-  const found = remote.find(({ host }) => own.includes(host) || api.server.includes(`//${host}:`)) ?? remote[0]
-  if (found) return `https://${bracketed(found.host)}:${found.port}`
+  const responding = (await api.refreshServers())?.self?.url ?? api.server
+  const local = remote.find(({ host }) => own.includes(host))
+  const found = remote.find((address) => formatServerUrl(address) === responding) ?? local ?? remote[0]
+  if (found) return formatServerUrl(found)
   if (LOOPBACK.test(new URL(api.server).hostname.replace(/^\[(.*)\]$/, '$1')))
     out.note('the server listens only on loopback: start it with --listen 0.0.0.0:6443 before other hosts join')
   return api.server

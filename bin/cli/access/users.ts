@@ -5,6 +5,7 @@ import { isUserName, newUserToken, USER_TOKEN_TYPE, userOf, userTokenSecret } fr
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { withServerContexts } from '../../../lib/client/server-contexts.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { reachableServer, requireCaCertificate } from './tokens.ts'
@@ -25,11 +26,13 @@ export async function createUser(session: Session, name: string, { role }: { rea
     throw isApiError(error, 404) ? new Error(`there is no role ${role}: see kubectl get clusterroles`) : error
   })
   const server = await reachableServer(session)
+  const fleet = await api.refreshServers()
   const token = newUserToken()
   await bind(session, name, role)
   await api.request('POST', SECRETS, { body: userTokenSecret(token, name, TOKEN_NAMESPACE), signal })
   const content = { server, caCertificate, user: name, tlsServerName: 'flotilla' }
-  await out.write(renderKubeconfig({ ...content, token: `${token.id}.${token.secret}` }))
+  const kubeconfig = renderKubeconfig({ ...content, token: `${token.id}.${token.secret}` })
+  await out.write(fleet ? withServerContexts(kubeconfig, { fleet }) : kubeconfig)
   out.note(`a kubeconfig for ${name}, who has the role ${role}: keep it in a file that only ${name} can read`)
 }
 

@@ -1,93 +1,128 @@
 /** The CLI's view of the shared transport: untyped paths, kubeconfig discovery, and errors worded for a terminal. */
-import { readFileSync } from 'node:fs'
-import { KubeConfig } from '@kubernetes/client-node'
-import { ApiError, type Cause, explainUnreachable } from '../../../lib/client/api-error.ts'
-import { createCredentials } from '../../../lib/client/credentials.ts'
-import { createServerList, type ServerAddress } from '../../../lib/client/server-list.ts'
-import { createTransport, type RequestOptions, type Requests, type Transport } from '../../../lib/client/transport.ts'
+import type WebSocket from 'ws'
+import { childController } from '../../../lib/async/abort.ts'
+import {
+  ApiError,
+  type Cause,
+  explainUnreachable,
+  isAuthenticationFailure,
+  isConnectFailure,
+} from '../../../lib/client/api-error.ts'
+import { Failover, type FailoverCall, type FailoverOptions, FleetMismatchError } from '../../../lib/client/failover.ts'
+import type { ServerConnection } from '../../../lib/client/server-connection.ts'
+import type { ServerAddress } from '../../../lib/client/server-list.ts'
+import type { RequestOptions, Requests, Transport } from '../../../lib/client/transport.ts'
 import { openSocket, type Sockets } from '../../../lib/client/websocket.ts'
-import { parseJson, toJson } from '../../../lib/encoding/json.ts'
+import { DIAGNOSIS_PATH } from '../../../lib/diagnosis/report.ts'
 import { isInstalled } from '../../../lib/os/installation.ts'
-import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../../../lib/time/timeouts.ts'
+import type { ClientConfig } from '../../../lib/server-api/client-config.ts'
+import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { agentServerAddresses, type KubeconfigChoice, kubeconfigPaths, ownServerAddresses } from './kubeconfig.ts'
+import { type KubeconfigChoice, kubeconfigPaths, ownServerAddresses, readCaBundle } from './kubeconfig.ts'
+import { mergeKubeconfigs, readKubeconfigFile } from './kubeconfig-files.ts'
+import { loadManagedKubeconfig } from './managed-kubeconfig.ts'
 
 export { lineBatches } from '../../../lib/encoding/lines.ts'
 
 /** Calls reject with `ApiError`, `UnreachableError` or the signal's reason. */
 export interface Api extends Requests, Sockets, Pick<Transport, 'stream'> {
+  /** The URL of the server in use. */
   readonly server: string
   /** The namespace of the kubeconfig's context. */
   readonly namespace: string
   /** In PEM format; undefined if the kubeconfig has none. */
   readonly caCertificate: string | undefined
+  /** Fails over if necessary, and updates the kubeconfig. Undefined if the server is too old to list the others. */
+  refreshServers(): Promise<ClientConfig | undefined>
   close(): Promise<void>
 }
 
-/** Reads the kubeconfig, throwing if there is none. Connects on the first call, to `servers` if given. */
-export function openApi(
-  choice: KubeconfigChoice,
-  env: Readonly<Record<string, string | undefined>>,
-  servers?: readonly ServerAddress[],
-): Api {
+type Environment = Readonly<Record<string, string | undefined>>
+
+const PONG_TIMEOUT_MS = 15_000
+
+/** Reads the kubeconfig, throwing if there is none. The first call connects to any healthy server of its fleet. */
+export function openApi(choice: KubeconfigChoice, env: Environment): Api {
+  return createApi(loadManagedKubeconfig(kubeconfigPaths(choice, env)))
+}
+
+/** Like `openApi`, but uses only the kubeconfig's server, or `servers` if given, and changes no file. */
+export function openPinnedApi(choice: KubeconfigChoice, env: Environment, servers?: readonly ServerAddress[]): Api {
   const paths = kubeconfigPaths(choice, env)
-  const kubeconfig = readKubeconfigs(paths)
-  const addresses = servers ?? agentServerAddresses(kubeconfig, paths[0]) ?? ownServerAddresses(kubeconfig, paths[0])
-  const timeoutMs = scaledTimeout(COMMAND_TIMEOUT_MS)
-  const credentials = createCredentials({
-    kubeconfig,
-    connectTimeoutMs: timeoutMs,
-    ...(addresses && { servers: createServerList(addresses) }),
-  })
-  const transport = createTransport(credentials, 'flotilla-cli', {
-    timeoutMs,
-    // Commands reconnect their own streams.
-    silenceMs: Number.POSITIVE_INFINITY,
-    // Preserves 64-bit integers in users' objects.
-    json: { parse: parseJson, stringify: toJson },
-  })
-  const failure =
-    (signal: AbortSignal | undefined) =>
-    (error: unknown): never => {
-      throw error instanceof ApiError || signal?.aborted ? error : new UnreachableError(credentials.server, error)
-    }
+  const kubeconfig = mergeKubeconfigs(paths.map(readKubeconfigFile))
+  return createApi({ kubeconfig, servers: servers ?? ownServerAddresses(kubeconfig, paths[0]) })
+}
+
+function createApi(source: FailoverOptions): Api {
+  const { kubeconfig } = source
+  const failover = new Failover(source)
   const { namespace } = kubeconfig.getContextObject(kubeconfig.getCurrentContext()) ?? {}
   return {
-    server: credentials.server,
-    namespace: namespace || 'default',
-    caCertificate: caOf(kubeconfig),
-    request: (method, path, options = {}) =>
-      transport.exchange(method, path, omitEmptyParameters(options)).catch(failure(options.signal)),
-    stream: async (path, options) => {
-      const fail = failure(options.signal)
-      return catchStreamError(await transport.stream(path, omitEmptyParameters(options)).catch(fail), fail)
+    get server() {
+      return failover.server
     },
-    openSocket: (path, signal) => openSocket(credentials, path, signal).catch(failure(signal)),
-    close: () => credentials.close(),
+    namespace: namespace || 'default',
+    caCertificate: readCaBundle(kubeconfig),
+    request: (method, path, options = {}) => {
+      const isRepeatable = method === 'GET' || path === DIAGNOSIS_PATH
+      const send = (connection: ServerConnection): ReturnType<Api['request']> => {
+        const stop = options.signal ? childController(options.signal) : new AbortController()
+        // A write keeps waiting, because only this server can report its outcome.
+        const unsubscribe = isRepeatable ? connection.onAbandon(() => stop.abort()) : undefined
+        const request = { ...omitEmptyParameters(options), signal: stop.signal }
+        return connection.transport.exchange(method, path, request).finally(() => {
+          unsubscribe?.()
+          stop.abort()
+        })
+      }
+      return callServer(failover, send, { ...options, isRepeatable })
+    },
+    stream: (path, options) => {
+      const open = async ({ transport, url }: ServerConnection): ReturnType<Api['stream']> =>
+        catchStreamError(await transport.stream(path, omitEmptyParameters(options)), (error) => {
+          throw options.signal?.aborted ? error : new UnreachableError(url, error)
+        })
+      return callServer(failover, open, { ...options, isRepeatable: true })
+    },
+    // The handshake already starts the command.
+    openSocket: (path, signal) =>
+      callServer(failover, (connection) => openSession(connection, path, signal), { signal, isRepeatable: false }),
+    refreshServers: () => callServer(failover, () => failover.check(), { isRepeatable: true }),
+    close: () => failover.close(),
   }
 }
 
-function caOf(kubeconfig: KubeConfig): string | undefined {
-  const { caData, caFile } = kubeconfig.getCurrentCluster() ?? {}
-  if (caData) return Buffer.from(caData, 'base64').toString()
-  return caFile ? readFileSync(caFile, 'utf8') : undefined
+/** Converts a connection's failure to `UnreachableError`. */
+async function callServer<T>(
+  failover: Failover,
+  call: (connection: ServerConnection) => Promise<T>,
+  options: FailoverCall,
+): Promise<T> {
+  let usedUrl: string | undefined
+  try {
+    return await failover.run((connection) => {
+      usedUrl = connection.url
+      return call(connection)
+    }, options)
+  } catch (error) {
+    if (error instanceof ApiError || error instanceof FleetMismatchError || options.signal?.aborted) throw error
+    const wasSent = usedUrl !== undefined && !isConnectFailure(error) && !isAuthenticationFailure(error)
+    const others = failover.urls.slice(1)
+    let detail = ''
+    if (wasSent && !options.isRepeatable) detail = ' The request may have been applied, so it was not repeated.'
+    else if (usedUrl === undefined && others.length > 0) detail = ` Also tried ${others.join(', ')}.`
+    throw new UnreachableError(usedUrl ?? failover.server, error, detail)
+  }
 }
 
-/** Merges kubeconfig files. Throws if one is unreadable. */
-export function readKubeconfigs([first, ...others]: readonly [string, ...string[]]): KubeConfig {
-  const read = (path: string): KubeConfig => {
-    const kubeconfig = new KubeConfig()
-    try {
-      kubeconfig.loadFromFile(path)
-    } catch (cause) {
-      throw new Error(`cannot read the kubeconfig ${path}: ${errorMessage(cause)}`, { cause })
-    }
-    return kubeconfig
-  }
-  const kubeconfig = read(first)
-  // The first file that names a current context wins, as with kubectl.
-  for (const path of others) kubeconfig.mergeConfig(read(path), kubeconfig.getCurrentContext() !== undefined)
-  return kubeconfig
+/** A session cannot move to another server. After a failover, it continues only if its own still relays it. */
+async function openSession(connection: ServerConnection, path: string, signal: AbortSignal): Promise<WebSocket> {
+  const socket = await openSocket(connection.credentials, path, signal)
+  const unsubscribe = connection.onAbandon(() => {
+    const timer = setTimeout(() => socket.terminate(), scaledTimeout(PONG_TIMEOUT_MS)).unref()
+    socket.once('pong', () => clearTimeout(timer)).ping()
+  })
+  return socket.once('close', unsubscribe)
 }
 
 /** An empty flag, such as `-l ""`, means that the parameter is not set. */
@@ -105,9 +140,9 @@ async function* catchStreamError<T>(body: AsyncIterable<T>, fail: (error: unknow
 
 /** The server is down, has no route, or is not the one that the kubeconfig trusts. */
 export class UnreachableError extends Error {
-  constructor(server: string, cause: unknown) {
+  constructor(server: string, cause: unknown, detail = '') {
     const isLocalFleet = /^https?:\/\/(?:127\.|localhost|\[::1\])/.test(server) && !isInstalled()
-    super(explainUnreachable(server, cause, isLocalFleet ? 'Is "flotilla up" running?' : undefined), { cause })
+    super(explainUnreachable(server, cause, isLocalFleet ? 'Is "flotilla up" running?' : undefined) + detail, { cause })
     this.name = 'UnreachableError'
   }
 }

@@ -7,7 +7,7 @@ import { basename, delimiter, dirname, join } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
 import { machineUser } from '../../../crds/access/identity.ts'
 import { REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
-import { readServers, serverOf, serversFile } from '../../../lib/client/server-addresses.ts'
+import { parseServerUrl, readServers, serverOf, serversFile } from '../../../lib/client/server-addresses.ts'
 import type { ServerAddress } from '../../../lib/client/server-list.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { CONFIG_DIR, DATA_DIR, DEFAULT_DATA_DIR, isInstalled } from '../../../lib/os/installation.ts'
@@ -61,12 +61,27 @@ export function ownServerAddresses(config: KubeConfig, path: string): ServerAddr
   if (basename(path) !== 'kubeconfig') return undefined
   try {
     const { api } = JSON.parse(readFileSync(join(dirname(path), 'endpoints.json'), 'utf8')) as { api: string }
-    const [advertised, local] = [new URL(config.getCurrentCluster()?.server ?? ''), new URL(api)]
-    if (advertised.port !== local.port || advertised.hostname === local.hostname) return undefined
-    const port = Number(local.port || 443)
-    return [advertised, local].map(({ hostname }) => ({ host: hostname.replace(/^\[(.*)\]$/, '$1'), port }))
+    const advertised = serverOf(config)
+    const local = parseServerUrl(api)
+    return advertised.port === local.port && advertised.host !== local.host ? [advertised, local] : undefined
   } catch {
     return undefined // not a server's data directory
+  }
+}
+
+/** The current cluster's CA bundle in PEM format. */
+export function readCaBundle(config: KubeConfig): string | undefined {
+  const { caData, caFile } = config.getCurrentCluster() ?? {}
+  if (caData) return Buffer.from(caData, 'base64').toString()
+  return caFile ? readFileSync(caFile, 'utf8') : undefined
+}
+
+/** False for other kinds of clusters, and behind a proxy that terminates TLS. */
+export function trustsFleetCa(config: KubeConfig): boolean {
+  try {
+    return new X509Certificate(readCaBundle(config) ?? '').subject.startsWith('CN=Flotilla CA')
+  } catch {
+    return false // the first request reports an invalid CA
   }
 }
 

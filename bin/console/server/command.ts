@@ -1,12 +1,11 @@
 /** `flotilla console`: serves the web console on loopback, using the credentials of a kubeconfig. */
 
 import { aborted } from '../../../lib/time/clock.ts'
-import { readKubeconfigs } from '../../cli/client/api.ts'
 import { type KubeconfigChoice, kubeconfigPaths } from '../../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { requestLink } from './link-socket.ts'
 import { startConsole } from './loopback.ts'
-import { versionOfFiles } from './upstream.ts'
+import { createFileSource } from './upstream.ts'
 
 export interface ConsoleFlags extends KubeconfigChoice {
   readonly port?: number
@@ -20,7 +19,7 @@ export async function serveConsole(
   const known = port === undefined ? await requestLink(paths[0]) : undefined
   if (known !== undefined)
     return print(`console: ${known}\nThis single-use link opens the console of the running "flotilla up".`)
-  const source = { load: () => readKubeconfigs(paths), version: () => versionOfFiles(paths) }
+  const source = createFileSource(paths)
   const running = await startConsole({ source, port })
   try {
     await print(`console: ${running.createLink()}`)

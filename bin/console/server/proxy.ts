@@ -3,10 +3,11 @@
 import { request as httpRequest, type IncomingHttpHeaders, type IncomingMessage, type ServerResponse } from 'node:http'
 // biome-ignore lint/style/noRestrictedImports: a streaming proxy
 import { request as httpsRequest } from 'node:https'
-import type { Duplex } from 'node:stream'
+import { type Duplex, Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type { Dispatcher } from 'undici'
 import { explainUnreachable } from '../../../lib/client/api-error.ts'
+import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import { pipeUntilClosed } from '../../../lib/http/splice.ts'
 import { requestedSubprotocols } from './link-sessions.ts'
 import { SANDBOXED_HEADERS, SECURITY_HEADERS, unavailable } from './responses.ts'
@@ -56,21 +57,31 @@ export async function requestUpstream(
   upstream: Upstream,
   proof: AuthHeaderSource,
   path: string,
-  options: Omit<Dispatcher.RequestOptions, 'origin' | 'path'>,
+  options: Omit<Dispatcher.RequestOptions, 'origin' | 'path' | 'signal'> & { readonly signal?: AbortSignal },
 ): Promise<Dispatcher.ResponseData> {
-  const { origin, pathname } = new URL(upstream.server)
-  try {
-    const [{ dispatcher, headers }, whose] = await Promise.all([upstream.access(), proof()])
+  const send = async ({ url, credentials }: ServerConnection): Promise<Dispatcher.ResponseData> => {
+    const { origin, pathname } = new URL(url)
+    // The watch pool has no idle timeout or connection limit; the browser enforces both.
+    const [{ dispatcher, headers }, whose] = await Promise.all([credentials.watchAccess(), proof()])
     return await dispatcher.request({
       ...options,
       origin,
+      body: options.body instanceof Readable ? readLazily(options.body) : (options.body ?? null),
       path: pathname.replace(/\/$/, '') + path,
       headersTimeout: HEADERS_TIMEOUT_MS,
       headers: { ...(options.headers as object), 'user-agent': USER_AGENT, ...headers, ...whose },
     })
-  } catch (error) {
-    throw unavailable(explainUnreachable(upstream.server, error))
   }
+  return upstream
+    .run(send, { isRepeatable: options.method === 'GET', signal: options.signal })
+    .catch((error: unknown) => {
+      throw unavailable(explainUnreachable(upstream.server, error))
+    })
+}
+
+/** undici destroys a body if it cannot connect. This leaves the unread original intact for the next server. */
+function readLazily(body: Readable): Readable {
+  return Readable.from(body.iterator(), { objectMode: false })
 }
 
 function filterHeaders<T>(
@@ -92,28 +103,16 @@ export async function proxyUpgrade(
   const disconnect = (): void => void socket.destroy()
   visitor.ended.addEventListener('abort', disconnect, { once: true })
   socket.once('close', () => visitor.ended.removeEventListener('abort', disconnect))
-  const [options, whose] = await Promise.all([upstream.upgradeOptions(), visitor.authHeaders()])
-  const url = new URL(upstream.server)
-  const outgoing = (url.protocol === 'http:' ? httpRequest : httpsRequest)(url, {
-    ...options,
-    path: url.pathname.replace(/\/$/, '') + path,
-    headers: { ...handshakeOf(headers), 'user-agent': USER_AGENT, ...options.headers, ...whose },
-    timeout: CONNECT_TIMEOUT_MS,
-  })
-  const hangUp = (): void => void outgoing.destroy()
-  socket.once('close', hangUp)
+  const handshake = { ...handshakeOf(headers), 'user-agent': USER_AGENT, ...(await visitor.authHeaders()) }
   const {
     incoming,
     remote,
     head: early,
-  } = await new Promise<UpgradeResult>((resolve, reject) => {
-    outgoing.once('timeout', () => outgoing.destroy(new Error(`no response within ${CONNECT_TIMEOUT_MS} ms`)))
-    outgoing.on('error', (error) => reject(unavailable(explainUnreachable(upstream.server, error))))
-    outgoing.once('upgrade', (incoming, remote, early) => resolve({ incoming, remote, head: early }))
-    outgoing.once('response', (incoming) => resolve({ incoming, remote: undefined, head: undefined }))
-    outgoing.end()
-  })
-  outgoing.setTimeout(0)
+  } = await upstream
+    .run((connection) => requestUpgrade(connection, path, handshake, socket), { isRepeatable: false })
+    .catch((error: unknown) => {
+      throw unavailable(explainUnreachable(upstream.server, error))
+    })
   socket.write(formatResponseHead(incoming))
   if (remote === undefined) {
     await pipeline(incoming, socket).catch(() => socket.destroy())
@@ -122,6 +121,34 @@ export async function proxyUpgrade(
   socket.write(early)
   remote.write(head)
   pipeUntilClosed(socket, remote)
+}
+
+async function requestUpgrade(
+  connection: ServerConnection,
+  path: string,
+  headers: IncomingHttpHeaders,
+  client: Duplex,
+): Promise<UpgradeResult> {
+  const options = await connection.credentials.httpsOptions()
+  const url = new URL(connection.url)
+  const outgoing = (url.protocol === 'http:' ? httpRequest : httpsRequest)(url, {
+    ...options,
+    path: url.pathname.replace(/\/$/, '') + path,
+    headers: { ...options.headers, ...headers },
+    timeout: CONNECT_TIMEOUT_MS,
+  })
+  client.once('close', () => outgoing.destroy())
+  const result = await new Promise<UpgradeResult>((resolve, reject) => {
+    outgoing.once('timeout', () => outgoing.destroy(new Error(`no response within ${CONNECT_TIMEOUT_MS} ms`)))
+    outgoing.on('error', reject)
+    outgoing.once('upgrade', (incoming, remote, head) => resolve({ incoming, remote, head }))
+    outgoing.once('response', (incoming) => resolve({ incoming, remote: undefined, head: undefined }))
+    outgoing.end()
+  })
+  outgoing.setTimeout(0)
+  const unsubscribe = connection.onAbandon(() => client.destroy())
+  client.once('close', unsubscribe)
+  return result
 }
 
 interface UpgradeResult {

@@ -85,7 +85,7 @@ function sourceOf({ url, pki }: Pick<ApiServer, 'url' | 'pki'>): UpstreamSource 
       const kubeconfig = new KubeConfig()
       const caData = Buffer.from(pki.caCertificate).toString('base64')
       kubeconfig.loadFromClusterAndUser({ name: 'fleet', server: url, caData, skipTLSVerify: false }, { name: '' })
-      return kubeconfig
+      return { kubeconfig }
     },
   }
 }

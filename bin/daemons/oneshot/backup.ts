@@ -16,7 +16,7 @@ import { receiveSnapshot } from '../../../api-server/store/snapshot/file.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { DEFAULT_DATA_DIR } from '../../../lib/os/installation.ts'
 import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
-import { openApi, UnreachableError } from '../../cli/client/api.ts'
+import { type Api, openApi, openPinnedApi, UnreachableError } from '../../cli/client/api.ts'
 import type { KubeconfigChoice } from '../../cli/client/kubeconfig.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { type EtcdFlags, resolveEtcdFlags } from '../etcd-flags.ts'
@@ -86,8 +86,6 @@ interface SourceFlags extends KubeconfigChoice, EtcdFlags {
 /** The server is silent while it reads a large value or waits for etcd. */
 const SILENCE_MS = 60_000
 
-type Environment = Readonly<Record<string, string | undefined>>
-
 interface Context extends Pick<CommandContext, 'env' | 'signal' | 'note'> {
   /** A path beside the backup, for a temporary copy that does not fit into the data directory. */
   readonly fallbackPath: string
@@ -98,10 +96,10 @@ async function openSource(flags: SourceFlags, context: Context): Promise<Source>
   const { env, signal } = context
   if (flags.etcdEndpoints) return fromEtcd(flags, signal)
   const { dataDir } = flags
-  if (!dataDir || flags.kubeconfig) return fromServer(flags, env, signal)
+  if (!dataDir || flags.kubeconfig) return fromServer(openApi(flags, env), signal)
   if (!existsSync(join(dataDir, 'kubeconfig'))) return fromDisk(dataDir, flags, context)
   try {
-    return await fromServer(flags, env, signal)
+    return await fromServer(openPinnedApi(flags, env), signal)
   } catch (error) {
     if (isApiError(error, 503, 504))
       throw new Error(`${error.message}. Stop that server and run this again to back up its files in ${dataDir}`)
@@ -136,8 +134,7 @@ async function fromEtcd(flags: SourceFlags, signal: AbortSignal): Promise<Source
   return openEtcdSource(etcd, { dataDir: flags.dataDir, keysFile: flags.keys, signal })
 }
 
-async function fromServer(flags: KubeconfigChoice, env: Environment, signal: AbortSignal): Promise<Source> {
-  const api = openApi(flags, env)
+async function fromServer(api: Api, signal: AbortSignal): Promise<Source> {
   try {
     const accept = 'application/octet-stream'
     const stream = await api.stream(BACKUP_PATH, { silenceMs: SILENCE_MS, accept, signal })

@@ -3,12 +3,13 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease, Machine } from '../../../crds/index.ts'
+import { parseServerUrl } from '../../../lib/client/server-addresses.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../../lib/os/installation.ts'
 import { listWorkloads } from '../../../lib/upgrade/checks.ts'
 import { type FleetQueries, readCheckSettings, waitUntilHealthy } from '../../../node-agent/update/health-check.ts'
-import { openApi } from '../../cli/client/api.ts'
+import { openApi, openPinnedApi } from '../../cli/client/api.ts'
 import { assess } from '../../cli/client/diagnosis.ts'
 import type { CommandContext, Session } from '../../cli/client/session.ts'
 
@@ -52,7 +53,6 @@ function createFleetQueries(reader: Reader, machineName: string | undefined): Fl
 
 /** The kubeconfig may name a load balancer, where another server would answer. */
 async function openLocalServer(): Promise<Reader['api']> {
-  const { hostname, port } = new URL(JSON.parse(await readFile(join(DATA_DIR, 'endpoints.json'), 'utf8')).api)
-  const address = { host: hostname.replace(/^\[(.*)\]$/, '$1'), port: Number(port || 443), serverName: 'flotilla' }
-  return openApi({ kubeconfig: join(DATA_DIR, 'kubeconfig') }, {}, [address])
+  const { api } = JSON.parse(await readFile(join(DATA_DIR, 'endpoints.json'), 'utf8'))
+  return openPinnedApi({ kubeconfig: join(DATA_DIR, 'kubeconfig') }, {}, [parseServerUrl(api)])
 }

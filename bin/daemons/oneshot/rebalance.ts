@@ -3,12 +3,10 @@
 import { type Move, type MoveReason, moveReason } from '../../../controllers/rebalance/move.ts'
 import { rebalance as run } from '../../../controllers/rebalance/run.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
-import { connect } from '../../../lib/client/client.ts'
-import { readKubeconfigs } from '../../cli/client/api.ts'
-import { type KubeconfigChoice, kubeconfigPaths } from '../../cli/client/kubeconfig.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import type { Session } from '../../cli/client/session.ts'
 
-type Options = KubeconfigChoice & Readonly<{ dryRun?: boolean; timeout: string; output?: string }>
+type Options = Readonly<{ dryRun?: boolean; timeout: string; output?: string }>
 
 /** An entry of `moves` in the JSON output. */
 interface MovedWorkload {
@@ -18,11 +16,9 @@ interface MovedWorkload {
   readonly reason: MoveReason
 }
 
-export async function rebalance({ api, io, out, signal }: Session, options: Options): Promise<void> {
+export async function rebalance({ api, out, signal }: Session, options: Options): Promise<void> {
   const { dryRun, output } = options
   const timeoutMs = parseDurationMs(options.timeout) || Number.POSITIVE_INFINITY
-  // Reports an unreachable server as other commands do.
-  await api.request('GET', '/version', { signal })
   const moves: MovedWorkload[] = []
   const beforeMove = async (move: Move): Promise<void> => {
     if (output) return
@@ -34,8 +30,8 @@ export async function rebalance({ api, io, out, signal }: Session, options: Opti
     for (const { name } of move.group) moves.push({ name, from: move.from, to: machine, reason: moveReason(move) })
     if (!output && !dryRun) await out.line(`  ready on ${machine}`)
   }
-  const client = connect({ kubeconfig: readKubeconfigs(kubeconfigPaths(options, io.env)) })
-  const kept = await run({ client, signal, dryRun, timeoutMs, beforeMove, afterMove }).finally(() => client.close())
+  const client = typedClient(api)
+  const kept = await run({ client, signal, dryRun, timeoutMs, beforeMove, afterMove })
   if (output) return out.line(JSON.stringify({ moves, kept }, null, 4))
   for (const [name, reason] of Object.entries(kept)) await out.line(`${name} stays: ${reason}`)
   const outcome = dryRun ? 'would move' : 'moved'

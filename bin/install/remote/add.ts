@@ -20,7 +20,7 @@ import { waitForEtcd } from './etcd-health.ts'
 import { type Fleet, openThroughServer } from './fleet.ts'
 import { inspectHost } from './host.ts'
 import { parseHostSpecs } from './host-spec.ts'
-import { fetchKubeconfig } from './kubeconfig.ts'
+import { fetchKubeconfig, saveServerContexts } from './kubeconfig.ts'
 import { findRebuild } from './packages.ts'
 import { findNetworkFault } from './pod-network.ts'
 import { checkMachine, checkServer, installFirstServer, installPackages, joinFleet } from './steps.ts'
@@ -109,6 +109,8 @@ async function joinHosts(candidates: readonly Candidate[], fleet: Fleet, context
   if (serverCount > 0 && joined.length > 0) {
     const conditions = await step(context, 'checking etcd', () => waitForEtcd(fleet.flotilla, signal))
     await context.print(conditions)
+    const targets = joined.map(({ target }) => target)
+    await saveServerContexts(context.kubeconfig, targets, context)
   }
   return joined
 }

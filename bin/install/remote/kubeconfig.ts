@@ -3,11 +3,20 @@ import { constants, existsSync } from 'node:fs'
 import { access, mkdir } from 'node:fs/promises'
 import { isIPv6 } from 'node:net'
 import { dirname } from 'node:path'
+import { Failover } from '../../../lib/client/failover.ts'
+import { SERVER_NAME, serverOf } from '../../../lib/client/server-addresses.ts'
+import { ServerConnection } from '../../../lib/client/server-connection.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
-import { openApi } from '../../cli/client/api.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { openPinnedApi } from '../../cli/client/api.ts'
 import { type KubeconfigChoice, locateKubeconfigs } from '../../cli/client/kubeconfig.ts'
+import { readKubeconfigFile } from '../../cli/client/kubeconfig-files.ts'
+import { loadManagedKubeconfig } from '../../cli/client/managed-kubeconfig.ts'
 import { ADMIN_KUBECONFIG, type Host } from './host.ts'
 import { resolveHostname, type SshContext } from './ssh.ts'
+
+const PROBE_TIMEOUT_MS = 5_000
 
 /** The path of the existing kubeconfig, or of the one to create. Rejects if that could not be written. */
 export async function prepareKubeconfigPath(choice: KubeconfigChoice, env: NodeJS.ProcessEnv): Promise<string> {
@@ -33,6 +42,32 @@ export async function fetchKubeconfig(server: Host, path: string, context: SshCo
   context.note(`warning: the server in ${path} is not reachable from here: open its port, or forward it with ssh -L`)
 }
 
+/**
+ * Gives the kubeconfig a context for each server. Those among `targets` get the address that ssh uses, if they respond
+ * there. Never rejects, because the next command also adds the contexts.
+ */
+export async function saveServerContexts(path: string, targets: readonly string[], context: SshContext): Promise<void> {
+  try {
+    const aliases = await Promise.all(targets.map((target) => findServerAlias(path, target, context)))
+    const failover = new Failover(loadManagedKubeconfig([path], new Map(aliases.flat())))
+    await withDeadline(context.signal, 2 * PROBE_TIMEOUT_MS, () => failover.check()).finally(() => failover.close())
+  } catch (error) {
+    context.note(`warning: cannot update the list of servers in ${path}: ${errorMessage(error)}`)
+  }
+}
+
+/** The host's advertised URL and its URL by way of ssh's address. Empty unless a server responds there. */
+async function findServerAlias(path: string, target: string, context: SshContext): Promise<[string, string][]> {
+  const host = await resolveHostname(context, target)
+  if (host === undefined) return []
+  const kubeconfig = readKubeconfigFile(path).config
+  const connection = new ServerConnection(kubeconfig, { ...serverOf(kubeconfig), host, serverName: SERVER_NAME })
+  const result = await connection.probe({ timeoutMs: PROBE_TIMEOUT_MS, signal: context.signal }).catch(() => undefined)
+  await connection.close()
+  const server = result?.config?.self
+  return server ? [[server.url, connection.url]] : []
+}
+
 /** Every server's certificate has the name "flotilla", so it can be verified at any address. */
 function withTlsServerName(kubeconfig: string): string {
   return kubeconfig.replace(/^ +server: .*/m, (line) => `${line}\n    tls-server-name: flotilla`)
@@ -44,7 +79,7 @@ function withServerHost(kubeconfig: string, host: string): string {
 }
 
 async function isServerReachable(kubeconfig: string, { env, signal }: SshContext): Promise<boolean> {
-  const api = openApi({ kubeconfig }, env)
+  const api = openPinnedApi({ kubeconfig }, env)
   const response = await api.request('GET', '/version', { signal }).catch(() => undefined)
   await api.close()
   return response !== undefined

@@ -1,7 +1,7 @@
 // deadline: 600 s
 /** The calls of lib/upgrade, through the agents of this release and of the two before it. */
 import * as assert from 'uvu/assert'
-import { type Api, openApi } from '../../../bin/cli/client/api.ts'
+import { type Api, openPinnedApi } from '../../../bin/cli/client/api.ts'
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import { Lease, Machine } from '../../../crds/index.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
@@ -54,7 +54,7 @@ test.before(async () => {
   for (const name of Object.keys(INSTALLED)) await hosts.on(name, await hosts.joinLine('server'))
   // Nothing listens on the first port, so the calls must fail over.
   const servers = [6444, 6443].map((port) => ({ host: hosts.machine('server').address, port, serverName: 'flotilla' }))
-  api = openApi({ kubeconfig: hosts.path('server', '/var/lib/flotilla/kubeconfig') }, {}, servers)
+  api = openPinnedApi({ kubeconfig: hosts.path('server', '/var/lib/flotilla/kubeconfig') }, {}, servers)
   calls = createHosts(api)
   rebuilt = await read('rebuilt')
 })

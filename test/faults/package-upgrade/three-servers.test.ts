@@ -3,7 +3,7 @@
 import { copyFileSync } from 'node:fs'
 import { get } from 'node:http'
 import * as assert from 'uvu/assert'
-import { openApi } from '../../../bin/cli/client/api.ts'
+import { openPinnedApi } from '../../../bin/cli/client/api.ts'
 import { commandsBelow } from '../../support/manual.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
@@ -53,7 +53,7 @@ const getPage = (name: string) =>
 /** Each write uses a new connection, to the first server that accepts it. */
 async function writeObject(): Promise<void> {
   const servers = SERVERS.map((name) => ({ host: hosts.machine(name).address, port: 6443, serverName: 'flotilla' }))
-  const api = openApi({ kubeconfig: hosts.path('s1', '/srv/kubeconfig') }, {}, servers)
+  const api = openPinnedApi({ kubeconfig: hosts.path('s1', '/srv/kubeconfig') }, {}, servers)
   const body = { metadata: { name: `load-${load.requests}` } }
   await api.request('POST', '/api/v1/namespaces/default/configmaps', { body }).finally(() => api.close())
 }

@@ -10,9 +10,8 @@ import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { WebSocket } from 'ws'
-import { readKubeconfigs } from '../../../bin/cli/client/api.ts'
 import { type Console, startConsole } from '../../../bin/console/server/loopback.ts'
-import { versionOfFiles } from '../../../bin/console/server/upstream.ts'
+import { createFileSource } from '../../../bin/console/server/upstream.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { flotilla, startProduct } from '../../support/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -36,7 +35,7 @@ test.before(async () => {
   writeFileSync(join(page, 'assets/main-1a2b.js'), SCRIPT)
   server = await startServer()
   const paths = [server.kubeconfigPath] as const
-  const source = { load: () => readKubeconfigs(paths), version: () => versionOfFiles(paths) }
+  const source = createFileSource(paths)
   running = await startConsole({ source, port: 0, page })
 })
 test.after(async () => {

@@ -3,7 +3,8 @@
 import { dirname, join, resolve } from 'node:path'
 import type { Browser, Page } from 'playwright-core'
 import * as assert from 'uvu/assert'
-import { type Api, openApi, readKubeconfigs } from '../../../bin/cli/client/api.ts'
+import { type Api, openApi } from '../../../bin/cli/client/api.ts'
+import { readKubeconfigFile } from '../../../bin/cli/client/kubeconfig-files.ts'
 import { type Console, startConsole } from '../../../bin/console/server/loopback.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { findViolations, openBrowser, type Visit, visit } from '../../support/browser.ts'
@@ -29,9 +30,9 @@ const { read, patch, create, deploy, addMachine } = shopObjects(() => api)
 /** With a token, the console acts as that user instead of the administrator. */
 function serve(token?: string): Promise<Console> {
   const load = () => {
-    const kubeconfig = readKubeconfigs([server.kubeconfigPath])
+    const kubeconfig = readKubeconfigFile(server.kubeconfigPath).config
     if (token) kubeconfig.users = kubeconfig.users.map(({ name }) => ({ name, token }))
-    return kubeconfig
+    return { kubeconfig }
   }
   return startConsole({ source: { load, version: () => '' }, port: 0, page: join(dirname(BUNDLE), 'console') })
 }

@@ -3,9 +3,8 @@
 import { dirname, join } from 'node:path'
 import type { Browser, Page } from 'playwright-core'
 import * as assert from 'uvu/assert'
-import { readKubeconfigs } from '../../../bin/cli/client/api.ts'
 import { type Console, startConsole } from '../../../bin/console/server/loopback.ts'
-import { versionOfFiles } from '../../../bin/console/server/upstream.ts'
+import { createFileSource } from '../../../bin/console/server/upstream.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { connect } from '../../../lib/client/client.ts'
@@ -41,7 +40,7 @@ test.before(async () => {
   })
   await admin.close()
   const paths = [server.kubeconfigPath] as const
-  const source = { load: () => readKubeconfigs(paths), version: () => versionOfFiles(paths) }
+  const source = createFileSource(paths)
   running = await startConsole({ source, port: 0, page: join(dirname(BUNDLE), 'console') })
   browser = await openBrowser()
   opened = await visit(browser, running.createLink())

@@ -174,6 +174,7 @@ test('corrupt values and keys cause an error and are not modified', async () => 
 function shared(backend: Store, allowsOlderReleases: boolean): Store {
   let admits = allowsOlderReleases
   const state = {
+    storeID: 'test',
     get allowsOlderReleases() {
       return admits
     },

@@ -1,0 +1,47 @@
+/** Describes the fleet's servers to clients. */
+import { hostname } from 'node:os'
+import { findExternalAddress } from '../lib/os/external-address.ts'
+import type { ClientConfig, FleetServers } from '../lib/server-api/client-config.ts'
+import { withDeadline } from '../lib/time/deadline.ts'
+import type { ClientConfigSource } from './http/routes/client-config.ts'
+import type { ControlPlane } from './http/routes/control-plane.ts'
+import { listPublishedServers } from './reconcilers/endpoint-reconciler.ts'
+import type { Registry } from './registry/registry.ts'
+
+interface Deps {
+  readonly registry: Registry
+  readonly fleetID: string | undefined
+  readonly controlPlane: ControlPlane | undefined
+}
+
+/** Not scaled by the lease, which clients do not know. They still use a slow server if no other is ready. */
+const STORE_TIMEOUT_MS = 2_000
+
+export class ClientConfigService implements ClientConfigSource {
+  readonly #deps: Deps
+  #self: ClientConfig['self']
+
+  constructor(deps: Deps) {
+    this.#deps = deps
+  }
+
+  /** Takes `HOST:PORT`, which is known only once the server listens. */
+  setAnnouncedAddress(address: string): void {
+    this.#self = { name: hostname(), url: `https://${address}`, externalAddress: findExternalAddress() }
+  }
+
+  listServers(): FleetServers {
+    const { registry, controlPlane, fleetID = '' } = this.#deps
+    const servers = fleetID === '' ? [] : listPublishedServers(registry)
+    return { fleetID, servers, isComplete: servers.length >= (controlPlane?.countVoters() ?? 0) }
+  }
+
+  async describe(): Promise<ClientConfig> {
+    const { registry } = this.#deps
+    const isReady = await withDeadline(undefined, STORE_TIMEOUT_MS, () => registry.cacheSync.ensure()).then(
+      () => true,
+      () => false,
+    )
+    return { ...this.listServers(), self: this.#self, isReady }
+  }
+}
