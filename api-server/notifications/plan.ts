@@ -63,12 +63,19 @@ function addIncidents(incidents: Map<string, Incident>, findings: Observation['f
 
 /** `before` has the last known result of each policy by UID. One that has ended when first seen is not reported. */
 export function planUpdates(before: Readonly<Record<string, string>>, policies: readonly UpdatePolicy[]) {
-  const [updates, ended]: [Record<string, string>, UpdatePolicy[]] = [{}, []]
+  const updates: Record<string, string> = {}
+  const ended: UpdatePolicy[] = []
   for (const policy of policies) {
-    const [{ uid = '' }, { phase = '', version = '' } = {}] = [policy.metadata, policy.status]
+    const { uid = '' } = policy.metadata
+    const { phase = '', version = '', turnSeconds = [] } = policy.status ?? {}
+    const previous = before[uid] ?? ''
     const result = UPDATE_RESULTS.has(phase) ? `${phase} ${version}` : undefined
-    if (result && before[uid] && before[uid] !== result) ended.push(policy)
-    updates[uid] = ACTIVE_PHASES.includes(phase) ? 'active' : (result ?? before[uid] ?? '')
+    // Each reboot adds its duration. Without one, the policy is complete because the request was canceled.
+    const active = `active ${turnSeconds.join()}`
+    const isCanceled = phase === 'Complete' && version === '' && previous === active
+    if (result && previous && previous !== result && !isCanceled) ended.push(policy)
+    const hasBegun = ACTIVE_PHASES.includes(phase) && !previous.startsWith('active')
+    updates[uid] = hasBegun ? active : (result ?? previous)
   }
   return { updates, ended }
 }

@@ -35,7 +35,7 @@ const OUTAGE_LEVEL = 100
 const MAX_REASONS = 8
 /** The phases of one failure, which count as one reason. */
 const EQUIVALENT_REASONS: readonly (readonly string[])[] = [
-  ['CrashLoopBackOff', 'CrashLoop', 'Error', 'Failed', 'OOMKilled', 'RepeatedFailures'],
+  ['CrashLoopBackOff', 'CrashLoop', 'Error', 'Evicted', 'Failed', 'OOMKilled', 'RepeatedFailures'],
   ['ImagePullBackOff', 'ErrImagePull'],
 ]
 

@@ -153,4 +153,13 @@ test('each end of an update is reported once, and an update that had ended befor
   assert.equal(reported, ['Complete 2', 'RolledBack 3', 'Complete 4'])
 })
 
+test('a reboot is reported as finished only if it took place', () => {
+  const policy = (phase: string, ...turnSeconds: number[]) => [
+    { metadata: { uid: 'u' }, status: { phase, turnSeconds } } as UpdatePolicy,
+  ]
+  const { updates } = planUpdates({}, policy('RollingOut', 40))
+  assert.is(planUpdates(updates, policy('Complete', 40)).ended.length, 0)
+  assert.is(planUpdates(updates, policy('Complete', 40, 41)).ended.length, 1)
+})
+
 test.run()
