@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert'
 import { openApi } from '../../../bin/cli/client/api.ts'
 import { openLocalDiagnosis } from '../../../bin/daemons/oneshot/diagnosis.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
-import { Lease, Machine, Pod } from '../../../crds/index.ts'
+import { Event, Lease, Machine, Pod } from '../../../crds/index.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { DIAGNOSIS_PATH, type FleetReport, formatRef, type ObjectReport } from '../../../lib/diagnosis/report.ts'
@@ -193,6 +193,38 @@ test('deleting a machine names the claims whose only copy it stores, to users wh
   const restricted = await until(() => warningsFor(viewer), { what: 'the binding to take effect' })
   assert.match(restricted, 'which you may not list')
   assert.not.match(restricted, 'orders')
+})
+
+test('evictions add up across restarts of the controllers, and their pods are collected', async () => {
+  await using plane = await startControlPlane()
+  const { admin, kubeconfig } = plane
+  const namespace = 'default'
+  const listPods = async (phase: string) =>
+    (await admin.list(Pod, { namespace })).items.filter(({ status }) => status?.phase === phase)
+  const countFailures = async () =>
+    (await admin.list(Event, { namespace })).items.find(({ reason }) => reason === 'InstanceFailed')?.count
+  const gated = podSpec(undefined, {}, { schedulingGates: [{ name: 'example.com/hold' }] })
+  await flotilla('apply -f -', kubeconfig, listOf([deployment('cache', gated)]))
+  for (const count of [1, 2, 3, 4]) {
+    const { metadata } = await until(async () => (await listPods('Pending'))[0], { what: 'a new pod' })
+    const lastTransitionTime = new Date(Date.now() - (5 - count) * 120_000).toISOString()
+    const status = {
+      phase: 'Failed',
+      reason: 'Evicted',
+      message: 'full',
+      conditions: [{ type: 'Ready', status: 'False', lastTransitionTime }],
+    }
+    await admin.patch(Pod, metadata.name, { namespace, type: 'merge', subresource: 'status', body: { status } })
+    await until(async () => (await countFailures()) === count, { what: `failure ${count}` })
+    if (count !== 2) continue
+    await plane.stopControllers()
+    assert.is((await flotilla('status --check', kubeconfig)).code, 1)
+    plane.startControllers()
+  }
+  await until(async () => (await listPods('Failed')).length === 3, { what: 'the oldest pod to be collected' })
+  await until(async () => (await flotilla('status', kubeconfig)).stdout.includes('has failed 4 times'), {
+    what: 'the problem',
+  })
 })
 
 test.run()

@@ -38,4 +38,12 @@ test('units on an unresponsive machine have an unknown state, regardless of thei
   unreachableMachines.delete('m9')
 })
 
+test('a service that awaits its timer has no warning sign', () => {
+  const unit: Record<string, string> = { Desired: 'loaded', Machine: 'idle', Active: 'inactive', Sub: 'waiting' }
+  assert.equal(
+    unitState((column) => unit[column]),
+    { label: 'waiting', tone: 'quiet' },
+  )
+})
+
 test.run()

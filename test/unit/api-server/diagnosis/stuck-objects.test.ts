@@ -122,6 +122,8 @@ const CASES: readonly HealthCase[] = [
   ['a stuck run that will be replaced', 'healthy', [cronJob({ concurrencyPolicy: 'Replace' }), run(30), STUCK_POD]],
   ['a run that overlaps the next', 'healthy', [cronJob(), run(90)], /is skipping runs/],
   ['a run that hangs', 'RunBlocked', [cronJob(), run(600)], /job\/c-600 has been active for 10m/],
+  ['runs that hang side by side', 'RunHung', [cronJob({ concurrencyPolicy: 'Allow' }), run(600), run(60)], /job\/c-600/],
+  ['a slow run beside successful ones', 'healthy', [cronJob({ concurrencyPolicy: 'Allow' }, { lastSuccessfulTime: ago(30) }), run(600)]],
   ['a run that is as slow as usual', 'healthy', [cronJob({}, { lastSuccessfulTime: ago(2_400) }), run(600), SLOW_SUCCESS]],
   ['a long run with a deadline', 'healthy', [cronJob(), run(600, { active: 1 }, { activeDeadlineSeconds: 900 })]],
   ['a long run that blocks nothing', 'healthy', [cronJob({ schedule: '@daily' }), run(600)]],

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { POSTPONED_ANNOTATION } from '../../../../controllers/update/reboot-lock.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { REBOOT_REQUEST } from '../../../../crds/update-policy/reboot-locks.ts'
+import { REBOOT_BLOCKED, REBOOT_REQUEST } from '../../../../crds/update-policy/reboot-locks.ts'
 import { failuresApproval, rollbackApproval, stageApproval } from '../../../../crds/update-policy/update-approvals.ts'
 import type { UpdatePolicy } from '../../../../crds/update-policy/update-policy.ts'
 import { Fleet, machineOf, policyOf, START } from './fleet.ts'
@@ -446,6 +446,26 @@ test('a manually requested reboot waits for a reboot lock', () => {
   fleet.settle()
   const boots = [...fleet.machines.values()].map(({ status }) => status?.bootID)
   assert.equal([boots, fleet.versions(), fleet.policy.status?.phase], [['a-3', 'b-3', 'c-2'], { '2.0': 3 }, 'Complete'])
+})
+
+test('a requested reboot whose drain times out is recorded, and the policy is not complete until it succeeds', () => {
+  const fleet = fleetOf({})
+  fleet.settle()
+  fleet.change('a', (machine) => ({
+    ...machine,
+    metadata: { ...machine.metadata, annotations: { [REBOOT_REQUEST]: 'a-2' } },
+  }))
+  fleet.play('a')
+  for (let minute = 0; minute < 15; minute++) {
+    fleet.control()
+    fleet.pass(MINUTE_MS)
+  }
+  const obstacle = () => get(fleet, 'a').metadata.annotations?.[REBOOT_BLOCKED]
+  assert.match(obstacle() ?? '', 'the drain timed out')
+  assert.equal([lockHolders(fleet), fleet.policy.status?.phase], [[], 'RollingOut'])
+  fleet.pass(10 * MINUTE_MS)
+  fleet.settle()
+  assert.equal([obstacle(), fleet.policy.status?.phase], [undefined, 'Complete'])
 })
 
 test('strategy immediate skips limits and drains, and strategy off reboots nothing', () => {

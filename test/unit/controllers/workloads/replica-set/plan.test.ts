@@ -77,4 +77,13 @@ test('reports its counts, and requeues when the next pod becomes available', () 
   assert.is(requeueAfterMs, 10_000)
 })
 
+test('keeps the three newest terminated pods, for a day', () => {
+  const expired = (...ages: number[]) => {
+    const pods = ages.map((readyFor) => pod(`${readyFor}`, { phase: 'Failed', readyFor }))
+    return plan(replicaSet({}), pods, NOW_MS).expired.map(({ metadata }) => metadata.name)
+  }
+  assert.equal(expired(40, 10, 30, 20), ['40'])
+  assert.equal(expired(10, 90_000), ['90000'])
+})
+
 test.run()

@@ -1,0 +1,41 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { findPodFailure, findUnitFailure } from '../../../../controllers/failures/detect.ts'
+import type { Machine, Pod, Unit } from '../../../../crds/index.ts'
+import { serviceUnit } from '../../../support/workload-objects.ts'
+import { ago, condition, M1, machine, NOW, pod, READY, REBOOTING, stored } from '../../api-server/diagnosis/fixtures.ts'
+
+const test = suite('failure detection')
+
+function afterExit(exit: object, host = M1) {
+  const terminated = { exitCode: 1, startedAt: ago(300), finishedAt: ago(20), ...exit }
+  return findPodFailure(pod({ lastState: { terminated } }) as Pod, host as Machine)
+}
+
+test('a clean exit, a failed start and a reboot are not crashes', () => {
+  assert.ok(afterExit({}))
+  assert.not.ok(afterExit({ exitCode: 0 }))
+  assert.not.ok(afterExit({ startedAt: ago(22) }))
+  assert.not.ok(afterExit({}, machine({ conditions: [READY] }, REBOOTING)))
+  assert.not.ok(afterExit({}, machine({ conditions: [condition('Ready', 'True', 5)] })))
+})
+
+test('a killed container counts against its workload only if it ran out of memory', () => {
+  assert.is(afterExit({ exitCode: 137 })?.isAmbiguous, true)
+  assert.is(afterExit({ exitCode: 137, reason: 'OOMKilled' })?.isAmbiguous, false)
+})
+
+test("a unit's crash counts once, even if only its restart was reported", () => {
+  const unit = (active: string, systemd: object) =>
+    stored(serviceUnit('u.service', ''), { conditions: [condition('Active', active, 80)], systemd }) as Unit
+  const isCrash = (previous: Unit, current: Unit) => findUnitFailure(previous, current, NOW.getTime()) !== undefined
+  const running = unit('True', { restarts: 0 })
+  const crashed = unit('False', { subState: 'auto-restart', result: 'oom-kill' })
+  const restarted = unit('True', { restarts: 1 })
+  assert.ok(isCrash(running, crashed))
+  assert.not.ok(isCrash(crashed, restarted))
+  assert.ok(isCrash(running, restarted))
+  assert.not.ok(isCrash(running, unit('False', { subState: 'auto-restart', result: 'success' })))
+})
+
+test.run()
