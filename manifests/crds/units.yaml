@@ -41,7 +41,7 @@ spec:
         - name: Sub
           type: string
           jsonPath: .status.systemd.subState
-          description: Sub-state in systemd.
+          description: Sub-state in systemd, or waiting if a timer, socket or path unit will start the unit.
         - name: Restarts
           type: integer
           jsonPath: .status.systemd.restarts
@@ -679,6 +679,31 @@ spec:
                   description: For an exclusive unit, the FLOTILLA_FENCING_TOKEN of the current holder. It is greater than that of every
                     previous holder.
                   type: string
+                trigger:
+                  description: The active timer, socket or path Unit that starts this unit.
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                      description: Name of the timer, socket or path unit in systemd.
+                    intervalSeconds:
+                      description: Approximate time between the runs of a repeating timer.
+                      type: integer
+                      format: int64
+                    runStartTime:
+                      description: Time at which the main process of the timer's current run started.
+                      type: string
+                    recentRunSeconds:
+                      description: Durations of the latest runs that did not fail.
+                      type: array
+                      items:
+                        type: integer
+                        format: int64
+                    lastRunFailed:
+                      description: True from a failed run until a later one succeeds.
+                      type: boolean
+                  required:
+                    - name
                 listens:
                   description: Sockets on which the processes of the unit are listening.
                   maxItems: 32
