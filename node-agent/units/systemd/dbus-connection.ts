@@ -20,6 +20,8 @@ const PING_MS = 25
 /** A bus may allow only 128 pending calls per connection, and disconnects a client that exceeds the limit. */
 const MAX_UNANSWERED = 100
 const MAX_WAITING = 20_000
+/** Serials are 32 bits wide and never 0. A call times out long before its serial is reused. */
+const MAX_SERIAL = 2 ** 32 - 1
 
 export interface BusCall {
   readonly destination: string
@@ -188,7 +190,8 @@ function callTable(wire: Connection, defaultTimeoutMs: number) {
       if (gone) return reject(gone)
       if (waiting.size >= MAX_WAITING)
         return reject(new DriverUnavailableError(`${MAX_WAITING} calls are already queued`))
-      const serial = ++lastSerial
+      const serial = (lastSerial % MAX_SERIAL) + 1
+      lastSerial = serial
       const { member, timeoutMs = defaultTimeoutMs } = request
       const late = () => {
         fail(serial, new DriverUnavailableError(`${member}: no answer in ${timeoutMs} ms`))
