@@ -8,8 +8,9 @@ import type { Authorizer } from './auth/rbac/authorizer.ts'
 import type { LegacyApi } from './http/routes/legacy-routes.ts'
 import { type ClientPolicy, watchClientPolicy } from './legacy/client-policy.ts'
 import { createEtcdV2Api, type EtcdV2Api } from './legacy/etcd-v2/api.ts'
-import { createTlsHandler, type ListenerTls, listenEtcdV2 } from './legacy/etcd-v2/listen.ts'
+import { createTlsHandler, listenEtcdV2 } from './legacy/etcd-v2/listen.ts'
 import type { ObjectAccess } from './legacy/etcd-v2/projection/index.ts'
+import type { TlsFiles } from './legacy/etcd-v2/tls-files.ts'
 import { createFleetV1Api, type FleetV1Api } from './legacy/fleet-v1/api.ts'
 import {
   createFleetTlsHandler,
@@ -17,6 +18,7 @@ import {
   type ListenAddress,
   listenFleetV1,
 } from './legacy/fleet-v1/listen.ts'
+import { startInBackground } from './registry/reconciler.ts'
 import type { Registry } from './registry/registry.ts'
 import type { Cleanup, RunningRegistry } from './running-registry.ts'
 import type { Store } from './store/store.ts'
@@ -111,7 +113,7 @@ export interface EtcdV2Settings {
   /** Limits watch history to 1,000 events, as etcd does. */
   readonly strict?: boolean
   /** PEM files for the dedicated listener. With `ca`, clients must present a certificate. */
-  readonly tls?: ListenerTls
+  readonly tls?: TlsFiles
 }
 
 interface EtcdV2ServerOptions extends EtcdV2Settings {
@@ -141,7 +143,9 @@ async function openEtcdV2(options: EtcdV2ServerOptions): Promise<OpenedEtcdV2> {
       }))
     const listener = typeof opened === 'object' ? opened : undefined
     url = listener?.url
+    const stopReloading = tls && startInBackground((signal) => tls.watch((next) => listener?.setTls(next), log, signal))
     const close = async () => {
+      await stopReloading?.()
       await api.close()
       await listener?.close()
     }

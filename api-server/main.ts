@@ -233,12 +233,13 @@ async function openEncryptedStore(
 }
 
 async function announce(
-  { advertise, advertiseHost, controlPlane, dataDir, log }: ApiServerOptions,
+  options: ApiServerOptions,
   registry: Registry,
   pki: Pki,
   addresses: readonly Address[],
   urls: readonly string[],
 ): Promise<Cleanup> {
+  const { advertise, advertiseHost, controlPlane, log } = options
   controlPlane?.onHostRemoved((host) =>
     deleteServerLeases(registry, host).catch((err: unknown) =>
       log.warn({ err, host }, 'failed to delete the Leases of a removed server; they stay until they expire'),
@@ -246,7 +247,7 @@ async function announce(
   )
   const authority = () => pki.caHash
   if (advertise !== undefined)
-    return startAnnouncing(registry, { host: advertise, url: urls[0] ?? '', authority, dataDir }, log)
+    return startAnnouncing(registry, { host: advertise, url: urls[0] ?? '', authority, statusSource: options }, log)
   return await maintainKubernetesService(registry, publishedAddress(addresses, urls, advertiseHost), log)
 }
 
@@ -336,10 +337,11 @@ async function listenAll(
   const serverPair = () =>
     pki.serverCredentials(certificateNames(registry.serviceRange.apiAddress, [...hosts, ...names]))
   const tls = { ...(await serverPair()), ca: pki.caCertificate }
+  const shared = { registry, services, issuers, legacyApis, tls, ...backends, log }
   const urls: string[] = []
   const servers: Server[] = []
   for (const { host, port } of addresses) {
-    const app = createApp({ registry, services, issuers, legacyApis, tls, ...backends, log, ...(limits && { limits }) })
+    const app = createApp({ ...shared, trustedCas: () => pki.caCertificate, ...(limits && { limits }) })
     cleanups.push(() => app.close())
     await app.listen({ host, port }).catch((cause: unknown) => {
       throw listenError({ api: 'the Kubernetes API', where: `${host}:${port}`, flag: '--listen HOST:PORT' }, cause)

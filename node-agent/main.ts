@@ -1,4 +1,5 @@
 /** The node agent: sends heartbeats, reports the Machine's status, and runs the units and pods scheduled to it. */
+
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { AUTHORITIES_ANNOTATION } from '../crds/access/ca-rotation.ts'
@@ -18,6 +19,7 @@ import { type LegacySettings, legacyListeners } from './etcd-v2-forward/listener
 import { ingressRunnable } from './ingress/index.ts'
 import { Traffic } from './ingress/traffic.ts'
 import type { Renewal } from './machine/certificate.ts'
+import { readExpiryWarnings } from './machine/expiry-warnings.ts'
 import { type Facts, readEpoch, readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
 import { createMembership } from './machine/membership.ts'
@@ -112,7 +114,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const endpoint = options.serve && (await serveAgent({ ...options.serve, ...serving }))
   const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure)
   const { register, updates } = await createRegistrationAndUpdates(options, manager, readMachineFacts)
-  renewal?.subscribe(register.wake)
+  renewal?.onCheck(register.wake)
   pressure.subscribe(register.wake)
   const network = await createNetwork(options, manager, register)
   const own = await openManifests(options, manager, register)
@@ -334,7 +336,7 @@ async function createNetwork(
 }
 
 function createMachineFactsReader(
-  { driver, address, renewal, dockerSocket, dataDir }: AgentOptions,
+  { driver, address, renewal, serve, dockerSocket, dataDir }: AgentOptions,
   endpoint: AgentEndpoint | undefined,
   manager: SubsystemState,
   pressure: PressureMonitor,
@@ -353,6 +355,7 @@ function createMachineFactsReader(
       dns: manager.dns,
       ingress: manager.ingress,
       pressure: pressure.conditions(),
+      warnings: [pressure.diskWarning() ?? [], readExpiryWarnings(renewal, serve?.tls)].flat(),
       manifests: manager.manifests,
       update: manager.update,
       listens: manager.listens,

@@ -52,7 +52,7 @@ function parsePeerCertificate(socket: TLSSocket): Credential | 'refused' {
   // Checked before `authorized`, which Node.js also sets on a resumed TLS 1.3 session without a certificate.
   if (!certificate) return { identity: ANONYMOUS }
   if (!socket.authorized) return 'refused'
-  const identity = identityOf(socket.getPeerCertificate().subject)
+  const identity = parseIdentity(socket.getPeerCertificate().subject)
   if (!identity) return 'refused'
   if (!claimsToBeMachine(identity)) return { identity }
   const name = machineOf(identity)
@@ -60,7 +60,7 @@ function parsePeerCertificate(socket: TLSSocket): Credential | 'refused' {
 }
 
 /** As in Kubernetes, CN is the user and O the groups. Multiple common names are ambiguous and rejected. */
-function identityOf(subject: PeerCertificate['subject']): Identity | undefined {
+export function parseIdentity(subject: PeerCertificate['subject']): Identity | undefined {
   const { CN, O }: { CN?: string | readonly string[]; O?: string | readonly string[] } = subject
   if (typeof CN !== 'string' || CN === '') return undefined
   return { user: CN, groups: [...[O ?? []].flat(), AUTHENTICATED_GROUP] }

@@ -13,8 +13,9 @@ import type { Condition, MemberReport } from '../../lib/server-api/control-plane
 import { displayName, isVoter } from '../../lib/server-api/membership.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { formatBytes } from '../../lib/util/quantities.ts'
 import { announcedStatuses } from '../reconcilers/endpoint-reconciler.ts'
-import { readServerStatus } from '../reconcilers/server-status.ts'
+import { readServerStatus, type StatusSource } from '../reconcilers/server-status.ts'
 import { type Entry, managedFieldsOf, objectOf, parseWithLazyManagedFields } from '../registry/entry.ts'
 import type { Feed } from '../registry/feed.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -33,9 +34,8 @@ export interface DiagnosisService {
   countProblems(): Promise<ReadonlyMap<string, number>>
 }
 
-interface DiagnosisOptions {
-  readonly dataDir: string
-  readonly controlPlane?: { members(): Promise<object> } | undefined
+interface DiagnosisOptions extends StatusSource {
+  readonly controlPlane?: { readonly quotaBytes: number; members(): Promise<object> } | undefined
 }
 
 type StoreFailure = ControlPlaneState['storeFailures'][number]
@@ -45,6 +45,8 @@ const STORE_TIMEOUT_MS = 3_000
 const MEMBERS_CACHE_MS = 2_000
 /** A new member normally responds within a few seconds. */
 const JOIN_GRACE_SECONDS = 15
+/** Above the half at which the history is shortened and the file is defragmented. */
+const QUOTA_WARNING_SHARE = 0.7
 const ALWAYS_COUNTED = [CONTROL_PLANE, 'Machine', 'UpdatePolicy', 'Unit', 'PersistentVolume']
 
 /** The checks include the controllers' rules, so they are loaded on first use. */
@@ -57,7 +59,7 @@ export function createDiagnosisService(options: DiagnosisOptions, registry: Regi
     loading ??= import('./index.ts').then(({ createDiagnoser }) => createDiagnoser(createCacheSource(registry.feed)))
     const [diagnoser, outage] = await Promise.all([loading, checkStore(registry)])
     const controlPlane = async (): Promise<ControlPlaneState> => {
-      const [own, members] = await Promise.all([readServerStatus(dataDir), outage ? [outage] : checkMembers()])
+      const [own, members] = await Promise.all([readServerStatus(options), outage ? [outage] : checkMembers()])
       const { statuses, olderServers } = announcedStatuses(registry)
       const others = statuses.filter(({ name, disk }) => name !== own.name || (disk && disk.path !== dataDir))
       return { servers: [own, ...others], olderServers, storeFailures: members }
@@ -105,7 +107,7 @@ function createMemberCheck(plane: DiagnosisOptions['controlPlane']): () => Promi
     if (plane === undefined) return []
     if (last === undefined || performance.now() - last.atMs > MEMBERS_CACHE_MS) {
       const failures = withDeadline(undefined, scaledTimeout(STORE_TIMEOUT_MS), () => plane.members()).then(
-        (report) => findMemberFailures(report as EtcdReport),
+        (report) => findMemberFailures(report as EtcdReport, plane.quotaBytes),
         // The store itself has just answered, so a member is hanging.
         (error: Error) => [{ reason: 'MemberUnreachable', message: `cannot list the etcd members: ${error.message}` }],
       )
@@ -130,7 +132,7 @@ function checkJoin(member: MemberReport): StoreFailure[] {
 }
 
 /** A member that is still joining is not a failure, and neither is a cluster too small to tolerate one. */
-function findMemberFailures({ members, conditions }: EtcdReport): StoreFailure[] {
+function findMemberFailures({ members, conditions }: EtcdReport, quotaBytes: number): StoreFailure[] {
   const [available, space] = ['Available', 'SpaceLeft'].map((name) => conditions.find(({ type }) => type === name))
   const isDegraded = members.some(({ role, answers }) => !answers && (role === 'member' || role === 'leader'))
   const reason = available?.status === 'False' ? 'QuorumLost' : 'MemberUnreachable'
@@ -144,7 +146,22 @@ function findMemberFailures({ members, conditions }: EtcdReport): StoreFailure[]
         reason: 'StoreCorrupt',
         message: `the data of etcd member ${name} differs from the others'`,
       })),
+    ...(space?.status === 'False' ? [] : checkQuota(members, quotaBytes)),
   ]
+}
+
+/** The quota applies to the size of a member's file, including its free pages. */
+function checkQuota(members: readonly MemberReport[], quotaBytes: number): StoreFailure[] {
+  return members.flatMap(({ name, dbBytes = 0, dbBytesInUse = 0 }) => {
+    if (dbBytes < quotaBytes * QUOTA_WARNING_SHARE) return []
+    const usage = `${formatBytes(dbBytes)} of its quota of ${formatBytes(quotaBytes)} (${formatBytes(dbBytesInUse)} in use)`
+    const remedy =
+      'delete unneeded objects and run "flotilla cluster defrag", or raise --etcd-quota-bytes on every server'
+    return {
+      reason: 'StoreSpaceLow',
+      message: `etcd member ${name} has reached ${usage}; before writes stop, ${remedy}`,
+    }
+  })
 }
 
 const GENERATION = Buffer.from('"generation":')

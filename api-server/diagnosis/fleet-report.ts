@@ -1,4 +1,5 @@
 /** The report about the whole fleet: finds the objects that may be unhealthy, and assesses their top-level owners. */
+
 import {
   Machine,
   Namespace,
@@ -22,10 +23,11 @@ import type { Ingress } from '../../lib/ingress/class.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { assess, CHECKED_KINDS } from './assess.ts'
 import { findPlainTextWarning } from './explain/pod-network.ts'
+import { findAdvanceWarnings } from './health/advance-warnings.ts'
 import { checkBackups } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
 import { awaitsNamespaceDeletion, findTerminating } from './health/deletion.ts'
-import { findExpiringCertificates } from './health/ingress.ts'
+import { findCertificateNotices } from './health/ingress.ts'
 import { findFailingWorkloads } from './health/repeated-failures.ts'
 import { checkRestoreTests } from './health/restore-test.ts'
 import { checkDeletion, toObjectRef } from './health/result.ts'
@@ -40,7 +42,7 @@ import type { PartialObject, View } from './view.ts'
 
 const MAX_PROGRESSING = 100
 /** The kinds whose healthy objects are listed as notices if their tone is a warning. */
-const NOTABLE = new Set(['CronJob', 'DaemonSet', 'HorizontalPodAutoscaler', 'PersistentVolumeClaim'])
+const NOTABLE = new Set(['CronJob', 'DaemonSet', 'HorizontalPodAutoscaler'])
 const COUNTED: readonly Kind[] = [...WORKLOADS, Pod, Service, network.Ingress, PersistentVolumeClaim]
 
 export async function reportFleet(view: View, viewer: Viewer): Promise<FleetReport> {
@@ -52,7 +54,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
   const controlPlane = assessControlPlane(await state, view)
   const problems = [...controlPlane, ...unhealthy].flatMap(toProblems)
   const backups = await checkBackups(view)
-  problems.push(...backups.problems, ...(await checkRestoreTests(view)))
+  problems.push(...backups.problems, ...(await checkRestoreTests(view)), ...(await findAdvanceWarnings(view)))
   const machines = view.list<Machine>(Machine)
   return {
     machines: {
@@ -154,6 +156,6 @@ function findNotices(view: View): Notice[] {
       .flatMap((policy) =>
         policy.status?.awaiting ? { object: toObjectRef(policy), message: policy.status.awaiting.message } : [],
       ),
-    ...view.list<Ingress>(network.Ingress).flatMap((ingress) => findExpiringCertificates(ingress, view)),
+    ...view.list<Ingress>(network.Ingress).flatMap((ingress) => findCertificateNotices(ingress, view)),
   ]
 }

@@ -2,9 +2,11 @@
  * Finds what is unhealthy in a fleet, and why. It is not a control loop: it runs on request, in the API server, and
  * writes nothing. `flotilla status`, `flotilla why`, the console and the `flotilla_problems` metric all use it.
  */
+
 import { type Assessment, CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
 import { assess } from './assess.ts'
 import { reportFleet } from './fleet-report.ts'
+import { explainAdvanceWarnings } from './health/advance-warnings.ts'
 import { explainBackups, listBackupAges } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
 import { explainRestoreTests } from './health/restore-test.ts'
@@ -43,7 +45,7 @@ async function assessRef(ref: ObjectRef, view: View, viewer: Viewer): Promise<As
   const object = view.get(kind, namespace, ref.name)
   if (object === undefined) return unavailable(ref, 'NotFound', 'does not exist')
   const assessment = await explainBackups(object, await assess(object, view), view)
-  return explainRestoreTests(object, assessment, view)
+  return explainRestoreTests(object, explainAdvanceWarnings(object, assessment, view), view)
 }
 
 function unavailable(object: ObjectRef, reason: string, verdict: string): Assessment {

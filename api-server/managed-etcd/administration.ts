@@ -16,6 +16,7 @@ import {
   type MemberState,
 } from '../store/etcd/cluster.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
+import type { LocalMember } from './maintenance.ts'
 
 interface AdministrationDeps {
   /** The last known client URLs. */
@@ -42,6 +43,15 @@ export function createEtcdAdmin(deps: AdministrationDeps) {
     remove: (name: string) => oneAtATime(() => use((cluster) => remove(cluster, name, deps.tls))),
     defragment: () => use(defragment),
     disarm: () => use(disarm),
+  }
+}
+
+/** Operations on the member at `url` alone. */
+export function createMemberAdmin(url: string, tls: EtcdTls): Pick<LocalMember, 'readSize' | 'defragment'> {
+  const deps = { urls: () => [url], tls }
+  return {
+    readSize: (signal) => withCluster(deps, (cluster) => cluster.state(url, STATE_TIMEOUT_MS, signal)),
+    defragment: (signal) => withCluster(deps, (cluster) => cluster.defragment(url, DEFRAGMENT_TIMEOUT_MS, signal)),
   }
 }
 

@@ -7,11 +7,14 @@ import type { MemberReport } from '../../lib/server-api/control-plane.ts'
 import type { ControlPlane } from '../http/routes/control-plane.ts'
 import type { RotationParticipants } from '../pki/ca-rotation.ts'
 import type { Pki } from '../pki/files.ts'
+import type { Registry } from '../registry/registry.ts'
+import { DEFAULT_QUOTA_BYTES } from '../store/etcd/etcd.ts'
 import type { OpenOptions } from '../store/open.ts'
 import { sharedHost } from './addresses.ts'
-import { createEtcdAdmin, createMemberMonitor } from './administration.ts'
+import { createEtcdAdmin, createMemberAdmin, createMemberMonitor } from './administration.ts'
 import { readClusterCa } from './certificates.ts'
 import { explainFailure } from './failures.ts'
+import { type LocalMember, runMaintenance } from './maintenance.ts'
 import { writeMemberFile } from './member.ts'
 import { waitForLeader } from './readiness.ts'
 import {
@@ -34,6 +37,8 @@ export interface ManagedEtcd {
   readonly host: string | undefined
   /** Resolves with the cause if the member was removed or its data is damaged. The server must then stop. */
   readonly failed: Promise<Error>
+  /** Defragments the local member and reloads its CA when needed, until `stop`. */
+  startMaintenance(registry: Registry): void
   /** Call after the API server has closed. */
   stop(): Promise<void>
 }
@@ -47,11 +52,16 @@ export async function startManagedEtcd(options: ManagedEtcdOptions, signal: Abor
   return manageMember(context, await startMember(context, signal))
 }
 
-function manageMember({ options, data }: MemberContext, { child, member, pki, certificates }: Started): ManagedEtcd {
+function manageMember(context: MemberContext, started: Started): ManagedEtcd {
+  const { options, data } = context
+  const { child, member, pki, certificates } = started
   const { dataDir, log, quotaBytes } = options
   const { client: tls } = certificates
   const followers = new Set<(urls: readonly string[]) => void>()
   const removalListeners = new Set<(hostname: string) => void>()
+  const useEndpoints = (endpoints: readonly string[]): void => {
+    for (const use of followers) use(endpoints)
+  }
   const urls = [member.clientUrl, ...member.endpoints.filter((url) => url !== member.clientUrl)]
   let onRemoved = (): void => undefined
   const unlisted = new Promise<Error>((resolve) => {
@@ -68,7 +78,7 @@ function manageMember({ options, data }: MemberContext, { child, member, pki, ce
     tls,
     log,
     async onUrls(endpoints) {
-      for (const use of followers) use(endpoints)
+      useEndpoints(endpoints)
       await writeMemberFile(dataDir, { ...member, endpoints: [...endpoints] })
     },
   })
@@ -76,12 +86,9 @@ function manageMember({ options, data }: MemberContext, { child, member, pki, ce
   const monitoring = monitor.run(stop.signal)
   const stopRenewal = pki.startRenewal(certificates.renew, log)
   const operations = createEtcdAdmin({ urls: () => monitor.urls, tls, observedSeconds: monitor.observedSeconds })
-  const restart = async () => {
-    for (const use of followers) use(monitor.urls.filter((url) => url !== member.clientUrl))
-    await child.restart()
-    await waitForLeader({ child, member, data, tls, log }, stop.signal)
-    for (const use of followers) use(monitor.urls)
-  }
+  const withoutLocalMember = createBypass(member.clientUrl, () => monitor.urls, useEndpoints)
+  const { servers, local } = controlMember(context, started, { ...operations, withoutLocalMember }, stop.signal)
+  let maintaining: Promise<void> | undefined
   return {
     etcd: {
       endpoints: urls,
@@ -96,18 +103,71 @@ function manageMember({ options, data }: MemberContext, { child, member, pki, ce
       countVoters: () => monitor.urls.length,
       credentials: async () => ({ ...(await readClusterCa(dataDir)), endpoints: monitor.urls }),
       onHostRemoved: (listener) => void removalListeners.add(listener),
+      quotaBytes: local.quotaBytes,
       ...operations,
     },
     host: sharedHost(member),
     failed: Promise.race([unlisted, child.failed.then((failure) => explainFailure(failure, member, data))]),
     pki,
-    servers: createMemberCaRotation({ pki, name: member.name, members: operations.members, restart }),
+    servers,
+    startMaintenance(registry) {
+      maintaining = runMaintenance({ registry, local, members: operations.members, log }, stop.signal)
+    },
     async stop() {
       stop.abort()
-      await stopRenewal()
-      await monitoring
+      await Promise.all([stopRenewal(), monitoring, maintaining])
       await child.stop()
     },
+  }
+}
+
+interface ControlDeps extends Pick<TrustDeps, 'members'> {
+  readonly withoutLocalMember: (work: () => Promise<void>) => Promise<void>
+}
+
+/** The operations that pause the local member, for a CA rotation and for maintenance. */
+function controlMember(
+  { options, data }: MemberContext,
+  { child, member, pki, certificates }: Started,
+  { members, withoutLocalMember }: ControlDeps,
+  stopSignal: AbortSignal,
+): { readonly servers: RotationParticipants; readonly local: LocalMember } {
+  const { log, quotaBytes = DEFAULT_QUOTA_BYTES } = options
+  const { client: tls } = certificates
+  const restart = (): Promise<void> =>
+    withoutLocalMember(async () => {
+      await child.restart()
+      await waitForLeader({ child, member, data, tls, log }, stopSignal)
+    })
+  const servers = createMemberCaRotation({ pki, name: member.name, members, restart })
+  const { readSize, defragment } = createMemberAdmin(member.clientUrl, tls)
+  const local: LocalMember = {
+    name: member.name,
+    directory: data.path,
+    quotaBytes,
+    readSize,
+    defragment: (signal) => withoutLocalMember(() => defragment(signal)),
+    hasOutdatedCa: servers.hasOutdatedCa,
+    reloadCa: servers.reload,
+  }
+  return { servers, local }
+}
+
+/** Returns a function that sends this server's requests to the other members while `work` pauses the local one. */
+function createBypass(
+  ownUrl: string,
+  allUrls: () => readonly string[],
+  useEndpoints: (urls: readonly string[]) => void,
+): ControlDeps['withoutLocalMember'] {
+  return async (work) => {
+    useEndpoints(allUrls().filter((url) => url !== ownUrl))
+    try {
+      await work()
+      // The store would stay with the other member, which may pause next.
+      useEndpoints([ownUrl])
+    } finally {
+      useEndpoints(allUrls())
+    }
   }
 }
 
@@ -120,12 +180,17 @@ interface TrustDeps {
   readonly restart: () => Promise<void>
 }
 
-/** Restarts the local etcd member during a CA rotation, because etcd reads its trusted CAs only at startup. */
-export function createMemberCaRotation({ pki, name, members, restart }: TrustDeps): RotationParticipants {
+interface MemberCaRotation extends Required<RotationParticipants> {
+  hasOutdatedCa(): boolean
+}
+
+/** Restarts the local etcd member after its CAs changed, because etcd reads its trusted CAs only at startup. */
+export function createMemberCaRotation({ pki, name, members, restart }: TrustDeps): MemberCaRotation {
   let trusted = pki.caCertificate
   const voters = async () => (await members()).members.filter(({ role }) => role === 'leader' || role === 'member')
   return {
     own: name,
+    hasOutdatedCa: () => pki.caCertificate !== trusted,
     all: async () => (await voters()).map((each) => each.name),
     async reload() {
       const { caCertificate } = pki

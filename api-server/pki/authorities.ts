@@ -6,6 +6,8 @@ import { X509Certificate } from 'node:crypto'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
+  CA_DAYS,
+  CA_RENEWAL_DAYS,
   expiresWithin,
   generatePrivateKey,
   type Issuer,
@@ -41,8 +43,6 @@ export type Authorities = readonly [Authority, Authority?]
 const NEWEST = 'ca'
 /** Base name of the old CA's files. */
 export const OLD_CA_NAME = 'old-ca'
-const AUTHORITY_DAYS = 3650
-const RENEW_AUTHORITY_DAYS = 400 // longer than any leaf's lifetime, so that no leaf outlives its CA
 
 /** Loads the CAs, creating or repairing the newest if needed. Throws if its certificate exists without its key. */
 export async function openAuthorities(directory: string, nowMs: number): Promise<Authorities> {
@@ -81,6 +81,16 @@ export async function openAuthorities(directory: string, nowMs: number): Promise
   ]
 }
 
+/** Renews the certificate of the newest CA if it is due. The key stays, so everything that it signed remains valid. */
+export async function renewAuthority(directory: string, authorities: Authorities, nowMs: number): Promise<Authorities> {
+  const [newest] = authorities
+  if (!expires(newest.certificate, nowMs)) return authorities
+  // `openAuthorities` would create or adopt another CA, which no client of the running server trusts.
+  if ((await readKey(directory, NEWEST)) !== newest.key)
+    throw new Error(`${directory}/ca.key is missing or was replaced; restore it from another server or a backup`)
+  return openAuthorities(directory, nowMs)
+}
+
 /** Generates a CA without storing it. */
 export async function newAuthority(nowMs: number): Promise<KeyPair> {
   const key = await generatePrivateKey()
@@ -89,7 +99,7 @@ export async function newAuthority(nowMs: number): Promise<KeyPair> {
 
 /** Makes `next` the newest CA. `openAuthorities` repairs the files after a crash. */
 export async function addAuthority(directory: string, [current]: Authorities, next: KeyPair, nowMs: number) {
-  const { notBefore, notAfter } = validity(AUTHORITY_DAYS, nowMs, UNIX_EPOCH_MS)
+  const { notBefore, notAfter } = validity(CA_DAYS, nowMs, UNIX_EPOCH_MS)
   const crossSigned = await signCaCertificate(issuerOf(next.key), notBefore, notAfter, current)
   await writeKey(directory, OLD_CA_NAME, current.key)
   await writeCertificate(directory, OLD_CA_NAME, current.certificate + crossSigned)
@@ -110,7 +120,7 @@ function issuerOf(key: string): Issuer & Pick<Authority, 'hash'> {
 }
 
 function expires(certificate: string, nowMs: number): boolean {
-  return expiresWithin(new X509Certificate(certificate), RENEW_AUTHORITY_DAYS, nowMs)
+  return expiresWithin(new X509Certificate(certificate), CA_RENEWAL_DAYS, nowMs)
 }
 
 async function createKey(directory: string): Promise<string> {
@@ -120,6 +130,6 @@ async function createKey(directory: string): Promise<string> {
 }
 
 function certify(issuer: Issuer, nowMs: number): Promise<string> {
-  const { notBefore, notAfter } = validity(AUTHORITY_DAYS, nowMs, UNIX_EPOCH_MS)
+  const { notBefore, notAfter } = validity(CA_DAYS, nowMs, UNIX_EPOCH_MS)
   return signCaCertificate(issuer, notBefore, notAfter)
 }

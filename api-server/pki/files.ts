@@ -33,7 +33,14 @@ import {
 import { readSubject } from '../../lib/pki/subject.ts'
 import { sleepUntilClockStep, systemClock } from '../../lib/time/clock.ts'
 import { tokenKeyOf } from '../auth/token-key.ts'
-import { type Authorities, type Authority, addAuthority, dropOldAuthority, openAuthorities } from './authorities.ts'
+import {
+  type Authorities,
+  type Authority,
+  addAuthority,
+  dropOldAuthority,
+  openAuthorities,
+  renewAuthority,
+} from './authorities.ts'
 
 export interface ClientRequest {
   readonly commonName: string
@@ -126,15 +133,9 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
   let state: State = { authorities: await openAuthorities(directory, now()), signs: 'nothing' }
   const serialized = limiter(1)
 
-  // A machine can renew only with a valid certificate, so its renewal is at most one lifetime ahead of the true time.
-  const signClientKey = async (
-    publicKey: KeyObject,
-    template: Template,
-    days = leafDays,
-    startMs = now() - LEAF_DAYS * DAY_MS,
-  ): Promise<string> => {
+  const signClientKey = async (publicKey: KeyObject, template: Template, days = leafDays): Promise<string> => {
     const authority = signerOf(state, template)
-    const period = validity(days, now(), days < LEAF_DAYS ? undefined : startMs)
+    const period = validity(days, now(), days < LEAF_DAYS ? undefined : UNIX_EPOCH_MS)
     const certificate = await signLeaf(authority, { ...template, publicKey, ...period })
     return template.serverAuth ? certificate + authority.chain : certificate
   }
@@ -147,12 +148,16 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
       const key = found?.key ?? (await generatePrivateKey())
       return writePair(directory, file, {
         key,
-        certificate: await signClientKey(publicKeyOf(key), template, days, UNIX_EPOCH_MS),
+        certificate: await signClientKey(publicKeyOf(key), template, days),
       })
     })
   const storedClient = async (file: string, request: ClientRequest): Promise<ClientCredentials> =>
     withKeyHash(await stored(file, clientTemplate(request), request.days ?? leafDays))
-  const renewals = renewalsEvery(Math.min((leafDays / RENEWALS_PER_LIFE) * DAY_MS, DAY_MS))
+  const renewCa = (): Promise<void> =>
+    serialized(async () => {
+      state = { ...state, authorities: await renewAuthority(directory, state.authorities, now()) }
+    })
+  const renewals = renewalsEvery(Math.min((leafDays / RENEWALS_PER_LIFE) * DAY_MS, DAY_MS), renewCa)
   const tokenKeys = memoized((keys: readonly string[]) => keys.map(tokenKeyOf))
 
   return {
@@ -222,8 +227,8 @@ function signingFirst(state: State): string[] {
   return [key, ...all(state.authorities).flatMap((one) => (one.key === key ? [] : one.key))]
 }
 
-/** Runs the registered renewals serially, on a timer and on demand. */
-function renewalsEvery(everyMs: number) {
+/** Runs the registered renewals serially, on a timer and on demand. The timer renews the CA first. */
+function renewalsEvery(everyMs: number, renewCa: () => Promise<void>) {
   const kept = new Set<() => Promise<unknown>>()
   const serialized = limiter(1)
   return {
@@ -233,7 +238,11 @@ function renewalsEvery(everyMs: number) {
     keep: (renew: () => Promise<unknown>, log: Logger) => {
       const stop = new AbortController()
       kept.add(renew)
-      const renewing = repeat(() => serialized(renew), everyMs, log, stop.signal)
+      const renewAfterCa = async (): Promise<void> => {
+        await renewCa().catch((err: unknown) => log.error({ err }, 'failed to renew the CA certificate, will retry'))
+        await serialized(renew)
+      }
+      const renewing = repeat(renewAfterCa, everyMs, log, stop.signal)
       return () => {
         kept.delete(renew)
         stop.abort()

@@ -131,7 +131,9 @@ export function machineRejection(registry: Registry, socket: TLSSocket): StatusE
   // The agent's next request retries a failed write.
   if (withExpiry(machine, message) !== machine)
     registry.update(place, (current) => withExpiry(current as Machine, message), 'status').catch(() => undefined)
-  return unauthorized(`Unauthorized: ${message}; ${REJOIN_HINT}, or ${checkClock('the server')}`)
+  return unauthorized(
+    `Unauthorized: ${message}; unless its agent renews it now, ${REJOIN_HINT}, or ${checkClock('the server')}`,
+  )
 }
 
 /** Changes only a Ready condition that is already Unknown, because the Lease decides whether a machine is alive. */

@@ -21,7 +21,7 @@ import { runReconciler, startInBackground, startReconciler } from '../registry/r
 import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import { prefixRange, type Store } from '../store/store.ts'
 import { isPublished, publish, publishKubernetesService } from './server-endpoints.ts'
-import { createStatusAnnotation } from './server-status.ts'
+import { createStatusAnnotation, type StatusSource } from './server-status.ts'
 
 const LEASE = Lease as Kind
 const LEASES_NAMESPACE = 'kube-system'
@@ -59,7 +59,7 @@ interface AnnounceOptions {
   readonly url: string
   readonly authority: () => string
   /** Enables publishing the server's version, disk space and certificate expiry. */
-  readonly dataDir?: string
+  readonly statusSource?: StatusSource
 }
 
 export function announcedServers(registry: Registry): string[] {
@@ -98,10 +98,10 @@ export function announcedStatuses(registry: Registry) {
 /** Announces `host` with the port of `url` until the returned function is called. */
 export function startAnnouncing(
   registry: Registry,
-  { host, url, authority, dataDir }: AnnounceOptions,
+  { host, url, authority, statusSource }: AnnounceOptions,
   log: Logger,
 ): () => Promise<void> {
-  const status = dataDir === undefined ? undefined : createStatusAnnotation(dataDir)
+  const status = statusSource && createStatusAnnotation(statusSource)
   const self = { host, port: Number(new URL(url).port || 443), authority, status }
   return startInBackground((signal) => announce(registry, self, log, signal))
 }

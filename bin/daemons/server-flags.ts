@@ -3,6 +3,7 @@
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { InvalidArgumentError, Option } from 'commander'
+import { openTlsFiles } from '../../api-server/legacy/etcd-v2/tls-files.ts'
 import type { EtcdV2Settings } from '../../api-server/legacy-apis.ts'
 import type { ApiServerOptions } from '../../api-server/main.ts'
 import { findExternalAddress } from '../../lib/os/external-address.ts'
@@ -54,7 +55,12 @@ export async function etcdV2Settings(flags: LegacyApiFlags): Promise<EtcdV2Setti
   if (cert === undefined && key === undefined && ca === undefined) return { strict }
   if (cert === undefined || key === undefined)
     throw new Error('TLS for the etcd v2 API needs both --legacy-tls-cert and --legacy-tls-key')
-  return { strict, tls: { cert: '', key: '', ...(await readTlsFiles('--legacy-tls', { ca, cert, key })) } }
+  const tls = await openTlsFiles(async () => ({
+    cert: '',
+    key: '',
+    ...(await readTlsFiles('--legacy-tls', { ca, cert, key })),
+  }))
+  return { strict, tls }
 }
 
 export interface AuditFlags {

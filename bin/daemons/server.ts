@@ -77,6 +77,7 @@ async function serve(flags: ServerFlags): Promise<void> {
       log,
     })
     try {
+      own?.startMaintenance(running.registry)
       // Least-privilege credentials for the controllers on this host.
       await writeDurable(join(flags.dataDir, 'controllers.kubeconfig'), await running.controllersKubeconfig(), 0o600)
       for (const sentence of running.notices) console.log(sentence)

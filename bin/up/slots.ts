@@ -1,9 +1,11 @@
 /** RAUC configuration for the A/B slots of an isolated machine. */
+
 import { run } from '../../lib/os/command.ts'
+import { KEYRING } from '../../lib/os/installation.ts'
 import { type CreateOptions, findMissingCommands } from '../lab/index.ts'
 import { bootUnits } from '../os/host/boot-units.ts'
 import { EXAMPLE_COMPATIBLE } from '../os/host/example.ts'
-import { KEYRING, systemConf } from '../os/host/system-conf.ts'
+import { systemConf } from '../os/host/system-conf.ts'
 
 const LOOPS = 64
 const LOOP_FILE = '/etc/flotilla/loop-devices.conf'

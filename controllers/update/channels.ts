@@ -14,6 +14,7 @@ import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type HttpResponse, httpRequest, WEB_HEADERS } from '../../lib/http/request.ts'
+import { KEYRING } from '../../lib/os/installation.ts'
 import { aborted, systemClock } from '../../lib/time/clock.ts'
 import { ChannelError, type ChannelIndex, verifyIndex } from '../../lib/update/channel-index.ts'
 import type { UpdateOptions } from './options.ts'
@@ -27,7 +28,6 @@ interface Poll {
   readonly nextMs: number
 }
 
-const HOST_KEYRING = '/etc/rauc/keyring.pem'
 const INTERVAL_MS = 300_000
 const RETRY_MS = 30_000
 const CONFLICT_RETRY_MS = 100
@@ -151,10 +151,10 @@ async function readIndexText({ ok, status, read }: HttpResponse): Promise<string
 }
 
 function hostKeyring(): Promise<string> {
-  return readFile(HOST_KEYRING, 'utf8').catch(({ code }: NodeJS.ErrnoException) => {
+  return readFile(KEYRING, 'utf8').catch(({ code }: NodeJS.ErrnoException) => {
     throw new ChannelError(
       'NoKeyring',
-      `cannot be verified: the controllers cannot read ${HOST_KEYRING} (${code}); set spec.channel.keyring to the content of authority.crt`,
+      `cannot be verified: the controllers cannot read ${KEYRING} (${code}); set spec.channel.keyring to the content of authority.crt`,
     )
   })
 }

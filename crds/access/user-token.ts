@@ -6,6 +6,8 @@ import type { ApiObject } from '../kind/kind.ts'
 import { createTokenFormat, hashOf, isEqualConstantTime, type TokenParts } from './bootstrap-token.ts'
 
 export const USER_TOKEN_TYPE = 'flotilla.dev/user-token'
+/** When the CA certificate in the user's kubeconfig expires. The token itself does not. */
+export const CA_EXPIRY_ANNOTATION = 'flotilla.dev/ca-expiry'
 const NAME_PREFIX = 'user-token-'
 /** Excludes colons, which are reserved for system identities. */
 const USER = /^[A-Za-z0-9][\w.@+-]{0,127}$/

@@ -88,7 +88,7 @@ const CHECK_SERVICE = 'Check that its host is reachable, and run "systemctl stat
 export function explainUnreachable(server: string, cause: unknown, hint = CHECK_SERVICE): string {
   const { code, message } = innermost(cause)
   if (code === 'CERT_HAS_EXPIRED')
-    return `The certificate of the API server at ${server} has expired. Restart the server to renew it, or ${checkClock('this host')}.`
+    return `The certificate of the API server at ${server} has expired, or the CA certificate in this kubeconfig has. If other kubeconfigs work, replace this one's certificate-authority-data with that of the kubeconfig in a server's data directory. Otherwise, restart the server to renew its certificate, or ${checkClock('this host')}.`
   if (code === 'CERT_NOT_YET_VALID')
     return `The certificate of the API server at ${server} is not valid yet: ${checkClock('this host')}.`
   if (UNTRUSTED.test(code))

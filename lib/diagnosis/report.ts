@@ -87,6 +87,8 @@ export interface Problem extends Extent {
   readonly cause: Cause
   /** The number of failed pods, instances or routes; at least 1. */
   readonly affected: number
+  /** Set if the object still works, but will fail unless the operator acts. */
+  readonly isAdvanceWarning?: boolean | undefined
   readonly operation?: Operation | undefined
 }
 

@@ -25,3 +25,6 @@ export function installationRoot(): string {
     if (existsSync(join(directory, 'manifests/os'))) return directory
   throw new Error('this installation of Flotilla has no manifests/os directory: reinstall it')
 }
+
+/** The CA certificates with which RAUC verifies OS releases. */
+export const KEYRING = '/etc/rauc/keyring.pem'

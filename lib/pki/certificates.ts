@@ -99,8 +99,13 @@ const CLOCK_SKEW_MS = 5 * 60_000 // backdating, for machines whose clocks are be
 /** The lifetime of the certificates that servers and machines renew themselves. */
 export const LEAF_DAYS = 365
 
+/** The lifetime of a CA certificate. */
+export const CA_DAYS = 3_650
+/** A CA certificate is renewed with half its lifetime left, so that its copies have years to follow. */
+export const CA_RENEWAL_DAYS = CA_DAYS / 2
+
 /**
- * The start of a certificate that a server issues to itself. A server cannot tell a wrong clock from a long downtime,
+ * The start of a certificate that is renewed automatically. A server cannot tell a wrong clock from a long downtime,
  * so whatever it renews while its clock is ahead must still be valid after the correction.
  */
 export const UNIX_EPOCH_MS = 0
@@ -255,6 +260,23 @@ const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE---
 
 export function splitPemCertificates(pem: string): string[] {
   return pem.match(PEM_CERTIFICATE) ?? []
+}
+
+/** Skips damaged certificates. */
+export function parseCertificates(pem: string): X509Certificate[] {
+  return splitPemCertificates(pem).flatMap((one) => {
+    try {
+      return new X509Certificate(one)
+    } catch {
+      return []
+    }
+  })
+}
+
+/** Whether two PEM bundles have a CA in common. Compares keys, because each server renews its own CA certificate. */
+export function hasCommonCa(bundle: string, otherBundle: string): boolean {
+  const others = parseCertificates(otherBundle)
+  return parseCertificates(bundle).some(({ publicKey }) => others.some((other) => other.publicKey.equals(publicKey)))
 }
 
 /**

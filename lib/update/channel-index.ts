@@ -3,9 +3,9 @@
  * and includes that key's certificate, so the keyring that verifies bundles also verifies the index.
  */
 
-import { sign, verify, X509Certificate } from 'node:crypto'
+import { sign, verify, type X509Certificate } from 'node:crypto'
 import * as z from 'zod'
-import { type KeyPair, splitPemCertificates } from '../pki/certificates.ts'
+import { type KeyPair, parseCertificates } from '../pki/certificates.ts'
 import { checkClock } from '../time/clock.ts'
 
 const ChannelRelease = z.object({
@@ -82,21 +82,11 @@ function parseJson(text: string): unknown {
   }
 }
 
-function certificatesIn(pem: string): X509Certificate[] {
-  return splitPemCertificates(pem).flatMap((one) => {
-    try {
-      return new X509Certificate(one)
-    } catch {
-      return [] // the caller reports that no usable certificate remains
-    }
-  })
-}
-
 function trustedSigner(pem: string, { keyring, now }: IndexTrust): X509Certificate {
-  const authorities = certificatesIn(keyring)
+  const authorities = parseCertificates(keyring)
   if (authorities.length === 0)
     throw new ChannelError('NoKeyring', 'cannot be verified: the keyring contains no valid certificate')
-  const [signer] = certificatesIn(pem)
+  const [signer] = parseCertificates(pem)
   const issuer = authorities.find((one) => signer?.checkIssued(one) && signer.verify(one.publicKey))
   if (signer === undefined || issuer === undefined)
     throw new ChannelError('InvalidSignature', 'is signed by a key that the keyring does not trust')

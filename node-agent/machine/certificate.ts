@@ -2,18 +2,21 @@
  * Requests a host's certificate, and renews a machine's before it expires or when the fleet's CA is rotated. The
  * private key never leaves the host.
  */
+
 import { randomBytes, X509Certificate } from 'node:crypto'
 import type { Logger } from 'pino'
 import { MACHINE_SIGNER } from '../../crds/access/bootstrap-token.ts'
 import { CertificateSigningRequest } from '../../crds/index.ts'
-import { createBackoff } from '../../lib/async/backoff.ts'
+import { backoffMs, createBackoff } from '../../lib/async/backoff.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import type { Result } from '../../lib/controller/controller.ts'
-import { AGAIN, createLoop } from '../../lib/controller/loop.ts'
+import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { createCsr, keyHash, renewalDueMs, type Subject, splitPemCertificates } from '../../lib/pki/certificates.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { sleep, sleepUntilClockStep, systemClock } from '../../lib/time/clock.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
 
 export interface CertificateOptions {
   /** Authenticated with a join token or as the machine. */
@@ -93,6 +96,11 @@ export interface RenewalOptions {
   readonly log: Logger
 }
 
+interface RenewalFailure {
+  readonly expiryMs: number
+  readonly cause: string
+}
+
 export interface Renewal extends Runnable {
   /** Key hashes of the trusted CAs. The first signed the machine's certificate. */
   readonly authorities: readonly string[]
@@ -100,9 +108,17 @@ export interface Renewal extends Runnable {
   setAuthorities(authorities: readonly string[]): void
   /** Calls `listener` after every renewal, and immediately if one has already happened. */
   subscribe(listener: (tls: MachineTls) => void): void
+  /** Set while the renewal fails repeatedly. */
+  readonly failure: RenewalFailure | undefined
+  /** Calls `listener` after every check of the expiry, which includes each attempt and each step of the clock. */
+  onCheck(listener: () => void): void
 }
 
 const RETRIES_PER_LIFE = 100
+const RETRY_BACKOFF = { firstMs: 1_000, maxMs: 600_000 }
+/** A single failure is normal when the agent starts before a server. */
+const REPORTED_FAILURES = 3
+const RENEWAL_TIMEOUT_MS = 60_000
 const EXPIRED_RETRY_MS = 10_000
 const MAX_SLEEP_MS = 86_400_000
 /** Backoff while a CA rotation waits for this machine. */
@@ -113,19 +129,26 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
   const { tls, log } = options
   const listeners: ((tls: MachineTls) => void)[] = []
   const loop = createLoop()
+  const checkListeners: (() => void)[] = []
   let own = tls
+  let failures = 0
+  let failure: RenewalFailure | undefined
   let wanted: string | undefined
   const isRotationPending = () => wanted !== undefined && wanted !== authoritiesOf(own).join()
   /** Resolves with whether it succeeded. */
   const tryRenew = async (signal: AbortSignal): Promise<boolean> => {
     const { validTo: until } = new X509Certificate(own.cert)
     try {
-      own = await renewCertificate(options, own, signal)
+      own = await withDeadline(signal, RENEWAL_TIMEOUT_MS, (deadline) => renewCertificate(options, own, deadline))
+      failures = 0
+      failure = undefined
       log.info({ until: new X509Certificate(own.cert).validTo }, "renewed the machine's certificate")
       for (const listener of listeners) listener(own)
       return true
     } catch (error) {
-      // An expired certificate cannot renew itself, which the heartbeat reports. Retries pick up a new join.
+      failures += 1
+      if (failures >= REPORTED_FAILURES) failure = { expiryMs: Date.parse(until), cause: errorMessage(error) }
+      // The heartbeat reports an expired certificate.
       const level = Date.parse(until) <= Date.now() ? 'debug' : 'warn'
       if (!signal.aborted) log[level]({ err: error, until }, "failed to renew the machine's certificate; will retry")
       return false
@@ -137,6 +160,8 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
     const dueInMs = renewalDueMs(current) - Date.now()
     if (dueInMs > 0 && !isRotationPending()) {
       rotationBackoff.reset()
+      failures = 0
+      failure = undefined
       return { requeueAfterMs: Math.min(dueInMs, MAX_SLEEP_MS) }
     }
     const isRenewed = await tryRenew(signal)
@@ -145,8 +170,9 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
       await sleep(systemClock, rotationBackoff.nextMs(), signal)
       return AGAIN
     }
+    if (!isRenewed) return { requeueAfterMs: Math.min(backoffMs(RETRY_BACKOFF, failures), retryMs(current)) }
     // A new certificate is due at once if this host's clock is far ahead.
-    const isStillDue = !isRenewed || renewalDueMs(new X509Certificate(own.cert)) <= Date.now()
+    const isStillDue = renewalDueMs(new X509Certificate(own.cert)) <= Date.now()
     return isStillDue ? { requeueAfterMs: retryMs(current) } : AGAIN
   }
   return {
@@ -162,8 +188,30 @@ export function certificateRenewal(options: RenewalOptions): Renewal {
       listeners.push(listener)
       if (own !== tls) listener(own)
     },
-    start: (signal) => loop.run({ sync: () => sync(signal) }, signal),
+    get failure() {
+      return failure
+    },
+    onCheck: (listener) => void checkListeners.push(listener),
+    start: (signal) => runChecks(loop, () => sync(signal), checkListeners, signal),
   }
+}
+
+/** Timers follow neither a step of the clock nor the time that the host was suspended. */
+async function runChecks(
+  loop: Loop,
+  check: () => Promise<Result>,
+  listeners: readonly (() => void)[],
+  signal: AbortSignal,
+): Promise<void> {
+  const sync = async (): Promise<Result> => {
+    const result = await check()
+    for (const listener of listeners) listener()
+    return result
+  }
+  const wakeOnClockSteps = async (): Promise<void> => {
+    while (await sleepUntilClockStep(systemClock, MAX_SLEEP_MS, signal)) loop.wake()
+  }
+  await Promise.all([loop.run({ sync }, signal), wakeOnClockSteps()])
 }
 
 function retryMs({ validFrom, validTo }: X509Certificate): number {

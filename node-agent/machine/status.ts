@@ -5,6 +5,7 @@ import { AUTHORITIES_ANNOTATION } from '../../crds/access/ca-rotation.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { MACHINE_WARNINGS, type MachineWarning } from '../../crds/machine/machine-warnings.ts'
 import { NETWORK_READY, PEERS_REACHABLE } from '../../crds/machine/network-isolation.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
@@ -24,7 +25,13 @@ const DOCKER_READY = 'DockerReady'
 const NAMES_READY = 'NamesReady'
 /** Present only if the machine has static manifests. */
 const MANIFESTS_READ = 'ManifestsRead'
-const OPTIONAL_CONDITIONS: readonly string[] = [NETWORK_READY, PEERS_REACHABLE, NAMES_READY, MANIFESTS_READ]
+const OPTIONAL_CONDITIONS: readonly string[] = [
+  NETWORK_READY,
+  PEERS_REACHABLE,
+  NAMES_READY,
+  MANIFESTS_READ,
+  ...MACHINE_WARNINGS,
+]
 const AWAITING_PEERS: NewCondition = {
   type: PEERS_REACHABLE,
   status: 'Unknown',
@@ -49,6 +56,7 @@ export interface MachineFacts {
   readonly ingress?: Pick<NewCondition, 'status' | 'reason' | 'message'> | null | undefined
   /** MemoryPressure and DiskPressure; healthy when False. */
   readonly pressure?: readonly NewCondition[]
+  readonly warnings?: readonly MachineWarning[]
   readonly manifests?: ManifestState | undefined
   /** Undefined until it is known. */
   readonly update?: UpdateState | undefined
@@ -142,6 +150,7 @@ function conditionsOf(
     ingress,
     isAwaitingLease,
     pressure = [],
+    warnings = [],
   }: MachineFacts,
   generation: number | undefined,
   now: Date,
@@ -165,6 +174,7 @@ function conditionsOf(
     ...(ingress ? [{ type: INGRESS_READY, ...about, ...ingress }] : []),
     ...(manifests?.files ? [{ type: MANIFESTS_READ, ...about, ...manifestsRead(manifests) }] : []),
     ...(docker === undefined || isUnused(docker) ? [] : [{ type: DOCKER_READY, ...about, ...dockerReady(docker) }]),
+    ...warnings.map((warning) => ({ ...warning, ...about, status: 'True' as const })),
   ]
   return [
     ...others,

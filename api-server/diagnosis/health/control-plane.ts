@@ -1,9 +1,11 @@
 /** The health of the control plane: leader, store, disk space, certificates, clocks, versions and backups. */
+
 import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease, Machine } from '../../../crds/index.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { type Assessment, CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
-import type { ServerStatus } from '../../../lib/server-api/server-status.ts'
+import { needsReplacement } from '../../../lib/pki/expiry.ts'
+import type { CertificateStatus, ServerStatus } from '../../../lib/server-api/server-status.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
 import type { ControlPlaneState } from '../source.ts'
@@ -120,19 +122,27 @@ function checkDisks(servers: readonly ServerStatus[]): CheckResult {
 }
 
 function checkCertificates(servers: readonly ServerStatus[], nowMs: number): CheckResult {
-  const failures = servers.flatMap(({ name, certificates }) =>
-    certificates.flatMap(({ file, validFrom, validTo }) => {
-      const endMs = Date.parse(validTo)
-      if (endMs - nowMs > Math.min((endMs - Date.parse(validFrom)) * OVERDUE_SHARE, MAX_EXPIRY_WARNING_MS)) return []
-      const [reason, when] =
-        endMs < nowMs
-          ? ['CertificateExpired', `expired at ${validTo}`]
-          : ['CertificateExpiring', `expires in ${humanDuration(endMs - nowMs)}`]
-      return [{ reason, message: `${file} of server ${name} ${when}` }]
-    }),
-  )
-  const next = 'restart that server, which renews its certificates, and check its log for renewal errors'
+  const overdue = servers
+    .flatMap(({ name, certificates }) => certificates.map((certificate) => ({ ...certificate, server: name })))
+    .filter((certificate) => isRenewalOverdue(certificate, nowMs))
+    .sort((a, b) => a.validTo.localeCompare(b.validTo))
+  const failures = overdue.map(({ file, server, validTo }): Failure => {
+    const leftMs = Date.parse(validTo) - nowMs
+    if (leftMs < 0)
+      return { reason: 'CertificateExpired', message: `${file} of server ${server} expired at ${validTo}` }
+    return { reason: 'CertificateExpiring', message: `${file} of server ${server} expires in ${humanDuration(leftMs)}` }
+  })
+  const next = overdue[0]?.isProvided
+    ? 'replace that file; the server reloads the --legacy-tls files, and needs a restart for the --etcd files'
+    : 'restart that server, which renews its certificates, and check its log for renewal errors'
   return { verdict: 'are valid', failures, next }
+}
+
+function isRenewalOverdue(certificate: CertificateStatus, nowMs: number): boolean {
+  if (certificate.isProvided) return needsReplacement(certificate, nowMs)
+  const expiryMs = Date.parse(certificate.validTo)
+  const lifetimeMs = expiryMs - Date.parse(certificate.validFrom)
+  return expiryMs - nowMs <= Math.min(lifetimeMs * OVERDUE_SHARE, MAX_EXPIRY_WARNING_MS)
 }
 
 /** A machine's Lease holds the time of its last renewal twice: by its own clock, and by the server's. */

@@ -1,4 +1,5 @@
 /** The health of an Ingress: its class, hosts and certificates, and the Services behind its routes. */
+
 import { Machine, Secret, Service } from '../../../crds/index.ts'
 import * as network from '../../../crds/kubernetes/network.ts'
 import { FORBIDDEN, readCachedCertificate } from '../../../lib/diagnosis/certificate.ts'
@@ -6,6 +7,7 @@ import type { Assessment, Notice } from '../../../lib/diagnosis/report.ts'
 import { isIssuedByFlotilla } from '../../../lib/ingress/acme.ts'
 import type { Ingress, IngressClass } from '../../../lib/ingress/class.ts'
 import type { IngressVerdict } from '../../../lib/ingress/plan.ts'
+import { describeExpiry, needsReplacement } from '../../../lib/pki/expiry.ts'
 import { type Backend, computeVerdicts, explainIngress, NO_ADDRESS, type Routing } from '../explain/ingress.ts'
 import type { View } from '../view.ts'
 import {
@@ -24,6 +26,7 @@ import {
 import { assessBackends } from './service.ts'
 
 const EXPIRY_NOTICE_MS = 14 * 86_400_000
+const CERT_MANAGER_ANNOTATION = 'cert-manager.io/certificate-name'
 
 function readRouting(view: View): Routing {
   const classes = view.canList(network.IngressClass) ? view.list<IngressClass>(network.IngressClass) : FORBIDDEN
@@ -76,20 +79,28 @@ export async function assessIngress(ingress: Ingress, view: View): Promise<Asses
   }
 }
 
-/** Certificates that expire soon and that Flotilla does not renew. */
-export function findExpiringCertificates(ingress: Ingress, view: View): Notice[] {
+interface ExpiringCertificate {
+  readonly message: string
+  /** False for a short-lived certificate early in its lifetime. */
+  readonly isDue: boolean
+}
+
+/** Certificates that expire soon and that Flotilla does not renew. An expired one makes the Ingress fail instead. */
+export function findExpiringCertificates(ingress: Ingress, view: View): ExpiringCertificate[] {
+  const nowMs = view.now.getTime()
   return findVerdict(ingress, view).tls.flatMap(({ namespace, secretName }) => {
     const secret = view.get<Secret>(Secret, namespace, secretName)
     const read = secret && !isIssuedByFlotilla(secret) ? readCachedCertificate(secret) : undefined
     if (read === undefined || 'problem' in read) return []
-    const end = new Date(read.leaf.validTo)
-    const leftMs = end.getTime() - view.now.getTime()
-    if (leftMs < 0 || leftMs > EXPIRY_NOTICE_MS) return []
-    return [
-      {
-        object: toObjectRef(ingress),
-        message: `the certificate in Secret ${secretName} expires at ${end.toISOString()}`,
-      },
-    ]
+    const isAutomated = secret?.metadata.annotations?.[CERT_MANAGER_ANNOTATION] !== undefined
+    const isDue = needsReplacement(read.leaf, nowMs, isAutomated)
+    const expiryMs = Date.parse(read.leaf.validTo)
+    if (expiryMs < nowMs || (!isDue && expiryMs - nowMs > EXPIRY_NOTICE_MS)) return []
+    return { isDue, message: `the certificate in Secret ${secretName} ${describeExpiry(expiryMs, nowMs)}` }
   })
+}
+
+export function findCertificateNotices(ingress: Ingress, view: View): Notice[] {
+  const notDue = findExpiringCertificates(ingress, view).filter(({ isDue }) => !isDue)
+  return notDue.map(({ message }) => ({ object: toObjectRef(ingress), message }))
 }

@@ -81,11 +81,15 @@ export async function assessClaim(claim: Readonly<PersistentVolumeClaim>, view: 
   const unbound = result.health === 'healthy' ? 'is waiting for its first pod' : 'is not bound'
   const state = status?.phase === 'Bound' ? `is bound to volume ${spec.volumeName}` : unbound
   if (result.health === 'healthy' && exceedsRequest(claim)) {
-    const verdict = `uses ${formatBytes(usedBytes(claim) ?? 0)}, more than its request of ${spec.resources?.requests?.storage}; delete files or raise the request`
+    const verdict = describeExcess(claim)
     return { ...toBriefAssessment(claim, verdict, result), tone: 'warn' }
   }
   const next = [`kubectl describe pvc ${metadata.name} -n ${metadata.namespace}`]
   return toBriefAssessment(claim, state, result, next)
+}
+
+export function describeExcess(claim: Readonly<PersistentVolumeClaim>): string {
+  return `uses ${formatBytes(usedBytes(claim) ?? 0)}, more than its request of ${claim.spec.resources?.requests?.storage}; delete files or raise the request`
 }
 
 export function assessVolume(volume: Readonly<PersistentVolume>, view: View): Assessment {

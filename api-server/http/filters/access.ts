@@ -24,6 +24,7 @@ import { fleetObjectGuard } from '../../auth/fleet-objects.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import { serviceAccountGroups, serviceAccountOf } from '../../auth/rbac/policy.ts'
 import { restoreTestGuard } from '../../auth/restore-tests.ts'
+import { identifyReturningMachine, isRenewalRequest } from '../../auth/returning-machine.ts'
 import { checkSecretAccess } from '../../auth/unit-sources.ts'
 import { authorizeUpgradeWrite } from '../../auth/upgrades.ts'
 import { machineRejection } from '../../pki/rejected-machines.ts'
@@ -65,10 +66,15 @@ const MACHINE_REMOVED = 'Unauthorized: this machine was removed from the fleet, 
 
 const ONE_CHECK = /^\/(?:livez|readyz)\/[^/]+$/
 
-export function createAccess(registry: Registry, authorizer: Authorizer, issuers: TokenIssuers): Access {
+export function createAccess(
+  registry: Registry,
+  authorizer: Authorizer,
+  issuers: TokenIssuers,
+  trustedCas: () => string,
+): Access {
   const revocations = new RevocationWatcher(registry)
   const bearers = createTokenAuthenticator(revocations, issuers)
-  const authenticate = createAuthenticator(registry, revocations, bearers)
+  const authenticate = createAuthenticator(registry, revocations, bearers, trustedCas)
   const caller = (request: IncomingMessage): Caller =>
     applyImpersonation(authorizer, authenticate(request).identity, request)
   return {
@@ -177,12 +183,14 @@ function createAuthenticator(
   registry: Registry,
   revocations: RevocationWatcher,
   bearers: TokenAuthenticator,
+  trustedCas: () => string,
 ): (request: IncomingMessage) => Credential {
-  const keyHashes = machineKeyHashes(revocations)
+  const deps = { machineKeyHashes: machineKeyHashes(revocations), trustedCas }
   return (request) => {
     const { socket } = request
     if (!(socket instanceof TLSSocket)) return nonExpiring(ANONYMOUS)
-    const shown = identify(socket, { machineKeyHashes: keyHashes })
+    let shown = identify(socket, deps)
+    if (shown === undefined && isRenewalRequest(request)) shown = identifyReturningMachine(socket, deps)
     if (shown === undefined) throw machineRejection(registry, socket) ?? unauthorized(explainRejection(socket))
     // A client certificate takes precedence over a token.
     return (shown === ANONYMOUS ? bearers.authenticateRequest(request) : undefined) ?? nonExpiring(shown)

@@ -16,6 +16,8 @@ import type { HealthCheck } from './non-resource-routes.ts'
 /** Results are sent as JSON. Calls reject with a StatusError for errors that the client can correct. */
 export interface ControlPlane {
   readonly check: HealthCheck
+  /** The space quota of this server's member. */
+  readonly quotaBytes: number
   /** As last observed. */
   countVoters(): number
   credentials(): Promise<ControlPlaneCredentials>

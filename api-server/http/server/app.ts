@@ -54,6 +54,8 @@ export interface AppOptions extends Backends {
   readonly registry: Registry
   readonly services: Services
   readonly tls: KeyPair & { readonly ca: string }
+  /** Unlike `tls.ca`, follows renewals and rotations. */
+  readonly trustedCas: () => string
   readonly issuers: TokenIssuers
   readonly legacyApis?: readonly LegacyApi[]
   readonly log: Logger
@@ -84,7 +86,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   const limits = { ...LIMITS, ...options.limits }
   const recorder = new RequestRecorder(services)
   const inFlight = new InFlightRequests()
-  const access = createAccess(registry, services.authorizer, issuers)
+  const access = createAccess(registry, services.authorizer, issuers, options.trustedCas)
   const [findProxy, findAggregated] = [createProxyRelays(registry, options), createAggregatedRelays(aggregator)]
   const findRelay: FindRelay = (request, path, query) =>
     findProxy(request, path, query) ?? findAggregated(request, path, query)

@@ -48,12 +48,14 @@ export interface ListenerTls {
   readonly cert: string
   readonly key: string
   /** If set, clients must present a certificate from this CA. */
-  readonly ca?: string
+  readonly ca?: string | undefined
 }
 
 interface EtcdV2Listener {
   /** `http://127.0.0.1:4001` */
   readonly url: string
+  /** Applies to new connections of a TLS listener. */
+  setTls(tls: ListenerTls): void
   /** Close the API first, so that open watches end. */
   close(): Promise<void>
 }
@@ -86,6 +88,7 @@ export async function listenEtcdV2(
   const bound = typeof address === 'object' && address ? address.port : port
   return {
     url: `${tls ? 'https' : 'http'}://${bracketed(host)}:${bound}`,
+    setTls: (next) => (server as TlsServer).setSecureContext(tlsOptions(next)),
     close: () => connections.close(fastPath?.close),
   }
 }

@@ -24,7 +24,7 @@ import { Transactions } from './txn.ts'
 import { type SharedWatch, startLiveWatch, watchFrom } from './watches.ts'
 
 export const DEFAULT_PREFIX = '/flotilla'
-const DEFAULT_QUOTA_BYTES = 2 * 1024 ** 3
+export const DEFAULT_QUOTA_BYTES = 2 * 1024 ** 3
 const MAX_CONNECTING_REPLAYS = 4
 
 export interface EtcdOptions {

@@ -1,11 +1,20 @@
 /** `flotilla user`: manages users and their tokens. */
 
 import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
-import { isUserName, newUserToken, USER_TOKEN_TYPE, userOf, userTokenSecret } from '../../../crds/access/user-token.ts'
+import {
+  CA_EXPIRY_ANNOTATION,
+  isUserName,
+  newUserToken,
+  USER_TOKEN_TYPE,
+  userOf,
+  userTokenSecret,
+} from '../../../crds/access/user-token.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { withServerContexts } from '../../../lib/client/server-contexts.ts'
+import { bundleExpiryMs } from '../../../lib/pki/expiry.ts'
+import { formatTime } from '../../../lib/time/format.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { reachableServer, requireCaCertificate } from './tokens.ts'
@@ -29,7 +38,9 @@ export async function createUser(session: Session, name: string, { role }: { rea
   const fleet = await api.refreshServers()
   const token = newUserToken()
   await bind(session, name, role)
-  await api.request('POST', SECRETS, { body: userTokenSecret(token, name, TOKEN_NAMESPACE), signal })
+  const secret = userTokenSecret(token, name, TOKEN_NAMESPACE)
+  const annotations = { [CA_EXPIRY_ANNOTATION]: formatTime(new Date(bundleExpiryMs(caCertificate))) }
+  await api.request('POST', SECRETS, { body: { ...secret, metadata: { ...secret.metadata, annotations } }, signal })
   const content = { server, caCertificate, user: name, tlsServerName: 'flotilla' }
   const kubeconfig = renderKubeconfig({ ...content, token: `${token.id}.${token.secret}` })
   await out.write(fleet ? withServerContexts(kubeconfig, { fleet }) : kubeconfig)

@@ -1,4 +1,5 @@
 /** Reads the state of the hosts and servers before an upgrade. Changes nothing. */
+
 import { readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
@@ -9,6 +10,7 @@ import { retry } from '../../../lib/async/retry.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import { DATA_DIR } from '../../../lib/os/installation.ts'
+import { hasCommonCa } from '../../../lib/pki/certificates.ts'
 import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../../lib/server-api/server-status.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { explainUnavailable, mayRunPackage } from '../../../lib/upgrade/eligibility.ts'
@@ -81,7 +83,7 @@ async function inspect(session: UpgradeSession, host: Host, version: string): Pr
 async function isRootOnServer({ api }: Session): Promise<boolean> {
   const localCa = await readFile(join(DATA_DIR, 'pki/ca.crt'), 'utf8').catch(() => undefined)
   if (!localCa) return false
-  return api.caCertificate?.includes(localCa.trim()) ?? false
+  return hasCommonCa(api.caCertificate ?? '', localCa)
 }
 
 function isAccessDenied(error: unknown): boolean {

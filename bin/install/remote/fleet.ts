@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import * as z from 'zod'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { run } from '../../../lib/os/command.ts'
-import { splitPemCertificates } from '../../../lib/pki/certificates.ts'
+import { hasCommonCa } from '../../../lib/pki/certificates.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { openApi } from '../../cli/client/api.ts'
 import { ADMIN_KUBECONFIG, type Host } from './host.ts'
@@ -58,12 +58,11 @@ export function openThroughServer(server: Host): Fleet {
 
 /** During a CA rotation, two bundles of one fleet may have only one certificate in common. */
 export function isSameFleet(ca: string | undefined, otherCa: string | undefined): boolean {
-  const others = decodeBundle(otherCa)
-  return decodeBundle(ca).some((certificate) => others.includes(certificate))
+  return hasCommonCa(decodeBundle(ca), decodeBundle(otherCa))
 }
 
-function decodeBundle(base64 = ''): string[] {
-  return splitPemCertificates(Buffer.from(base64, 'base64').toString())
+function decodeBundle(base64 = ''): string {
+  return Buffer.from(base64, 'base64').toString()
 }
 
 /** Falls back to a server among `hosts`. Rejects, without a write, if the kubeconfig is for another kind of cluster. */

@@ -1,3 +1,5 @@
+import { KEYRING } from '../../../lib/os/installation.ts'
+
 /** RAUC's configuration of a host with two slots, started by GRUB. */
 export interface RaucHost {
   /** The compatible string that releases must match. */
@@ -8,7 +10,6 @@ export interface RaucHost {
 }
 
 export const GRUBENV = '/boot/grubenv'
-export const KEYRING = '/etc/rauc/keyring.pem'
 
 export function systemConf({ compatible, devices, format }: RaucHost): string {
   return `[system]

@@ -1,8 +1,10 @@
 /** Measures the machine's free memory and disk, and derives the MemoryPressure and DiskPressure conditions. */
 
-import { statfs } from 'node:fs/promises'
+import { access, constants, statfs } from 'node:fs/promises'
+import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { PRESSURES, type Pressure } from '../../../crds/machine/machine-pressure.ts'
+import type { MachineWarning } from '../../../crds/machine/machine-warnings.ts'
 import type { NewCondition } from '../../../lib/controller/conditions.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
@@ -10,6 +12,7 @@ import { type Clock, sleep, systemClock } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { openCgroups } from '../../stats/cgroups.ts'
 import type { DockerDirectories } from '../docker-directories.ts'
+import { type FileSystem, findLowDisk } from './low-disk.ts'
 import { findShortages, formatAmount, parseThresholds, type Readings, type Shortage, SIGNALS } from './thresholds.ts'
 
 interface MonitorOptions {
@@ -25,7 +28,8 @@ export interface PressureMonitor extends Runnable {
   /** The conditions that are True. */
   active(): readonly Pressure[]
   conditions(): readonly NewCondition[]
-  /** Calls `onChange` whenever a condition changes, until the returned function is called. */
+  diskWarning(): MachineWarning | undefined
+  /** Calls `onChange` whenever a condition or the warning changes, until the returned function is called. */
   subscribe(onChange: () => void): () => void
   /** Docker is not queried before the first pod; until then its default directory is measured. */
   setDockerDirectories(directories: DockerDirectories): void
@@ -64,14 +68,21 @@ export async function openPressureMonitor(options: MonitorOptions): Promise<Pres
     if (!isDeepStrictEqual(before, conditions())) for (const listener of listeners) listener()
     return shortages
   }
-  await measure()
+  let diskWarning: MachineWarning | undefined
+  const checkDisks = async (): Promise<void> => {
+    const before = diskWarning
+    diskWarning = findLowDisk(await readFileSystems(dataDir, docker), thresholds, before !== undefined)
+    if (!isDeepStrictEqual(before, diskWarning)) for (const listener of listeners) listener()
+  }
+  await Promise.all([measure(), checkDisks()])
   return {
     name: 'pressure',
     start: async (signal) => {
-      while (await sleep(clock, MONITOR_INTERVAL_MS, signal)) await measure()
+      while (await sleep(clock, MONITOR_INTERVAL_MS, signal)) await Promise.all([measure(), checkDisks()])
     },
     measure,
     conditions,
+    diskWarning: () => diskWarning,
     active: () => [...latest.keys()],
     subscribe: (onChange) => {
       listeners.add(onChange)
@@ -99,6 +110,23 @@ export async function readDisk(name: 'nodefs' | 'imagefs', path: string): Promis
     [`${name}.available`]: { available: disk.bavail * disk.bsize, capacity: disk.blocks * disk.bsize },
     [`${name}.inodesFree`]: { available: disk.ffree, capacity: disk.files },
   }
+}
+
+/** Omits those that are missing, unresponsive or read-only. The root of an image-based OS is always full. */
+async function readFileSystems(dataDir: string, docker: DockerDirectories): Promise<FileSystem[]> {
+  const locations: Omit<FileSystem, 'stats'>[] = [
+    { path: dataDir, role: 'nodefs' },
+    { path: docker.data, role: 'imagefs' },
+    { path: docker.images, role: 'imagefs' },
+    { path: join(dataDir, 'agent', 'volumes') },
+    { path: '/' },
+  ]
+  const read = async (location: Omit<FileSystem, 'stats'>): Promise<FileSystem> => {
+    await access(location.path, constants.W_OK)
+    return { ...location, stats: await statfs(location.path) }
+  }
+  const reads = locations.map((location) => withDeadline(undefined, STATFS_MS, () => read(location)).catch(() => []))
+  return (await Promise.all(reads)).flat()
 }
 
 /** A machine that is itself a container is also bound by the limit of its root cgroup. */

@@ -62,11 +62,19 @@ function parseThreshold(entry: string): Threshold {
 
 /** Memory comes first. A file system without a fixed capacity (btrfs has no inode limit) is never short. */
 export function findShortages(thresholds: readonly Threshold[], readings: Readings): Shortage[] {
-  return thresholds.flatMap(({ signal, amount = Number.POSITIVE_INFINITY, fraction }) => {
+  return thresholds.flatMap(({ signal, ...limits }) => {
     const { available = 0, capacity = 0 } = readings[signal] ?? {}
-    const threshold = Math.min(amount, fraction === undefined ? amount : Math.floor(fraction * capacity))
+    const threshold = resolveThreshold(limits, capacity)
     return capacity > 0 && available < threshold ? { signal, available, threshold } : []
   })
+}
+
+/** In bytes or inodes. */
+export function resolveThreshold(
+  { amount = Number.POSITIVE_INFINITY, fraction }: Omit<Threshold, 'signal'>,
+  capacity: number,
+): number {
+  return fraction === undefined ? amount : Math.min(amount, Math.floor(fraction * capacity))
 }
 
 /** Formats bytes or inodes as a quantity, rounded down. */

@@ -1,4 +1,5 @@
 /** Every endpoint enforces client certificate expiry, including on open streams and resumed TLS sessions. */
+
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { Agent, request } from 'node:https'
@@ -7,6 +8,7 @@ import type { TLSSocket } from 'node:tls'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { openTlsFiles } from '../../../api-server/legacy/etcd-v2/tls-files.ts'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { type AgentEndpoint, serveAgent } from '../../../node-agent/server/server.ts'
 import { createMachineStats } from '../../../node-agent/stats/index.ts'
@@ -30,7 +32,12 @@ test.before(async () => {
   const pki = await openPki(dataDir)
   const own = await pki.serverCredentials(['flotilla'])
   const tls = { cert: own.certificate, key: own.key, ca: pki.caCertificate }
-  server = await startTestServer({ dataDir, listen: any, legacyListen: any, etcdV2: { tls } })
+  server = await startTestServer({
+    dataDir,
+    listen: any,
+    legacyListen: any,
+    etcdV2: { tls: await openTlsFiles(async () => tls) },
+  })
   driver = await openFakeDriver()
   await driver.install([{ name: 'a.service', content: '[Service]\nExecStart=/bin/sleep infinity\n' }])
   const load = createMachineStats({ machineName: 'm1', driver, pods: () => [], dataDir: tempDir() })

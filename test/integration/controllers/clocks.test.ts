@@ -1,29 +1,20 @@
 // deadline: 180 s
 /** Servers and agents whose clock is wrong, and is corrected while they run. libfaketime shifts the wall clock. */
-import { readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/index.ts'
 import { runCommand } from '../../support/cli.ts'
+import { fakeClock } from '../../support/fake-clock.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { flotilla, type Product, startFlotilla, startProduct } from '../../support/product.ts'
-import { faketimeLibrary, suiteOf } from '../../support/requirements.ts'
+import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suiteOf('wrong clocks', { needs: ['libfaketime'] })
-
-function fakeClock(initial: string) {
-  const file = join(tempDir(), 'offset')
-  const set = (offset: string) => {
-    writeFileSync(`${file}.new`, offset)
-    renameSync(`${file}.new`, file)
-  }
-  set(initial)
-  const faked = { FAKETIME_TIMESTAMP_FILE: file, FAKETIME_CACHE_DURATION: '1', DONT_FAKE_MONOTONIC: '1' }
-  return { set, env: { ...faked, LD_PRELOAD: faketimeLibrary() ?? '' } }
-}
 
 /** Joins the machine m1, and returns a function that starts its agent. */
 async function joinMachine(server: Product) {

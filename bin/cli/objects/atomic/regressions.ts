@@ -54,7 +54,7 @@ const MAX_REGRESSIONS = 10
 const CAPACITY_REASONS = new Set(['Unschedulable', 'FailedCreate'])
 
 const findingsOf = ({ problems, progressing }: FleetReport): Finding[] => [
-  ...problems.filter((problem) => !isBackupProblem(problem)),
+  ...problems.filter((problem) => !isBackupProblem(problem) && !problem.isAdvanceWarning),
   ...progressing.filter(({ operation }) => operation?.type !== 'VolumeTransfer'),
 ]
 

@@ -1,0 +1,116 @@
+/**
+ * Problems of objects that still work, but will fail unless the operator acts. They do not change an object's health, so
+ * a command that waits for it is unaffected, and another failure of the object does not hide them.
+ */
+import { exceedsRequest } from '../../../controllers/persistent-volumes/matching.ts'
+import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
+import { CA_EXPIRY_ANNOTATION, userOf, userTokenName } from '../../../crds/access/user-token.ts'
+import { Machine, Namespace, PersistentVolumeClaim, Secret, UpdatePolicy } from '../../../crds/index.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import * as network from '../../../crds/kubernetes/network.ts'
+import { isMachineWarning } from '../../../crds/machine/machine-warnings.ts'
+import type { Assessment, Cause, Problem } from '../../../lib/diagnosis/report.ts'
+import type { Ingress } from '../../../lib/ingress/class.ts'
+import { CA_DAYS } from '../../../lib/pki/certificates.ts'
+import { bundleExpiryMs, describeExpiry, KEYRING_WARNING_MS, MAX_WARNING_MS } from '../../../lib/pki/expiry.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import type { PartialObject, View } from '../view.ts'
+import { findExpiringCertificates } from './ingress.ts'
+import { isOfKind, toObjectRef } from './result.ts'
+import { describeExcess } from './volume.ts'
+
+type Warning = Pick<Cause, 'reason' | 'message' | 'machine' | 'since'>
+
+const CA_LIFETIME_MS = CA_DAYS * 86_400_000
+
+export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
+  const objects: PartialObject[] = [
+    ...view.list(Machine),
+    ...view.list(UpdatePolicy),
+    ...(await view.listCandidates<PersistentVolumeClaim>(PersistentVolumeClaim)),
+    ...view.list(network.Ingress),
+    ...listUserTokens(view),
+  ]
+  return objects.flatMap((object) => checkObject(object, view).map((warning) => toProblem(object, warning)))
+}
+
+export function explainAdvanceWarnings(object: PartialObject, assessment: Assessment, view: View): Assessment {
+  // The verdict of a claim already has its warning.
+  const warnings = isOfKind(object, PersistentVolumeClaim) ? [] : checkObject(object, view)
+  if (warnings.length === 0) return assessment
+  const because = [...assessment.because, ...warnings.map(({ reason, message }) => `${reason}: ${message}`)]
+  return { ...assessment, because, tone: assessment.tone === 'bad' ? 'bad' : 'warn' }
+}
+
+function toProblem(subject: PartialObject, warning: Warning): Problem {
+  const object = toObjectRef(subject)
+  const cause = { object, ...warning, inputs: [] }
+  return { object, summary: 'needs attention', cause, affected: 1, isAdvanceWarning: true }
+}
+
+function checkObject(object: PartialObject, view: View): Warning[] {
+  if (isOfKind(object, Machine)) return checkMachine(object as Machine)
+  if (isOfKind(object, UpdatePolicy)) return checkChannelKeyring(object as UpdatePolicy, view.now.getTime())
+  if (isOfKind(object, PersistentVolumeClaim)) return checkClaimSize(object as PersistentVolumeClaim)
+  if (isOfKind(object, network.Ingress)) return checkCertificates(object as Ingress, view)
+  if (isOfKind(object, Secret)) return checkUserKubeconfig(object as ApiObject, view)
+  return []
+}
+
+/** The conditions of a machine that is down are outdated. */
+function checkMachine(machine: Readonly<Machine>): Warning[] {
+  if (!isMachineReady(machine)) return []
+  return (machine.status?.conditions ?? [])
+    .filter(({ type, status }) => status === 'True' && isMachineWarning(type))
+    .map(({ reason, message, lastTransitionTime: since }) => ({
+      reason,
+      message,
+      since,
+      machine: machine.metadata.name,
+    }))
+}
+
+function checkChannelKeyring({ spec }: Readonly<UpdatePolicy>, nowMs: number): Warning[] {
+  const expiryMs = bundleExpiryMs(spec.channel?.keyring ?? '')
+  if (expiryMs - nowMs > KEYRING_WARNING_MS) return []
+  const remedy = 'run "flotilla os build", which renews authority.crt, set the field to it, and publish that release'
+  return [{ reason: 'KeyringExpiring', message: `spec.channel.keyring ${describeExpiry(expiryMs, nowMs)}; ${remedy}` }]
+}
+
+function checkClaimSize(claim: Readonly<PersistentVolumeClaim>): Warning[] {
+  return exceedsRequest(claim) ? [{ reason: 'RequestExceeded', message: `it ${describeExcess(claim)}` }] : []
+}
+
+function checkCertificates(ingress: Ingress, view: View): Warning[] {
+  const expiries = findExpiringCertificates(ingress, view).flatMap(({ isDue, message }) => (isDue ? message : []))
+  if (expiries.length === 0) return []
+  return [
+    { reason: 'CertificateExpiring', message: `${expiries.join('; ')}; Flotilla does not renew it, so replace it` },
+  ]
+}
+
+function listUserTokens(view: View): ApiObject[] {
+  return view
+    .listHandles(Secret, TOKEN_NAMESPACE)
+    .filter(({ name }) => name.startsWith(userTokenName('')))
+    .flatMap(({ name }) => view.get(Secret, TOKEN_NAMESPACE, name) ?? [])
+}
+
+/** A user's kubeconfig has a copy of the CA certificate, which no renewal reaches. */
+function checkUserKubeconfig(secret: ApiObject, view: View): Warning[] {
+  const user = userOf(secret)
+  if (user === undefined) return []
+  const nowMs = view.now.getTime()
+  const recorded = secret.metadata.annotations?.[CA_EXPIRY_ANNOTATION]
+  const expiryMs = recorded ? Date.parse(recorded) : estimateFirstCaExpiryMs(view)
+  if (Number.isNaN(expiryMs) || expiryMs - nowMs > MAX_WARNING_MS) return []
+  const remedy = `issue a new one with "flotilla user remove ${user}" and "flotilla user create ${user} --role ROLE"`
+  const message = `the CA certificate in the kubeconfig of user ${user} ${describeExpiry(expiryMs, nowMs)}; ${remedy}`
+  return [{ reason: expiryMs > nowMs ? 'KubeconfigExpiring' : 'KubeconfigExpired', message }]
+}
+
+/** For users that a release up to 0.3.0 created. The first CA is as old as the system namespace. NaN if that is hidden. */
+function estimateFirstCaExpiryMs(view: View): number {
+  const namespace = view.get(Namespace, undefined, TOKEN_NAMESPACE)
+  return Date.parse(namespace?.metadata.creationTimestamp ?? '') + CA_LIFETIME_MS
+}

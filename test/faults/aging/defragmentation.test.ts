@@ -1,0 +1,59 @@
+// deadline: 300 s
+/** Three managed etcd members near their quota, while clients write. */
+import * as assert from 'uvu/assert'
+import { ConfigMap } from '../../../crds/index.ts'
+import { runCommand } from '../../support/cli.ts'
+import { joinArguments, restartFromDataDir, startFirst, startWriters } from '../../support/managed-etcd.ts'
+import { type Product, startProduct } from '../../support/product.ts'
+import { startReceiver } from '../../support/receiver.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+
+const test = suiteOf('automatic defragmentation', { needs: ['etcd'] })
+
+const FLAGS = ['--etcd-quota-bytes', String(32 * 2 ** 20), '--log-level', 'info']
+const IN = { namespace: 'default' }
+const PATIENCE = { timeoutMs: 90_000 }
+
+function listPauses({ process }: Product): { startMs: number; endMs: number }[] {
+  return process.lines
+    .filter((line) => line.includes('etcd maintenance finished'))
+    .map((line) => JSON.parse(line) as { time: string; durationMs: number })
+    .map(({ time, durationMs }) => ({
+      startMs: new Date(time).getTime() - durationMs,
+      endMs: new Date(time).getTime(),
+    }))
+}
+
+test('a filling store is announced, and is defragmented one member at a time once all are healthy', async () => {
+  await using receiver = await startReceiver()
+  await using first = await startFirst(FLAGS)
+  await using second = await startProduct([...joinArguments(first.kubeconfig), ...FLAGS])
+  await using third = await startProduct([...joinArguments(first.kubeconfig), ...FLAGS])
+  await receiver.addTo(first, 'owner', '--after', '1s')
+  const names = Array.from({ length: 240 }, (_, index) => `big-${index}`)
+  for (const name of names)
+    await first.admin.create(ConfigMap, { metadata: { name }, data: { text: 'x'.repeat(100_000) } }, IN)
+  const isAnnounced = () => receiver.messages().some(({ text }) => text.includes('of its quota of 32 MiB'))
+  await until(isAnnounced, { what: 'the warning', ...PATIENCE })
+
+  await third.stop()
+  for (const name of names) await first.admin.delete(ConfigMap, name, IN)
+  for (const { process } of [first, second])
+    await process.waitForLine(/unreachable.*maintenance is postponed/, PATIENCE)
+  assert.equal([first, second].flatMap(listPauses), [])
+
+  await using restarted = await restartFromDataDir(third.dataDir, FLAGS)
+  const servers = [first, second, restarted]
+  const writers = startWriters(servers.map(({ admin }) => admin))
+  const finished = servers.map(({ process }) => process.waitForLine(/etcd maintenance finished/, PATIENCE))
+  await Promise.all(finished).finally(writers.stop)
+  console.log(`${writers.acknowledged} writes; the longest gap was ${writers.takeLongestGapMs()} ms`)
+  for (const { admin } of servers) await writers.check(admin)
+  const pauses = servers.flatMap(listPauses).sort((a, b) => a.startMs - b.startMs)
+  assert.ok(pauses.every(({ startMs }, index) => startMs >= (pauses[index - 1]?.endMs ?? 0)))
+  const hasRoom = async () => (await runCommand(['why', 'controlplane/store'], first)).stdout.includes('is available')
+  await until(hasRoom, { what: 'the warning to end', ...PATIENCE })
+})
+
+test.run()
