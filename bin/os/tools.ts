@@ -1,7 +1,8 @@
 /** Finds and runs the external programs of the `os` commands. */
 import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
-import { run, toolEnv } from '../../lib/os/command.ts'
+import { run, userToolEnv } from '../../lib/os/command.ts'
+import { installAdvice } from '../../lib/os/install-advice.ts'
 import type { CommandContext } from '../cli/client/session.ts'
 
 export const DEBIAN_KEYRING = '/usr/share/keyrings/debian-archive-keyring.gpg'
@@ -37,7 +38,7 @@ const DISK_FULL = /No space left on device|Disk quota exceeded|Disk full|enough 
 /** The caller's settings that matter to the tools. The system directories hold sfdisk and mke2fs. */
 export function environmentOf({ env }: Pick<ToolContext, 'env'>): NodeJS.ProcessEnv {
   const proxies = Object.entries(env).filter(([name]) => /^(?:https?|no)_proxy$/i.test(name))
-  return { ...toolEnv, ...Object.fromEntries(proxies), PATH: [env.PATH, toolEnv.PATH].filter(Boolean).join(delimiter) }
+  return { ...userToolEnv(env), ...Object.fromEntries(proxies) }
 }
 
 /** Throws one error that names every missing tool. */
@@ -48,7 +49,7 @@ export function requireTools(tools: readonly Tool[], context: Pick<ToolContext, 
   )
   if (missing.length === 0) return
   const packages = [...new Set(missing.map((tool) => PACKAGES[tool]))]
-  throw new Error(`cannot find ${missing.join(', ')}; run: sudo apt install ${packages.join(' ')}`)
+  throw new Error(`cannot find ${missing.join(', ')}; ${installAdvice(packages.join(' '))}`)
 }
 
 export class ToolError extends Error {

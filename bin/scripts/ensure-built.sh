@@ -25,9 +25,9 @@ check_node() {
 
 if installed && built "$@"; then exit 0; fi
 
-# The lock keeps concurrent invocations from repeating the work.
+# The lock keeps concurrent invocations from repeating the work. macOS has no flock.
 exec 9<bin/scripts/ensure-built.sh
-flock 9
+if command -v flock >/dev/null; then flock 9; fi
 
 # A symlinked node_modules belongs to another checkout, and npm ci would delete its contents.
 if ! installed && [[ ! -L node_modules ]]; then

@@ -22,6 +22,15 @@ example:
 USAGE
 }
 
+if [[ $(uname -s) != Linux ]] || ! command -v dpkg-deb >/dev/null; then
+  cat >&2 <<'ERROR'
+error: building the package requires Linux with dpkg, because it embeds this host's Node.js.
+Run "npm run package" in a clone on a Debian or Ubuntu host or container that has the architecture of your hosts.
+Then copy the .deb file to dist/package here, or pass it with --package.
+ERROR
+  exit 1
+fi
+
 node=${PACKAGE_NODE:-node} arch=$(dpkg --print-architecture)
 options=$(getopt -n error -o h -l arch:,node:,help -- "$@") && eval "set -- $options" || set -- invalid
 while [[ $* != -- ]]; do

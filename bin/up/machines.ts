@@ -18,6 +18,7 @@ import { Machine } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { connect } from '../../lib/client/client.ts'
 import { renderKubeconfig } from '../../lib/client/kubeconfig.ts'
+import { installAdvice } from '../../lib/os/install-advice.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
@@ -106,7 +107,7 @@ const HIDE_HOST_ETCD = generatorFile('flotilla-lab-etcd', ['etcd.service'], 'nor
 /** A notice for `up` to print; undefined if machines can run pods. */
 export const WITHOUT_DOCKER =
   DOCKERD === undefined
-    ? 'Machines cannot run pods: Docker is not installed on this host (apt install docker.io).'
+    ? `Machines cannot run pods: Docker is not installed on this host; ${installAdvice('docker.io')}.`
     : undefined
 
 function dockerUnits(): MachineUnit[] {

@@ -1,6 +1,7 @@
 /** RAUC configuration for the A/B slots of an isolated machine. */
 
 import { run } from '../../lib/os/command.ts'
+import { installAdvice } from '../../lib/os/install-advice.ts'
 import { KEYRING } from '../../lib/os/installation.ts'
 import { type CreateOptions, findMissingCommands } from '../lab/index.ts'
 import { bootUnits } from '../os/host/boot-units.ts'
@@ -28,7 +29,7 @@ export async function findUnmetSlotRequirement(): Promise<string | undefined> {
   const warningPrefix = 'Machines have no A/B slots for OS updates'
   const absent = await findMissingCommands(TOOLS)
   if (absent.length > 0)
-    return `${warningPrefix}: ${absent.join(', ')} not installed on this host (apt install ${PACKAGES}).`
+    return `${warningPrefix}: ${absent.join(', ')} not installed on this host; ${installAdvice(PACKAGES)}.`
   const { code } = await run('losetup', ['--find'])
   return code === 0 ? undefined : `${warningPrefix}: no free loop device.`
 }

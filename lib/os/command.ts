@@ -41,6 +41,11 @@ const SYSTEM_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 /** A minimal environment that inherits nothing from the caller. */
 export const toolEnv: NodeJS.ProcessEnv = { PATH: SYSTEM_PATH, LANG: 'C.UTF-8' }
 
+/** For commands on a workstation, where programs may be anywhere on the user's PATH, as with Homebrew or Nix. */
+export function userToolEnv({ PATH }: NodeJS.ProcessEnv = process.env): NodeJS.ProcessEnv {
+  return { ...toolEnv, PATH: PATH ? `${PATH}:${SYSTEM_PATH}` : SYSTEM_PATH }
+}
+
 /**
  * Resolves with any exit status. Rejects if the command cannot start, times out, exceeds the output limit or is
  * aborted; its process group is then killed.

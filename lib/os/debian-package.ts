@@ -4,7 +4,7 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, relative, resolve } from 'node:path'
 import { errorMessage } from '../util/errors.ts'
-import { run } from './command.ts'
+import { isProgramMissing, run, userToolEnv } from './command.ts'
 
 export interface DebianPackage {
   readonly path: string
@@ -29,6 +29,7 @@ const AR_HEADER_BYTES = 60
 const UNPACK_TIMEOUT_MS = 120_000
 /** Leaves out /usr/share/doc, which minimal systems do not install. */
 const BUILD_FILES = /^(?:usr\/lib\/|DEBIAN\/(?:pre|post)(?:inst|rm)$)/
+const NO_DPKG = 'dpkg-deb is not on your PATH; install dpkg (on macOS: brew install dpkg)'
 const NEXT = 'copy it again, or build it with "npm run package"'
 
 /** Rejects if the file is missing, truncated, corrupt or not a package of Flotilla. */
@@ -59,12 +60,12 @@ export async function readPackage(file: string, signal: AbortSignal): Promise<De
 }
 
 async function runDpkgDeb(file: string, args: readonly string[], signal: AbortSignal): Promise<string> {
-  const { code, stdout, stderr } = await run('dpkg-deb', args, { signal, timeoutMs: UNPACK_TIMEOUT_MS }).catch(
-    (cause) => {
-      signal.throwIfAborted()
-      throw new Error(`cannot read ${file}: ${errorMessage(cause)}; this command requires dpkg`, { cause })
-    },
-  )
+  const options = { signal, env: userToolEnv(), timeoutMs: UNPACK_TIMEOUT_MS }
+  const { code, stdout, stderr } = await run('dpkg-deb', args, options).catch((cause) => {
+    signal.throwIfAborted()
+    const reason = isProgramMissing(cause) ? NO_DPKG : errorMessage(cause)
+    throw new Error(`cannot read ${file}: ${reason}`, { cause })
+  })
   if (code === 0) return stdout
   if (stderr.includes('No space left'))
     throw new Error(`cannot unpack ${file}: ${tmpdir()} is full; set TMPDIR to another directory`)

@@ -14,7 +14,7 @@ import {
 import { Secret } from '../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../client/api-error.ts'
 import type { ApiReader } from '../client/client.ts'
-import { toolEnv } from '../os/command.ts'
+import { userToolEnv } from '../os/command.ts'
 import { errorMessage } from '../util/errors.ts'
 
 export const S3_VARIABLES = [
@@ -124,7 +124,7 @@ export async function prepareInvocation(
 ): Promise<{ env: NodeJS.ProcessEnv; options: string[] }> {
   checkRepository(repository)
   const { url, credentials } = repository
-  const env: NodeJS.ProcessEnv = { ...toolEnv, PATH: `${process.env.PATH ?? '/usr/bin'}:${toolEnv.PATH}` }
+  const env = userToolEnv()
   for (const name of [...CREDENTIAL_VARIABLES, 'RESTIC_PASSWORD'] as const) env[name] = credentials[name]
   for (const name of CREDENTIAL_FILES)
     if (credentials[name]) await writeFile(join(directory, name), `${credentials[name].trim()}\n`, { mode: 0o600 })

@@ -15,6 +15,7 @@ import { retry } from '../async/retry.ts'
 import { waitFor } from '../async/wait-for.ts'
 import { runOrThrow } from '../os/command.ts'
 import { readTextOrEmpty } from '../os/files.ts'
+import { installAdvice } from '../os/install-advice.ts'
 import { tryKill } from '../os/signals.ts'
 import { prepareInvocation, READ_ONLY, type Repository, redact } from './repository.ts'
 
@@ -50,7 +51,7 @@ const STALE_LISTING =
   /Load\(<(?:lock|snapshot)\/.{0,40} returned error, retrying.{0,300}(?:does not exist|no such file)/
 const CHECK_ACCESS = 'check the URL, the credentials and the network'
 const FAILURES: readonly (readonly [reason: string, pattern: RegExp, advice: string])[] = [
-  ['NotInstalled', /failed to execute restic/, 'restic is not installed; run "apt install restic"'],
+  ['NotInstalled', /failed to execute restic/, `restic is not installed; ${installAdvice('restic')}`],
   ['WrongKey', /wrong password/, 'the repository was created with another key; use that key, or another location'],
   [
     'Locked',

@@ -5,8 +5,9 @@ import { chmod, mkdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { basename, join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { isOlder } from '../../../crds/update-policy/release.ts'
-import { run } from '../../../lib/os/command.ts'
+import { run, userToolEnv } from '../../../lib/os/command.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
+import { installAdvice } from '../../../lib/os/install-advice.ts'
 import { readCertificate, readPair } from '../../../lib/pki/certificates.ts'
 import { type ChannelIndex, type ChannelRelease, signIndex, verifyIndex } from '../../../lib/update/channel-index.ts'
 
@@ -57,9 +58,10 @@ async function describeBundle({ bundle, keysDirectory, signal }: PublishOptions)
   const found = await stat(bundle).catch(() => undefined)
   if (!found?.isFile()) throw new Error(`${bundle} is not a file; pass the .raucb file that "flotilla os build" wrote`)
   const args = ['info', '--output-format=json', `--keyring=${resolve(keysDirectory, 'authority.crt')}`, resolve(bundle)]
-  const { code, stdout, stderr } = await run('rauc', args, { signal, timeoutMs: VERIFY_TIMEOUT_MS }).catch((cause) => {
+  const options = { signal, env: userToolEnv(), timeoutMs: VERIFY_TIMEOUT_MS }
+  const { code, stdout, stderr } = await run('rauc', args, options).catch((cause) => {
     signal.throwIfAborted()
-    throw new Error('cannot run rauc; install it with "apt install rauc squashfs-tools"', { cause })
+    throw new Error(`cannot run rauc; ${installAdvice('rauc squashfs-tools')}`, { cause })
   })
   if (code !== 0) {
     const reason = stderr.trim().split('\n').at(-1)

@@ -6,6 +6,7 @@ import { existsSync } from 'node:fs'
 import { access, constants, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { waitFor } from '../../../lib/async/wait-for.ts'
+import { installAdvice } from '../../../lib/os/install-advice.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { step } from '../../cli/terminal/progress.ts'
 import type { DiskImage } from '../inputs.ts'
@@ -62,7 +63,7 @@ export function hardwareArguments({ accelerator, cpus, memory, consoleFile, disk
 /** The firmware's variables are not saved; it finds GRUB at the default path. */
 export function uefiArguments(): string[] {
   const code = FIRMWARE.find(existsSync)
-  if (code === undefined) throw new Error('cannot find the UEFI firmware; run: sudo apt install ovmf')
+  if (code === undefined) throw new Error(`cannot find the UEFI firmware; ${installAdvice('ovmf')}`)
   const flash = (file: string, option: string) => ['-drive', `if=pflash,format=raw,file=${file},${option}`]
   return [...flash(code, 'readonly=on'), ...flash(code.replace('CODE', 'VARS'), 'snapshot=on')]
 }

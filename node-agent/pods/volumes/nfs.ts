@@ -2,6 +2,7 @@
 import { mkdir, readFile } from 'node:fs/promises'
 import { isIPv6 } from 'node:net'
 import { run } from '../../../lib/os/command.ts'
+import { installAdvice } from '../../../lib/os/install-advice.ts'
 import { shimOf, stagingPath } from './sub-path.ts'
 
 export interface NfsExport {
@@ -31,7 +32,7 @@ export async function mountNfs(source: NfsExport, { uid, volumeName, sandboxPid 
   await mkdir(target, { recursive: true })
   const command = ['mount.nfs', ...nfsArguments(source, target)]
   const { code, stderr } = await run('nsenter', [`--mount=/proc/${shim}/ns/mnt`, '--', ...command], MOUNT)
-  if (code === NOT_FOUND) throw new Error('this machine has no NFS client; run "apt install nfs-common" on it')
+  if (code === NOT_FOUND) throw new Error(`this machine has no NFS client; ${installAdvice('nfs-common')} on it`)
   if (code !== 0) throw new Error(`cannot mount ${source.server}:${source.path}: ${stderr.trim()}`)
   return target
 }

@@ -13,6 +13,7 @@ import { collectRelayedBuffers } from '../../../lib/http/relayed-buffers.ts'
 import { splice } from '../../../lib/http/splice.ts'
 import { toolEnv } from '../../../lib/os/command.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
+import { installAdvice } from '../../../lib/os/install-advice.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { encodePaths, type TreePath } from './file-queries.ts'
 
@@ -31,7 +32,7 @@ interface TreeOptions extends PullOptions {
 
 type Daemon = ChildProcessByStdio<Writable, Readable, null>
 
-export const NOT_INSTALLED = 'rsync is not installed; run: apt install rsync'
+export const NOT_INSTALLED = `rsync is not installed; ${installAdvice('rsync')}`
 export const DISK_FULL = 'the disk is full; free space there, or choose another machine'
 /** rsync is silent while it computes the checksum of a large file. TCP keepalive detects a dead peer much sooner. */
 const IDLE_TIMEOUT = '--timeout=3600'
