@@ -66,3 +66,13 @@ export function contains(outer: Ipv4Range, { first, length }: Ipv4Range): boolea
 export function overlap(one: Ipv4Range, other: Ipv4Range): boolean {
   return contains(one, other) || contains(other, one)
 }
+
+/** Private, carrier-grade NAT (which VPNs use), loopback and link-local addresses. */
+const NOT_PUBLIC = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', '127.0.0.0/8', '169.254.0.0/16']
+
+/** False also if the text is not an IPv4 address. */
+export function isPublicAddress(address: string): boolean {
+  const first = parseAddress(address)
+  const ranges = NOT_PUBLIC.flatMap((text) => parseRange(text) ?? [])
+  return first !== undefined && !ranges.some((range) => contains(range, { first, length: 32 }))
+}

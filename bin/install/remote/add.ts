@@ -43,7 +43,9 @@ export async function addMachines(
   await using login = await openLoginContext(targets, options, command, io)
   const serverCount = options.server ? specs.length : 0
   const context: SetupContext = { ...login, ...inputs, specs, serverCount, newFleet: { backend: 'vxlan' } }
-  const failed = listFailed(specs, await addHosts(await surveyHosts(context), context))
+  const survey = await surveyHosts(context)
+  if (options.dryRun) return command.print('the checks found no error; no host was changed')
+  const failed = listFailed(specs, await addHosts(survey, context))
   if (failed.length > 0) throw new Error(`not added: ${failed.join(', ')}; ${RETRY_HINT}`)
   await command.print(`ready: kubeconfig ${context.kubeconfig}`)
 }

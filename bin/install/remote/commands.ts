@@ -1,8 +1,9 @@
 /** `flotilla machine add`. */
-import type { Command } from 'commander'
+import { type Command, InvalidArgumentError } from 'commander'
 import { runLocalCommand, withExamples, withKubeconfig } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 import { parseAdvertiseHost } from '../../daemons/server-flags.ts'
+import { IGNORABLE_CHECKS } from './checks/finding.ts'
 
 const repeatable = (value: string, previous: readonly string[] = []) => [...previous, value]
 
@@ -20,6 +21,12 @@ export function addMachineAddCommand(machine: Command, io: Io): void {
     .option('-o, --ssh-option <option>', 'an option for ssh, such as IdentityFile=key; repeatable', repeatable)
     .option('--sudo-password-file <file>', 'file whose first line is the sudo password (default: prompt)')
     .option('--lock-timeout <duration>', 'how long to wait for another package manager on a host', '5m')
+    .option('--dry-run', 'only check the hosts')
+    .option(
+      '--ignore-checks <names>',
+      `treat the errors of these checks as warnings: ${IGNORABLE_CHECKS.join()}`,
+      parseCheckNames,
+    )
     .action((hosts, options) =>
       runLocalCommand(io, async (context) => (await import('./add.ts')).addMachines(hosts, options, context, io)),
     )
@@ -28,4 +35,10 @@ export function addMachineAddCommand(machine: Command, io: Io): void {
     'flotilla machine add web-1 admin@web-2 --package flotilla_0.3.0_amd64.deb',
     'flotilla machine add web-3 -o ProxyJump=bastion -o StrictHostKeyChecking=accept-new',
   ])
+}
+
+function parseCheckNames(text: string, previous: readonly string[] = []): string[] {
+  const names = text.split(',')
+  if (names.every((name) => IGNORABLE_CHECKS.some((known) => known === name))) return [...previous, ...names]
+  throw new InvalidArgumentError(`Expected some of ${IGNORABLE_CHECKS.join()}.`)
 }

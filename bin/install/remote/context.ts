@@ -26,6 +26,8 @@ export interface SetupOptions extends KubeconfigChoice, SshOptions {
   readonly package?: readonly string[]
   readonly advertiseHost?: string
   readonly lockTimeout: string
+  readonly ignoreChecks?: readonly string[]
+  readonly dryRun?: true
 }
 
 /** The settings of the fleet that is created if there is none. */
@@ -50,18 +52,21 @@ export interface SetupInputs {
   readonly kubeconfig: string
   readonly packages: readonly DebianPackage[]
   readonly lockTimeoutMs: number
+  /** The errors of these checks become warnings. */
+  readonly ignoredChecks: readonly string[]
 }
 
 export type SetupContext = LoginContext & SetupRequest & SetupInputs
 
 export const RETRY_HINT = 'fix the cause and run the command again'
-const CONCURRENT_HOSTS = 10
+export const CONCURRENT_HOSTS = 10
 
 /** Validates the local inputs before any host is contacted. */
 export async function readSetupInputs(options: SetupOptions, { env, signal }: CommandContext): Promise<SetupInputs> {
   return {
     advertiseHost: options.advertiseHost,
     lockTimeoutMs: parseDurationMs(options.lockTimeout),
+    ignoredChecks: options.ignoreChecks ?? [],
     packages: await readPackages(options.package, signal),
     kubeconfig: await prepareKubeconfigPath(options, env),
   }

@@ -1,7 +1,7 @@
 /** Logs in to a host and finds out how to become root on it. */
 import type { Prompts } from './prompts.ts'
 import { loadScript, parseFields } from './scripts.ts'
-import { runScript, type SshContext, type Sudo } from './ssh.ts'
+import { runScript, type SshContext, type Sudo, startScript, type WaitingScript } from './ssh.ts'
 import { LoginError } from './ssh-errors.ts'
 
 export interface LoginContext extends SshContext {
@@ -15,13 +15,20 @@ export interface Connection {
   readonly address: string
   /** Runs a script as root, with `input` as its standard input. Resolves with stdout. */
   run(script: string, input?: string | Buffer): Promise<string>
+  /** Starts a script as root that keeps running until it is stopped. */
+  start(script: string): Promise<WaitingScript>
 }
 
 /** Prompts if necessary. Later scripts share the connection, so they need no prompts. */
 export async function logIn(target: string, context: LoginContext): Promise<Connection> {
   const { access, address = '' } = parseFields(await probe(target, context))
   const sudo = await prepareSudo(access, target, context)
-  return { target, address, run: (script, input) => runScript(context, target, script, { input, sudo }) }
+  return {
+    target,
+    address,
+    run: (script, input) => runScript(context, target, script, { input, sudo }),
+    start: (script) => startScript(context, target, script, sudo),
+  }
 }
 
 /** Tries without the terminal first, because only one host at a time can use it. */

@@ -9,13 +9,23 @@ type ScriptName =
   | 'check-password'
   | 'installed-build'
   | 'inspect'
+  | 'facts'
+  | 'firewalls'
   | 'install-packages'
   | 'check-machine'
 
 /** The text of a script in manifests/install/remote, with `args` as its positional parameters. */
 export function loadScript(name: ScriptName, args: readonly string[] = []): string {
-  const text = readFileSync(join(installationRoot(), 'manifests/install/remote', `${name}.sh`), 'utf8')
-  return `${shellCommand(['set', '--', ...args])}\n${text}`
+  return `${shellCommand(['set', '--', ...args])}\n${readProgram(`${name}.sh`)}`
+}
+
+/** A line that runs an operation of network.pl. */
+export function networkCommand(operation: 'sockets' | 'source' | 'answer' | 'send', ...args: string[]): string {
+  return `${shellCommand(['perl', '-e', readProgram('network.pl'), operation, ...args])}\n`
+}
+
+function readProgram(file: string): string {
+  return readFileSync(join(installationRoot(), 'manifests/install/remote', file), 'utf8')
 }
 
 /** Quotes each word, so that the shell passes it on unchanged. */
@@ -32,4 +42,10 @@ export function exclusiveCommand(words: readonly string[]): string {
 export function parseFields(output: string): Partial<Record<string, string>> {
   const matches = [...output.matchAll(/^(\w+)=(.+)$/gm)]
   return Object.fromEntries(matches.map(([, name, value]) => [name, value]))
+}
+
+/** All values of a name that a script prints repeatedly. */
+export function parseList(output: string, name: string): string[] {
+  const prefix = `${name}=`
+  return output.split('\n').flatMap((line) => (line.startsWith(prefix) ? line.slice(prefix.length) : []))
 }

@@ -59,7 +59,9 @@ export function toLoginError(output: string): LoginError {
     const match = pattern.exec(output)
     if (match) return new LoginError(describe(match[0]), needsTerminal)
   }
-  return new LoginError(`cannot run commands over SSH: ${lastLines(output)}`)
+  const cause =
+    lastLines(output) || "the session ended without output; check the user's login shell and any forced command"
+  return new LoginError(`cannot run commands over SSH: ${cause}`)
 }
 
 /** For a script that started and then failed. */

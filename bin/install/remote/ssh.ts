@@ -6,6 +6,7 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
 import { run } from '../../../lib/os/command.ts'
+import { installAdvice } from '../../../lib/os/install-advice.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { printable } from '../../cli/terminal/output.ts'
@@ -31,10 +32,20 @@ interface ScriptOptions {
   readonly sudo?: Sudo | undefined
   /** Lets ssh prompt on the terminal. */
   readonly isInteractive?: boolean
+  /** Keeps standard input open, and is called with the output so far when the script prints `WAIT_MARKER`. */
+  readonly onWaiting?: (output: string, closeInput: () => void) => void
+}
+
+/** A script that runs until its standard input closes, so that it cannot outlive the connection. */
+export interface WaitingScript {
+  readonly output: string
+  /** Resolves when the script has exited. Never rejects. */
+  stop(): Promise<void>
 }
 
 /** prelude.sh prints this on both streams before the script starts. */
 const START_MARKER = 'flotilla-script-started\n'
+const WAIT_MARKER = 'flotilla-script-waiting'
 /** Begins the lines that `progress` in prelude.sh prints. */
 const PROGRESS_PREFIX = 'progress: '
 const TIMEOUT_MS = 3_600_000
@@ -51,7 +62,7 @@ export async function runScript(
   context: SshContext,
   target: string,
   body: string,
-  { input = '', sudo, isInteractive = false }: ScriptOptions = {},
+  { input = '', sudo, isInteractive = false, onWaiting }: ScriptOptions = {},
 ): Promise<string> {
   const { env, signal, note } = context
   signal.throwIfAborted()
@@ -63,19 +74,41 @@ export async function runScript(
   // A jump host ignores BatchMode, but a detached process has no terminal to prompt on.
   const child = spawn('ssh', args, { env, detached: !isInteractive })
   const showProgress = (text: string): void => note(`${target}: ${printable(text)}`)
-  const stdout = collectOutput(child.stdout, showProgress)
+  const stdout = collectOutput(child.stdout, showProgress, (text) => onWaiting?.(text, () => child.stdin.end()))
   const stderr = collectOutput(child.stderr, showProgress)
 
   child.stdin.on('error', () => undefined) // EPIPE: the exit status reports the cause
   if (sudo?.password !== undefined) child.stdin.write(`${sudo.password}\n`)
   child.stdin.write(script)
-  child.stdin.end(input)
+  if (onWaiting === undefined) child.stdin.end(input)
   const code = await waitForExit(child, signal)
 
   const scriptOutput = afterStartMarker(stdout.text)
   if (scriptOutput === undefined) throw toLoginError(stdout.text + stderr.text)
   if (code !== 0) throw toScriptError(code, afterStartMarker(stderr.text) || scriptOutput)
   return scriptOutput
+}
+
+/** Resolves when the script has printed `WAIT_MARKER`. */
+export function startScript(
+  context: SshContext,
+  target: string,
+  body: string,
+  sudo: Sudo | undefined,
+): Promise<WaitingScript> {
+  return new Promise((resolve, reject) => {
+    const onWaiting = (output: string, closeInput: () => void): void => {
+      const stop = (): Promise<void> => {
+        closeInput()
+        return exited
+      }
+      resolve({ output, stop })
+    }
+    const exited = runScript(context, target, body, { sudo, onWaiting }).then(
+      () => reject(new Error('the script exited early')),
+      reject,
+    )
+  })
 }
 
 /** The name or address that ssh connects to, after it has applied the user's configuration. */
@@ -103,10 +136,15 @@ function remoteCommand(scriptBytes: number, sudo: Sudo | undefined): string {
 }
 
 /** Passes progress lines to `onProgress`, and appends the others to `text`. */
-function collectOutput(stream: Readable, onProgress: (text: string) => void): { readonly text: string } {
+function collectOutput(
+  stream: Readable,
+  onProgress: (text: string) => void,
+  onWaiting?: (text: string) => void,
+): { readonly text: string } {
   const output = { text: '' }
   createInterface(stream).on('line', (line) => {
     if (line.startsWith(PROGRESS_PREFIX)) onProgress(line.slice(PROGRESS_PREFIX.length))
+    else if (line === WAIT_MARKER) onWaiting?.(output.text)
     else if (output.text.length < MAX_OUTPUT_LENGTH) output.text += `${line}\n`
   })
   return output
@@ -119,7 +157,7 @@ async function waitForExit(child: ChildProcess, signal: AbortSignal): Promise<nu
   } catch (error) {
     child.kill()
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
-    throw new Error('ssh is not installed here: apt install openssh-client')
+    throw new Error(`ssh is not on your PATH; ${installAdvice('openssh-client')}`)
   }
 }
 

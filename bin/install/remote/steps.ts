@@ -49,7 +49,7 @@ export async function installFirstServer(
 }
 
 /** The server advertises the address at which SSH reached it, and the hosts that join follow it to that network. */
-function defaultAdvertiseHost({ address }: Host): string | undefined {
+export function defaultAdvertiseHost({ address }: Host): string | undefined {
   return isIPv4(address) && !address.startsWith('127.') ? address : undefined
 }
 

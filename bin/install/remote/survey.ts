@@ -1,6 +1,7 @@
 /** The phases that change no host: inspects all hosts, decides what each becomes, and checks them. */
 import type { DebianPackage } from '../../../lib/os/debian-package.ts'
 import { machineNameOfHost } from '../../daemons/machine-name.ts'
+import { checkHosts } from './checks/index.ts'
 import { listFailed, RETRY_HINT, runPhase, type SetupContext } from './context.ts'
 import { type Fleet, findFleet, isSameFleet } from './fleet.ts'
 import { type Host, inspectHost } from './host.ts'
@@ -35,11 +36,7 @@ export async function surveyHosts(context: SetupContext): Promise<Survey> {
   if (fleet) context.note(`using the fleet in ${context.kubeconfig}`)
 
   const candidates = await runPhase(inspected, context, async (host) => planHost(host, fleet, context))
-  const checked = await runPhase(candidates, context, async (candidate) => {
-    assertUniqueName(candidate, candidates)
-    return candidate
-  })
-  const failed = listFailed(context.specs, checked)
+  const failed = [...listFailed(context.specs, candidates), ...(await checkHosts({ candidates, fleet }, context))]
   if (failed.length > 0) throw new Error(`no host was changed, because of ${failed.join(', ')}; ${RETRY_HINT}`)
   return { candidates, fleet }
 }
@@ -56,10 +53,4 @@ function planHost(inspected: InspectedHost, fleet: Fleet | undefined, context: S
   const createsFleet = fleet === undefined && position === 0
   const becomesServer = !host.isServer && (createsFleet || position < context.serverCount)
   return { ...inspected, name, becomesServer, deb: choosePackage(host, context.packages, fleet?.version) }
-}
-
-function assertUniqueName(candidate: Candidate, candidates: readonly Candidate[]): void {
-  const owner = candidates.find(({ name }) => name === candidate.name) ?? candidate
-  if (owner !== candidate && candidate.host.machineName === undefined)
-    throw new Error(`${owner.target} has the same name: list this host as ${candidate.target},name=NAME`)
 }

@@ -15,7 +15,7 @@ dpkg-query --status flotilla | sed -n '/^Status: [a-z]* ok installed$/,$s/^Versi
 echo "build=$(installed_build)"
 
 admin_kubeconfig=/dev/null
-if systemctl --quiet is-enabled flotilla-server; then
+if systemctl --quiet is-enabled flotilla-server && [ ! -e /var/lib/flotilla/etcd/removed ]; then
   echo isServer=yes
   if [ -e "$1" ]; then
     echo hasAdminKubeconfig=yes

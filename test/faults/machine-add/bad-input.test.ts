@@ -116,19 +116,39 @@ test('a kubeconfig that is not for a fleet is left unchanged', async () => {
   assert.is(await traces('a'), '')
 })
 
-step('Ctrl-C during the installation, a full disk and a held dpkg lock affect only their hosts', async () => {
-  await add('root@a', 130, [/interrupted: run the same command again/], [[/running apt/, CTRL_C]])
+test('a sudo that discards the input after the password is named as the cause', async () => {
+  await hosts.on('b', `printf '#!/bin/sh\\nsed -n 1p | /usr/bin/sudo "$@"' | install /dev/stdin /usr/sbin/sudo`)
+  try {
+    await fails(
+      `admin@b --sudo-password-file <(echo '${PASSWORD}')`,
+      /^admin@b: error: its sudo .* discards the input/m,
+    )
+  } finally {
+    await hosts.on('b', 'rm /usr/sbin/sudo')
+  }
+})
+
+test('one full disk leaves all hosts unchanged', async () => {
   await hosts.on('b', 'mount -t tmpfs -o size=8m tmpfs /var/tmp')
+  try {
+    await fails('root@a root@b', /^root@b: error: the disk is full/m, /^error: no host was changed/m)
+    await add('root@a root@b --dry-run --ignore-checks disk', 0, [/^root@b: warning: the disk is full/m])
+    assert.equal([await traces('a'), await traces('b')], ['', ''])
+  } finally {
+    await hosts.on('b', 'umount /var/tmp')
+  }
+})
+
+step('Ctrl-C during the installation and a held dpkg lock affect only their hosts', async () => {
+  await add('root@a', 130, [/interrupted: run the same command again/], [[/running apt/, CTRL_C]])
   await hosts.on('c', `systemd-run --unit=lock ${HOLD_LOCK}`)
   await fails(
-    'root@a root@b root@c --lock-timeout 5s',
+    'root@a root@c --lock-timeout 5s',
     /^root@a: ready as a machine and a server$/m,
-    /^root@b: error: the disk is full/m,
     /^root@c: error: another package manager is running/m,
-    /^error: not added: root@b, root@c;/m,
+    /^error: not added: root@c;/m,
   )
-  assert.equal([await traces('b'), await traces('c')], ['', ''])
-  await hosts.on('b', 'umount /var/tmp')
+  assert.is(await traces('c'), '')
   await hosts.on('c', 'systemctl stop lock')
 })
 

@@ -19,6 +19,8 @@ const silent = () => undefined
 const log = { debug: silent, info: silent, warn: silent }
 
 export interface DebianHosts extends AsyncDisposable {
+  /** The lab's, which determines the names of its namespaces. */
+  readonly dataDir: string
   /** Creates a host with the current packages in /root, where its shells start. */
   create(name: string): Promise<Machine>
   /** Also removes the host's disk. */
@@ -56,7 +58,8 @@ export async function openDebianHosts({ repository = [] as readonly string[] } =
   const system = await cached('debian-tree.sh')
   const source = repository.length > 0 && (await cached('debian-repository.sh', system, ...repository))
   const packages = tempDir()
-  const lab = await openLab({ dataDir: tempDir(), log })
+  const dataDir = tempDir()
+  const lab = await openLab({ dataDir, log })
   const binds = [{ source: packages, target: PACKAGES }, ...(source ? [{ source, target: REPOSITORY }] : [])]
   const copyPackages = (machine: Machine) => machine.exec(['sh', '-c', `cp --update ${PACKAGES}/*.deb /root/`])
   const create = async (name: string): Promise<Machine> => {
@@ -70,6 +73,7 @@ export async function openDebianHosts({ repository = [] as readonly string[] } =
   let neighbor: Promise<Machine> | undefined
   const shell = (name: string): Shell => shellOn(() => machineOf(lab, name))
   return {
+    dataDir,
     create,
     shell,
     machine: (name) => machineOf(lab, name),

@@ -94,7 +94,7 @@ const DROP_IPV4 = `ip -4 address flush eth0 && ip -6 route add default via ${IPV
 sed -i -E 's|https://[0-9.]+:[0-9]+|https://[${IPV6_PREFIX}1]:${API_PORT}|' /etc/flotilla/kubeconfig`
 
 /** The router takes over the machine's bridge port and address. The lab removes its namespace, because of the name. */
-async function insertRouter(names: LabNames, machine: string, address: string): Promise<NatRouter> {
+export async function insertRouter(names: LabNames, machine: string, address: string): Promise<NatRouter> {
   const [inside, router] = [machineNetns(names, machine), machineNetns(names, `${machine}-router`)]
   const port = machinePort(names, Number(address.split('.')[3]))
   const mac = (await shell(`ip netns exec ${inside} cat /sys/class/net/eth0/address`)).trim()
