@@ -1,7 +1,7 @@
 /** Describes the fleet's servers to clients. */
 import { hostname } from 'node:os'
 import { findExternalAddress } from '../lib/os/external-address.ts'
-import type { ClientConfig, FleetServers } from '../lib/server-api/client-config.ts'
+import type { FleetServers, ServerView } from '../lib/server-api/client-config.ts'
 import { withDeadline } from '../lib/time/deadline.ts'
 import type { ClientConfigSource } from './http/routes/client-config.ts'
 import type { ControlPlane } from './http/routes/control-plane.ts'
@@ -19,15 +19,15 @@ const STORE_TIMEOUT_MS = 2_000
 
 export class ClientConfigService implements ClientConfigSource {
   readonly #deps: Deps
-  #self: ClientConfig['self']
+  #self: ServerView['self']
 
   constructor(deps: Deps) {
     this.#deps = deps
   }
 
-  /** Takes `HOST:PORT`, which is known only once the server listens. */
-  setAnnouncedAddress(address: string): void {
-    this.#self = { name: hostname(), url: `https://${address}`, externalAddress: findExternalAddress() }
+  /** `address` is the announced `HOST:PORT`, which is known only once the server listens. */
+  setIdentity(address: string, etcdMember: string | undefined): void {
+    this.#self = { name: hostname(), url: `https://${address}`, externalAddress: findExternalAddress(), etcdMember }
   }
 
   listServers(): FleetServers {
@@ -36,7 +36,7 @@ export class ClientConfigService implements ClientConfigSource {
     return { fleetID, servers, isComplete: servers.length >= (controlPlane?.countVoters() ?? 0) }
   }
 
-  async describe(): Promise<ClientConfig> {
+  async describe(): Promise<ServerView> {
     const { registry } = this.#deps
     const isReady = await withDeadline(undefined, STORE_TIMEOUT_MS, () => registry.cacheSync.ensure()).then(
       () => true,

@@ -35,6 +35,7 @@ import { startNotifications } from './notifications/index.ts'
 import { applyPendingCaRotation, type RotationParticipants, startCaRotation } from './pki/ca-rotation.ts'
 import { openPki, type Pki } from './pki/files.ts'
 import { startSigner } from './pki/signer.ts'
+import { UserCertificates } from './pki/user-certificates.ts'
 import {
   announcedServers,
   findServersWithoutCa,
@@ -147,6 +148,7 @@ async function startComponents(
     secretKeys: store.secretKeys,
     repository,
     clientConfig,
+    certificates: trackUserCertificates(running.registry, pki, log, cleanups),
   }
   const { limits, advertise, advertiseHost, tlsSan = [], allowedHosts = [] } = options
   const names = [advertise, advertiseHost, ...tlsSan].filter((name) => name !== undefined)
@@ -167,7 +169,7 @@ async function startComponents(
   const urls = await listenAll(addresses, serving, cleanups)
   const url = urls[0] ?? ''
   const announced = advertise && addressText(publishedAddress(addresses, urls, advertise))
-  if (announced) clientConfig.setAnnouncedAddress(announced)
+  if (announced) clientConfig.setIdentity(announced, options.servers?.own)
   cleanups.push(startSigner(running.registry, pki, log))
   cleanups.push(startReachabilityProbes({ ...running, ...backends, pki, announced, log }))
   cleanups.push(startRootCaPublisher(running.registry, pki, log))
@@ -195,6 +197,12 @@ async function startComponents(
     controllersKubeconfig: () => controllersKubeconfig(pki, dataDir, url),
     close: () => closeAll(cleanups),
   }
+}
+
+function trackUserCertificates(registry: Registry, pki: Pki, log: Logger, cleanups: Cleanup[]): UserCertificates {
+  const certificates = new UserCertificates({ registry, pki, log, listServers: () => announcedServers(registry) })
+  cleanups.push(pki.startRenewal(() => certificates.prune(), log))
+  return certificates
 }
 
 async function pkiOf({ pki, dataDir, certificateDays }: ApiServerOptions): Promise<Pki> {
@@ -284,7 +292,7 @@ function createServices(
   audit: AuditLog | undefined,
   metrics: Metrics,
   { idTokens }: TokenIssuers,
-): Omit<Services, 'secretKeys' | 'repository' | 'clientConfig'> {
+): Omit<Services, 'secretKeys' | 'repository' | 'clientConfig' | 'certificates'> {
   const { controlPlane } = options
   const priority = createPriority(registry)
   metrics.addSources(registry, priority)

@@ -118,7 +118,7 @@ const RENEWALS_PER_LIFE = 20
 const DAY_MS = 86_400_000
 const SERVER = 'server'
 const SERVER_SUBJECT: Subject = { commonName: 'flotilla' }
-const ADMIN: ClientRequest = { commonName: 'admin', organizations: ['system:masters'] }
+export const ADMIN: ClientRequest = { commonName: 'admin', organizations: ['system:masters'] }
 
 /** A clock that reads earlier than the date of this program's file is wrong, as on a host without a clock battery. */
 const PROGRAM_TIME_MS = statSync(import.meta.filename).mtimeMs

@@ -130,7 +130,7 @@ export interface StoredFile {
   readonly content: Uint8Array
 }
 
-/** Format control for a store that several servers share. */
+/** The identity and format control of a store that several servers share. */
 export interface SharedStore {
   /** Random. Creating or restoring the store assigns a new one. */
   readonly storeID: string

@@ -17,6 +17,11 @@ export function includesNextStep({ message }: Failure): boolean {
   return /flotilla token create|not valid at this time/.test(message)
 }
 
+/** A 401 that has more than the bare message of Kubernetes. */
+export function hasUnauthorizedCause({ message }: Failure): boolean {
+  return message.startsWith('Unauthorized: ')
+}
+
 /** A 403 from RBAC rather than from admission. The wording is that of Kubernetes. */
 export function isPermissionDenied({ message }: Failure): boolean {
   return / cannot \w+ resource |attempting to grant/.test(message)

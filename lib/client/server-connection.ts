@@ -3,7 +3,7 @@ import { setMaxListeners } from 'node:events'
 import type { Cluster, KubeConfig } from '@kubernetes/client-node'
 import { parseJson, toJson } from '../encoding/json.ts'
 import { sameJson } from '../encoding/same-json.ts'
-import { CLIENT_CONFIG_PATH, type ClientConfig } from '../server-api/client-config.ts'
+import { CLIENT_CONFIG_PATH, type ClientConfig, COMMAND_USER_AGENT } from '../server-api/client-config.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../time/timeouts.ts'
 import { isApiError } from './api-error.ts'
 import { type Credentials, createCredentials } from './credentials.ts'
@@ -35,7 +35,7 @@ export class ServerConnection {
       connectTimeoutMs: timeoutMs,
       signal,
     })
-    this.transport = createTransport(this.credentials, 'flotilla-cli', {
+    this.transport = createTransport(this.credentials, COMMAND_USER_AGENT, {
       timeoutMs,
       // Commands reconnect their own streams.
       silenceMs: Number.POSITIVE_INFINITY,

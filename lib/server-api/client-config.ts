@@ -2,6 +2,10 @@
 
 /** GET returns a `ClientConfig` to any authenticated user. */
 export const CLIENT_CONFIG_PATH = '/flotilla.dev/client-config'
+/** POST returns a `RenewedCertificate` for the client certificate of the connection. */
+export const RENEWAL_PATH = `${CLIENT_CONFIG_PATH}/certificate`
+
+export const COMMAND_USER_AGENT = 'flotilla-cli'
 
 export interface FleetServer {
   /** Its host name. */
@@ -19,9 +23,31 @@ export interface FleetServers {
   readonly isComplete: boolean
 }
 
-export interface ClientConfig extends FleetServers {
-  /** The responding server. `externalAddress` is that of its interface with the default route. */
-  readonly self?: (FleetServer & { readonly externalAddress?: string | undefined }) | undefined
+export interface RespondingServer extends FleetServer {
+  /** The address of its interface with the default route. */
+  readonly externalAddress?: string | undefined
+  /** The name of the member that it manages. */
+  readonly etcdMember?: string | undefined
+}
+
+export interface ServerView extends FleetServers {
+  readonly self?: RespondingServer | undefined
   /** False if the server cannot reach a quorum of its store. */
   readonly isReady: boolean
+}
+
+export interface CredentialStatus {
+  /** The server's CA bundle in PEM format. */
+  readonly caCertificate: string
+  /** Whether the caller should renew its certificate, and is allowed to. */
+  readonly isRenewalDue: boolean
+  /** Set if the caller's certificate is about to expire. */
+  readonly warning?: string | undefined
+}
+
+export type ClientConfig = ServerView & CredentialStatus
+
+export interface RenewedCertificate {
+  /** In PEM format. */
+  readonly certificate: string
 }

@@ -1,10 +1,16 @@
 /** The health of the control plane: leader, store, disk space, certificates, clocks, versions and backups. */
 
+import {
+  CREDENTIAL_NAMESPACE,
+  describeRenewal,
+  EXPIRED_KUBECONFIG_HINT,
+  readCredentialRecord,
+} from '../../../crds/access/credential-record.ts'
 import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease, Machine } from '../../../crds/index.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { type Assessment, CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
-import { needsReplacement } from '../../../lib/pki/expiry.ts'
+import { describeExpiry, needsReplacement } from '../../../lib/pki/expiry.ts'
 import type { CertificateStatus, ServerStatus } from '../../../lib/server-api/server-status.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
@@ -47,6 +53,7 @@ export function assessControlPlane(state: ControlPlaneState | undefined, view: V
     leader: checkLeader(view),
     disk: state && checkDisks(state.servers),
     certificates: state && checkCertificates(state.servers, view.now.getTime()),
+    credentials: checkCredentials(view),
     clocks: checkClocks(state?.servers ?? [], view),
     versions: state && checkVersions(state, view),
     backup: checkBackups(view),
@@ -143,6 +150,25 @@ function isRenewalOverdue(certificate: CertificateStatus, nowMs: number): boolea
   const expiryMs = Date.parse(certificate.validTo)
   const lifetimeMs = expiryMs - Date.parse(certificate.validFrom)
   return expiryMs - nowMs <= Math.min(lifetimeMs * OVERDUE_SHARE, MAX_EXPIRY_WARNING_MS)
+}
+
+/** The users' certificates that the servers have seen in use. */
+function checkCredentials(view: View): CheckResult | undefined {
+  if (!view.canList(Lease, CREDENTIAL_NAMESPACE)) return undefined
+  const nowMs = view.now.getTime()
+  const expiring = view.list<Lease>(Lease, CREDENTIAL_NAMESPACE).flatMap(({ metadata }) => {
+    const record = readCredentialRecord(metadata, nowMs)
+    return record && needsReplacement(record, nowMs) ? { ...record, name: metadata.name } : []
+  })
+  const failures = expiring.map((record): Failure => {
+    const expiryMs = Date.parse(record.validTo)
+    const state = `the kubeconfig of ${record.user}, used from ${record.source}, ${describeExpiry(expiryMs, nowMs)}`
+    return expiryMs > nowMs
+      ? { reason: 'CredentialExpiring', message: `${state}; ${describeRenewal(record)}` }
+      : { reason: 'CredentialExpired', message: `${state}; ${EXPIRED_KUBECONFIG_HINT}` }
+  })
+  const next = `if it was replaced or discarded: flotilla delete lease -n ${CREDENTIAL_NAMESPACE} ${expiring[0]?.name}`
+  return { verdict: 'are not about to expire', failures, next }
 }
 
 /** A machine's Lease holds the time of its last renewal twice: by its own clock, and by the server's. */

@@ -3,6 +3,7 @@
 import type { IncomingMessage } from 'node:http'
 import { TLSSocket } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
+import { EXPIRED_KUBECONFIG_HINT } from '../../../crds/access/credential-record.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, type Credential, type Identity } from '../../../crds/access/identity.ts'
 import { Machine, Unit, VolumeTransfer } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
@@ -199,7 +200,7 @@ function createAuthenticator(
 
 function explainRejection(socket: TLSSocket): string | undefined {
   if (isPeerCertificateExpired(socket))
-    return `Unauthorized: the client certificate has expired; use a new kubeconfig, or ${checkClock('the server')}`
+    return `Unauthorized: the client certificate has expired; ${EXPIRED_KUBECONFIG_HINT}, or ${checkClock('the server')}`
   if (isOutsideCertificateValidity(socket))
     return `Unauthorized: the client certificate is not valid at this time; ${checkClock('the server')}`
   return socket.authorized ? MACHINE_REMOVED : undefined

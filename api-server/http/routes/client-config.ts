@@ -1,22 +1,34 @@
-/** `/flotilla.dev/client-config`: the health check and the server list that commands fail over with. */
+/** `/flotilla.dev/client-config`: the health check and server list for failover, and the renewal of kubeconfigs. */
+
+import type { TLSSocket } from 'node:tls'
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import { ANONYMOUS } from '../../../crds/access/identity.ts'
-import { CLIENT_CONFIG_PATH, type ClientConfig } from '../../../lib/server-api/client-config.ts'
+import {
+  CLIENT_CONFIG_PATH,
+  type ClientConfig,
+  RENEWAL_PATH,
+  type ServerView,
+} from '../../../lib/server-api/client-config.ts'
+import type { UserCertificates } from '../../pki/user-certificates.ts'
 import { unauthorized } from '../../registry/errors.ts'
 import type { Access } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 
 export interface ClientConfigSource {
-  describe(): Promise<ClientConfig>
+  describe(): Promise<ServerView>
 }
 
 interface Options {
   readonly source: ClientConfigSource
+  readonly certificates: UserCertificates
   readonly access: Access
 }
 
-export async function clientConfigRoutes(app: FastifyInstance, { source, access }: Options): Promise<void> {
+export async function clientConfigRoutes(
+  app: FastifyInstance,
+  { source, certificates, access }: Options,
+): Promise<void> {
   const authorize = ({ raw }: FastifyRequest): void => {
     if (access.caller(raw).identity.user === ANONYMOUS.user) throw unauthorized()
   }
@@ -24,6 +36,19 @@ export async function clientConfigRoutes(app: FastifyInstance, { source, access 
     url: CLIENT_CONFIG_PATH,
     isProbe: true,
     authorize,
-    serve: async (_, reply) => sendBytes(reply, 200, JSON.stringify(await source.describe())),
+    serve: async ({ raw }, reply) => {
+      const config: ClientConfig = { ...certificates.describe(raw.socket as TLSSocket), ...(await source.describe()) }
+      sendBytes(reply, 200, JSON.stringify(config))
+    },
+  })
+  addRoute(app, {
+    method: 'POST',
+    url: RENEWAL_PATH,
+    isAdministrative: true,
+    authorize,
+    serve: async ({ raw }, reply) => {
+      const certificate = await certificates.renew(raw.socket as TLSSocket)
+      sendBytes(reply, 200, JSON.stringify({ certificate }))
+    },
   })
 }

@@ -9,6 +9,7 @@ import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import type { RepositoryManager } from '../../backups/repository.ts'
 import type { DiagnosisService } from '../../diagnosis/diagnosis-service.ts'
 import type { Predictor } from '../../dry-run/predictor.ts'
+import type { UserCertificates } from '../../pki/user-certificates.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Backends } from '../../running-backends.ts'
 import type { UserEventRecorder } from '../../user-events/index.ts'
@@ -75,6 +76,7 @@ export interface Services {
   readonly checks: readonly HealthCheck[]
   readonly secretKeys: SecretKeyManager
   readonly repository: RepositoryManager
+  readonly certificates: UserCertificates
   readonly clientConfig: ClientConfigSource
   /** Undefined unless the server manages its own etcd. */
   readonly controlPlane?: ControlPlane | undefined
@@ -82,6 +84,7 @@ export interface Services {
 
 export function createApp(options: AppOptions): FastifyInstance {
   const { registry, services, issuers, proxy, reverseTunnels, aggregator, log, legacyApis = [] } = options
+  const { certificates, priority } = services
   const { kinds } = registry.feed
   const limits = { ...LIMITS, ...options.limits }
   const recorder = new RequestRecorder(services)
@@ -109,7 +112,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   // fastify caches the lookup only for types that are registered by name.
   for (const type of ['application/json', 'application/merge-patch+json', PROTOBUF, '*'])
     app.addContentTypeParser(type, ({ limits = DEFAULT_LIMITS }, body, done) => readBody(body, limits.bytes, done))
-  addHooks(app, { registry, access, priority: services.priority, inFlight, recorder, findRelay })
+  addHooks(app, { registry, access, certificates, priority, inFlight, recorder, findRelay })
   app.setNotFoundHandler(handleNotFound)
   app.setErrorHandler((error, { record }, reply) => {
     record.errorMessage = sendFailure(reply, error, log).message
@@ -119,7 +122,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(legacyRoutes, { apis: legacyApis })
   app.register(healthRoutes, { checks: services.checks })
   app.register(versionRoutes)
-  app.register(clientConfigRoutes, { source: services.clientConfig, access })
+  app.register(clientConfigRoutes, { source: services.clientConfig, certificates, access })
   app.register(metricsRoutes, { metrics: services.metrics })
   app.register(discoveryRoutes, { kinds, aggregator })
   app.register(openApiRoutes, { kinds, aggregator })

@@ -1,6 +1,11 @@
 /** The filter chain of every request. All hooks run before the body is read, in the order of `addHooks`. */
+
+import type { TLSSocket } from 'node:tls'
 import type { FastifyInstance, FastifyReply, FastifyRequest, onRequestHookHandler } from 'fastify'
 import { splitUrl } from '../../../lib/http/query.ts'
+import { isPeerCertificateExpired } from '../../../lib/http/serve.ts'
+import { CLIENT_CONFIG_PATH, COMMAND_USER_AGENT } from '../../../lib/server-api/client-config.ts'
+import type { UserCertificates } from '../../pki/user-certificates.ts'
 import { noSuchPath, StatusError } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'
@@ -8,6 +13,7 @@ import type { Priority } from '../filters/priority.ts'
 import { assignAuditId, type InFlightRequests, type RequestRecorder } from '../filters/request-recorder.ts'
 import { errorEventLine } from '../handlers/read.ts'
 import { type FindRelay, type Relay, relayRequest } from '../relay/relay.ts'
+import { warningHeaders } from '../reply.ts'
 import { parseResourcePath, RequestRecord, trimTrailingSlashes, verbOf } from '../request.ts'
 import { authorizeUnrouted } from './not-found.ts'
 
@@ -22,6 +28,7 @@ interface HookDeps {
   readonly findRelay: FindRelay
   readonly registry: Registry
   readonly access: Access
+  readonly certificates: UserCertificates
   readonly priority: Priority
   readonly inFlight: InFlightRequests
   readonly recorder: RequestRecorder
@@ -29,7 +36,16 @@ interface HookDeps {
 
 export function addHooks(app: FastifyInstance, deps: HookDeps): void {
   for (const name of ['path', 'record', 'grant', 'limits', 'relay']) app.decorateRequest(name, undefined)
-  for (const createHook of [audit, verifyToken, resolveTarget, authenticate, authorize, prioritize, relay])
+  for (const createHook of [
+    audit,
+    verifyToken,
+    resolveTarget,
+    authenticate,
+    trackCertificate,
+    authorize,
+    prioritize,
+    relay,
+  ])
     app.addHook('onRequest', createHook(deps))
 }
 
@@ -82,13 +98,28 @@ function resolveTarget({ registry, findRelay }: HookDeps): onRequestHookHandler 
 }
 
 function authenticate({ access }: HookDeps): onRequestHookHandler {
-  return (request, _reply, done) => {
+  return (request, reply, done) => {
     try {
       request.record.caller = access.caller(request.raw)
     } catch (error) {
+      // kubectl hides the message of a 401 during discovery, but prints warnings.
+      if (error instanceof StatusError && isPeerCertificateExpired(request.raw.socket as TLSSocket))
+        reply.raw.setHeader('warning', warningHeaders([error.message]).warning ?? [])
       // A legacy API rejects a request without a caller in its own error format.
       if (!request.routeOptions.config.isLegacy) throw error
     }
+    done()
+  }
+}
+
+/** Commands check their certificate before they renew it, so that request does not count as a use. */
+function trackCertificate({ certificates }: HookDeps): onRequestHookHandler {
+  return ({ raw, path, record }, reply, done) => {
+    if (record.caller === undefined || path.startsWith(CLIENT_CONFIG_PATH)) return done()
+    const warning = certificates.recordUse(raw.socket as TLSSocket)
+    // kubectl prints the header. Our commands have printed the warning already.
+    if (warning !== undefined && raw.headers['user-agent'] !== COMMAND_USER_AGENT)
+      reply.raw.setHeader('warning', warningHeaders([warning]).warning ?? [])
     done()
   }
 }

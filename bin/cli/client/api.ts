@@ -9,6 +9,7 @@ import {
   isConnectFailure,
 } from '../../../lib/client/api-error.ts'
 import { Failover, type FailoverCall, type FailoverOptions, FleetMismatchError } from '../../../lib/client/failover.ts'
+import { hasUnauthorizedCause } from '../../../lib/client/message-compat.ts'
 import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import type { ServerAddress } from '../../../lib/client/server-list.ts'
 import type { RequestOptions, Requests, Transport } from '../../../lib/client/transport.ts'
@@ -42,8 +43,8 @@ type Environment = Readonly<Record<string, string | undefined>>
 const PONG_TIMEOUT_MS = 15_000
 
 /** Reads the kubeconfig, throwing if there is none. The first call connects to any healthy server of its fleet. */
-export function openApi(choice: KubeconfigChoice, env: Environment): Api {
-  return createApi(loadManagedKubeconfig(kubeconfigPaths(choice, env)))
+export function openApi(choice: KubeconfigChoice, env: Environment, onWarning?: (text: string) => void): Api {
+  return createApi(loadManagedKubeconfig(kubeconfigPaths(choice, env), { onWarning }))
 }
 
 /** Like `openApi`, but uses only the kubeconfig's server, or `servers` if given, and changes no file. */
@@ -62,7 +63,9 @@ function createApi(source: FailoverOptions): Api {
       return failover.server
     },
     namespace: namespace || 'default',
-    caCertificate: readCaBundle(kubeconfig),
+    get caCertificate() {
+      return readCaBundle(kubeconfig)
+    },
     request: (method, path, options = {}) => {
       const isRepeatable = method === 'GET' || path === DIAGNOSIS_PATH
       const send = (connection: ServerConnection): ReturnType<Api['request']> => {
@@ -159,6 +162,8 @@ export function describeFailure(error: unknown): string {
 }
 
 function describeRefusal(error: ApiError): string {
+  if (error.code === 401 && hasUnauthorizedCause(error))
+    return `error: the server rejected this kubeconfig: ${error.message}`
   if (error.code === 401)
     return 'error: the server rejected this kubeconfig (Unauthorized); use the one in its data directory'
   const { details } = (error.status ?? {}) as StatusLike

@@ -7,15 +7,21 @@ import type { FailoverOptions } from '../../../lib/client/failover.ts'
 import { parseServerUrl, serverOf } from '../../../lib/client/server-addresses.ts'
 import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import { readSavedServers, withServerContexts } from '../../../lib/client/server-contexts.ts'
-import type { ClientConfig } from '../../../lib/server-api/client-config.ts'
+import type { ClientConfig, RespondingServer } from '../../../lib/server-api/client-config.ts'
 import { agentServerAddresses, ownServerAddresses, trustsFleetCa } from './kubeconfig.ts'
 import { editFile, isEditable, type KubeconfigFile, mergeKubeconfigs, readKubeconfigFile } from './kubeconfig-files.ts'
+import { renewCaBundle, renewClientCertificate } from './renewal.ts'
 
-/** `aliases` maps advertised URLs to the addresses to save instead. Throws if a file is unreadable. */
-export function loadManagedKubeconfig(
-  paths: readonly string[],
-  aliases: ReadonlyMap<string, string> = new Map(),
-): FailoverOptions {
+interface LoadOptions {
+  /** The addresses to save for servers, by their advertised URLs. */
+  readonly aliases?: ReadonlyMap<string, string>
+  /** Called if the certificate is about to expire and could not be renewed. */
+  readonly onWarning?: ((text: string) => void) | undefined
+}
+
+/** Throws if a file is unreadable. */
+export function loadManagedKubeconfig(paths: readonly string[], options: LoadOptions = {}): FailoverOptions {
+  const { aliases = new Map(), onWarning } = options
   const files = paths.map(readKubeconfigFile)
   const kubeconfig = mergeKubeconfigs(files)
   const cluster = kubeconfig.getCurrentCluster()
@@ -28,8 +34,12 @@ export function loadManagedKubeconfig(
   const saveServers = createServerSaver(kubeconfig, file, files, aliases)
   const onConfig = async (config: ClientConfig, connection: ServerConnection): Promise<void> => {
     if (isWrittenByDaemon(kubeconfig, file.path)) return
-    // The command works without the update, and the next one tries again.
+    // The command works without these updates, and the next one tries again.
     await saveServers(config, connection.url).catch(() => undefined)
+    await renewCaBundle(kubeconfig, file, config.caCertificate).catch(() => undefined)
+    const isRenewed =
+      config.isRenewalDue && (await renewClientCertificate(kubeconfig, files, connection).catch(() => false))
+    if (!isRenewed && config.warning !== undefined) onWarning?.(config.warning)
   }
   const servers = [serverOf(kubeconfig), ...(local ?? []), ...savedAddresses]
   return { kubeconfig, servers, fleetID: saved?.fleetID, onConfig }
@@ -61,7 +71,7 @@ function listNames({ config: { clusters, contexts } }: KubeconfigFile): string[]
 }
 
 /** Whether `url` names the server's host itself, as opposed to a load balancer, a floating address or a tunnel. */
-function isOwnAddress(url: string, server: NonNullable<ClientConfig['self']>): boolean {
+function isOwnAddress(url: string, server: RespondingServer): boolean {
   const { host, port } = parseServerUrl(url)
   if (port !== parseServerUrl(server.url).port || host === 'localhost') return false
   return host === server.externalAddress || host.split('.')[0] === server.name.toLowerCase().split('.')[0]

@@ -52,7 +52,7 @@ export async function runClient(io: Io, choice: KubeconfigChoice, work: CommandH
   let api: Api | undefined
   try {
     const { openApi } = await import('./api.ts')
-    api = openApi(choice, io.env)
+    api = openApi(choice, io.env, (text) => out.note(`warning: ${text}`))
     const code = await work({ io, out, api, signal: stop.signal })
     io.setExitCode(typeof code === 'number' ? code : 0)
   } catch (error) {

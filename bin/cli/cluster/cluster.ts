@@ -1,6 +1,7 @@
 /** `flotilla cluster`: administers the managed etcd through a server. */
 
 import { CONTROL_PLANE_PATH, type Condition, type MemberReport } from '../../../lib/server-api/control-plane.ts'
+import { leaveRemovedServer } from '../client/removed-server.ts'
 import type { Session } from '../client/session.ts'
 import { checkFormat } from '../status/assessment-text.ts'
 import { formatCondition } from '../terminal/condition.ts'
@@ -65,6 +66,7 @@ export async function remove(session: Session, member: string): Promise<number> 
     removed: string
   }
   await session.out.line(`${removed} removed from the cluster`)
+  await leaveRemovedServer(session, removed)
   return 0
 }
 

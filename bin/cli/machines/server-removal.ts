@@ -15,6 +15,7 @@ import {
   isVoter,
 } from '../../../lib/server-api/membership.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { leaveRemovedServer } from '../client/removed-server.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -135,6 +136,7 @@ export async function reportMember(session: Session, name: string, member: Membe
     )
     return
   }
+  await leaveRemovedServer(session, member.name)
   await out.line(`etcd member ${memberName} removed: ${name} is no longer a server`)
   out.note(
     `${name} still holds the CA key and a copy of the Secrets: run "apt purge flotilla" on it, or "flotilla authority replace" if you cannot erase it`,

@@ -42,6 +42,6 @@ export function addWhyCommand(program: Command, io: Io): void {
     'flotilla why service/web                      trace the path to its endpoints',
     'flotilla why ingress/web                      check its hosts, certificates and Services',
     'flotilla why machine/m1',
-    'flotilla why controlplane/backup              also: store, leader, disk, certificates, versions',
+    'flotilla why controlplane/backup              also: store, leader, disk, certificates, credentials, versions',
   ])
 }

@@ -49,7 +49,7 @@ export async function fetchKubeconfig(server: Host, path: string, context: SshCo
 export async function saveServerContexts(path: string, targets: readonly string[], context: SshContext): Promise<void> {
   try {
     const aliases = await Promise.all(targets.map((target) => findServerAlias(path, target, context)))
-    const failover = new Failover(loadManagedKubeconfig([path], new Map(aliases.flat())))
+    const failover = new Failover(loadManagedKubeconfig([path], { aliases: new Map(aliases.flat()) }))
     await withDeadline(context.signal, 2 * PROBE_TIMEOUT_MS, () => failover.check()).finally(() => failover.close())
   } catch (error) {
     context.note(`warning: cannot update the list of servers in ${path}: ${errorMessage(error)}`)

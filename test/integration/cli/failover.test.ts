@@ -148,11 +148,12 @@ step("the console's next write goes to another server after a crash", async () =
 
 step('the file works for flotilla and kubectl after all servers are replaced', async () => {
   const crashed = originals.filter((server) => !servers.includes(server))
-  for (const server of [...crashed, ...servers]) {
-    if (servers.includes(server)) await crash(server)
+  for (const server of [...crashed, findMain(), ...servers.filter((each) => each !== findMain())]) {
     const remove = ['cluster', 'remove', memberNotes(server.dataDir).name]
     const isRemoved = async (): Promise<boolean> => (await runCommand(remove, { kubeconfig })).code === 0
     await until(isRemoved, { what: 'the removal', timeoutMs: TIMEOUT_MS })
+    if (servers.includes(server)) await crash(server)
+    await assertKubectlWorks()
     servers.push(await joinServer(kubeconfig))
     await learnServers()
     await assertKubectlWorks()

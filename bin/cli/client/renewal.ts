@@ -1,0 +1,56 @@
+/** Renews the certificates of a kubeconfig, both in its files and in memory. */
+import type { KubeConfig } from '@kubernetes/client-node'
+import type { ServerConnection } from '../../../lib/client/server-connection.ts'
+import { parseCertificates } from '../../../lib/pki/certificates.ts'
+import { RENEWAL_PATH, type RenewedCertificate } from '../../../lib/server-api/client-config.ts'
+import { readCaBundle } from './kubeconfig.ts'
+import { editFile, isEditable, type KubeconfigFile, readKubeconfigFile } from './kubeconfig-files.ts'
+
+const RENEWAL_TIMEOUT_MS = 10_000
+
+/** The key stays the same. Resolves with false if the certificate cannot be replaced. */
+export async function renewClientCertificate(
+  kubeconfig: KubeConfig,
+  files: readonly KubeconfigFile[],
+  { transport, credentials }: ServerConnection,
+): Promise<boolean> {
+  const user = kubeconfig.getCurrentUser()
+  const file = files.find(({ config }) => config.users.some((each) => each === user))
+  if (!user || !file || !(user.certFile || user.certData)) return false
+  const path = user.certFile || file.path
+  if (!(await isEditable(path))) return false
+  const options = { timeoutMs: RENEWAL_TIMEOUT_MS }
+  const { certificate } = await transport.request<RenewedCertificate>('POST', RENEWAL_PATH, options)
+  if (user.certFile) await editFile(path, () => certificate)
+  else {
+    await replaceEmbedded(path, user.certData, certificate)
+    // A concurrent command may have saved its certificate first.
+    const saved = readKubeconfigFile(path).config.getUser(user.name)
+    if (!saved || saved.certData === user.certData || saved.keyData !== user.keyData) return false
+    Object.assign(user, { certData: saved.certData })
+  }
+  credentials.invalidate()
+  return true
+}
+
+/** Takes later certificates of the CAs that the kubeconfig already trusts. It never trusts a new key. */
+export async function renewCaBundle(kubeconfig: KubeConfig, file: KubeconfigFile, serverBundle: string): Promise<void> {
+  const cluster = kubeconfig.getCurrentCluster()
+  const offered = parseCertificates(serverBundle)
+  const trusted = parseCertificates(readCaBundle(kubeconfig) ?? '')
+  const renewed = trusted.map((own) => {
+    const same = offered.find(({ publicKey }) => publicKey.equals(own.publicKey))
+    return same && Date.parse(same.validTo) > Date.parse(own.validTo) ? same : own
+  })
+  if (!cluster || renewed.every((certificate) => trusted.includes(certificate))) return
+  const path = cluster.caFile || file.path
+  if (!(await isEditable(path))) return
+  const bundle = renewed.join('')
+  if (cluster.caFile) return editFile(path, () => bundle)
+  await replaceEmbedded(path, cluster.caData, bundle)
+  Object.assign(cluster, { caData: btoa(bundle) })
+}
+
+async function replaceEmbedded(path: string, base64: string | undefined, pem: string): Promise<void> {
+  if (base64) await editFile(path, (text) => text.replaceAll(base64, btoa(pem)))
+}
