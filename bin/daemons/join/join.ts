@@ -15,12 +15,15 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { type KubeconfigContent, renderKubeconfig, writeKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
 import type { JoinCredentials } from '../../../lib/join/credentials.ts'
 import { findSourceAddress } from '../../../lib/os/external-address.ts'
 import {
   generatePrivateKey,
+  parseCertificates,
   readKey,
   readPair,
+  selectPinnedCas,
   splitPemCertificates,
   writeCertificate,
   writeKey,
@@ -29,8 +32,10 @@ import { readSubject } from '../../../lib/pki/subject.ts'
 import { COMMAND_TIMEOUT_MS, scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { requestCertificate } from '../../../node-agent/machine/certificate.ts'
+import { openApi } from '../../cli/client/api.ts'
+import { loadKubeconfig } from '../../cli/client/kubeconfig.ts'
 import { describeFileError } from '../../cli/terminal/failure.ts'
-import { machineNameOfHost } from '../machine-name.ts'
+import { machineNameFor, machineNameOfHost } from '../machine-name.ts'
 import { verifyServer } from './verify-server.ts'
 
 export interface JoinOptions {
@@ -85,8 +90,18 @@ export async function join(
   if (wrong !== undefined)
     throw new Error(`"${name}" is not a valid machine name: pass --name with only lowercase letters, digits, - and .`)
   const { server, asServer } = invitation
-  const caCertificate = await verifyServer(invitation, signal)
   const role = asServer ? SERVER : MACHINE
+  const kubeconfig = joinPath(configDir, role.kubeconfig)
+  const hasSameServer = (await readFile(kubeconfig, 'utf8').catch(() => '')).includes(server.origin)
+  let caCertificate: string
+  try {
+    caCertificate = await verifyServer(invitation, signal)
+  } catch (error) {
+    // A cloud-config repeats the join at every boot, also after its server was replaced.
+    const isMember = hasSameServer && !asServer && (await isAcceptedByFleet(kubeconfig, name, invitation, signal))
+    if (isMember) return { name, kubeconfig, hasChanged: false }
+    throw error
+  }
   const directory = joinPath(configDir, 'pki')
   const host: Host = {
     name,
@@ -102,10 +117,28 @@ export async function join(
     const certificate = await obtainCertificate(host, invitation, print, signal)
     await explainWriteErrors(() => writeCertificate(directory, role.pair, certificate))
   }
-  const kubeconfig = joinPath(configDir, role.kubeconfig)
-  const hasSameServer = (await readFile(kubeconfig, 'utf8').catch(() => '')).includes(server.origin)
   await explainWriteErrors(() => writeKubeconfig(kubeconfig, { ...host.context, ...host }))
   return { name, kubeconfig, hasChanged: membership !== 'member' || !hasSameServer }
+}
+
+/** Whether another of the agent's servers accepts this machine, and belongs to the fleet of the invitation. */
+async function isAcceptedByFleet(
+  kubeconfig: string,
+  name: string,
+  { server, caHash }: JoinCredentials,
+  signal: AbortSignal,
+): Promise<boolean> {
+  if (machineNameFor(loadKubeconfig(kubeconfig)) !== name) return false
+  const api = openApi({ kubeconfig }, {})
+  try {
+    if (selectPinnedCas(caHash, parseCertificates(api.caCertificate ?? '')).length === 0) return false
+    await typedClient(api).get(Machine, name, { signal })
+    return api.server !== server.origin
+  } catch {
+    return false // the caller reports why the invitation's server failed
+  } finally {
+    await api.close()
+  }
 }
 
 interface Host {

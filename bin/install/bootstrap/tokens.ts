@@ -15,7 +15,7 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { BootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
-import { type Api, openApi } from '../../cli/client/api.ts'
+import { type Api, openPinnedApi } from '../../cli/client/api.ts'
 import type { Peer } from './election.ts'
 import type { Fleet } from './messages.ts'
 
@@ -23,7 +23,7 @@ const SECRETS = `/api/v1/namespaces/${TOKEN_NAMESPACE}/secrets`
 const SERVER_TOKEN_TTL_MS = 5 * 60_000
 
 export async function withLocalApi<T>(dataDir: string, work: (api: Api) => T | Promise<T>): Promise<T> {
-  const api = openApi({ kubeconfig: join(dataDir, 'kubeconfig') }, {})
+  const api = openPinnedApi({ kubeconfig: join(dataDir, 'kubeconfig') }, {})
   try {
     return await work(api)
   } finally {
