@@ -1,11 +1,27 @@
 /** Creates the WireGuard device, and reads and writes its configuration with `wg`. */
+
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { run, runOrThrow, toolEnv } from '../../../lib/os/command.ts'
+import { type CommandResult, run, runOrThrow, toolEnv } from '../../../lib/os/command.ts'
 import { WIREGUARD_DEVICE } from '../names.ts'
+import type { Key } from './key.ts'
 import type { ObservedDevice, ObservedPeer } from './plan.ts'
 
 const NONE = '(none)'
+/**
+ * Runs `wg` with the content of the file $0 as its input, and with pipes for all streams. Ubuntu's AppArmor profile
+ * allows it no key file outside /etc/wireguard and has no rule for Unix sockets, which Node.js gives to its children.
+ */
+const WG_WITH_PIPES = `read -r key <"$0"
+output=$(echo "$key" | wg "$@" 2>&1)
+status=$?
+printf %s "$output"
+exit $status`
+
+/** Error messages are in `stdout` too. */
+function runWg(args: readonly string[], inputFile = '/dev/null'): Promise<CommandResult> {
+  return run('sh', ['-c', WG_WITH_PIPES, inputFile, ...args], { what: 'wg' })
+}
 
 const isInstalled = (program: string): boolean =>
   (toolEnv.PATH ?? '').split(':').some((directory) => existsSync(join(directory, program)))
@@ -33,7 +49,9 @@ export async function ensureDevice(): Promise<boolean> {
 }
 
 export async function readDevice(): Promise<ObservedDevice> {
-  const dump = await runOrThrow('wg', ['show', WIREGUARD_DEVICE, 'dump'])
+  const { code, stdout: dump } = await runWg(['show', WIREGUARD_DEVICE, 'dump'])
+  // A partial dump would contain the private key.
+  if (code !== 0) throw new Error(`"wg show ${WIREGUARD_DEVICE}" failed with exit status ${code}`)
   const [[, publicKey = '', port] = [], ...rows] = dump
     .trim()
     .split('\n')
@@ -50,10 +68,10 @@ export async function readDevice(): Promise<ObservedDevice> {
   return { publicKey, port: Number(port), peers: new Map(peers) }
 }
 
-export async function configureDevice(args: readonly string[]): Promise<void> {
+export async function configureDevice(args: readonly string[], { privateKeyFile }: Key): Promise<void> {
   if (args.length === 0) return
-  const { code, stderr } = await run('wg', ['set', WIREGUARD_DEVICE, ...args])
+  const { code, stdout } = await runWg(['set', WIREGUARD_DEVICE, ...args], privateKeyFile)
   if (code === 0) return
-  const isPortTaken = stderr.includes('in use')
-  throw new Error(isPortTaken ? 'its UDP port is in use; set another backend.port on the root Subnet' : stderr.trim())
+  const isPortTaken = stdout.includes('in use')
+  throw new Error(isPortTaken ? 'its UDP port is in use; set another backend.port on the root Subnet' : stdout)
 }

@@ -32,7 +32,7 @@ export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
   const poll = async (config: DeviceConfig): Promise<void> => {
     const seen = await readDevice()
     const recovery = planRecovery(config, seen, activity, systemClock.now().getTime() / 1_000)
-    await configureDevice([...planDevice(config, seen), ...recovery.args])
+    await configureDevice([...planDevice(config, seen), ...recovery.args], config)
     activity = recovery.activity
     socket ??= createSocket('udp4').on('error', () => undefined)
     ping(socket, config)
@@ -63,7 +63,10 @@ export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
         if (config === undefined) {
           activity = new Map()
           disconnected = undefined
-        } else await configureDevice(planDevice(config, before && !isNewDevice ? before : await readDevice(), activity))
+        } else {
+          const current = before && !isNewDevice ? before : await readDevice()
+          await configureDevice(planDevice(config, current, activity), config)
+        }
         applied = config
         if (config && !before) loop.wake()
       }),

@@ -76,14 +76,14 @@ function findLastHop(
   return others.find((relay) => !own.disconnected?.has(relay.name) && isDirect(relay, peer))
 }
 
-/** `current` is the device as it was read, or as it was last written. */
+/** `current` is the device as it was read, or as it was last written. The private key is read from standard input. */
 export function planDevice(
   wanted: DeviceConfig,
   current: ObservedDevice | DeviceConfig,
   activity?: ReadonlyMap<string, Activity>,
 ): string[] {
   const args = [
-    ...(current.publicKey === wanted.publicKey ? [] : ['private-key', wanted.privateKeyFile]),
+    ...(current.publicKey === wanted.publicKey ? [] : ['private-key', '/dev/stdin']),
     ...(current.port === wanted.port ? [] : ['listen-port', String(wanted.port)]),
   ]
   const routed = new Set<string>()
