@@ -1,4 +1,5 @@
 /** Defines every command. Implementations are imported only when they run, to keep startup fast. */
+
 import { Command } from 'commander'
 import { configureTimeouts } from '../lib/time/timeouts.ts'
 import packageFile from '../package.json' with { type: 'json' }
@@ -13,6 +14,7 @@ import { addHistoryCommands } from './cli/history/commands.ts'
 import { addIngressCommands } from './cli/ingress/commands.ts'
 import { addMachineCommands, addMachineRemoveCommand } from './cli/machines/commands.ts'
 import { addImageCommands } from './cli/machines/image-commands.ts'
+import { addNetworkCommands } from './cli/network/commands.ts'
 import { addNotifyCommands } from './cli/notify/commands.ts'
 import { addObjectCommands } from './cli/objects/commands.ts'
 import { type Io, processIo } from './cli/terminal/io.ts'
@@ -53,7 +55,7 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
     'machine',
   ],
   'Set up hosts:': ['os', 'install', 'uninstall', 'token', 'join', 'bootstrap', 'cloud-config'],
-  'Access and security:': ['user', 'certs', 'authority', 'secrets'],
+  'Access and security:': ['user', 'certs', 'authority', 'secrets', 'network'],
   'Storage and backup:': ['volume', 'backup', 'restore', 'cluster'],
   'Use the etcd v2 and fleet APIs:': ['lock', 'elect', 'discovery', 'legacy-clients', 'fleet-socket'],
   'Run a single component:': ['server', 'controllers', 'agent', 'dns'],
@@ -92,6 +94,7 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addHistoryCommands(program, io)
   addUnitCommands(program, io)
   addIngressCommands(program, io)
+  addNetworkCommands(program, io)
   addMachineCommands(program, io)
   const machine = program.command('machine').description('add machines to the fleet and remove them')
   addMachineAddCommand(machine, io)

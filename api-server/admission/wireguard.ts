@@ -1,55 +1,105 @@
-/** Rejects a switch to WireGuard that would cut machines off, and a lease that claims the key of another. */
+/**
+ * Keeps a switch to WireGuard pending until every machine can make it, and rejects a lease that claims the key of
+ * another.
+ */
 import { Machine, Subnet } from '../../crds/index.ts'
-import { hasCurrentAgent, holderOf, SUPPORT_ANNOTATION, SUPPORTED } from '../../crds/subnet/wireguard.ts'
+import {
+  activeBackend,
+  FORCE_ANNOTATION,
+  formatBackend,
+  PENDING_SWITCH_ANNOTATION,
+  type PendingSwitch,
+  readPendingSwitch,
+  requestedBackend,
+} from '../../crds/subnet/backend.ts'
+import { holderOf } from '../../crds/subnet/wireguard.ts'
+import {
+  describeBlocker,
+  describeWait,
+  type Fleet,
+  findBlockers,
+  findHostsWithoutSupport,
+  hasProblem,
+  switchesAtOnce,
+} from '../../lib/network/wireguard-switch.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
+import { type AdmissionPlugin, type AdmissionRequest, rejection } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
 
-const FORCE_ANNOTATION = 'flotilla.dev/force-wireguard'
 const MAX_NAMED = 10
+const FORCE_HINT = `to switch anyway, run "flotilla network set wireguard --force" or annotate this Subnet with ${FORCE_ANNOTATION}=true`
 
 export function wireguardAdmission(registry: Registry): AdmissionPlugin {
   return {
     handles: (kind, { operation }) => kind.key === Subnet.key && (operation === 'CREATE' || operation === 'UPDATE'),
-    validate: async (object, { kind, previous, warn }) => {
-      const [{ metadata, spec }, before] = [object as Subnet, (previous as Subnet | undefined)?.spec]
-      const key = spec.wireguard?.publicKey
-      if (key && key !== before?.wireguard?.publicKey) {
-        await registry.cacheSync.ensure()
-        const candidates = [...registry.feed.cache(kind).entries.from('')].filter(({ bytes }) => bytes.includes(key))
-        const owner = candidates.find((entry) => (objectOf(entry) as Subnet).spec.wireguard?.publicKey === key)
-        if (owner) throw rejection(kind, object, `spec.wireguard.publicKey is the key of the Subnet ${owner.name}`)
-      }
-      if (spec.parent !== undefined || spec.backend?.type !== 'wireguard' || before?.backend?.type === 'wireguard')
-        return
+    stamp: async (object, request) => {
+      const subnet = object as Subnet
+      const isSwitch = requestsSwitch(subnet, request.previous as Subnet | undefined)
+      setPendingSwitch(subnet, isSwitch ? admitSwitch(subnet, await readFleet(registry), request) : undefined)
+    },
+    validate: async (object, { kind, previous }) => {
+      const key = (object as Subnet).spec.wireguard?.publicKey
+      if (!key || key === (previous as Subnet | undefined)?.spec.wireguard?.publicKey) return
       await registry.cacheSync.ensure()
-      const { list } = createRelatedLookup(registry, undefined)
-      const leases = (list(Subnet) as Subnet[]).filter((subnet) => subnet.spec.parent !== undefined)
-      const outdated = findOutdated(leases, list(Machine) as Machine[])
-      const problem = `WireGuard would cut off ${abbreviateList(outdated, MAX_NAMED)}, where an older agent or flanneld runs`
-      const remedy = `upgrade or remove them, or annotate this Subnet with ${FORCE_ANNOTATION}=true`
-      if (outdated.length > 0 && metadata.annotations?.[FORCE_ANNOTATION] !== 'true')
-        throw rejection(kind, object, `${problem}; ${remedy}`)
-      if (outdated.length > 0) warn(problem)
-      for (const lease of leases) {
-        const support = lease.metadata.annotations?.[SUPPORT_ANNOTATION] ?? SUPPORTED
-        if (support !== SUPPORTED) warn(`${holderOf(lease)} will be cut off until this is fixed: ${support}`)
-      }
+      const candidates = [...registry.feed.cache(kind).entries.from('')].filter(({ bytes }) => bytes.includes(key))
+      const owner = candidates.find((entry) => (objectOf(entry) as Subnet).spec.wireguard?.publicKey === key)
+      if (owner) throw rejection(kind, object, `spec.wireguard.publicKey is the key of the Subnet ${owner.name}`)
     },
   }
 }
 
-/** A lease shows what its agent supports. For a machine without one, only the version is known. */
-function findOutdated(leases: readonly Subnet[], machines: readonly Machine[]): string[] {
-  const current = new Set(leases.filter(hasCurrentAgent).map(holderOf))
-  const used = leases.filter(({ spec, status }) =>
-    spec.machineName ? status?.programmedGeneration !== undefined : spec.publicIP && !spec.wireguard,
-  )
-  const old = machines.filter(({ status: { agentVersion = '' } = {} }) => isOldVersion(agentVersion))
-  const names = new Set([...used.map(holderOf), ...old.map(({ metadata }) => metadata.name)])
-  return [...names].filter((name) => !current.has(name)).sort()
+async function readFleet(registry: Registry): Promise<Fleet> {
+  await registry.cacheSync.ensure()
+  const { list } = createRelatedLookup(registry, undefined)
+  return { subnets: list(Subnet) as Subnet[], machines: list(Machine) as Machine[] }
 }
 
-const isOldVersion = (version: string): boolean => /^0\.[012]\./.test(version)
+/** A change of WireGuard's port is a switch too. */
+function requestsSwitch({ spec }: Subnet, previous: Subnet | undefined): boolean {
+  if (spec.parent !== undefined || spec.backend?.type !== 'wireguard') return false
+  return previous === undefined || formatBackend(activeBackend(previous)) !== formatBackend(spec.backend)
+}
+
+/** Returns undefined if the switch takes effect with this write. */
+function admitSwitch(root: Subnet, fleet: Fleet, request: AdmissionRequest): PendingSwitch | undefined {
+  const previous = request.previous as Subnet | undefined
+  const isForced = root.metadata.annotations?.[FORCE_ANNOTATION] === 'true'
+  if (previous?.spec.backend?.type !== 'wireguard') {
+    const hosts = findHostsWithoutSupport(fleet)
+    const problem = `WireGuard would cut off ${abbreviateList(hosts, MAX_NAMED)}, where an older agent or flanneld runs`
+    if (hosts.length > 0 && !isForced)
+      throw rejection(request.kind, root, `${problem}; upgrade or remove them; ${FORCE_HINT}`)
+    if (hosts.length > 0 && previous === undefined) request.warn(problem)
+  }
+  // A new network has no other backend to wait on.
+  if (previous === undefined) return undefined
+
+  const isSameRequest = formatBackend(requestedBackend(previous)) === formatBackend(requestedBackend(root))
+  const ongoing = isSameRequest ? readPendingSwitch(previous) : undefined
+  const pending = ongoing ?? { from: activeBackend(previous), requestedAt: new Date().toISOString() }
+  const blockers = findBlockers(root, pending, fleet)
+  const problems = blockers.filter(hasProblem)
+  const loss = `WireGuard would cut off ${abbreviateList(problems.map(describeBlocker), MAX_NAMED, '; ')}`
+  if (isForced) {
+    if (problems.length > 0) request.warn(loss)
+    return undefined
+  }
+
+  const olderAgents = ongoing ? [] : fleet.subnets.filter(switchesAtOnce).map(holderOf)
+  if (olderAgents.length > 0) {
+    const cause = `the switch cannot wait for the machines' checks, because an older agent runs on ${abbreviateList(olderAgents.sort(), MAX_NAMED)}`
+    if (problems.length > 0) throw rejection(request.kind, root, `${loss}; ${cause}; ${FORCE_HINT}`)
+    request.warn(cause)
+    return undefined
+  }
+  if (problems.length > 0) request.warn(describeWait(problems))
+  return blockers.length > 0 ? pending : undefined
+}
+
+function setPendingSwitch({ metadata }: Subnet, pending: PendingSwitch | undefined): void {
+  const { [PENDING_SWITCH_ANNOTATION]: submitted, ...others } = metadata.annotations ?? {}
+  if (pending) metadata.annotations = { ...others, [PENDING_SWITCH_ANNOTATION]: JSON.stringify(pending) }
+  else if (submitted !== undefined) metadata.annotations = others
+}

@@ -30,6 +30,7 @@ import { Ingress } from '../../crds/kubernetes/network.ts'
 import { requestStatus } from '../../crds/machine/drain-request.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { NotificationReceiver } from '../../crds/notification/receiver.ts'
+import { readPendingSwitch } from '../../crds/subnet/backend.ts'
 import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
 import type { Assessment } from '../../lib/diagnosis/report.ts'
 import { assessAutoscaler } from './health/autoscaler.ts'
@@ -126,7 +127,8 @@ export const RULES: readonly Rule[] = [
   { kind: VolumeTransfer, list: listOpenTransfers, assess: assessTransfer, deadline: { afterMs: HOUR_MS } },
   {
     kind: Subnet,
-    list: (view) => view.list<Subnet>(Subnet).filter((subnet) => isSubnetPending(subnet, view)),
+    list: (view) =>
+      view.list<Subnet>(Subnet).filter((subnet) => readPendingSwitch(subnet) || isSubnetPending(subnet, view)),
     assess: assessSubnet,
     deadline: { ...DEFAULT, isPending: isSubnetPending },
   },

@@ -1,7 +1,7 @@
 /**
  * The subnet controller creates the pod network when the first Pod or Service needs it, maintains the status of
- * Subnets, and deletes expired leases (Flotilla's own API server also does that). Concurrent instances are safe,
- * because every write is conditional on the version that it was decided on.
+ * Subnets, completes a pending switch to WireGuard, and deletes expired leases (Flotilla's own API server also does
+ * that). Concurrent instances are safe, because every write is conditional on the version that it was decided on.
  */
 
 import type { Logger } from 'pino'
@@ -9,6 +9,7 @@ import { hasSecureDefaults, SETTINGS_NAMESPACE } from '../../crds/access/fleet-s
 import { Namespace, type Pod, type Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { NETWORK_READY } from '../../crds/machine/network-isolation.ts'
+import { PENDING_SWITCH_ANNOTATION } from '../../crds/subnet/backend.ts'
 import { publishedServiceRange } from '../../crds/subnet/service-range.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
@@ -18,7 +19,9 @@ import { createInformer, distinctChanges, filterSubscription, type Informer } fr
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { ROOT_NAME } from '../../lib/network/root-subnet.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { type Action, canExpire, plan } from './plan.ts'
 
 export interface SubnetOptions {
@@ -31,7 +34,6 @@ export interface SubnetOptions {
 }
 
 const ROUND = 'all subnets'
-const ROOT_NAME = 'flannel'
 const WRITES_AT_ONCE = 16
 /** Resync interval, needed only to expire leases. */
 const RESYNC_MS = 60_000
@@ -71,7 +73,7 @@ export function createSubnets(options: SubnetOptions): Runnable {
 const parentOf = ({ spec }: Readonly<Subnet>) => spec.parent ?? ''
 
 function networkFields({ status }: Readonly<Machine>): unknown {
-  return [status?.networks, findCondition(status?.conditions, NETWORK_READY)]
+  return [status?.networks, findCondition(status?.conditions, NETWORK_READY), isMachineReady({ status })]
 }
 
 function needsAddress({ spec, status }: Readonly<Pod>): boolean {
@@ -98,6 +100,10 @@ async function perform(client: SubnetOptions['client'], action: Action, signal: 
   if (action.do === 'expire') {
     const incarnation = { ...(uid && { uid }), ...(resourceVersion && { resourceVersion }) }
     return client.delete(Subnet, name, { ...incarnation, signal })
+  }
+  if (action.do === 'switch') {
+    const body = { metadata: { resourceVersion, annotations: { [PENDING_SWITCH_ANNOTATION]: null } } }
+    return void (await client.patch(Subnet, name, { type: 'merge', body, signal }))
   }
   if (action.do === 'revoke') {
     const body = { metadata: { resourceVersion }, spec: { wireguard: null } }

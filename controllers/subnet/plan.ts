@@ -1,7 +1,9 @@
 /** Plans the changes to the pod network's Subnets, sorted by name. Pure. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { NETWORK_READY } from '../../crds/machine/network-isolation.ts'
+import { describeBackend, readPendingSwitch } from '../../crds/subnet/backend.ts'
 import { contains, type Ipv4Range, overlap, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import {
@@ -14,6 +16,8 @@ import {
 } from '../../crds/subnet/subnet-network.ts'
 import { readWireguard } from '../../crds/subnet/wireguard.ts'
 import { findCondition, type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
+import { choosePodRange } from '../../lib/network/root-subnet.ts'
+import { describeWait, findBlockers, SWITCH_PENDING } from '../../lib/network/wireguard-switch.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 
 export interface Observed {
@@ -30,6 +34,7 @@ export type Action =
   | { readonly do: 'create'; readonly cidr: string; readonly reason: string }
   | { readonly do: 'report'; readonly subnet: Readonly<Subnet>; readonly status: Status; readonly reason: string }
   | { readonly do: 'expire'; readonly subnet: Readonly<Subnet>; readonly reason: string }
+  | { readonly do: 'switch'; readonly subnet: Readonly<Subnet>; readonly reason: string }
   | { readonly do: 'revoke'; readonly subnet: Readonly<Subnet>; readonly reason: string }
 
 type Status = Partial<NonNullable<Subnet['status']>>
@@ -46,7 +51,7 @@ export function plan(observed: Observed): Action[] {
     return [
       {
         do: 'create',
-        cidr: freeNetwork(machines.flatMap(rangesOf).concat(serviceRange ?? [])),
+        cidr: choosePodRange(machines, serviceRange),
         reason: 'a Pod or a Service needs it',
       },
     ]
@@ -62,29 +67,10 @@ export function plan(observed: Observed): Action[] {
       const { machineName, wireguard } = subnet.spec
       if (wireguard && machineName && !names.has(machineName))
         return [{ do: 'revoke', subnet, reason: 'its machine was removed' }]
-      const fault = read.faults.get(subnet.metadata.name)
-      const keyFault = keyFaults?.get(subnet.metadata.name)
-      return planStatus(
-        subnet,
-        subnet === read.root ? reportRoot(read, machines) : reportLease(subnet, fault, keyFault),
-        now,
-      )
+      if (subnet === read.root) return planRoot(subnet, read, observed)
+      const { name } = subnet.metadata
+      return planStatus(subnet, reportLease(subnet, read.faults.get(name), keyFaults?.get(name)), now)
     })
-}
-
-function rangesOf({ status }: Readonly<Machine>): Ipv4Range[] {
-  return (status?.networks ?? []).flatMap((text) => parseRange(text) ?? [])
-}
-
-const USUAL = 244
-
-/** Returns flannel's default range, or the next one that overlaps no machine's own networks. */
-function freeNetwork(used: readonly Ipv4Range[]): string {
-  for (let step = 0; step < 256; step++) {
-    const range = { first: (10 * 256 + ((USUAL + step) % 256)) * 2 ** 16, length: 16 }
-    if (!used.some((other) => overlap(range, other))) return rangeText(range)
-  }
-  throw new Error('every range from 10.0.0.0/16 to 10.255.0.0/16 is in use on some machine: create a Subnet')
 }
 
 /** The root and reservations never expire. */
@@ -133,6 +119,16 @@ function reportLease(
   return isInUse
     ? { ready: { status: 'True', reason: 'InUse', message: `${spec.machineName} uses it` } }
     : { ready: { status: 'False', reason: 'Unused', message: `${spec.machineName} does not use it yet` } }
+}
+
+function planRoot(root: Readonly<Subnet>, analysis: SubnetAnalysis, observed: Observed): Action[] {
+  const report = reportRoot(analysis, observed.machines)
+  const pending = analysis.network && readPendingSwitch(root)
+  if (pending === undefined) return planStatus(root, report, observed.now)
+  const blockers = findBlockers(root, pending, observed)
+  if (blockers.length === 0) return [{ do: 'switch', subnet: root, reason: 'every machine can use WireGuard' }]
+  const message = `still uses ${describeBackend(pending.from)}; ${describeWait(blockers)}`
+  return planStatus(root, { ...report, ready: { status: 'False', reason: SWITCH_PENDING, message } }, observed.now)
 }
 
 function reportRoot(

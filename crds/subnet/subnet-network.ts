@@ -2,6 +2,7 @@
  * Derives the pod network, its leases and any configuration errors from all Subnets. Pure, so that agents and
  * controllers reach the same result.
  */
+import { activeBackend, type Backend } from './backend.ts'
 import {
   addressText,
   contains,
@@ -24,7 +25,8 @@ export interface Network {
   /** First addresses of the lowest and the highest range to lease. */
   readonly min: number
   readonly max: number
-  readonly backend: NonNullable<Subnet['spec']['backend']>
+  /** The backend in use, which is not that of the root's spec while a switch is pending. */
+  readonly backend: Backend
 }
 
 export interface Lease {
@@ -55,7 +57,6 @@ export interface SubnetAnalysis {
 
 /** flannel's defaults. */
 export const DEFAULT_VNI = 1
-export const DEFAULT_PORT = 8472
 const DEFAULT_LEASE_LENGTH = 24
 /** A longer prefix leaves fewer than two usable addresses. */
 const MAX_LEASE_LENGTH = 30
@@ -103,7 +104,7 @@ const notARange = (cidr: string) =>
   invalid(`spec.cidr "${cidr}" is not an IPv4 range such as 10.244.0.0/16, without host bits`)
 
 function readNetwork(root: Readonly<Subnet>): Network | SubnetProblem {
-  const { cidr, prefixLength, backend = { type: 'vxlan' } } = root.spec
+  const { cidr, prefixLength } = root.spec
   const range = parseRange(cidr)
   if (range === undefined) return notARange(cidr)
   const least = range.length + MIN_LEASES_BITS
@@ -115,7 +116,7 @@ function readNetwork(root: Readonly<Subnet>): Network | SubnetProblem {
   if ('reason' in bounds) return bounds
   const former = (root.status?.ranges ?? []).flatMap((text) => parseRange(text) ?? [])
   const ranges = [range, ...former.filter((other) => !overlap(other, range))]
-  return { root, range, ranges, leaseLength, ...bounds, backend }
+  return { root, range, ranges, leaseLength, ...bounds, backend: activeBackend(root) }
 }
 
 type Bounds = Pick<Network, 'min' | 'max'>

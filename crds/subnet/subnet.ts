@@ -40,7 +40,9 @@ export const Subnet = defineKind({
             .describe('If true, the vxlan backend routes directly between machines on the same link.'),
         })
         .optional()
-        .describe('How packets are forwarded between machines. Root Subnet only.'),
+        .describe(
+          'How packets are forwarded between machines. A change to wireguard takes effect once every machine can make it. Root Subnet only.',
+        ),
       mtu: z
         .int()
         .min(576)
@@ -88,6 +90,17 @@ export const Subnet = defineKind({
           })
           .optional()
           .describe("State of the machine's WireGuard device. Leases only."),
+        wireguardCheck: z
+          .strictObject({
+            requestedAt: z
+              .string()
+              .optional()
+              .describe('Time of the pending switch for which the machine has tried a device.'),
+            problem: z.string().optional().describe('Why the machine cannot create a WireGuard device.'),
+            portInUse: z.int().optional().describe('The UDP port for WireGuard, if another program uses it.'),
+          })
+          .optional()
+          .describe('Whether the machine can switch to WireGuard. Leases only.'),
         free: z.int().optional().describe('Number of ranges that can still be leased. Root Subnet only.'),
         used: z.int().optional().describe('Number of leased ranges. Root Subnet only.'),
         ranges: z

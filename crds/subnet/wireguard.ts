@@ -8,7 +8,6 @@ import { addressText, contains, parseAddress } from './ipv4-range.ts'
 import type { Subnet } from './subnet.ts'
 import type { Lease, Network, SubnetProblem } from './subnet-network.ts'
 
-export const DEFAULT_WIREGUARD_PORT = 51_820
 /** On a lease: `ready`, or why its machine cannot use WireGuard. Agents before version 0.3 do not set it. */
 export const SUPPORT_ANNOTATION = 'flotilla.dev/wireguard'
 export const SUPPORTED = 'ready'

@@ -17,6 +17,7 @@ export const STATE_ANNOTATIONS: ReadonlySet<string> = new Set([
   'flotilla.dev/last-failed-run',
   'flotilla.dev/moved-from',
   'flotilla.dev/moved-unready',
+  'flotilla.dev/pending-switch',
   'flotilla.dev/port-claims',
   'flotilla.dev/previous-reclaim-policy',
   'flotilla.dev/reboot',

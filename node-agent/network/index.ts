@@ -27,6 +27,7 @@ import type { ServiceNetwork } from './service-overlap.ts'
 import { type ServiceRangeOptions, watchServiceRange } from './service-range.ts'
 import { createTable, type Table } from './table.ts'
 import { SUBNETS_FILE } from './teardown.ts'
+import { createWireguardCheck } from './wireguard/check.ts'
 import { createWireguardMonitor } from './wireguard/monitor.ts'
 
 export type { NetworkState } from './probe/verdict.ts'
@@ -108,6 +109,8 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   }
   const serviceRange = watchServiceRange(options, subnets, onChange)
   const wireguard = createWireguardMonitor(wake)
+  const wireguardCheck = createWireguardCheck({ ...options, subnets: informer.list })
+  informer.subscribe(wireguardCheck.wake)
   const reconciler = createReconciler({
     ...options,
     wireguard,
@@ -152,7 +155,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   }
   const start = async (signal: AbortSignal): Promise<void> => {
     const following = informer.start(signal)
-    const others = [probe, overlay, serviceRange, wireguard].map((part) => part.start(signal))
+    const others = [probe, overlay, serviceRange, wireguard, wireguardCheck].map((part) => part.start(signal))
     void sleep(systemClock, 2 * serverWaitMs, signal).then(settle)
     checkpointed = await checkpoint.read()
     // Without a checkpoint there is nothing to fall back on, so wait for the API server.

@@ -1,9 +1,9 @@
 /** Computes the kernel state that this machine needs to reach all other pod ranges. Pure. */
 
 import { createHash } from 'node:crypto'
+import { tunnelPort } from '../../crds/subnet/backend.ts'
 import { addressText, contains, type Ipv4Range, parseAddress, rangeText } from '../../crds/subnet/ipv4-range.ts'
-import { DEFAULT_PORT, DEFAULT_VNI, type Lease, type Network } from '../../crds/subnet/subnet-network.ts'
-import { DEFAULT_WIREGUARD_PORT } from '../../crds/subnet/wireguard.ts'
+import { DEFAULT_VNI, type Lease, type Network } from '../../crds/subnet/subnet-network.ts'
 import { conflictsWith, type UsedRange } from '../../lib/os/host-networks.ts'
 import { deviceName, WIREGUARD_DEVICE } from './names.ts'
 import type { Ranges } from './rules.ts'
@@ -154,8 +154,8 @@ export function dockerMtuOf(network: Network, uplink: Pick<Uplink, 'mtu'>): numb
 }
 
 export function tunnelOf({ backend }: Network): Tunnel {
-  const { vni = DEFAULT_VNI, port = backend.type === 'wireguard' ? DEFAULT_WIREGUARD_PORT : DEFAULT_PORT } = backend
-  return { name: deviceName(vni), vni, port }
+  const { vni = DEFAULT_VNI } = backend
+  return { name: deviceName(vni), vni, port: tunnelPort(backend) }
 }
 
 function vtepDevice({ network, localLease, uplink, mac }: MeshInput): Device {

@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import { APPLIED_BACKEND_ANNOTATION, formatBackend } from '../../crds/subnet/backend.ts'
 import { contains, type Ipv4Range, parseAddress, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import {
@@ -98,7 +99,7 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   let probeTarget: ProbeTarget | undefined
   let ranges: readonly Ipv4Range[] = []
   let tunnelHosts: TunnelHosts | undefined
-  let checkpointedGeneration: number | undefined
+  let checkpointedSettings: string | undefined
   let address: string | undefined
   let retry: NodeJS.Timeout | undefined
   /** The machine's last range, in which containers may still have addresses. */
@@ -148,10 +149,10 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
       if (address !== undefined && address !== joined.address) deps.client.reconnect()
       address = joined.address
       // After a crash without a server, a stale checkpoint would restore plain text or a revoked key.
-      const { generation } = network.root.metadata
+      const settings = `${network.root.metadata.generation} ${formatBackend(network.backend)}`
       const hasKeys = network.backend.type === 'wireguard' && analysis.leases.length <= MAX_LEASES_FOR_PROMPT_CHECKPOINT
-      if (await attempt(deps, deps.checkpoint.save(deps.subnets(), hasKeys || generation !== checkpointedGeneration)))
-        checkpointedGeneration = generation
+      if (await attempt(deps, deps.checkpoint.save(deps.subnets(), hasKeys || settings !== checkpointedSettings)))
+        checkpointedSettings = settings
       clearTimeout(retry)
       if (!(await attempt(deps, publishLease(deps, joined.lease, joined.report, signal))))
         retry = setTimeout(deps.onKernelChange, PUBLISH_RETRY_MS).unref()
@@ -285,6 +286,7 @@ async function joinNetwork(
       annotations: {
         [HOST_ADDRESSES_ANNOTATION]: localHosts.join(',') || undefined,
         [SUPPORT_ANNOTATION]: findMissingTool() ?? SUPPORTED,
+        [APPLIED_BACKEND_ANNOTATION]: formatBackend(network.backend),
       },
       // A restarted agent leaves its last report in place until it has a new one.
       status: isEncrypted && !disconnected ? {} : { wireguard: disconnected && { disconnected: [...disconnected] } },

@@ -1,4 +1,5 @@
 /** Explains how a machine reaches its peers, and warns about pod traffic that crosses the internet unencrypted. */
+import { readPendingSwitch } from '../../../crds/subnet/backend.ts'
 import { contains, parseAddress, parseRange } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
 import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
@@ -41,8 +42,10 @@ export function findPlainTextWarning(
   const held = leases.map(({ subnet }) => subnet).filter(({ spec }) => spec.publicIP !== undefined)
   const exposed = held.filter(({ spec }) => isPublic(spec.publicIP ?? '')).map(holderOf)
   if (held.length < 2 || exposed.length === 0) return undefined
-  const command = `kubectl patch subnet ${network.root.metadata.name} --type=merge -p '{"spec":{"backend":{"type":"wireguard"}}}'`
-  const message = `pod traffic crosses the public addresses of ${abbreviateList(exposed.sort(), MAX_NAMED)} unencrypted; to encrypt it, run: ${command}`
+  const remedy = readPendingSwitch(network.root)
+    ? 'the switch to WireGuard is pending'
+    : 'to encrypt it, run: flotilla network set wireguard'
+  const message = `pod traffic crosses the public addresses of ${abbreviateList(exposed.sort(), MAX_NAMED)} unencrypted; ${remedy}`
   return { root: network.root, message }
 }
 

@@ -3,9 +3,11 @@
  * `/coreos.com/network/subnets/10.1.5.0-24` is a lease. A lease's TTL is `status.expiry`; a lease without a TTL is a
  * reservation. JSON that has no Subnet field stays in the key until the object changes.
  */
+
 import { type Subnet, Subnet as SubnetKind } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { isRecord } from '../../../../crds/kind/record.ts'
+import { activeBackend, type Backend } from '../../../../crds/subnet/backend.ts'
 import { parseAddress, parseEnclosingRange, parseRange, rangeText } from '../../../../crds/subnet/ipv4-range.ts'
 import { type Failure, failure, isFailure } from '../failure.ts'
 import type { Fault, KeyClass, ProjectedNode, Projection } from './projection.ts'
@@ -53,7 +55,7 @@ function toNodes(object: Subnet): readonly ProjectedNode[] | Fault {
     return { fault: `status.expiry "${status?.expiry}" is not a valid time` }
   const node =
     spec.parent === undefined
-      ? { key: CONFIG, value: writeConfig(spec), expires }
+      ? { key: CONFIG, value: writeConfig(spec, activeBackend(object)), expires }
       : { key: `${SUBNETS}/${rangeText(range, '-')}`, value: writeLease(spec), expires }
   // Never publish a value that flanneld could not parse.
   const back = toObject(node, object as unknown as ApiObject, () => undefined)
@@ -113,15 +115,14 @@ function assemble(
 }
 
 type Spec = Subnet['spec']
-type Backend = NonNullable<Spec['backend']>
 
 const TYPES: readonly Backend['type'][] = ['vxlan', 'host-gw', 'alloc']
 const MAC = /^[0-9a-f]{2}(?::[0-9a-f]{2}){5}$/i
 const MAX_VNI = 16_777_215
 
 /** Converts a Subnet spec to the JSON of flannel's subnet.Config. */
-function writeConfig({ cidr, prefixLength, min, max, backend }: Spec): string {
-  const { type, vni, port, directRouting } = backend ?? { type: 'vxlan' }
+function writeConfig({ cidr, prefixLength, min, max }: Spec, backend: Backend): string {
+  const { type, vni, port, directRouting } = backend
   return JSON.stringify({
     Network: cidr,
     SubnetLen: prefixLength,

@@ -3,6 +3,7 @@
 import { useMemo } from 'preact/hooks'
 import type { EndpointSlice, Service as ServiceObject } from '../../../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../../../crds/kubernetes/well-known-keys.ts'
+import { activeBackend } from '../../../../crds/subnet/backend.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
 import { collectionPath, ENDPOINT_SLICES } from '../../../../lib/client/resources.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
@@ -126,7 +127,7 @@ function Overlay() {
       <h2 id="overlay">Overlay network</h2>
       {root ? (
         <p>
-          {root.spec.cidr} over {root.spec.backend?.type ?? 'vxlan'}; {formatCount(leases.length - notReady.length)} of{' '}
+          {root.spec.cidr} over {activeBackend(root).type}; {formatCount(leases.length - notReady.length)} of{' '}
           {formatCount(leases.length)} machine subnets are ready.
         </p>
       ) : (

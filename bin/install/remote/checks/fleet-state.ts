@@ -1,10 +1,10 @@
 /** What the checks need to know about the fleet that the hosts join, or are about to form. */
 import type { Machine } from '../../../../crds/machine/machine.ts'
+import { hasTunnel, tunnelPort } from '../../../../crds/subnet/backend.ts'
 import { type Ipv4Range, parseRange } from '../../../../crds/subnet/ipv4-range.ts'
 import { publishedServiceRange } from '../../../../crds/subnet/service-range.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
-import { DEFAULT_PORT, type Network, readSubnets } from '../../../../crds/subnet/subnet-network.ts'
-import { DEFAULT_WIREGUARD_PORT } from '../../../../crds/subnet/wireguard.ts'
+import { type Network, readSubnets } from '../../../../crds/subnet/subnet-network.ts'
 import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
 import type { NewFleet } from '../context.ts'
 import type { RunFlotilla } from '../fleet.ts'
@@ -91,9 +91,8 @@ function listEndpoints({ endpoints = [], ports = [] }: Slice): Endpoint[] {
   return ports.flatMap(({ port }) => hosts.map((host) => ({ host, port })))
 }
 
-function chooseTunnelPort(backend: Backend, port: number | undefined): number | undefined {
-  if (backend === 'wireguard') return port ?? DEFAULT_WIREGUARD_PORT
-  return backend === 'vxlan' ? (port ?? DEFAULT_PORT) : undefined
+function chooseTunnelPort(type: Backend, port: number | undefined): number | undefined {
+  return hasTunnel({ type }) ? tunnelPort({ type, port }) : undefined
 }
 
 /** The advertised address comes first. */

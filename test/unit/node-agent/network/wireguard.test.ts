@@ -165,7 +165,7 @@ test('unencrypted traffic is a warning only between several machines, of which o
   const at = (number: number, publicIP: string) => object(`m${number}`, { ...lease(number).spec, publicIP })
   const vxlan = object('net', { cidr: '10.0.0.0/8' })
   const { message = '' } = findPlainTextWarning([vxlan, lease(1), at(2, '192.168.0.2')]) ?? {}
-  assert.match(message, /addresses of m1 unencrypted; .* kubectl patch subnet net .*"wireguard"/)
+  assert.match(message, /addresses of m1 unencrypted; .* flotilla network set wireguard/)
   for (const subnets of [
     [vxlan, lease(1)],
     [vxlan, at(1, '172.31.0.1'), at(2, '100.64.0.2')],
