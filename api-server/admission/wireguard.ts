@@ -1,6 +1,6 @@
 /**
- * Keeps a switch to WireGuard pending until every machine can make it, and rejects a lease that claims the key of
- * another.
+ * Keeps a switch to WireGuard pending until every machine can make it. Rejects a lease that claims the key of
+ * another, and invalid VXLAN sources.
  */
 import { Machine, Subnet } from '../../crds/index.ts'
 import {
@@ -10,7 +10,9 @@ import {
   PENDING_SWITCH_ANNOTATION,
   type PendingSwitch,
   readPendingSwitch,
+  readVxlanSources,
   requestedBackend,
+  VXLAN_SOURCES_ANNOTATION,
 } from '../../crds/subnet/backend.ts'
 import { holderOf } from '../../crds/subnet/wireguard.ts'
 import {
@@ -40,6 +42,12 @@ export function wireguardAdmission(registry: Registry): AdmissionPlugin {
       setPendingSwitch(subnet, isSwitch ? admitSwitch(subnet, await readFleet(registry), request) : undefined)
     },
     validate: async (object, { kind, previous }) => {
+      if (readVxlanSources(object as Subnet) === undefined)
+        throw rejection(
+          kind,
+          object,
+          `${VXLAN_SOURCES_ANNOTATION} must list IPv4 addresses or ranges, such as 192.0.2.1,10.0.0.0/24`,
+        )
       const key = (object as Subnet).spec.wireguard?.publicKey
       if (!key || key === (previous as Subnet | undefined)?.spec.wireguard?.publicKey) return
       await registry.cacheSync.ensure()

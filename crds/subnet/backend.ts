@@ -1,4 +1,5 @@
 /** The backend that the root Subnet requests, and the one that stays in use while a switch to WireGuard waits. Pure. */
+import { parseEnclosingRange, rangeText } from './ipv4-range.ts'
 import type { Subnet } from './subnet.ts'
 
 export type Backend = NonNullable<Subnet['spec']['backend']>
@@ -13,6 +14,8 @@ export const PENDING_SWITCH_ANNOTATION = 'flotilla.dev/pending-switch'
 export const FORCE_ANNOTATION = 'flotilla.dev/force-wireguard'
 /** On a lease: `formatBackend` of what its machine uses. An agent that does not set it ignores a pending switch. */
 export const APPLIED_BACKEND_ANNOTATION = 'flotilla.dev/applied-backend'
+/** On the root: comma-separated addresses and ranges that may send VXLAN packets without being in a lease. */
+export const VXLAN_SOURCES_ANNOTATION = 'flotilla.dev/vxlan-sources'
 
 export interface PendingSwitch {
   readonly from: Backend
@@ -39,6 +42,13 @@ export function readPendingSwitch({ metadata, spec }: Root): PendingSwitch | und
   } catch {
     return undefined // an older server stores any value
   }
+}
+
+/** In CIDR notation. Undefined if an item is invalid. */
+export function readVxlanSources({ metadata }: Root): string[] | undefined {
+  const items = metadata.annotations?.[VXLAN_SOURCES_ANNOTATION]?.split(/[\s,]/).filter(Boolean) ?? []
+  const ranges = items.flatMap((item) => parseEnclosingRange(item.includes('/') ? item : `${item}/32`) ?? [])
+  return ranges.length === items.length ? ranges.map((range) => rangeText(range)) : undefined
 }
 
 export function hasTunnel({ type }: Backend): boolean {

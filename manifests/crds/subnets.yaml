@@ -80,7 +80,8 @@ spec:
                   description: First address of the highest range to lease. Root Subnet only.
                   type: string
                 backend:
-                  description: How packets are forwarded between machines. Root Subnet only.
+                  description: How packets are forwarded between machines. A change to wireguard takes effect once every machine can make
+                    it. Root Subnet only.
                   type: object
                   properties:
                     type:
@@ -172,6 +173,20 @@ spec:
                       description: Leases with which the machine has no direct session. Their traffic is relayed if possible.
                   required:
                     - disconnected
+                wireguardCheck:
+                  description: Whether the machine can switch to WireGuard. Leases only.
+                  type: object
+                  properties:
+                    requestedAt:
+                      description: Time of the pending switch for which the machine has tried a device.
+                      type: string
+                    problem:
+                      description: Why the machine cannot create a WireGuard device.
+                      type: string
+                    portInUse:
+                      description: The UDP port for WireGuard, if another program uses it.
+                      type: integer
+                      format: int64
                 free:
                   description: Number of ranges that can still be leased. Root Subnet only.
                   type: integer

@@ -11,6 +11,8 @@ export type Group = ReadonlyMap<string, string>
 export type Elements = ReadonlyMap<string, Group>
 
 export const SELF = 'self'
+/** The set of the other lease holders' addresses, which is a group of its own like `self`. */
+export const VTEPS = 'vteps'
 
 export interface Listing {
   /** Excludes the session affinity map. */
@@ -51,7 +53,7 @@ export function readListing(text: string): Listing {
 function parseElements(elements: Map<string, Map<string, string>>, set: string, text: string): void {
   for (const element of text.split(/,\s+/)) {
     const [key = '', value = ''] = element.split(' : ')
-    const frontend = set === SELF ? SELF : key.split(' . ', 3).join(' . ')
+    const frontend = set === SELF || set === VTEPS ? set : key.split(' . ', 3).join(' . ')
     const group = elements.get(frontend) ?? new Map<string, string>()
     elements.set(frontend, group.set(`${set} ${key}`, value))
   }

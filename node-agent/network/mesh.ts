@@ -1,7 +1,7 @@
 /** Computes the kernel state that this machine needs to reach all other pod ranges. Pure. */
 
 import { createHash } from 'node:crypto'
-import { tunnelPort } from '../../crds/subnet/backend.ts'
+import { readVxlanSources, tunnelPort } from '../../crds/subnet/backend.ts'
 import { addressText, contains, type Ipv4Range, parseAddress, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import { DEFAULT_VNI, type Lease, type Network } from '../../crds/subnet/subnet-network.ts'
 import { conflictsWith, type UsedRange } from '../../lib/os/host-networks.ts'
@@ -56,6 +56,8 @@ export interface Mesh {
   readonly neighbors: ReadonlyMap<string, string>
   /** FDB entries: the machine address for each MAC address. */
   readonly forwarding: ReadonlyMap<string, string>
+  /** The addresses from which other lease holders send VXLAN packets. */
+  readonly vteps?: readonly string[]
   /** Undefined if there is no pod network. */
   readonly ranges: Ranges | undefined
   /** Leases that cannot be reached, with the reason. */
@@ -111,12 +113,20 @@ export function buildMesh(input: MeshInput): Mesh {
   const peers = leases.filter(({ subnet }) => subnet !== localLease.subnet && subnet.spec.publicIP !== publicIP)
   const mesh = { routes: new Map<string, Route>(), neighbors: new Map(), forwarding: new Map(), unreachable: [] }
   for (const peer of peers) connect(peer, input, mesh)
+  if (type !== 'vxlan') return { ...mesh, device: undefined, ranges }
+  const { port, vni } = tunnelOf(network)
   return {
     ...mesh,
     // A single machine needs no tunnel.
-    device: network.backend.type === 'vxlan' && peers.length > 0 ? vtepDevice(input) : undefined,
-    ranges,
+    device: peers.length > 0 ? vtepDevice(input) : undefined,
+    vteps: peers.flatMap(listSourceAddresses),
+    ranges: { ...ranges, vxlan: { port, vni, extraSources: readVxlanSources(network.root) ?? [] } },
   }
+}
+
+/** A machine behind 1:1 NAT is not translated on the way to its neighbors. */
+function listSourceAddresses({ subnet: { spec } }: Lease): string[] {
+  return [spec.publicIP ?? '', spec.privateIP ?? ''].filter((address) => parseAddress(address) !== undefined)
 }
 
 /** One route covers all peers, because WireGuard selects the peer itself. */

@@ -342,12 +342,14 @@ async function program(
   { link }: Uplink,
 ): Promise<void> {
   const steps = plan(mesh, kernel)
-  const { all = [], isMasqueraded, wireguard } = mesh.ranges ?? {}
+  const { all = [], isMasqueraded, wireguard, vxlan } = mesh.ranges ?? {}
   if (isMasqueraded) await allowForwarding()
-  // Plain text is blocked before the routes of another backend are removed. An error here recurs below.
-  const early = wireguard ? await table.syncRules(mesh.ranges).catch(() => undefined) : undefined
+  const syncTable = () => table.syncRules(mesh.ranges, mesh.vteps)
+  // Plain text is blocked before the routes of another backend are removed, and VXLAN is filtered before its port opens.
+  // An error here recurs below.
+  const early = wireguard || vxlan ? await syncTable().catch(() => undefined) : undefined
   const count = await apply(steps)
-  const rules = [...(early ?? (await table.syncRules(mesh.ranges))), ...(await syncAcceptRules(mesh))]
+  const rules = [...(early ?? (await syncTable())), ...(await syncAcceptRules(mesh))]
   if (wireguard || kernel.wireguard) rules.push(...(await syncIpv6Rules(wireguard?.port)))
   // firewalld may be starting or reloading. If it keeps blocking pods, the probe reports that and asks for another round.
   await syncFirewalld(all, wireguard && { link, port: wireguard.port }).then(

@@ -6,6 +6,7 @@
  * elements, however many Services exist. The elements come from `node-agent/services`.
  */
 
+import { VTEPS } from './listing.ts'
 import { BRIDGE, DOCKER_BRIDGE, PROBE_LINK, PROBE_PORT, reservedAddresses, WIREGUARD_DEVICE } from './names.ts'
 import type { ServiceNetwork } from './service-overlap.ts'
 
@@ -21,6 +22,8 @@ export interface Ranges {
   readonly isTunneled: boolean
   /** With that backend: the device's port and address, and the machine's own IPv4 address, which may be empty. */
   readonly wireguard?: { readonly port: number; readonly address: string; readonly hostAddress: string }
+  /** With that backend: the tunnel, and the ranges that may send to it besides the set `vteps`. */
+  readonly vxlan?: { readonly port: number; readonly vni: number; readonly extraSources: readonly string[] }
   /** The part of `own` on Docker's default bridge, if any. */
   readonly docker?: string | undefined
   readonly services: Pick<ServiceNetwork, 'cidr' | 'dnsAddress' | 'exempt'>
@@ -94,6 +97,7 @@ export function tableText(ranges: Ranges, most: number): string {
   return `table ${TABLE} {
   set stamp { type mark; }
   set self { type ipv4_addr . ipv4_addr; }
+  set ${VTEPS} { type ipv4_addr; }
   set refuse { type ipv4_addr . inet_proto . inet_service; }
   set hidden { type ipv4_addr . inet_proto . inet_service; }
   map vip { type ipv4_addr . inet_proto . inet_service : verdict; }
@@ -139,7 +143,7 @@ ${chain('forw', [
   `ip daddr ${gateway} drop`,
 ])}
 ${chain('hostout', ['type filter hook output priority 0; policy accept;', 'oifname "lo" accept', ...refuse(ranges)])}
-${ranges.wireguard ? chain('encrypted', encryptedOnly(ranges)) : ''}}
+${vxlanChains(ranges)}${ranges.wireguard ? chain('encrypted', encryptedOnly(ranges)) : ''}}
 `
 }
 
@@ -160,6 +164,30 @@ function encryptedOnly({ all }: Ranges): string[] {
     // Without the device, these packets would follow the default route in plain text.
     `ip daddr ${setOf(all)} oifname != ${setOf(links)} drop`,
   ]
+}
+
+/** VXLAN has no authentication, so only the addresses of lease holders may send to the tunnel. */
+function vxlanChains({ vxlan, all }: Ranges): string {
+  if (vxlan === undefined) return ''
+  // The VNI follows 8 bytes of UDP header and 4 bytes of flags.
+  const isTunnel = `udp dport ${vxlan.port} @th,96,24 ${vxlan.vni}`
+  const containerLinks = [BRIDGE, DOCKER_BRIDGE, 'flannel.*']
+  return [
+    chain('tunnelsource', [
+      ...containerLinks.map((link) => `iifname "${link}" drop`),
+      ...[`@${VTEPS}`, ...vxlan.extraSources].map((source) => `ip saddr ${source} accept`),
+      'drop',
+    ]),
+    chain('tunnelin', ['type filter hook input priority -1; policy accept;', `${isTunnel} goto tunnelsource`]),
+    chain('tunnelforw', [
+      // Masquerading would give these packets the address of this machine, which its peers accept.
+      'type filter hook forward priority -2; policy accept;',
+      `${isTunnel} ip daddr @${VTEPS} goto tunnelsource`,
+      // A peer also listens on addresses that are not in its lease.
+      `${isTunnel} ip daddr != ${setOf(all)} iifname "${BRIDGE}" drop`,
+      `${isTunnel} ip daddr != ${setOf(all)} ip saddr ${setOf(all)} drop`,
+    ]),
+  ].join('')
 }
 
 function fromDocker({ docker }: Ranges): string[] {

@@ -16,14 +16,16 @@ import {
   type ElementChanges,
   type Elements,
   formatChanges,
+  type Group,
   type Listing,
   readListing,
+  VTEPS,
 } from './listing.ts'
 import { affinityRules, type Ranges, TABLE, tableText } from './rules.ts'
 
 export interface Table {
-  /** Undefined removes the table. Resolves with the commands that were needed. */
-  syncRules(ranges: Ranges | undefined): Promise<readonly string[]>
+  /** Undefined removes the table. `vteps` may send to the VXLAN tunnel. Resolves with the commands that were needed. */
+  syncRules(ranges: Ranges | undefined, vteps?: readonly string[]): Promise<readonly string[]>
   /**
    * Applies the elements that `make` derives from the current ones, and resolves with them; with undefined if there is
    * no table.
@@ -52,6 +54,7 @@ export function createTable(): Table {
   let ranges: Ranges | undefined
   /** Undefined until first set; existing elements are kept until then. */
   let wanted: Elements | undefined
+  let vteps: Group = new Map()
   let seen: ObservedTable | undefined
   let [foreignChanges, lastUnread, lastRepaired] = [0, 0, 0]
   const settle = async (own: Ranges, isTrusted: boolean): Promise<readonly string[]> => {
@@ -59,7 +62,7 @@ export function createTable(): Table {
     const changesBefore = foreignChanges
     const before = seen ?? (await observeTable(own))
     seen = undefined // until all is written
-    const elements = wanted ?? before.elements
+    const elements = new Map(wanted ?? before.elements).set(VTEPS, vteps)
     const changes = diffElements(before.elements, elements)
     const lines = [...missingChains(changes, before.chains), ...formatChanges(changes, TABLE)]
     const isEnough = lastUnread <= lastRepaired && before.isUpToDate && before.chains.has(`n${maxEndpoints(changes)}`)
@@ -76,10 +79,11 @@ export function createTable(): Table {
       if (isUnread) lastUnread = foreignChanges
       seen = undefined
     }),
-    syncRules: (next) =>
+    syncRules: (next, addresses = []) =>
       serialize(async () => {
         if (!isDeepStrictEqual(next, ranges)) seen = undefined
         ranges = next
+        vteps = new Map(addresses.map((address) => [`${VTEPS} ${address}`, '']))
         if (next) return settle(next, false)
         wanted = undefined
         return removeTable(TABLE)
@@ -120,7 +124,8 @@ function createWriter() {
     makeAnew: (own: Ranges, elements: Elements, isWanted: boolean): Promise<ObservedTable> =>
       make(own, elements).catch((error: unknown) => {
         if (isWanted) throw error
-        return make(own, new Map()) // the existing elements are from another release
+        // The existing elements are from another release.
+        return make(own, new Map([...elements].filter(([group]) => group === VTEPS)))
       }),
     change: async (before: ObservedTable, elements: Elements, lines: readonly string[]): Promise<ObservedTable> => {
       if (lines.length === 0) return before

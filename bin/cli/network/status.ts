@@ -32,8 +32,8 @@ export async function showNetwork(session: Session): Promise<void> {
   const { out } = session
   const { network, ...fleet } = await readFleetNetwork(session)
   if (network === undefined) {
-    await out.line('The fleet has no pod network yet. The first Pod or Service creates one that is not encrypted.')
-    return await out.line('To create an encrypted one, run "flotilla network set wireguard".')
+    await out.line('The fleet has no pod network yet. The first Pod or Service creates it.')
+    return await out.line('To create an encrypted one now, run "flotilla network set wireguard".')
   }
   await out.line(`Range:    ${network.root.spec.cidr}`)
   await out.line(`Backend:  ${describeBackend(network.backend)}`)

@@ -1,8 +1,11 @@
 // deadline: 300 s
 /** The wireguard backend between three machines, of which the first denies by default. */
+
 import * as assert from 'uvu/assert'
 import { describePeers } from '../../../api-server/diagnosis/explain/pod-network.ts'
+import { VXLAN_SOURCES_ANNOTATION } from '../../../crds/subnet/backend.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
+import { runOrThrow } from '../../../lib/os/command.ts'
 import { capture } from '../../support/capture.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -10,6 +13,7 @@ import { scenario } from '../../support/scenario.ts'
 import {
   call,
   type NetworkNamespace,
+  OUTSIDE,
   type SimulatedFleet,
   type SimulatedMachine,
   startSimulatedFleet,
@@ -24,6 +28,8 @@ const test = suiteOf('the wireguard backend', {
 const step = scenario(test)
 const WAIT_OPTIONS = { timeoutMs: 12_000 }
 const PORT = 8080
+/** The bytes of the IP, UDP and VXLAN headers. */
+const VXLAN_HEADERS = 36
 let fleet: SimulatedFleet
 let [m1, m2, m3] = [] as unknown as [SimulatedMachine, SimulatedMachine, SimulatedMachine]
 let pods: NetworkNamespace[]
@@ -59,6 +65,50 @@ test.before(async () => {
   pods = await Promise.all(fleet.machines.map((machine) => fleet.addContainer(machine, 2, PORT)))
 })
 test.after(async () => void (await fleet?.[Symbol.asyncDispose]()))
+
+step('before the switch, VXLAN packets arrive only from hosts that hold a lease', async () => {
+  await allReachEachOther()
+  // Records the packets that have passed the agent's rules. Their lengths tell them apart.
+  await m2.run(`nft 'add table ip seen; add set ip seen tags { typeof ip length; flags dynamic; }
+    add chain ip seen input { type filter hook input priority 10; }
+    add rule ip seen input udp dport 8472 ip length lt 50 add @tags { ip length }'`)
+  const send = (from: Pick<NetworkNamespace, 'pid'>, length: number, vni = 1) => {
+    const payload = `\\x08\\0\\0\\0\\0\\0\\x0${vni}\\0${'x'.repeat(length - VXLAN_HEADERS)}`
+    return runOrThrow('nsenter', [
+      '-t',
+      String(from.pid),
+      '-n',
+      'bash',
+      '-c',
+      `printf '${payload}' >/dev/udp/${m2.address}/8472`,
+    ])
+  }
+  const arrived = async () =>
+    (await m2.run('nft list set ip seen tags'))
+      .match(/\b4\d\b/g)
+      ?.sort()
+      .join() ?? ''
+  const sendFromOutside = (length: number) => () => send(process, length).then(arrived)
+  await send(process, 40)
+  await send(podOn(m2), 41)
+  await send(podOn(m3), 42)
+  await send(process, 43, 2)
+  await send(m3, 44)
+  await matches(arrived, /^43,44$/)
+
+  const flanneld = { cidr: '10.244.8.0/24', parent: 'net', publicIP: OUTSIDE, vtepMAC: '02:00:00:00:00:08' }
+  await fleet.admin.create(Subnet, { metadata: { name: 'flanneld' }, spec: flanneld })
+  await matches(sendFromOutside(45), /^43,44,45$/)
+  await fleet.admin.delete(Subnet, 'flanneld')
+  await matches(() => m2.run('nft list set ip flotilla vteps'), /\{ 10.77.0.11, 10.77.0.13 \}/)
+
+  await m2.stopAgent('SIGKILL')
+  await send(process, 46)
+  await m2.startAgent()
+  await allReachEachOther()
+  await patch('net', { metadata: { annotations: { [VXLAN_SOURCES_ANNOTATION]: OUTSIDE } } })
+  await matches(sendFromOutside(47), /^43,44,45,47$/)
+})
 
 step('a lease of an older agent blocks the switch', async () => {
   const spec = { cidr: '10.244.9.0/24', parent: 'net', machineName: 'old', publicIP: '10.77.0.99' }
