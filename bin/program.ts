@@ -31,7 +31,7 @@ import { addBootstrapCommand } from './install/bootstrap/commands.ts'
 import { addCloudConfigCommands } from './install/cloud-config-commands.ts'
 import { addInstallCommands } from './install/commands.ts'
 import { addJoinCommand } from './install/join-command.ts'
-import { addMachineAddCommand } from './install/remote/commands.ts'
+import { addMachineSetupCommands } from './install/remote/commands.ts'
 import { addOsCommands } from './os/commands.ts'
 import { addUpdateHostCommands } from './os/host/commands.ts'
 import { addUpCommands } from './up/commands.ts'
@@ -96,8 +96,8 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addIngressCommands(program, io)
   addNetworkCommands(program, io)
   addMachineCommands(program, io)
-  const machine = program.command('machine').description('add machines to the fleet and remove them')
-  addMachineAddCommand(machine, io)
+  const machine = program.command('machine').description('create a fleet, and add and remove its machines')
+  addMachineSetupCommands(machine, io)
   addMachineRemoveCommand(machine, io)
   const update = addUpdateCommands(program, io)
   addUpdateHostCommands(update, io)

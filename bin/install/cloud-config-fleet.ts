@@ -3,9 +3,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { join as joinPath } from 'node:path'
-import { Machine } from '../../crds/machine/machine.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
-import { typedClient } from '../../lib/client/typed-client.ts'
 import { isBootstrapUrl, parseBootstrapUrl, plainDiscoveryRefusal } from '../../lib/join/bootstrap-url.ts'
 import { isJoinUrl, type JoinCredentials, parseJoinCredentials } from '../../lib/join/credentials.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
@@ -22,6 +20,7 @@ import { chooseOwnAddress } from './bootstrap/host.ts'
 import { BootstrapFailedError, startBootstrap, waitForBootstrap } from './bootstrap/service.ts'
 import { createFleetDefaults, warnAboutFleetDefaults } from './cloud-config-defaults.ts'
 import { type InstallContext, installAgent, installServer, writeSettings } from './install.ts'
+import { labelMachine } from './machine-setup.ts'
 
 /** The machine is configured, but the fleet was unreachable or rejected it. */
 export class FleetUnavailableError extends Error {}
@@ -156,23 +155,6 @@ function addressOf(name: string): string {
   const found = networkInterfaces()[name]?.find(({ internal }) => !internal)
   if (found === undefined) throw new Error(`the interface ${name} has no address on this host`)
   return found.address
-}
-
-async function labelMachine(
-  labels: Readonly<Record<string, string>>,
-  { print, signal }: InstallContext,
-): Promise<void> {
-  if (Object.keys(labels).length === 0) return
-  await withApi(MEMBER, async (api) => {
-    const client = typedClient(api)
-    const name = machineNameFor(loadKubeconfig(MEMBER))
-    const { metadata } = await client.get(Machine, name, { signal })
-    const missing = Object.entries(labels).filter(([key, value]) => metadata.labels?.[key] !== value)
-    if (missing.length === 0) return
-    const body = { metadata: { labels: Object.fromEntries(missing) } }
-    await client.patch(Machine, name, { type: 'merge', body, signal })
-    await print(`labels of this machine: ${missing.map(([key, value]) => `${key}=${value}`).join(', ')}`)
-  })
 }
 
 async function withApi<T>(kubeconfig: string, work: (api: Api) => Promise<T>): Promise<T> {

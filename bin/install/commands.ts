@@ -1,4 +1,5 @@
 /** `flotilla install` and `flotilla uninstall`. */
+
 import { resolve } from 'node:path'
 import type { Command, Option } from 'commander'
 import { hideInProcessList } from '../../lib/os/process-list.ts'
@@ -8,6 +9,7 @@ import { agentOptions, serverOptions } from '../daemons/commands.ts'
 import { isRepeatable } from '../daemons/oidc-flags.ts'
 import { parseHostList } from '../daemons/server-flags.ts'
 import type { Settings } from './install.ts'
+import { type Labels, labelOption } from './labels.ts'
 
 export function addInstallCommands(program: Command, io: Io = processIo): void {
   const install = program.command('install').description('install Flotilla components as systemd services on this host')
@@ -65,6 +67,7 @@ interface JoinOptions {
   readonly token?: string
   readonly caHash?: string
   readonly name?: string
+  readonly label?: Labels
 }
 
 function addInstallAgent(install: Command, io: Io): void {
@@ -77,17 +80,19 @@ function addInstallAgent(install: Command, io: Io): void {
     .argument('[server]', 'server address, such as https://10.0.0.1:6443, or a URL from "token create --url"')
     .option('--token <token>', 'join token (ID.SECRET) from "flotilla token create"')
     .option('--ca-hash <hash>', "sha256:… hash of the fleet's CA, used to verify the server")
+    .addOption(labelOption())
   const settings = recordSettings(command, agentOptions(), { driver: 'system', logLevel: 'info' })
-  command.action((server: string | undefined, { token, caHash, name }: JoinOptions) =>
+  command.action((server: string | undefined, { token, caHash, name, label: labels }: JoinOptions) =>
     runLocalCommand(io, async (session) => {
       const { installAgent } = await import('./install.ts')
-      if (server === undefined && token === undefined && caHash === undefined) return installAgent(settings, session)
+      if (server === undefined && token === undefined && caHash === undefined)
+        return installAgent(settings, session, { labels })
       const { parseJoinCredentials, secretOf } = await import('../../lib/join/credentials.ts')
       const invitation = parseJoinCredentials({ server, token, caHash })
       hideInProcessList([secretOf(invitation)])
       if (invitation.asServer)
         throw new Error('this URL is for joining a server, not a machine; run "flotilla join URL" instead')
-      await installAgent(settings, session, { invitation, name })
+      await installAgent(settings, session, { invitation, name, labels })
     }),
   )
   withExamples(command, [

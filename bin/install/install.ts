@@ -2,6 +2,7 @@
  * `flotilla install`: manages Flotilla's systemd services. Unit files come from manifests/install,
  * unless a package provides them.
  */
+
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, realpath, rm } from 'node:fs/promises'
 import { join as joinPath } from 'node:path'
@@ -25,6 +26,8 @@ import { describeBackups } from '../daemons/backup-flags.ts'
 import { join } from '../daemons/join/join.ts'
 import { machineNameFor } from '../daemons/machine-name.ts'
 import { installedSchedule, prepareBackups, savedSetting } from './backups.ts'
+import type { Labels } from './labels.ts'
+import { applySecureDefaults, labelMachine } from './machine-setup.ts'
 
 /** Option values by environment variable name (FLOTILLA_*). */
 export type Settings = ReadonlyMap<string, string>
@@ -131,18 +134,27 @@ async function withMachineAddress(settings: Settings): Promise<Settings> {
   return new Map([['FLOTILLA_ADDRESS', address], ...settings])
 }
 
-/** Enables and starts the agent, joining `fleet` first if given. */
+interface Membership {
+  readonly invitation?: JoinCredentials
+  /** The name to join with. */
+  readonly name?: string | undefined
+  readonly labels?: Labels | undefined
+}
+
+/** Enables and starts the agent. With an invitation, joins that fleet first. */
 export async function installAgent(
   settings: Settings,
   { print, signal }: InstallContext,
-  fleet?: { readonly invitation: JoinCredentials; readonly name?: string | undefined },
+  { invitation, name: joinName, labels = {} }: Membership = {},
 ): Promise<void> {
   requireHost()
-  const joined = fleet && (await join(fleet.invitation, { name: fleet.name, configDir: CONFIG_DIR }, print, signal))
+  const joined = invitation && (await join(invitation, { name: joinName, configDir: CONFIG_DIR }, print, signal))
   if (!existsSync(KUBECONFIG))
     throw new Error(
       'this host has not joined a fleet: run "flotilla token create" on a server, run the printed command here, then retry',
     )
+  await labelMachine(labels, { print, signal })
+  if (joined?.hasChanged) await applySecureDefaults({ print, signal })
   // Only installed here; the agent starts the DNS service on demand.
   if (!(await hasCustomUnitFile('names')) && (await writeUnit('names'))) await systemctl('daemon-reload')
   await install(

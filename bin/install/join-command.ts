@@ -1,4 +1,5 @@
 /** `flotilla join`. */
+
 import type { Command } from 'commander'
 import { isBootstrapUrl } from '../../lib/join/bootstrap-url.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
@@ -10,6 +11,7 @@ import { configDirOption } from '../cli/terminal/options.ts'
 import { type LeaseDurationFlag, leaseDurationOption } from '../daemons/flags.ts'
 import { parseAdvertiseHost } from '../daemons/server-flags.ts'
 import { joinWithBootstrapUrl } from './bootstrap/commands.ts'
+import { type Labels, labelOption } from './labels.ts'
 
 export function addJoinCommand(program: Command, io: Io): void {
   const command = program
@@ -23,6 +25,11 @@ export function addJoinCommand(program: Command, io: Io): void {
     .option('--ca-hash <hash>', "sha256:… hash of the fleet's CA, used to verify the server")
     .option('--server', 'join as a server; requires a token created with --server')
     .option('--name <name>', "the machine's name (default: the host name)")
+    .option(
+      '--address <ip>',
+      'for a machine: address at which the others reach it (default: that on the route to them)',
+    )
+    .addOption(labelOption())
     .option(
       '--advertise-host <host>',
       'for a server: host at which the others reach it (default: its address on the route to them)',
@@ -56,6 +63,8 @@ interface JoinFlags extends LeaseDurationFlag {
   readonly caHash?: string
   readonly server?: true
   readonly name?: string
+  readonly address?: string
+  readonly label?: Labels
   readonly advertiseHost?: string
   readonly configDir: string
   readonly start: boolean
@@ -63,12 +72,15 @@ interface JoinFlags extends LeaseDurationFlag {
 
 async function joinFleet(
   [server, extraArgument]: readonly (string | undefined)[],
-  { token, caHash, server: asServer, name, advertiseHost, configDir, start, leaseDuration }: JoinFlags,
+  flags: JoinFlags,
   session: CommandContext,
 ): Promise<void> {
+  const { token, caHash, server: asServer, name, advertiseHost, configDir, start, leaseDuration } = flags
+  const { address, label: labels } = flags
   if (server !== undefined && isBootstrapUrl(server)) {
     if ([token, caHash, asServer, advertiseHost, extraArgument].some((given) => given !== undefined))
       throw new Error('a bootstrap URL is complete: remove --token, --ca-hash, --server and any further argument')
+    rejectAgentFlags(flags)
     return joinWithBootstrapUrl(server, { name, configDir, start, leaseDuration }, session)
   }
   const { parseJoinCredentials, secretOf } = await import('../../lib/join/credentials.ts')
@@ -82,7 +94,9 @@ async function joinFleet(
   const starts = start && configDir === CONFIG_DIR && canInstallServices()
   const settings = new Map<string, string>()
   if (leaseDuration !== DEFAULT_LEASE_DURATION_MS) settings.set('FLOTILLA_LEASE_DURATION', `${leaseDuration / 1_000}s`)
-  if (starts && !invitation.asServer) return installAgent(settings, session, { invitation, name })
+  if (address !== undefined) settings.set('FLOTILLA_ADDRESS', address)
+  if (starts && !invitation.asServer) return installAgent(settings, session, { invitation, name, labels })
+  rejectAgentFlags(flags)
   const joined = await join(invitation, { name, configDir }, print, signal)
   const { kubeconfig } = joined
   if (!invitation.asServer) return print(`joined as ${joined.name}: ${kubeconfig}`)
@@ -94,4 +108,9 @@ async function joinFleet(
   const { setAsideRemovedData } = await import('../../api-server/managed-etcd/removal.ts')
   await setAsideRemovedData(DATA_DIR)
   await installServer(settings.set('FLOTILLA_STORE', 'etcd').set('FLOTILLA_JOIN', kubeconfig), session)
+}
+
+function rejectAgentFlags({ address, label }: JoinFlags): void {
+  if (address === undefined && label === undefined) return
+  throw new Error('this command does not start the agent: pass --address and --label to "flotilla install agent"')
 }

@@ -57,7 +57,7 @@ export interface SubnetAnalysis {
 
 /** flannel's defaults. */
 export const DEFAULT_VNI = 1
-const DEFAULT_LEASE_LENGTH = 24
+export const DEFAULT_LEASE_LENGTH = 24
 /** A longer prefix leaves fewer than two usable addresses. */
 const MAX_LEASE_LENGTH = 30
 const MIN_LEASES_BITS = 2

@@ -1,7 +1,9 @@
 /** `flotilla network`: shows and switches the backend of the pod network. */
-import { Argument, type Command, InvalidArgumentError } from 'commander'
+
+import { Argument, type Command } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
+import { parsePodCidr, parsePort } from '../terminal/options.ts'
 
 export function addNetworkCommands(program: Command, io: Io = processIo): void {
   const network = program.command('network').description('show the pod network, or switch it to WireGuard')
@@ -20,6 +22,11 @@ export function addNetworkCommands(program: Command, io: Io = processIo): void {
       'UDP port of the tunnel (default: unchanged, or 51820 for wireguard and 8472 for vxlan)',
       parsePort,
     )
+    .option(
+      '--cidr <cidr>',
+      'range of a new pod network (default: 10.244.0.0/16, unless a machine uses it)',
+      parsePodCidr,
+    )
     .option('--dry-run', 'name the machines that are known to block the switch, and change nothing')
     .option('--force', 'switch to wireguard at once, and cut off the machines that cannot follow')
     .option('--no-wait', 'return without waiting for the machines')
@@ -32,10 +39,4 @@ export function addNetworkCommands(program: Command, io: Io = processIo): void {
     'flotilla network set wireguard',
     'flotilla network set wireguard --port 51821',
   ])
-}
-
-function parsePort(text: string): number {
-  if (!/^[1-9]\d{0,4}$/.test(text) || Number(text) > 65_535)
-    throw new InvalidArgumentError('expected a port from 1 to 65535')
-  return Number(text)
 }

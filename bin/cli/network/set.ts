@@ -29,6 +29,7 @@ import { type FleetNetwork, readFleetNetwork } from './status.ts'
 
 export interface SetOptions {
   readonly port?: number
+  readonly cidr?: string
   readonly dryRun?: boolean
   readonly force?: boolean
   /** False with `--no-wait`. */
@@ -76,10 +77,12 @@ async function writeBackend(
   { api, signal }: Session,
   { network, machines }: FleetNetwork,
   backend: Backend,
-  { dryRun, force }: SetOptions,
+  { cidr, dryRun, force }: SetOptions,
 ): Promise<ApiResponse> {
   const call = { query: dryRun ? { dryRun: 'All' } : {}, signal }
   if (network) {
+    if (cidr !== undefined && cidr !== network.root.spec.cidr)
+      throw new Error(`the pod network already has the range ${network.root.spec.cidr}; omit --cidr`)
     // In a merge patch, null removes the previous value.
     const annotations = { [FORCE_ANNOTATION]: force ? 'true' : null }
     const body = { metadata: { annotations }, spec: { backend: { port: null, ...backend } } }
@@ -88,7 +91,7 @@ async function writeBackend(
   }
   const service = await typedClient(api).get(Service, 'kubernetes', { namespace: 'default', signal })
   const metadata = { name: ROOT_NAME, ...(force && { annotations: { [FORCE_ANNOTATION]: 'true' } }) }
-  const spec = { cidr: choosePodRange(machines, publishedServiceRange(service)?.range), backend }
+  const spec = { cidr: cidr ?? choosePodRange(machines, publishedServiceRange(service)?.range), backend }
   const body = { apiVersion: Subnet.apiVersion, kind: Subnet.kind, metadata, spec }
   return await api.request('POST', collectionPath(SUBNETS), { ...call, body })
 }

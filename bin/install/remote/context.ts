@@ -25,6 +25,9 @@ export interface SshOptions {
 export interface SetupOptions extends KubeconfigChoice, SshOptions {
   readonly package?: readonly string[]
   readonly advertiseHost?: string
+  readonly serviceCidr?: string
+  /** In milliseconds. */
+  readonly leaseDuration?: number
   readonly lockTimeout: string
   readonly ignoreChecks?: readonly string[]
   readonly dryRun?: true
@@ -32,6 +35,7 @@ export interface SetupOptions extends KubeconfigChoice, SshOptions {
 
 /** The settings of the fleet that is created if there is none. */
 export interface NewFleet {
+  readonly hasSecureDefaults?: true
   readonly backend: 'vxlan' | 'wireguard'
   /** The tunnel's UDP port. */
   readonly port?: number | undefined
@@ -52,12 +56,15 @@ export interface SetupInputs {
   readonly kubeconfig: string
   readonly packages: readonly DebianPackage[]
   readonly lockTimeoutMs: number
+  /** For the hosts that join. */
+  readonly leaseDurationMs: number | undefined
   /** The errors of these checks become warnings. */
   readonly ignoredChecks: readonly string[]
 }
 
 export type SetupContext = LoginContext & SetupRequest & SetupInputs
 
+export const DRY_RUN_RESULT = 'the checks found no error; no host was changed'
 export const RETRY_HINT = 'fix the cause and run the command again'
 export const CONCURRENT_HOSTS = 10
 
@@ -65,6 +72,7 @@ export const CONCURRENT_HOSTS = 10
 export async function readSetupInputs(options: SetupOptions, { env, signal }: CommandContext): Promise<SetupInputs> {
   return {
     advertiseHost: options.advertiseHost,
+    leaseDurationMs: options.leaseDuration,
     lockTimeoutMs: parseDurationMs(options.lockTimeout),
     ignoredChecks: options.ignoreChecks ?? [],
     packages: await readPackages(options.package, signal),
@@ -99,7 +107,7 @@ export async function openLoginContext(
 /** Works on several hosts at once. Reports each failure as it happens, and resolves with the other results in order. */
 export async function runPhase<T extends Pick<HostSpec, 'target'>, R extends object>(
   hosts: readonly T[],
-  context: CommandContext,
+  context: Pick<CommandContext, 'note' | 'signal'>,
   work: (host: T) => Promise<R>,
 ): Promise<R[]> {
   const attempt = async (host: T): Promise<R | undefined> => {

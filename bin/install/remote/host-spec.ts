@@ -1,8 +1,10 @@
 /** A HOST argument: an SSH destination and its settings, as in `root@a,name=web-1,address=192.0.2.1,label=zone=a`. */
+
 import { isIP } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
-import { checkLabelValue, checkQualifiedName, checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
+import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { addLabel, type Labels } from '../labels.ts'
 
 export interface HostSpec {
   /** The SSH destination. */
@@ -11,7 +13,7 @@ export interface HostSpec {
   readonly name: string | undefined
   /** The address at which the other hosts reach this one. Behind 1:1 NAT, none of its interfaces has it. */
   readonly address: string | undefined
-  readonly labels: Readonly<Record<string, string>>
+  readonly labels: Labels
 }
 
 /** Unspecified, loopback and link-local addresses. */
@@ -44,7 +46,7 @@ function withSetting(spec: HostSpec, setting: string): HostSpec {
   const { key, value } = splitAssignment(setting)
   if (value === undefined || (key !== 'name' && key !== 'address' && key !== 'label'))
     throw new Error(`"${setting}" is not name=NAME, address=IP or label=KEY=VALUE; separate hosts with spaces`)
-  if (key === 'label') return { ...spec, labels: { ...spec.labels, ...parseLabel(value) } }
+  if (key === 'label') return { ...spec, labels: addLabel(value, spec.labels) }
   if (spec[key] !== undefined) throw new Error(`${key} is given twice`)
   const problem = key === 'name' ? checkSubdomain(value) : checkAddress(value)
   if (problem) throw new Error(`${key} "${value}": ${problem}`)
@@ -54,14 +56,6 @@ function withSetting(spec: HostSpec, setting: string): HostSpec {
 function checkAddress(address: string): string | undefined {
   if (isIP(address) === 0) return 'expected an IP address, without a port or a prefix length'
   return LOCAL_ADDRESS.test(address) ? 'other hosts cannot reach this address' : undefined
-}
-
-function parseLabel(text: string): Record<string, string> {
-  const { key, value } = splitAssignment(text)
-  if (value === undefined) throw new Error(`label "${text}" has no value: expected label=KEY=VALUE`)
-  const [problem] = [...checkQualifiedName(key), ...checkLabelValue(value)]
-  if (problem) throw new Error(`label "${text}": ${problem}`)
-  return { [key]: value }
 }
 
 function splitAssignment(text: string): { readonly key: string; readonly value?: string } {

@@ -13,6 +13,10 @@ type ScriptName =
   | 'firewalls'
   | 'install-packages'
   | 'check-machine'
+  | 'check-server'
+  | 'inspect-docker'
+  | 'configure-docker'
+  | 'probe-pod-network'
 
 /** The text of a script in manifests/install/remote, with `args` as its positional parameters. */
 export function loadScript(name: ScriptName, args: readonly string[] = []): string {

@@ -1,12 +1,15 @@
 /** The steps that change a host. Each runs the commands that an administrator would run, and is safe to repeat. */
+
 import { isIPv4 } from 'node:net'
 import { parseJoinCredentials } from '../../../lib/join/credentials.ts'
 import type { DebianPackage } from '../../../lib/os/debian-package.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { printable } from '../../cli/terminal/output.ts'
 import { step } from '../../cli/terminal/progress.ts'
+import type { SetupContext } from './context.ts'
 import type { Fleet } from './fleet.ts'
 import type { Host } from './host.ts'
+import type { HostSpec } from './host-spec.ts'
 import { exclusiveCommand, loadScript, parseFields } from './scripts.ts'
 
 interface Installation {
@@ -23,6 +26,11 @@ interface Step {
   readonly input?: string | Buffer | undefined
 }
 
+interface NamedHost extends HostSpec {
+  readonly host: Host
+  readonly name: string
+}
+
 type Role = 'machine' | 'server'
 
 const MIB = 1024 * 1024
@@ -36,14 +44,12 @@ export async function installPackages(host: Host, installation: Installation, co
   await runStep(host, { title: 'installing packages', script, input: deb?.content }, context)
 }
 
-export async function installFirstServer(
-  host: Host,
-  advertiseHost: string | undefined,
-  context: CommandContext,
-): Promise<void> {
-  const command = ['flotilla', 'install', 'server', '--cluster-init']
-  const address = advertiseHost ?? defaultAdvertiseHost(host)
-  if (address) command.push('--advertise-host', address)
+export async function installFirstServer({ host, address }: NamedHost, context: SetupContext): Promise<void> {
+  const { serviceCidr, hasSecureDefaults } = context.newFleet
+  const advertiseHost = context.advertiseHost ?? address ?? defaultAdvertiseHost(host)
+  const flags = toFlags({ 'advertise-host': advertiseHost, 'service-cidr': serviceCidr })
+  const command = ['flotilla', 'install', 'server', '--cluster-init', ...flags, ...leaseFlags(context)]
+  if (hasSecureDefaults) command.push('--secure-defaults')
   const output = await runStep(host, { title: 'creating a new fleet', script: exclusiveCommand(command) }, context)
   for (const notice of backupNoticesFromOutput(output)) context.note(`${host.target}: ${printable(notice)}`)
 }
@@ -59,29 +65,44 @@ function backupNoticesFromOutput(output: string): string[] {
 }
 
 /** Starts the services of an installed server if they are stopped. */
-export async function checkServer(host: Host, context: CommandContext): Promise<void> {
-  const script = exclusiveCommand(['flotilla', 'install', 'server'])
+export async function checkServer({ host }: NamedHost, context: SetupContext): Promise<void> {
+  const script = loadScript('check-server', leaseFlags(context))
   await runStep(host, { title: 'checking the server', script }, context)
 }
 
 /** Starts the agent of a member. Resolves with false if the host has never joined, or was removed from the fleet. */
-export async function checkMachine(host: Host, context: CommandContext): Promise<boolean> {
+export async function checkMachine(member: NamedHost, context: CommandContext): Promise<boolean> {
+  const { host } = member
   if (host.machineName === undefined) return false
-  const script = loadScript('check-machine', [host.machineName])
+  const script = loadScript('check-machine', [host.machineName, ...agentFlags(member)])
   const output = await runStep(host, { title: 'checking the machine', script }, context)
   return parseFields(output).isMember === 'yes'
 }
 
-/** Joins with a single-use token. A machine that was removed from the fleet keeps its name. */
-export async function joinFleet(host: Host, role: Role, fleet: Fleet, context: CommandContext): Promise<void> {
-  const command = ['flotilla', 'join', '-']
-  if (role === 'machine' && host.machineName) command.push('--name', host.machineName)
+/** Joins with a single-use token. */
+export async function joinFleet(member: NamedHost, role: Role, fleet: Fleet, context: SetupContext): Promise<void> {
+  const { host, name, address } = member
+  const flags = role === 'machine' ? agentFlags(member) : toFlags({ 'advertise-host': address })
+  const command = ['flotilla', 'join', '-', '--name', name, ...flags, ...leaseFlags(context)]
   const url = await createJoinUrl(fleet, role, host)
   try {
     await runStep(host, { title: `joining as a ${role}`, script: exclusiveCommand(command), input: url }, context)
   } finally {
     await deleteToken(fleet, url).catch(() => undefined) // a token that cannot be deleted expires
   }
+}
+
+/** Omits the options without a value, which a host with an older build may not know. */
+export function toFlags(options: Readonly<Record<string, string | number | undefined>>): string[] {
+  return Object.entries(options).flatMap(([name, value]) => (value === undefined ? [] : `--${name}=${value}`))
+}
+
+function agentFlags({ address, labels }: HostSpec): string[] {
+  return [...toFlags({ address }), ...Object.entries(labels).map(([key, value]) => `--label=${key}=${value}`)]
+}
+
+function leaseFlags({ leaseDurationMs }: SetupContext): string[] {
+  return leaseDurationMs === undefined ? [] : [`--lease-duration=${leaseDurationMs / 1_000}s`]
 }
 
 async function createJoinUrl(fleet: Fleet, role: Role, { target }: Host): Promise<string> {

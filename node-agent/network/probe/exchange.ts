@@ -25,6 +25,9 @@ const TOKEN_BYTES = 8
 const DNS_PORT = 53
 export const PROBED_NAME = 'kubernetes.default.svc.cluster.local'
 
+/** A request that probes answer from any address. `flotilla machine add` sends it from the hosts. */
+export const OUTSIDE_REQUEST = { sourcePort: CALLBACK_PORT + 1, packet: packetOf(REQUEST, Buffer.alloc(TOKEN_BYTES)) }
+
 /** The responses received: `dns`, `service`, `reply ADDRESS`, `callback ADDRESS` or `large ADDRESS`. */
 export type Answer = string
 

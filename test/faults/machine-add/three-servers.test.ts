@@ -1,5 +1,6 @@
 // deadline: 900 s
-/** Follows the README and the installation page from hosts with only sshd to a highly available fleet. */
+/** Follows the README and the installation page from hosts with only sshd to a safe and highly available fleet. */
+
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -7,9 +8,10 @@ import { commandsBelow, createManualRunner } from '../../support/manual.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
+import { assertLegacyClients, captureRequests, MARKER } from './exposure.ts'
 import { openSshHosts, PASSWORD, type SshHosts } from './hosts.ts'
 
-const test = suiteOf('machine add creates three servers', { needs: ['lab', 'mmdebstrap', 'sshd'] })
+const test = suiteOf('machine init creates three servers', { needs: ['lab', 'mmdebstrap', 'sshd', 'wireguard'] })
 const step = scenario(test)
 const SERVERS = ['host1', 'host2', 'host3']
 const WAIT_TIMEOUT_MS = 90_000
@@ -37,8 +39,9 @@ async function waitForPage(name: string): Promise<void> {
 }
 
 test.before(async () => {
-  hosts = await openSshHosts(['docker.io', 'nftables', 'conntrack', 'haproxy'])
+  hosts = await openSshHosts(['docker.io', 'nftables', 'conntrack', 'haproxy', 'wireguard-tools', 'wireguard-go'])
   await Promise.all([...SERVERS, 'host4'].map(hosts.create))
+  await hosts.on('host2', `mkdir /etc/docker; echo '{ "log-level": "warn" }' >/etc/docker/daemon.json`)
 })
 test.after(async () => {
   await hosts?.[Symbol.asyncDispose]()
@@ -59,12 +62,56 @@ step('the installation page repeats the command, which restarts nothing, and add
   assert.equal(await pids(), before)
   await waitForPage('host4')
   assert.match(await succeeds('flotilla token list'), 'there are no tokens')
+  assert.match(await succeeds('flotilla get machines -l zone=b'), /^web-4 /m)
+})
+
+step('Docker has live-restore on every host, and the command turns it on without a restart', async () => {
+  const readSetting = (name: string) => hosts.on(name, "docker info --format '{{.LiveRestoreEnabled}}'")
+  for (const name of [...SERVERS, 'host4']) assert.is(await readSetting(name), 'true', name)
+  assert.is(await hosts.on('host2', 'cat /etc/docker/daemon.json'), '{ "live-restore": true, "log-level": "warn" }')
+
+  await hosts.on('host4', 'rm /etc/docker/daemon.json; systemctl restart docker')
+  assert.is(await readSetting('host4'), 'false')
+  const pid = await hosts.on('host4', 'systemctl show -P MainPID docker')
+  assert.match(await succeeds('flotilla machine live-restore'), 'web-4: live-restore is on')
+  assert.is(await readSetting('host4'), 'true')
+  assert.is(await hosts.on('host4', 'systemctl show -P MainPID docker'), pid)
+})
+
+step(
+  'local users can write neither a key nor a Unit until the documented command, but root can take a lock',
+  async () => {
+    await assertLegacyClients(hosts, 'denied', { server: 'host2', machine: 'host4' })
+    for (const name of ['host2', 'host4']) assert.match(await hosts.on(name, 'flotilla lock a -- echo held'), /^held$/m)
+    await succeeds('flotilla legacy-clients allow')
+    await assertLegacyClients(hosts, 'allowed', { server: 'host2', machine: 'host4' })
+    await succeeds('flotilla legacy-clients deny')
+    await assertLegacyClients(hosts, 'denied', { server: 'host3', machine: 'host4' })
+  },
+)
+
+step('a capture between the hosts contains no cookie, unless the fleet is switched to VXLAN', async () => {
+  const encrypted = await captureRequests(hosts, 'host1', ['host2', 'host3', 'host4'])
+  assert.not(encrypted.includes(MARKER) || encrypted.includes('hello from'))
+  await succeeds('flotilla network set vxlan')
+  const plain = await captureRequests(hosts, 'host1', ['host2', 'host3', 'host4'])
+  assert.ok(plain.includes(MARKER))
+})
+
+step('another run keeps and reports that switch, and refuses to make other hosts servers', async () => {
+  const output = await succeeds('flotilla machine init root@host1 root@host2 root@host3')
+  assert.match(output, 'to fix it, run: flotilla network set wireguard')
+  assert.not.match(output, 'encrypted with WireGuard')
+  const refused = await hosts.workstation('flotilla machine init admin@host4')
+  assert.match(refused.output, 'belongs to an existing fleet')
+  assert.is(refused.code, 1)
+  await succeeds('flotilla network set wireguard')
 })
 
 step(
   'without the first server, the page is served, a member is not restarted, and a removed machine is added again',
   async () => {
-    await hosts.on('host2', 'flotilla machine remove host4 --force')
+    await hosts.on('host2', 'flotilla machine remove web-4 --force')
     await hosts.machine('host1').kill()
     await waitForPage('host2')
     await until(() => hosts.on('host2', 'flotilla token create'), { what: 'a write', timeoutMs: WAIT_TIMEOUT_MS })
@@ -77,7 +124,7 @@ step(
     assert.match(output, /^admin@host4: ready as a machine$/m)
     assert.not.match(output, /root@host2: (joining|keeps another build)/)
     assert.is(await readAgentPid(), agentPid)
-    assert.match(await hosts.on('host3', 'flotilla get machine host4'), /^host4 +True /m)
+    assert.match(await hosts.on('host3', 'flotilla get machine web-4'), /^web-4 +True /m)
   },
 )
 

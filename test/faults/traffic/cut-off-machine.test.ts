@@ -1,7 +1,7 @@
 // deadline: 600 s
 /** Service traffic and scheduling on three machines while a firewall breaks the pod network, or only its probe. */
 import * as assert from 'uvu/assert'
-import { findNetworkFault } from '../../../bin/install/remote/pod-network.ts'
+import { findNetworkFaults } from '../../../bin/install/remote/pod-network.ts'
 import { Event, Machine, Pod, Service, Subnet } from '../../../crds/index.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { findDisconnection, isIsolated, NETWORK_UNAVAILABLE } from '../../../crds/machine/network-isolation.ts'
@@ -197,11 +197,15 @@ step('it gets no new pods and stays isolated, also while its agent restarts', as
   await waitForMachines(findDisconnection, '')
   // `machine add` makes the same check, and must not trust the agent's first report.
   const runFlotilla = async (...args: string[]) => (await flotilla(args, lab.product)).stdout
-  const [fault, machines] = await Promise.all([
-    findNetworkFault(runFlotilla, 'm3', new AbortController().signal),
+  const [faults, machines] = await Promise.all([
+    findNetworkFaults(
+      runFlotilla,
+      [{ name: 'm3', run: (script) => lab.on('m3', script) }],
+      new AbortController().signal,
+    ),
     replacePods(),
   ])
-  assert.match(fault ?? '', 'needs WireGuard')
+  assert.match(faults?.get('m3') ?? '', 'needs WireGuard')
   assert.not.ok(machines.includes('m3'))
   assert.is(await callFromOutside('m1', PORT), 'm1,m2')
   assert.is(await countEvents('NetworkRestored'), 0)

@@ -1,0 +1,41 @@
+/** Reads a fleet's objects through `flotilla get`, which may run on a host if the API is not reachable from here. */
+import { SETTINGS_NAMESPACE, type SettingsNamespace } from '../../../crds/access/fleet-settings.ts'
+import { MACHINE_LEASES } from '../../../crds/group.ts'
+import type { Lease, Service } from '../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { publishedServiceRange } from '../../../crds/subnet/service-range.ts'
+import type { Subnet } from '../../../crds/subnet/subnet.ts'
+import { readSubnets, type SubnetAnalysis } from '../../../crds/subnet/subnet-network.ts'
+import type { RunFlotilla } from './fleet.ts'
+
+export function readSettings(flotilla: RunFlotilla): Promise<SettingsNamespace> {
+  return get(flotilla, 'namespace', SETTINGS_NAMESPACE)
+}
+
+export function listMachines(flotilla: RunFlotilla): Promise<Machine[]> {
+  return list(flotilla, 'machines.flotilla.dev')
+}
+
+export async function readPodNetwork(flotilla: RunFlotilla): Promise<SubnetAnalysis> {
+  return readSubnets(await list<Subnet>(flotilla, 'subnets.flotilla.dev'))
+}
+
+export async function readServiceCidr(flotilla: RunFlotilla): Promise<string | undefined> {
+  return publishedServiceRange(await get<Service>(flotilla, 'service', 'kubernetes', '-n', 'default'))?.cidr
+}
+
+/** The median of the machines' leases, or undefined if there is no machine. */
+export async function readLeaseDurationMs(flotilla: RunFlotilla): Promise<number | undefined> {
+  const leases = await list<Lease>(flotilla, 'leases', '-n', MACHINE_LEASES)
+  const durations = leases.flatMap(({ spec }) => spec?.leaseDurationSeconds ?? []).map((seconds) => seconds * 1_000)
+  return durations.toSorted((a, b) => a - b)[Math.floor(durations.length / 2)]
+}
+
+async function list<T>(flotilla: RunFlotilla, ...args: string[]): Promise<T[]> {
+  const { items } = await get<{ items: T[] }>(flotilla, ...args)
+  return items
+}
+
+async function get<T>(flotilla: RunFlotilla, ...args: string[]): Promise<T> {
+  return JSON.parse(await flotilla('get', ...args, '-o', 'json'))
+}
