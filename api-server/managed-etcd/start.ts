@@ -192,12 +192,12 @@ async function fetchCredentials(
 }
 
 /** Issues the member's certificates, and returns a function that starts its etcd. */
-async function prepareLaunch({ data, options, binary, pidFile }: MemberContext, member: MemberFile) {
+async function prepareLaunch({ data, options, binary, version, pidFile }: MemberContext, member: MemberFile) {
   const { dataDir, certificateDays, quotaBytes, log } = options
   const pki = await openPki(dataDir, { ...(certificateDays && { leafDays: certificateDays }) })
   const certificates = await ensureEtcdCertificates(pki, dataDir, member)
   const start = (bootstrap: Bootstrap) => {
-    const command = { member, dataDirectory: data.path, files: certificates.files, bootstrap, quotaBytes }
+    const command = { member, dataDirectory: data.path, files: certificates.files, bootstrap, quotaBytes, version }
     return superviseEtcd({ binary, arguments: etcdArguments(command), pidFile, log })
   }
   return { pki, certificates, start }

@@ -15,6 +15,8 @@ const FLAGS = ['--etcd-quota-bytes', String(32 * 2 ** 20), '--log-level', 'info'
 const IN = { namespace: 'default' }
 const PATIENCE = { timeoutMs: 90_000 }
 
+const hasCompacted = ({ process }: Product) => process.lines.some((line) => line.includes('history compacted'))
+
 function listPauses({ process }: Product): { startMs: number; endMs: number }[] {
   return process.lines
     .filter((line) => line.includes('etcd maintenance finished'))
@@ -36,6 +38,9 @@ test('a filling store is announced, and is defragmented one member at a time onc
     await first.admin.create(ConfigMap, { metadata: { name }, data: { text: 'x'.repeat(100_000) } }, IN)
   const isAnnounced = () => receiver.messages().some(({ text }) => text.includes('of its quota of 32 MiB'))
   await until(isAnnounced, { what: 'the warning', ...PATIENCE })
+
+  // In one batch, this compaction would double the file and exceed the quota.
+  await until(() => [first, second, third].some(hasCompacted), { what: 'a compaction', ...PATIENCE })
 
   await third.stop()
   for (const name of names) await first.admin.delete(ConfigMap, name, IN)

@@ -53,7 +53,7 @@ const eventually = <T>(what: string, check: () => T | Promise<T>) =>
 const readCertificate = (path: string) => new X509Certificate(readFileSync(path))
 const daysLeft = ({ validTo }: X509Certificate) => (Date.parse(validTo) - Date.now()) / DAY_MS - today
 const fetchCertificate = (url = '') => fetchServedCertificate(Number(new URL(url).port))
-const sentProblems = () => receiver.messages().filter(({ type }) => type === 'problem')
+const sentProblems = () => receiver.messages().filter(({ type, repeat }) => type === 'problem' && repeat !== 'reminder')
 const waitForMessage = (pattern: RegExp) =>
   eventually(`the message ${pattern}`, () => sentProblems().some(({ text }) => pattern.test(text)))
 
