@@ -90,7 +90,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
 function toProblems({ object, verdict, cause, affected = 1, otherCauses, isDown, operation }: Assessment): Problem[] {
   if (cause === undefined) return []
   const problem = { object, summary: verdict, cause, affected, ...(operation && { operation }) }
-  if (object.kind !== Machine.kind) return [{ ...problem, otherCauses, isDown }]
+  if (object.kind !== Machine.kind && object.kind !== CONTROL_PLANE) return [{ ...problem, otherCauses, isDown }]
   return [problem, ...(otherCauses ?? []).map((other) => ({ ...problem, cause: other }))]
 }
 

@@ -43,12 +43,10 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
     const { object, cause } = problem
     // The first input of a pod or unit is its top-level owner, which stays the same while they are replaced.
     const source = formatRef(cause.inputs?.[0] ?? cause.object)
-    const owner = isBackupProblem(problem) ? problem : (owners.get(source) ?? problem)
-    owners.set(source, owner)
+    const owner = isBackupProblem(problem) || isIndependent(problem) ? problem : (owners.get(source) ?? problem)
+    if (!isIndependent(problem)) owners.set(source, owner)
     const root = suspects.find((suspect) => explains(suspect, problem, () => creationTimeOf(owner.object))) ?? owner
-    // The reason of a workload alternates during one failure, but a new reason of a machine or a backup is a new failure.
-    const key =
-      formatRef(root.object) + (isInfrastructure(root) || isBackupProblem(root) ? ` ${root.cause.reason}` : '')
+    const key = toFindingKey(root)
     const finding: Finding = findings.get(key) ?? { ...root, others: [] }
     findings.set(key, finding)
     if (formatRef(root.object) === formatRef(object)) {
@@ -67,6 +65,18 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
     isStoreDown: storeOutage !== undefined,
     isControlPlaneWorking: !storeOutage && withReason('NoLeader', 'StoreFull').length === 0,
   }
+}
+
+/** Whether the problem is a finding of its own, even if its object has another. */
+function isIndependent(problem: Problem): boolean {
+  const isOwnFailure = isInfrastructure(problem) && formatRef(problem.cause.object) === formatRef(problem.object)
+  return isOwnFailure || problem.isAdvanceWarning === true
+}
+
+/** The reason of a workload alternates during one failure, but a new reason of a machine or a backup is a new failure. */
+function toFindingKey(root: Problem): string {
+  const isKeyedByReason = isInfrastructure(root) || isBackupProblem(root) || root.isAdvanceWarning
+  return isKeyedByReason ? `${formatRef(root.object)} ${root.cause.reason}` : formatRef(root.object)
 }
 
 /** A replica on a failed machine must not hide the replicas that fail by themselves. */

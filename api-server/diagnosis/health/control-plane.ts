@@ -42,6 +42,8 @@ const MIN_FREE_SHARE = 0.1
 const OVERDUE_SHARE = 1 / 6
 const MAX_EXPIRY_WARNING_MS = 60 * 86_400_000
 const BACKUP_MARGIN_MS = 60_000
+/** Another failure of the same check does not hide these. */
+const ADVANCE_WARNINGS = ['StoreSpaceLow', 'CertificateExpiring']
 const MAX_NAMED = 5
 /** Well above the delay of a heartbeat, and below the minute that tokens tolerate. */
 const MAX_CLOCK_SKEW_MS = 30_000
@@ -74,9 +76,14 @@ export function assessControlPlane(state: ControlPlaneState | undefined, view: V
           next: [],
         },
       ]
-    const [cause, affected] = [{ object, ...first }, result.failures.length]
+    const warning = others.find(({ reason }) => reason !== first.reason && ADVANCE_WARNINGS.includes(reason))
+    const failure = {
+      cause: { object, ...first },
+      affected: result.failures.length,
+      ...(warning && { otherCauses: [{ object, ...warning }] }),
+    }
     return [
-      { object, health: 'failed', verdict: 'is unhealthy', tone: 'bad', because, next: [result.next], cause, affected },
+      { object, health: 'failed', verdict: 'is unhealthy', tone: 'bad', because, next: [result.next], ...failure },
     ]
   })
 }

@@ -101,7 +101,8 @@ function groupByCause<T extends Problem>(problems: readonly T[]): [T, ...T[]][] 
   const groups = new Map<string, [T, ...T[]]>()
   for (const problem of problems) {
     const { object, reason } = problem.cause
-    const key = object.kind === 'Machine' ? `${formatRef(object)} ${reason}` : formatRef(object)
+    const isListedByReason = problem.isAdvanceWarning || ['Machine', CONTROL_PLANE].includes(object.kind)
+    const key = isListedByReason ? `${formatRef(object)} ${reason}` : formatRef(object)
     const group = groups.get(key)
     if (group) group.push(problem)
     else groups.set(key, [problem])

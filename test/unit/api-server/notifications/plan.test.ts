@@ -162,4 +162,15 @@ test('a reboot is reported as finished only if it took place', () => {
   assert.is(planUpdates(updates, policy('Complete', 40, 41)).ended.length, 1)
 })
 
+test('another problem of the same object does not hide an advance warning', () => {
+  const warning = (object: string, reason: string) => ({ ...problem(object, reason), isAdvanceWarning: true })
+  const { findings } = observed([
+    problem('Machine/m1', 'InvalidManifest'),
+    problem('Ingress/shop', 'NoEndpoints'),
+    warning('Machine/m1', 'DiskSpaceLow'),
+    warning('Ingress/shop', 'CertificateExpiring'),
+  ])
+  assert.is(findings.size, 4)
+})
+
 test.run()
