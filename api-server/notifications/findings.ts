@@ -18,6 +18,8 @@ export type Observation = ReturnType<typeof observe>
 
 /** While an object has one of these, the report hides its other problems. */
 const OUTAGES = ['MachineNotReady', 'CertificateExpired', 'UpdateHalted']
+/** These replace the warning that announced them, which is then not resolved. */
+const ESCALATIONS = ['DiskPressure', 'StoreFull', 'KeyringExpired', 'KubeconfigExpired', 'CertificateUnusable']
 const IMPAIRMENTS = ['NoLeader', 'DiskPressure', 'MemoryPressure', 'DockerNotReady', 'NetworkNotReady']
 const START_FAILURES = ['CreatePodSandboxError', 'Evicted', 'FailedToStart', 'NotStarted']
 /** Covers the eviction of pods that tolerate a lost machine for five minutes. */
@@ -38,7 +40,10 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
   const problems = storeOutage ? [storeOutage] : report.problems.map((problem) => preferOwnCauses(problem, isOwnCause))
   const owners = new Map(problems.toReversed().map((problem) => [formatRef(problem.object), problem]))
   const findings = new Map<string, Finding>()
-  const unsettled = new Set([...report.progressing, ...withReason(...OUTAGES)].map(({ object }) => formatRef(object)))
+  const escalations = report.problems.filter(({ cause }) => ESCALATIONS.includes(cause.reason))
+  const unsettled = new Set(
+    [...report.progressing, ...withReason(...OUTAGES), ...escalations].map(({ object }) => formatRef(object)),
+  )
   for (const problem of problems) {
     const { object, cause } = problem
     // The first input of a pod or unit is its top-level owner, which stays the same while they are replaced.

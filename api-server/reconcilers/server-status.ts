@@ -65,10 +65,11 @@ function toStatus(file: string, { validFrom, validTo }: X509Certificate): Certif
 /** Returns a function that gives the annotation's value. It refreshes in the background, so a slow disk delays no renewal. */
 export function createStatusAnnotation(source: StatusSource): () => string {
   let value = JSON.stringify({ name: hostname(), ...RELEASE, certificates: [] })
-  let dueMs = 0
+  let readAtMs = Number.NEGATIVE_INFINITY
   return () => {
-    if (performance.now() >= dueMs) {
-      dueMs = performance.now() + PUBLISHED_FOR_MS
+    // By the wall clock, so that a step of it also ends the wait.
+    if (Math.abs(Date.now() - readAtMs) >= PUBLISHED_FOR_MS) {
+      readAtMs = Date.now()
       void readServerStatus(source).then(({ certificates, ...status }) => {
         // The Lease is rewritten every few seconds, so of the server's own it carries only the one that expires first.
         const own = certificates.filter(({ isProvided }) => !isProvided)

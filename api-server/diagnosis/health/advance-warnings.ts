@@ -2,6 +2,7 @@
  * Problems of objects that still work, but will fail unless the operator acts. They do not change an object's health, so
  * a command that waits for it is unaffected, and another failure of the object does not hide them.
  */
+
 import { exceedsRequest } from '../../../controllers/persistent-volumes/matching.ts'
 import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
 import { CA_EXPIRY_ANNOTATION, userOf, userTokenName } from '../../../crds/access/user-token.ts'
@@ -9,6 +10,7 @@ import { Machine, Namespace, PersistentVolumeClaim, Secret, UpdatePolicy } from 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import * as network from '../../../crds/kubernetes/network.ts'
 import { isMachineWarning } from '../../../crds/machine/machine-warnings.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment, Cause, Problem } from '../../../lib/diagnosis/report.ts'
 import type { Ingress } from '../../../lib/ingress/class.ts'
 import { CA_DAYS } from '../../../lib/pki/certificates.ts'
@@ -57,11 +59,14 @@ function checkObject(object: PartialObject, view: View): Warning[] {
   return []
 }
 
-/** The conditions of a machine that is down are outdated. */
+/** The conditions of a machine that is down are outdated. DiskPressure replaces the warning that announced it. */
 function checkMachine(machine: Readonly<Machine>): Warning[] {
   if (!isMachineReady(machine)) return []
-  return (machine.status?.conditions ?? [])
+  const { conditions = [] } = machine.status ?? {}
+  const hasDiskPressure = findCondition(conditions, 'DiskPressure')?.status === 'True'
+  return conditions
     .filter(({ type, status }) => status === 'True' && isMachineWarning(type))
+    .filter(({ type }) => type !== 'DiskSpaceLow' || !hasDiskPressure)
     .map(({ reason, message, lastTransitionTime: since }) => ({
       reason,
       message,
