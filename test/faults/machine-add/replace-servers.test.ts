@@ -9,7 +9,7 @@ import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
 import { openSshHosts, type SshHosts } from './hosts.ts'
 
-const test = suiteOf('replacing all servers', { needs: ['lab', 'mmdebstrap', 'sshd'] })
+const test = suiteOf('replacing all servers', { needs: ['lab', 'mmdebstrap', 'sshd', 'wireguard'] })
 const step = scenario(test)
 const WAIT_TIMEOUT_MS = 120_000
 const PURGE = 'DEBIAN_FRONTEND=noninteractive apt-get -q purge flotilla'
@@ -54,6 +54,7 @@ async function listServers(): Promise<string[]> {
 test.before(async () => {
   hosts = await openSshHosts(['docker.io', 'nftables', 'conntrack', 'haproxy', 'wireguard-tools', 'wireguard-go'])
   await Promise.all(['host1', 'host2', 'host3', 'host4'].map(hosts.create))
+  await hosts.on('host1', 'echo FLOTILLA_LEASE_DURATION=45s >/etc/flotilla/agent.env') // its removal waits this long
 })
 test.after(async () => {
   await hosts?.[Symbol.asyncDispose]()
@@ -122,7 +123,10 @@ step('a live server is removed, purged and replaced', async () => {
 })
 
 step('the last original server removes itself, and is replaced', async () => {
-  assert.match(await succeeds('ssh root@host3 flotilla machine remove host3'), /etcd member host3-\w+ removed/)
+  assert.match(
+    await succeeds('ssh root@host3 KUBECONFIG=/var/lib/flotilla/kubeconfig flotilla machine remove host3'),
+    /etcd member host3-\w+ removed/,
+  )
   await hosts.machine('host3').kill()
   await hosts.create('host7')
   await succeeds('flotilla machine add --server root@host7')

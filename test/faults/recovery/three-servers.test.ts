@@ -24,7 +24,7 @@ test.after(async () => {
 
 step('a lost server that was also a machine is replaced', async () => {
   await hosts.reinstall('third')
-  await hosts.follow(PAGE, 'Replacing a server')
+  await hosts.follow(PAGE, 'Without SSH')
   await hosts.checkData('third')
 })
 

@@ -7,6 +7,7 @@ import type { DrainMove, DrainRequest, DrainStatus } from '../../../../crds/mach
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { TransferStatus, VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
+import { etcdMembers } from '../../../support/etcd-members.ts'
 import { machine, unit } from '../../../support/objects.ts'
 
 const test = suite('plan of a drain request')
@@ -22,6 +23,8 @@ interface State {
   /** A transfer that a user has created. */
   readonly transfer?: TransferStatus
   readonly other?: State
+  /** See `etcdMembers`. */
+  readonly members?: string
 }
 
 /** By default, the machine is drained and about to be deleted. */
@@ -51,9 +54,11 @@ function describePlan(state: State): string {
     spec: { content: '[Service]\nStateDirectory=db\n', machineName: state.unitOn ?? 'm2' },
   })
   const transfer = { metadata: { name: 'manual' }, spec: { unitName: 'db.service' }, status: state.transfer }
+  const others = state.other ? [buildMachine('m3', state.other)] : []
   const action = plan({
     machine: buildMachine('m1', state),
-    others: state.other ? [buildMachine('m3', state.other)] : [],
+    others,
+    etcd: { members: etcdMembers(state.members ?? ''), machines: others },
     transfers: state.transfer ? [transfer as VolumeTransfer] : [],
     getClaim: () => undefined,
     getVolume: () => undefined,
@@ -72,6 +77,8 @@ function moving(state: DrainMove['state'], availableReplicas = 1): State {
 
 const moved: TransferStatus = { phase: 'Succeeded', sourceMachine: 'm1', units: ['db.service'] }
 const incoming: TransferStatus = { phase: 'Copying', machineName: 'm1' }
+const accepted: State = { request: { etcdMember: '1' } }
+const unseen: State = { request: { id: 'b', etcdMember: '1' } }
 const CASES: readonly (readonly [string, State, RegExp])[] = [
   ['an empty, drained machine is deleted', {}, /^delete machine/],
   ['without a removal, the request succeeds', { request: { remove: false } }, /^Succeeded/],
@@ -88,6 +95,22 @@ const CASES: readonly (readonly [string, State, RegExp])[] = [
   ['an application that was unavailable before need not', moving('Moved', 0), /^Removing/],
   ['one move runs in the fleet at a time', { unitOn: 'm1', other: moving('Moved') }, /from machine\/m3/],
   ['moves wait for a reboot', { unitOn: 'm1', annotations: REBOOTING }, /^Waiting.*reboot/],
+  ['a member is removed before its Machine', { ...accepted, members: '+++' }, /removing etcd member m1/],
+  ['the Machine is deleted once its member is gone', accepted, /^delete machine/],
+  ['a new request for an unknown member fails', unseen, /^Failed.*no member/],
+  ['a new request fails if it would lose the quorum', { ...unseen, members: '++-' }, /^Failed.*quorum/],
+  ['an accepted request waits for the quorum', { ...accepted, members: '++-' }, /^Removing: waiting to remove/],
+  [
+    'an accepted removal counts as done',
+    { ...unseen, members: '++', other: { request: { etcdMember: '2' } } },
+    /^Failed.*in progress/,
+  ],
+  [
+    'of two new requests, the first is accepted',
+    { ...unseen, members: '++', other: { request: { id: 'b', etcdMember: '2' } } },
+    /^Removing/,
+  ],
+  ['agents get time to discover the only other server', { ...accepted, members: '+n' }, /to discover/],
 ]
 for (const [title, state, expected] of CASES) test(title, () => assert.match(describePlan(state), expected))
 
