@@ -2,6 +2,7 @@
 import { hostOf, isLoopback } from '../../../../api-server/managed-etcd/addresses.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
+import { findHostMachines } from '../../../../lib/server-api/membership.ts'
 import { isMachineReady } from '../../../../lib/workloads/machine-state.ts'
 import type { ExaminedHost } from './facts.ts'
 import { type Endpoint, type FleetState, listMachineAddresses } from './fleet-state.ts'
@@ -46,11 +47,22 @@ export function planNodes(hosts: readonly LocatedHost[], fleet: FleetState): Nod
   const nodes = [...hosts.map((host) => planListed(host, fleet)), ...members.map((member) => planMember(member, fleet))]
   for (const listener of listServerPorts(fleet)) {
     const { host } = listener
-    const owner = nodes.find(({ address, listed }) => address === host || listed?.facts.addresses.includes(host))
+    const owner = findServerNode(host, nodes, fleet)
     if (owner) owner.ports.push(listener)
     else nodes.push({ label: `server ${host}`, address: host, ports: [listener], newPorts: [] })
   }
   return nodes
+}
+
+/** A server may advertise a name, or another address than its machine does. */
+function findServerNode(host: string, nodes: readonly Node[], { etcdMembers, machines }: FleetState): Node | undefined {
+  const member = etcdMembers.find(({ peerUrls }) => peerUrls.some((url) => hostOf(url) === host))
+  const [machine, rival] = member ? findHostMachines(member, machines) : []
+  const byAddress = nodes.find(
+    ({ address, listed }) => address === host || (listed?.host.isServer && listed.sshAddress === host),
+  )
+  if (byAddress || machine === undefined || rival) return byAddress
+  return nodes.findLast(({ machineName }) => machineName === machine.metadata.name)
 }
 
 function planListed(listed: LocatedHost, fleet: FleetState): Node {

@@ -52,4 +52,17 @@ test('a missing file, another kind of file and another package are rejected', as
   assert.match(await errorOf(build('other')), 'is a package of other, not of Flotilla')
 })
 
+test("dpkg-deb is found on the user's PATH", async () => {
+  const file = build('flotilla')
+  const directory = tempDir()
+  writeFileSync(join(directory, 'dpkg-deb'), '#!/bin/sh\necho Package: homebrew', { mode: 0o755 })
+  const { PATH } = process.env
+  process.env.PATH = directory
+  try {
+    assert.match(await errorOf(file), 'a package of homebrew')
+  } finally {
+    process.env.PATH = PATH
+  }
+})
+
 test.run()
