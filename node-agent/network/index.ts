@@ -15,6 +15,7 @@ import { createInformer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import { installAdvice } from '../../lib/os/install-advice.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
 import { createWarnOnce } from '../warn-once.ts'
@@ -290,5 +291,5 @@ function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   const isMissing = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ENOENT'
   const lines = error.message.split('\n').flatMap((line) => line.trim() || [])
-  return `${lines.join('; ')}${isMissing ? '; run "apt install iproute2 nftables"' : ''}`
+  return `${lines.join('; ')}${isMissing ? `; ${installAdvice('iproute2 nftables')}` : ''}`
 }

@@ -1,13 +1,11 @@
 /** Explains how a machine reaches its peers, and warns about pod traffic that crosses the internet unencrypted. */
 import { readPendingSwitch } from '../../../crds/subnet/backend.ts'
-import { contains, parseAddress, parseRange } from '../../../crds/subnet/ipv4-range.ts'
+import { isPublicAddress } from '../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
 import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
 import { findRelay, holderOf, isDirect, readWireguard, type WireguardPeer } from '../../../crds/subnet/wireguard.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 
-/** Private, carrier-grade NAT (which VPNs use), loopback and link-local addresses. */
-const NOT_PUBLIC = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', '127.0.0.0/8', '169.254.0.0/16']
 const MAX_NAMED = 3
 
 /** One line for each other lease. Empty unless the backend is WireGuard, since only that tracks every peer. */
@@ -40,17 +38,11 @@ export function findPlainTextWarning(
   const { network, leases } = readSubnets(subnets)
   if (network?.backend.type !== 'vxlan' && network?.backend.type !== 'host-gw') return undefined
   const held = leases.map(({ subnet }) => subnet).filter(({ spec }) => spec.publicIP !== undefined)
-  const exposed = held.filter(({ spec }) => isPublic(spec.publicIP ?? '')).map(holderOf)
+  const exposed = held.filter(({ spec }) => isPublicAddress(spec.publicIP ?? '')).map(holderOf)
   if (held.length < 2 || exposed.length === 0) return undefined
   const remedy = readPendingSwitch(network.root)
     ? 'the switch to WireGuard is pending'
     : 'to encrypt it, run: flotilla network set wireguard'
   const message = `pod traffic crosses the public addresses of ${abbreviateList(exposed.sort(), MAX_NAMED)} unencrypted; ${remedy}`
   return { root: network.root, message }
-}
-
-function isPublic(address: string): boolean {
-  const first = parseAddress(address)
-  const ranges = NOT_PUBLIC.flatMap((text) => parseRange(text) ?? [])
-  return first !== undefined && !ranges.some((range) => contains(range, { first, length: 32 }))
 }

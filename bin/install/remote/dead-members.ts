@@ -1,6 +1,7 @@
 /** The check for unreachable etcd members, through the fleet's `flotilla` command. */
 import { explainDeadMembers } from '../dead-members.ts'
 import type { RunFlotilla } from './fleet.ts'
+import { listEtcdMembers, listMachines } from './objects.ts'
 
 /** Resolves with why the hosts at `ownAddresses` cannot become servers now. Rejects without a managed etcd. */
 export function findJoinBlocker(
@@ -10,8 +11,8 @@ export function findJoinBlocker(
 ): Promise<string | undefined> {
   return explainDeadMembers(
     {
-      readMembers: async () => JSON.parse(await flotilla('cluster', 'members', '-o', 'json')),
-      readMachines: async () => JSON.parse(await flotilla('get', 'machines.flotilla.dev', '-o', 'json')).items,
+      readMembers: () => listEtcdMembers(flotilla),
+      readMachines: () => listMachines(flotilla),
       ownAddresses,
     },
     signal,

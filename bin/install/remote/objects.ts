@@ -1,11 +1,12 @@
 /** Reads a fleet's objects through `flotilla get`, which may run on a host if the API is not reachable from here. */
 import { SETTINGS_NAMESPACE, type SettingsNamespace } from '../../../crds/access/fleet-settings.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
-import type { Lease, Service } from '../../../crds/kubernetes/index.ts'
+import type { EndpointSlice, Lease, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { publishedServiceRange } from '../../../crds/subnet/service-range.ts'
 import type { Subnet } from '../../../crds/subnet/subnet.ts'
 import { readSubnets, type SubnetAnalysis } from '../../../crds/subnet/subnet-network.ts'
+import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
 import type { RunFlotilla } from './fleet.ts'
 
 export function readSettings(flotilla: RunFlotilla): Promise<SettingsNamespace> {
@@ -22,6 +23,16 @@ export async function readPodNetwork(flotilla: RunFlotilla): Promise<SubnetAnaly
 
 export async function readServiceCidr(flotilla: RunFlotilla): Promise<string | undefined> {
   return publishedServiceRange(await get<Service>(flotilla, 'service', 'kubernetes', '-n', 'default'))?.cidr
+}
+
+/** Every server registers in these, whatever its store. */
+export function listApiSlices(flotilla: RunFlotilla): Promise<EndpointSlice[]> {
+  return list(flotilla, 'endpointslices', '-n', 'default', '-l', 'kubernetes.io/service-name=kubernetes')
+}
+
+/** Rejects without a managed etcd. */
+export async function listEtcdMembers(flotilla: RunFlotilla): Promise<MemberReport[]> {
+  return JSON.parse(await flotilla('cluster', 'members', '-o', 'json'))
 }
 
 /** The median of the machines' leases, or undefined if there is no machine. */

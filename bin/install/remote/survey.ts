@@ -45,10 +45,7 @@ function planHost(inspected: InspectedHost, fleet: Fleet | undefined, context: S
   const { host } = inspected
   if (host.ca !== undefined && !isSameFleet(host.ca, fleet?.ca))
     throw new Error('it belongs to another fleet: pass that --kubeconfig, or run "apt purge flotilla" on it')
-  const name = host.machineName ?? inspected.name ?? machineNameOfHost(host.hostname ?? '')
-  if (inspected.name !== undefined && inspected.name !== name)
-    throw new Error(`it has joined as ${name}, and a machine cannot be renamed: omit name=${inspected.name}`)
-
+  const name = inspected.name ?? host.machineName ?? machineNameOfHost(host.hostname ?? '')
   const position = context.specs.findIndex(({ target }) => target === host.target)
   const createsFleet = fleet === undefined && position === 0
   const becomesServer = !host.isServer && (createsFleet || position < context.serverCount)

@@ -13,7 +13,7 @@ const step = scenario(test)
 const NAMES = ['a', 'b', 'c', 'd']
 const INSTALL = 'DEBIAN_FRONTEND=noninteractive apt-get -qq install --no-install-recommends'
 const UFW = `${INSTALL} ufw && ufw logging off && ufw allow 22/tcp && ufw --force enable`
-const FIREWALLD = `${INSTALL} firewalld && sed -i 's/^IPv6_rpfilter=.*/IPv6_rpfilter=no/' /etc/firewalld/firewalld.conf &&
+const FIREWALLD = `${INSTALL} netbase firewalld && sed -i 's/^IPv6_rpfilter=.*/IPv6_rpfilter=no/' /etc/firewalld/firewalld.conf &&
 systemctl restart firewalld && firewall-cmd --state`
 const NFTABLES = `${INSTALL} nftables && nft 'table inet filter {
   chain input { type filter hook input priority 0; policy drop; iif lo accept; ct state established accept; tcp dport 22 accept; }
@@ -151,6 +151,13 @@ step('a host behind NAT joins only with WireGuard, and not as a server', async (
   await succeeds(remedy(output, 'd'))
   await assertRefused('--server root@d', /A server must be reachable/)
   assert.match(await succeeds('flotilla machine add root@d'), /^root@d: ready as a machine$/m)
+})
+
+step('a member keeps its name until it is removed', async () => {
+  await assertRefused('root@b,name=web', /^root@b: error: it has joined as b/m)
+  await succeeds('flotilla machine remove b')
+  assert.match(await succeeds('flotilla machine add root@b,name=web'), /^root@b: ready as a machine$/m)
+  await succeeds('flotilla get machine web')
 })
 
 step('a member that has just lost power does not keep a host from joining', async () => {

@@ -1,13 +1,13 @@
 /** What the checks need to know about the fleet that the hosts join, or are about to form. */
+import type { EndpointSlice } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { hasTunnel, tunnelPort } from '../../../../crds/subnet/backend.ts'
 import { type Ipv4Range, parseRange } from '../../../../crds/subnet/ipv4-range.ts'
-import { publishedServiceRange } from '../../../../crds/subnet/service-range.ts'
-import type { Subnet } from '../../../../crds/subnet/subnet.ts'
-import { type Network, readSubnets } from '../../../../crds/subnet/subnet-network.ts'
+import type { Network } from '../../../../crds/subnet/subnet-network.ts'
 import type { MemberReport } from '../../../../lib/server-api/control-plane.ts'
 import type { NewFleet } from '../context.ts'
 import type { RunFlotilla } from '../fleet.ts'
+import { listApiSlices, listEtcdMembers, listMachines, readPodNetwork, readServiceCidr } from '../objects.ts'
 
 export type Backend = Network['backend']['type']
 
@@ -32,13 +32,6 @@ export interface FleetState {
   readonly unreadable: readonly string[]
 }
 
-interface Slice {
-  readonly endpoints?: readonly { readonly addresses: readonly string[] }[]
-  readonly ports?: readonly { readonly port: number }[]
-}
-
-type ApiService = Parameters<typeof publishedServiceRange>[0]
-
 export function describeNewFleet({ backend, port, podCidr = '', serviceCidr = '' }: NewFleet): FleetState {
   return {
     isNew: true,
@@ -56,20 +49,19 @@ export function describeNewFleet({ backend, port, podCidr = '', serviceCidr = ''
 /** `defaults` apply while the fleet has no pod network, as after an interrupted run. */
 export async function readFleetState(flotilla: RunFlotilla, defaults: NewFleet): Promise<FleetState> {
   const unreadable: string[] = []
-  const read = async <T>(...args: string[]): Promise<T> => JSON.parse(await flotilla(...args, '-o', 'json'))
-  const readOptional = <T>(resource: string, ...args: string[]): Promise<T | undefined> =>
-    read<T>('get', resource, ...args).catch(() => {
+  const optional = <T>(resource: string, reading: Promise<T>): Promise<T | undefined> =>
+    reading.catch(() => {
       unreadable.push(resource)
       return undefined
     })
-  const [machines, slices, subnets, service, etcdMembers] = await Promise.all([
-    read<{ items: Machine[] }>('get', 'machines.flotilla.dev'),
-    readOptional<{ items: Slice[] }>('endpointslices', '-n', 'default', '-l', 'kubernetes.io/service-name=kubernetes'),
-    readOptional<{ items: Subnet[] }>('subnets.flotilla.dev'),
-    readOptional<ApiService>('services', 'kubernetes', '-n', 'default'),
-    read<MemberReport[]>('cluster', 'members').catch(() => []), // an error only for a host that becomes a server
+  const [machines, slices, subnets, serviceCidr, etcdMembers] = await Promise.all([
+    listMachines(flotilla),
+    optional('endpointslices', listApiSlices(flotilla)),
+    optional('subnets', readPodNetwork(flotilla)),
+    optional('services', readServiceCidr(flotilla)),
+    listEtcdMembers(flotilla).catch(() => []), // an error only for a host that becomes a server
   ])
-  const { network } = readSubnets(subnets?.items ?? [])
+  const network = subnets?.network
   return {
     ...describeNewFleet(defaults),
     ...(network && {
@@ -78,17 +70,17 @@ export async function readFleetState(flotilla: RunFlotilla, defaults: NewFleet):
       podRange: network.range,
     }),
     isNew: false,
-    machines: machines.items,
-    apiServers: slices?.items.flatMap(listEndpoints) ?? [],
+    machines,
+    apiServers: slices?.flatMap(listEndpoints) ?? [],
     etcdMembers,
-    serviceRange: publishedServiceRange(service)?.range,
+    serviceRange: parseRange(serviceCidr ?? ''),
     unreadable,
   }
 }
 
-function listEndpoints({ endpoints = [], ports = [] }: Slice): Endpoint[] {
-  const hosts = endpoints.flatMap(({ addresses }) => addresses)
-  return ports.flatMap(({ port }) => hosts.map((host) => ({ host, port })))
+function listEndpoints({ endpoints, ports }: EndpointSlice): Endpoint[] {
+  const hosts = (endpoints ?? []).flatMap(({ addresses }) => addresses)
+  return (ports ?? []).flatMap(({ port }) => (port ? hosts.map((host) => ({ host, port })) : []))
 }
 
 function chooseTunnelPort(type: Backend, port: number | undefined): number | undefined {

@@ -23,15 +23,25 @@ export function checkIdentity(
   const alias = earlier.find(({ facts }) => facts.bootId === host.facts.bootId && hasMachineId(host, facts.machineId))
   if (alias) return [error(`it is the same host as ${alias.target}`, 'List it only once.')]
 
+  const own = machines.find(({ metadata }) => metadata.name === host.host.machineName)
+  if (own) return checkMember(host, hosts, own)
   const namesake = machines.find(({ metadata }) => metadata.name === host.name)
-  if (namesake && !host.becomesMachine) return checkMember(host, hosts, namesake)
   const others = machines.filter((machine) => machine !== namesake)
   return [...checkName(host, earlier, namesake), ...checkMachineId(host, earlier, others)]
 }
 
 /** The host has the credentials of `machine`. */
 function checkMember(host: ExaminedHost, hosts: readonly ExaminedHost[], machine: Machine): Problem[] {
-  const { name, facts } = host
+  const problems = checkCopy(host, hosts, machine)
+  const { name } = machine.metadata
+  if (host.name === name || problems.some(({ severity }) => severity === 'error')) return problems
+  const remedy = `Omit name=${host.name}, or run "flotilla machine remove ${name}" first.`
+  return [error(`it has joined as ${name}, and a machine cannot be renamed`, remedy)]
+}
+
+function checkCopy(host: ExaminedHost, hosts: readonly ExaminedHost[], machine: Machine): Problem[] {
+  const { facts } = host
+  const { name } = machine.metadata
   const { machineID, bootID } = machine.status ?? {}
   const hasSameId = hasMachineId(host, machineID)
   if (machineID === undefined || facts.bootId === bootID) return []

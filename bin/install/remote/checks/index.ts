@@ -38,7 +38,7 @@ function checkFacts(hosts: readonly ExaminedHost[], fleet: FleetState): Findings
     identity: onEachHost((host) => checkIdentity(host, hosts, fleet.machines)),
     software: onEachHost((host) => checkSoftware(host, hosts, fleet)),
     disk: onEachHost(checkDisk),
-    ranges: onEachHost((host) => checkRanges(host, fleet)),
+    ranges: onEachHost((host) => checkRanges(host, hosts, fleet)),
     ports: onEachHost((host) => checkPorts(host, fleet)),
   }
 }

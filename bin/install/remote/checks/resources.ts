@@ -1,6 +1,7 @@
 /** Checks disk space, address ranges and clocks. Pure. */
 import { humanDuration } from '../../../../crds/kind/age.ts'
-import { type Ipv4Range, rangeText } from '../../../../crds/subnet/ipv4-range.ts'
+import { type Ipv4Range, overlap, rangeText } from '../../../../crds/subnet/ipv4-range.ts'
+import { DEFAULT_SERVICE_RANGE } from '../../../../crds/subnet/service-range.ts'
 import { conflictsWith } from '../../../../lib/os/host-networks.ts'
 import type { ExaminedHost } from './facts.ts'
 import { commandBlock, error, type Finding, type Problem, warning } from './finding.ts'
@@ -36,8 +37,10 @@ export function checkDisk({ deb, facts, becomesServer, becomesMachine }: Examine
   return freeMiB < LOW_SPACE_MIB ? [warning(`/var/lib has only ${freeMiB} MiB for images and volumes`, remedy)] : []
 }
 
-export function checkRanges(host: ExaminedHost, { isNew, podRange, serviceRange }: FleetState): Problem[] {
+export function checkRanges(host: ExaminedHost, hosts: readonly ExaminedHost[], fleet: FleetState): Problem[] {
   if (!host.becomesMachine) return []
+  const { isNew, podRange } = fleet
+  const serviceRange = fleet.serviceRange ?? (isNew ? predictServiceRange(hosts) : undefined)
   const problems: Problem[] = []
   const renumber = 'Remove that network from the host, or give it other addresses.'
   const pods = podRange && describeOverlap(host, podRange)
@@ -49,6 +52,12 @@ export function checkRanges(host: ExaminedHost, { isNew, podRange, serviceRange 
     problems.push(isNew ? error(cause, 'Pass another range with --service-cidr.') : warning(cause, renumber))
   }
   return problems
+}
+
+/** The first server avoids the default range only if its own host uses it. */
+function predictServiceRange([first]: readonly ExaminedHost[]): Ipv4Range | undefined {
+  const { range } = DEFAULT_SERVICE_RANGE
+  return first?.facts.networks.some((used) => overlap(range, used.range)) ? undefined : range
 }
 
 function describeOverlap({ facts, host }: ExaminedHost, range: Ipv4Range): string | undefined {

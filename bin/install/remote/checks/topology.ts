@@ -41,8 +41,7 @@ export interface Flow {
 
 /** Leaves out the members that are down, because they must not keep a host from joining. */
 export function planNodes(hosts: readonly LocatedHost[], fleet: FleetState): Node[] {
-  const isListed = ({ metadata }: Machine): boolean =>
-    hosts.some(({ name, becomesMachine }) => !becomesMachine && name === metadata.name)
+  const isListed = ({ metadata }: Machine): boolean => hosts.some(({ host }) => host.machineName === metadata.name)
   const members = fleet.machines.filter((machine) => isMachineReady(machine) && !isListed(machine))
   const nodes = [...hosts.map((host) => planListed(host, fleet)), ...members.map((member) => planMember(member, fleet))]
   for (const listener of listServerPorts(fleet)) {

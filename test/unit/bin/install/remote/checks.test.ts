@@ -60,7 +60,7 @@ const identity = (one: LocatedHost, ...machines: Machine[]) => text(checkIdentit
 const ufw = (...rules: string[]) => ['Status: active', ...rules].map((line) => `ufw=${line}`).join('\n')
 
 test('a member may reboot or be restored, but a copy of a running one is refused', () => {
-  const member = { name: 'h1', becomesMachine: false }
+  const member = { name: 'h1', becomesMachine: false, host: { machineName: 'h1' } as Host }
   assert.is(identity(host(1, { bootId: 'next' }, member), machine(1)), '')
   assert.match(identity(host(2, {}, member), machine(1, 'Unknown')), /^warning: it takes the place/)
   assert.match(identity(host(2, {}, member), machine(1)), /^error: it has the credentials of machine h1/)
@@ -107,12 +107,13 @@ test("the fleet's own services and Debian's etcd take no port", () => {
   assert.not.match(check('tcp :: 6443 docker.service docker-proxy'), 'systemctl')
 })
 
-test('an attached network conflicts with the pod network, but a wider route does not', () => {
+test("an attached network conflicts with the fleet's ranges, but a wider route does not", () => {
   const check = (gateway: string) => {
     const route = ['eth1', '0000000A', gateway, 1, 0, 0, 0, '000000FF'].join('\t')
-    return text(checkRanges(host(1, parseFacts(`addresses=10.0.0.2\nroute=Iface\nroute=${route}`)), VXLAN))
+    const second = host(2, parseFacts(`addresses=10.0.0.2\nroute=Iface\nroute=${route}`))
+    return text(checkRanges(second, [host(1), second], VXLAN))
   }
-  assert.match(check('00000000'), 'overlaps 10.0.0.0/8')
+  assert.match(check('00000000'), /--pod-cidr.*--service-cidr/s)
   assert.is(check('0100000A'), '')
 })
 
