@@ -113,12 +113,13 @@ class ContextEditor {
     return listClusters(this.#document).filter((cluster) => isMember(cluster, this.#update.fleet.fleetID))
   }
 
-  /** kubectl uses only this address. One that belongs to no server is a load balancer or a tunnel, and stays. */
+  /** kubectl uses only this address. One that belongs to no single server is a load balancer or a tunnel, and stays. */
   #moveMainAddress(): void {
     const { workingUrl } = this.#update
     const { name, fields } = this.#main
-    const owner = this.#listMembers().find((member) => listAddresses(member).includes(fields.server))
-    if (workingUrl === undefined || owner === undefined || listAddresses(owner).includes(workingUrl)) return
+    const [owner, secondOwner] = this.#listMembers().filter((member) => listAddresses(member).includes(fields.server))
+    if (owner === undefined || secondOwner !== undefined) return
+    if (workingUrl === undefined || listAddresses(owner).includes(workingUrl)) return
     const wasTried = this.#main === this.#current
     if (!wasTried && !this.#isObsolete(owner)) return
     this.#setAddress(name, workingUrl, undefined)

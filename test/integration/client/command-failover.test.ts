@@ -1,0 +1,94 @@
+/** Which requests a command sends where, against two scripted servers that fail at exact moments. */
+import { once } from 'node:events'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:https'
+import type { AddressInfo } from 'node:net'
+import { delimiter, join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { openPki, type Pki } from '../../../api-server/pki/files.ts'
+import { openApi } from '../../../bin/cli/client/api.ts'
+import { readKubeconfigFile } from '../../../bin/cli/client/kubeconfig-files.ts'
+import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { withServerContexts } from '../../../lib/client/server-contexts.ts'
+import { CLIENT_CONFIG_PATH } from '../../../lib/server-api/client-config.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+
+const test = suite('failover of a command')
+
+async function startServer(pki: Pki, name: string) {
+  const { certificate: cert, key } = await pki.serverCredentials(['flotilla'])
+  const config = { fleetID: 'original', isReady: true, servers: [], isComplete: false, caCertificate: '' }
+  const requests: unknown[] = []
+  const stop = (): void => server.close().closeAllConnections()
+  const server = createServer({ cert, key }, ({ method, url }, response) => {
+    if (url !== CLIENT_CONFIG_PATH) requests.push(method)
+    if (url === `/crash/${name}`) stop()
+    else response.end(JSON.stringify(config))
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  return { name, url: `https://127.0.0.1:${(server.address() as AddressInfo).port}`, config, requests, stop }
+}
+
+/** The kubeconfig is the second file of a list. */
+async function startFleet() {
+  const pki = await openPki(tempDir())
+  const first = await startServer(pki, 'first')
+  const second = await startServer(pki, 'second')
+  const servers = [first, second].map(({ name, url }) => ({ name, url }))
+  const { caCertificate } = pki
+  const text = renderKubeconfig({ server: first.url, tlsServerName: 'flotilla', caCertificate, user: 'a', token: 't' })
+  const path = join(tempDir(), 'config')
+  writeFileSync(path, withServerContexts(text, { fleet: { fleetID: 'original', servers, isComplete: true } }))
+  writeFileSync(`${path}.selection`, 'current-context: flotilla\n')
+  const api = openApi({}, { KUBECONFIG: `${path}.selection${delimiter}${path}` })
+  const dispose = async (): Promise<void> => {
+    await api.close()
+    first.stop()
+    second.stop()
+  }
+  return { first, second, path, api, [Symbol.asyncDispose]: dispose }
+}
+
+test('a server without a quorum gets no write, and loses its place in the kubeconfig', async () => {
+  await using fleet = await startFleet()
+  const { api, first, second, path } = fleet
+  first.config.isReady = false
+  await api.request('POST', '/')
+  assert.equal([first.requests, second.requests], [[], ['POST']])
+  assert.is(readKubeconfigFile(path).config.getCurrentCluster()?.server, second.url)
+})
+
+for (const method of ['GET', 'POST'] as const)
+  test(`a ${method} that a crashing server received is repeated only if it is a read`, async () => {
+    await using fleet = await startFleet()
+    const { api, second } = fleet
+    second.config.isReady = false
+    await api.refreshServers()
+    second.config.isReady = true
+    const outcome = await api.request(method, '/crash/first').then(() => 'succeeded', String)
+    assert.match(outcome, method === 'GET' ? 'succeeded' : 'may have been applied')
+    assert.equal(second.requests, method === 'GET' ? ['GET'] : [])
+  })
+
+test("a restored copy at a former server's address gets no request", async () => {
+  await using fleet = await startFleet()
+  const { api, first, second, path } = fleet
+  const before = readFileSync(path, 'utf8')
+  first.stop()
+  second.config.fleetID = 'copy'
+  assert.match(String(await api.request('GET', '/').catch(String)), 'belongs to another fleet')
+  assert.equal(second.requests, [])
+  assert.is(readFileSync(path, 'utf8'), before)
+})
+
+test('a restored fleet that replaces the original at its address is accepted', async () => {
+  await using fleet = await startFleet()
+  const { api, first, second } = fleet
+  first.config.fleetID = 'restored'
+  second.stop()
+  await api.request('POST', '/')
+  assert.equal(first.requests, ['POST'])
+})
+
+test.run()
