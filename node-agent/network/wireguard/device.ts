@@ -63,7 +63,7 @@ export async function tryDevice(): Promise<string | undefined> {
     if (code === COMMAND_NOT_FOUND) return NO_DRIVER
     // Skips wireguard-go's banner. Its log, on stdout, has timestamps that would change the report at each attempt.
     const cause = stderr.split('\n').findLast((line) => /^[a-z]/i.test(line))
-    return `a trial WireGuard device failed: ${cause ?? 'the kernel has no WireGuard, and wireguard-go does not start; check /dev/net/tun'}`
+    return `a trial WireGuard device failed: ${cause ?? `wg or wireguard-go exited with status ${code}; the latter needs /dev/net/tun`}`
   } catch (error) {
     return `a trial WireGuard device failed: ${errorMessage(error)}`
   }
