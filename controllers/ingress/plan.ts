@@ -1,4 +1,5 @@
 /** Computes the built-in IngressClass's default annotations, and the addresses and problems of its Ingresses. Pure. */
+
 import type { Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
@@ -10,6 +11,7 @@ import {
   type IngressClass,
   IS_DEFAULT,
 } from '../../lib/ingress/class.ts'
+import { FIREWALL_BLOCKED, isExcluded } from '../../lib/ingress/machines.ts'
 import type { IngressVerdict } from '../../lib/ingress/plan.ts'
 import type { Problem } from '../../lib/ingress/problem.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
@@ -38,13 +40,15 @@ const MAX_NAMED = 3
 
 export function summarizeProxies(machines: readonly Readonly<Machine>[]): Proxies {
   const serving: Host[] = []
+  const firewalled: Host[] = []
   const failures = new Map<string, Problem & { readonly names: string[] }>()
   for (const machine of machines) {
     const address = addressOf(machine)
     const condition = findCondition(machine.status?.conditions, INGRESS_READY)
-    if (address === undefined || condition === undefined) continue
+    if (address === undefined || condition === undefined || isExcluded(machine)) continue
     const { status, reason = 'ProxyFailed', message = '' } = condition
-    if (status === 'True') serving.push({ machine, address })
+    if (reason === FIREWALL_BLOCKED) firewalled.push({ machine, address })
+    if (status === 'True' && reason !== FIREWALL_BLOCKED) serving.push({ machine, address })
     else {
       const failure = failures.get(message) ?? { reason, message, names: [] }
       failure.names.push(machine.metadata.name)
@@ -54,7 +58,8 @@ export function summarizeProxies(machines: readonly Readonly<Machine>[]): Proxie
   const problems = [...failures.values()].map(({ reason, message, names }) => {
     return { reason, message: `on ${abbreviateList(names.sort(), MAX_NAMED)}: ${message}` }
   })
-  const addresses = preferConnected(serving).map(({ address }) => address)
+  // If every firewall is closed, clients may arrive by another path, and DNS records depend on the addresses.
+  const addresses = preferConnected(serving.length > 0 ? serving : firewalled).map(({ address }) => address)
   return { addresses: [...new Set(addresses)].sort(), problems }
 }
 

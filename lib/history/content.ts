@@ -31,6 +31,7 @@ export const STATE_ANNOTATIONS: ReadonlySet<string> = new Set([
   'flotilla.dev/update-undo',
   'flotilla.dev/used-bytes',
   'flotilla.dev/volume-binding-mode',
+  'ingress.flotilla.dev/take-ports',
   'ingress.flotilla.dev/host-claims',
   'volume.kubernetes.io/selected-node',
   'volume.kubernetes.io/storage-provisioner',

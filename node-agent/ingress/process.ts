@@ -1,8 +1,6 @@
 /** Starts, reloads and stops HAProxy: as a systemd service that outlives the agent or, without systemd, as a daemon. */
 
-import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { run, runOrThrow, toolEnv } from '../../lib/os/command.ts'
@@ -38,6 +36,17 @@ export function findHaproxy(): string {
   throw new ProxyUnavailable('HAProxyMissing', 'HAProxy is not installed; run "apt-get install haproxy" on the machine')
 }
 
+export async function requireSupportedVersion(haproxy: string, signal: AbortSignal): Promise<void> {
+  const { stdout } = await run(haproxy, ['-v'], { signal })
+  const version = / version (1\.\d|2\.[0-5])\b/.exec(stdout)?.[1]
+  if (version === undefined) return
+  const remedy = 'install a newer one, or keep the Ingress off the machine with "flotilla ingress exclude"'
+  throw new ProxyUnavailable(
+    'HAProxyTooOld',
+    `HAProxy ${version} is installed, but 2.6 or later is required; ${remedy}`,
+  )
+}
+
 /** Port 443 cannot be bound to the wildcard address, because the agent listens on it at the API's Service address. */
 export function findListeners(services: ServiceNetwork): Listeners {
   const addresses = Object.entries(networkInterfaces())
@@ -48,11 +57,7 @@ export function findListeners(services: ServiceNetwork): Listeners {
   return { tlsAddresses: ['127.0.0.1', ...new Set(addresses.sort())], hasIpv6: existsSync('/proc/net/if_inet6') }
 }
 
-export async function startProxy(hasSystemd: boolean, { tlsAddresses }: Listeners): Promise<void> {
-  // systemd may still be restarting an earlier instance.
-  await stopProxy(hasSystemd)
-  await requireFreePort(80)
-  for (const address of tlsAddresses) await requireFreePort(443, address)
+export async function startProxy(hasSystemd: boolean): Promise<void> {
   const options = { timeoutMs: LOAD_TIMEOUT_MS }
   if (!hasSystemd) return void (await runOrThrow(findHaproxy(), ['-W', '-D', ...ARGUMENTS], options))
   const unit = [`--unit=${PROXY_SERVICE}`, '--collect', ...SERVICE_PROPERTIES.map((each) => `--property=${each}`)]
@@ -87,16 +92,4 @@ export async function stopProxy(hasSystemd: boolean): Promise<void> {
     return (await runningVersion().catch(() => '')) === undefined || undefined
   }
   await waitFor(isStopped, { timeoutMs: LOAD_TIMEOUT_MS, what: 'stopping HAProxy' })
-}
-
-async function requireFreePort(port: number, address?: string): Promise<void> {
-  const server = createServer((socket) => socket.destroy()).listen(port, address)
-  try {
-    await once(server, 'listening')
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error
-    const message = `port ${port} is in use by another program; find it with "ss -ltnp sport = :${port}" and stop it`
-    throw new ProxyUnavailable('PortInUse', message)
-  }
-  await once(server.close(), 'close')
 }

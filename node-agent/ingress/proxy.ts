@@ -9,7 +9,16 @@ import { systemClock } from '../../lib/time/clock.ts'
 import type { ServiceNetwork } from '../network/service-overlap.ts'
 import { createServerSync, runningVersion } from './admin-socket.ts'
 import type { ProxyPlan } from './plan.ts'
-import { findHaproxy, findListeners, LOAD_TIMEOUT_MS, reloadProxy, startProxy, stopProxy } from './process.ts'
+import type { PortGuard } from './ports.ts'
+import {
+  findHaproxy,
+  findListeners,
+  LOAD_TIMEOUT_MS,
+  reloadProxy,
+  requireSupportedVersion,
+  startProxy,
+  stopProxy,
+} from './process.ts'
 import { CHROOT, CONFIG_FILE, DATA_DIRECTORY, type Rendered, render, SELF_SIGNED_FILE } from './render.ts'
 import { RUN_DIRECTORY } from './state.ts'
 
@@ -20,8 +29,8 @@ export interface IngressProxy {
   readonly isRunning: boolean
   /** Whether there is anything to remove: HAProxy was running, or files were written for one that failed to start. */
   readonly isInstalled: boolean
-  /** Resolves with a delay if the plan is not fully applied yet. `beforeStart` may throw to prevent a start. */
-  apply(plan: ProxyPlan, beforeStart: () => void, signal: AbortSignal): Promise<number | undefined>
+  /** Resolves with a delay if the plan is not fully applied yet. `ports` may prevent a start. */
+  apply(plan: ProxyPlan, ports: PortGuard, signal: AbortSignal): Promise<number | undefined>
   remove(): Promise<void>
 }
 
@@ -35,13 +44,13 @@ export function createProxy(hasSystemd: boolean, services: () => ServiceNetwork)
   let written: string | undefined
   let isRunning = false
   let hasFiles = false
-  const apply: IngressProxy['apply'] = async (plan, beforeStart, signal) => {
+  const apply: IngressProxy['apply'] = async (plan, ports, signal) => {
     const running = await runningVersion()
     isRunning = running !== undefined
     const nowMs = systemClock.monotonicMs()
     // Endpoints never wait for a reload.
     if (isRunning) await syncServers(plan.backends, nowMs)
-    else beforeStart()
+    else await ports.requireUnreserved()
     const listeners = findListeners(services())
     const rendered = render(plan, listeners)
     if (running === rendered.version) {
@@ -58,7 +67,14 @@ export function createProxy(hasSystemd: boolean, services: () => ServiceNetwork)
       return 0
     }
     written = rendered.config
-    await (isRunning ? reloadProxy(signal) : startProxy(hasSystemd, listeners))
+    if (isRunning) {
+      await reloadProxy(signal)
+    } else {
+      // systemd may still be restarting an earlier instance.
+      await stopProxy(hasSystemd)
+      await ports.requireFree(listeners)
+      await startProxy(hasSystemd)
+    }
     const isLoaded = async () => (await runningVersion().catch(() => '')) === rendered.version || undefined
     await waitFor(isLoaded, { timeoutMs: LOAD_TIMEOUT_MS, what: "loading HAProxy's configuration", signal })
     isRunning = true
@@ -96,6 +112,7 @@ async function install({ config, files }: Rendered, signal: AbortSignal): Promis
   await writeFile(candidate, config, { mode: 0o600 })
   const { code, stderr } = await run(haproxy, ['-c', '-f', candidate], { timeoutMs: LOAD_TIMEOUT_MS, signal })
   if (code === 0) return void (await rename(candidate, CONFIG_FILE))
+  await requireSupportedVersion(haproxy, signal)
   const alerts = stderr.split('\n').filter((line) => line.startsWith('[ALERT]'))
   const certificate = /\/([0-9a-f]{24})\.pem/.exec(alerts.join('\n'))?.[1]
   if (certificate !== undefined) return certificate

@@ -5,12 +5,15 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import * as kinds from '../../crds/kubernetes/network.ts'
 import { findClaimTimeMs, formatClaim } from '../../crds/kubernetes/port-claims.ts'
+import { Machine } from '../../crds/machine/machine.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
+import { fieldEquals } from '../../lib/http/query.ts'
 import { challengeThumbprint } from '../../lib/ingress/acme.ts'
 import { CLASS_NAME, INGRESS_PORTS, type Ingress, type IngressClass } from '../../lib/ingress/class.ts'
+import { isExcluded } from '../../lib/ingress/machines.ts'
 import {
   type IngressPlan,
   isHandledByBuiltInController,
@@ -23,18 +26,19 @@ import { createProblemReporter } from '../../lib/ingress/report.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createLogReader } from './access-log.ts'
+import { createFirewallMonitor } from './firewall/monitor.ts'
 import { planProxy } from './plan.ts'
+import { createPortGuard } from './ports.ts'
 import { createProxy, type IngressProxy } from './proxy.ts'
 import { type WatchedSources, watchSources } from './sources.ts'
 import { type IngressOptions, type ProxyState, ProxyUnavailable } from './state.ts'
 
-/** No event signals a freed port, a newly installed HAProxy or a stopped one. */
+/** No event signals a newly installed HAProxy or a stopped one. */
 const RESYNC_MS = 5_000
 const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 const COALESCE_MS = 10
 /** How long a restarted agent leaves the running proxy alone while it waits for Secrets. */
 const SECRETS_WAIT_MS = 60_000
-const SERVING: ProxyState = { status: 'True', reason: 'Serving', message: 'HAProxy serves ports 80 and 443' }
 
 /** Runs until `signal` aborts or no Ingress is left. */
 export async function serveIngresses(
@@ -42,7 +46,7 @@ export async function serveIngresses(
   ingresses: Informer<Ingress>,
   signal: AbortSignal,
 ): Promise<void> {
-  const { client, driver, network, traffic, log } = options
+  const { client, machineName, driver, network, traffic, log } = options
   const stopping = childController(signal)
   setMaxListeners(0, stopping.signal)
   const loop = createLoop()
@@ -53,8 +57,10 @@ export async function serveIngresses(
   }
   const classes = createInformer({ client, kind: kinds.IngressClass, onChange: replan, log })
   const unsubscribe = ingresses.subscribe(replan)
-  const watching = classes.start(stopping.signal)
-  await Promise.race([classes.ready, watching])
+  const fieldSelector = fieldEquals('metadata.name', machineName)
+  const machines = createInformer({ client, kind: Machine, fieldSelector, onChange: loop.wake, log })
+  const watching = Promise.all([classes.start(stopping.signal), machines.start(stopping.signal)])
+  await Promise.race([Promise.all([classes.ready, machines.ready]), watching])
   const hasSystemd = driver.kind === 'system'
   const proxy = createProxy(hasSystemd, network.services)
   const routes = createRouteSync(options, proxy, loop.wake, stopping.signal)
@@ -62,6 +68,7 @@ export async function serveIngresses(
   const accessLog = createLogReader((requests) =>
     traffic.record(requests).catch((error: unknown) => warnOnce('failed to write an access log', error)),
   )
+  const checkFirewall = createFirewallMonitor(network, loop.wake, warnOnce)
   let state: ProxyState | null | undefined
   const publish = (next: ProxyState | null): void => {
     if (!isDeepStrictEqual(next, state)) options.onState(next)
@@ -77,16 +84,21 @@ export async function serveIngresses(
     }
     isLastSync = plan.verdicts.size === 0
     if (isLastSync) loop.wake() // ends the run promptly, even if this sync fails
-    if (![...plan.verdicts.values()].some(isHandledByBuiltInController)) {
+    const machine = machines.get(machineName)
+    const handled = [...plan.verdicts.values()].filter(isHandledByBuiltInController)
+    if (handled.length === 0 || (machine && isExcluded(machine))) {
       if (hasSystemd || proxy.isInstalled) await proxy.remove()
       routes.release()
       publish(null)
       return DONE
     }
+    if (machine === undefined) return DONE // its labels are unknown until it has registered
     if (!hasSystemd && !network.localRange())
       throw new ProxyUnavailable('NoNetwork', 'the agent needs to run as root, with systemd or a pod network')
-    const requeueAfterMs = await routes.apply(plan, classes.get(CLASS_NAME)).finally(accessLog.sync)
-    if (proxy.isRunning) publish(SERVING)
+    const requeueAfterMs = await routes.apply(plan, classes.get(CLASS_NAME), machine).finally(accessLog.sync)
+    const hasTls = handled.some(({ tls }) => tls.length > 0)
+    const serving = checkFirewall(machine, hasTls)
+    if (proxy.isRunning && serving) publish(serving)
     return { requeueAfterMs }
   }
   const onError = (error: unknown): void => {
@@ -111,7 +123,7 @@ function failureState(error: unknown, isRunning: boolean): ProxyState {
 
 /** Starts its watches on first use, because the Ingresses may all belong to another controller. */
 function createRouteSync(
-  { client, machineName, events, network, log }: IngressOptions,
+  { client, machineName, dataDir, events, network, log }: IngressOptions,
   proxy: IngressProxy,
   onChange: () => void,
   signal: AbortSignal,
@@ -121,7 +133,11 @@ function createRouteSync(
   signal.addEventListener('abort', () => unsubscribe?.(), { once: true })
   let sources: WatchedSources | undefined
   let patientUntilMs: number | undefined
-  const apply = async (ingresses: IngressPlan, builtIn: IngressClass | undefined): Promise<number | undefined> => {
+  const apply = async (
+    ingresses: IngressPlan,
+    builtIn: IngressClass | undefined,
+    machine: Readonly<Machine>,
+  ): Promise<number | undefined> => {
     sources ??= watchSources({ client, onChange, log }, signal)
     const { secret, allServices } = sources
     const secrets = secretsOf(ingresses)
@@ -143,7 +159,12 @@ function createRouteSync(
       rejected: proxy.rejected,
     })
     report([...ingresses.verdicts].map(([key, { ingress }]) => [ingress, plan.problems.get(key) ?? []]))
-    return proxy.apply(plan, () => requireNoLoadBalancer(allServices(), ingresses), signal)
+    const ports = createPortGuard(dataDir, machine)
+    const requireUnreserved = async (): Promise<void> => {
+      requireNoLoadBalancer(allServices(), ingresses)
+      await ports.requireUnreserved()
+    }
+    return proxy.apply(plan, { ...ports, requireUnreserved }, signal)
   }
   return { apply, release: () => sources?.follow(new Set(), new Set()), ended: () => sources?.ended }
 }

@@ -5,6 +5,7 @@ import type { ApiReader } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import type { TunnelHosts } from '../network/names.ts'
 import type { ServiceNetwork } from '../network/service-overlap.ts'
+import type { FleetAddresses } from './firewall/blocked-ports.ts'
 import type { Traffic } from './traffic.ts'
 
 export const PROXY_SERVICE = 'flotilla-ingress.service'
@@ -16,8 +17,9 @@ export const MASTER_SOCKET = `${RUN_DIRECTORY}/master.sock`
 export interface IngressOptions {
   readonly client: ApiReader
   readonly machineName: string
+  readonly dataDir: string
   readonly driver: { readonly kind: string }
-  readonly network: {
+  readonly network: FleetAddresses & {
     localRange(): unknown
     services(): ServiceNetwork
     tunnelHosts?(): TunnelHosts | undefined
@@ -27,7 +29,7 @@ export interface IngressOptions {
   readonly isTemporary?: boolean
   readonly events: Pick<EventRecorder, 'record'>
   readonly traffic: Traffic
-  /** Null if there is nothing to serve. */
+  /** Null if there is nothing to serve, or the machine is excluded. */
   readonly onState: (state: ProxyState | null) => void
   readonly log: Logger
 }

@@ -10,6 +10,7 @@ import { NETWORK_READY, PEERS_REACHABLE } from '../../crds/machine/network-isola
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { INGRESS_READY } from '../../lib/ingress/class.ts'
+import { INGRESS_EXCLUDED, isExcluded } from '../../lib/ingress/machines.ts'
 import type { DnsState } from '../dns/name-servers.ts'
 import type { NetworkState } from '../network/probe/verdict.ts'
 import type { EngineState } from '../pods/engine.ts'
@@ -30,6 +31,7 @@ const OPTIONAL_CONDITIONS: readonly string[] = [
   PEERS_REACHABLE,
   NAMES_READY,
   MANIFESTS_READ,
+  INGRESS_EXCLUDED,
   ...MACHINE_WARNINGS,
 ]
 const AWAITING_PEERS: NewCondition = {
@@ -37,6 +39,12 @@ const AWAITING_PEERS: NewCondition = {
   status: 'Unknown',
   reason: 'Probing',
   message: 'no other machine has answered the network probe yet',
+}
+const EXCLUDED_FROM_INGRESS: NewCondition = {
+  type: INGRESS_EXCLUDED,
+  status: 'True',
+  reason: 'Excluded',
+  message: 'the machine runs no ingress proxy',
 }
 
 type Status = NonNullable<Machine['status']>
@@ -89,7 +97,7 @@ export function statusChange(
     ...(seen.endpoint === undefined ? {} : { agent: seen.endpoint }),
     ...(isRequested && seen.authorities ? { authorities: [...seen.authorities] } : {}),
     ...(machine.metadata.generation === undefined ? {} : { observedGeneration: machine.metadata.generation }),
-    conditions: conditionsOf(before.conditions, seen, machine.metadata.generation, now),
+    conditions: conditionsOf(before.conditions, seen, machine.metadata, now),
     ...(seen.network &&
       (seen.network.serviceCIDR ?? before.serviceCIDR) && { serviceCIDR: seen.network.serviceCIDR ?? (null as never) }),
     ...(seen.listens && { listens: seen.listens }),
@@ -152,9 +160,10 @@ function conditionsOf(
     pressure = [],
     warnings = [],
   }: MachineFacts,
-  generation: number | undefined,
+  metadata: Machine['metadata'],
   now: Date,
 ): Condition[] {
+  const { generation } = metadata
   const about = generation === undefined ? {} : { observedGeneration: generation }
   const systemd = { type: 'SystemdReady', ...systemdReady(driver, problem) }
   const ready =
@@ -172,6 +181,7 @@ function conditionsOf(
     ...(network?.isAwaitingPeers ? [{ ...AWAITING_PEERS, ...about }] : []),
     ...(dns === undefined ? [] : [{ type: NAMES_READY, ...about, ...namesReady(dns) }]),
     ...(ingress ? [{ type: INGRESS_READY, ...about, ...ingress }] : []),
+    ...(ingress === null && isExcluded({ metadata }) ? [{ ...EXCLUDED_FROM_INGRESS, ...about }] : []),
     ...(manifests?.files ? [{ type: MANIFESTS_READ, ...about, ...manifestsRead(manifests) }] : []),
     ...(docker === undefined || isUnused(docker) ? [] : [{ type: DOCKER_READY, ...about, ...dockerReady(docker) }]),
     ...warnings.map((warning) => ({ ...warning, ...about, status: 'True' as const })),

@@ -92,7 +92,7 @@ function formatTransactions(changes: Readonly<Record<string, readonly string[]>>
   )
 }
 
-function chainsIn(saved: string, table: string): Chains {
+export function chainsIn(saved: string, table: string): Chains {
   const chains = new Map<string, Chain>()
   let current = ''
   for (const line of saved.split('\n')) {

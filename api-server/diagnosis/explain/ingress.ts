@@ -22,6 +22,7 @@ import {
   type Ingress,
   type IngressClass,
 } from '../../../lib/ingress/class.ts'
+import { FIREWALL_BLOCKED, isExcluded } from '../../../lib/ingress/machines.ts'
 import { type IngressVerdict, planIngresses, type Route } from '../../../lib/ingress/plan.ts'
 import { readUsers } from '../../../lib/ingress/secrets.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
@@ -163,7 +164,7 @@ function checkProxies({ verdict, machines = [] }: IngressSnapshot): Finding[] {
   const addresses = listAddresses(verdict.ingress)
   const failures = machines.flatMap(({ metadata: { name }, status }): Finding[] => {
     const condition = findCondition(status?.conditions, INGRESS_READY)
-    if (condition?.status !== 'False') return []
+    if (condition?.status !== 'False' && condition?.reason !== FIREWALL_BLOCKED) return []
     return [
       {
         tone: 'warn',
@@ -175,6 +176,10 @@ function checkProxies({ verdict, machines = [] }: IngressSnapshot): Finding[] {
   if (addresses.length > 0) {
     const description = `its addresses are ${abbreviateList(addresses, MAX_SHOWN)}; DNS must resolve its hosts to them`
     return [{ tone: 'good', description }, ...failures]
+  }
+  if (machines.length > 0 && machines.every(isExcluded)) {
+    const description = 'it has no address, because every machine is excluded from the Ingress'
+    return [{ tone: 'bad', reason: NO_ADDRESS, description, next: 'flotilla ingress include MACHINE' }]
   }
   const next = failures.length > 0 ? undefined : 'check that a machine is Ready: flotilla get machines'
   const description = 'it has no address, because no machine reports a running proxy'

@@ -16,6 +16,7 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import { isHeldByBudget } from '../../../lib/diagnosis/message-compat.ts'
 import type { Explanation } from '../../../lib/diagnosis/report.ts'
 import { explainUpdate, suggestUpdateSteps } from '../../../lib/diagnosis/update.ts'
+import { FIREWALL_BLOCKED, INGRESS_EXCLUDED } from '../../../lib/ingress/machines.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isActive } from '../../../lib/workloads/unit-state.ts'
 
@@ -103,6 +104,8 @@ function otherConditions({ status }: Readonly<Machine>): string[] {
       ({ type, status, reason }) =>
         reason === REACHABLE_REASONS.tunneled ||
         type === NETWORK_UNAVAILABLE ||
+        type === INGRESS_EXCLUDED ||
+        reason === FIREWALL_BLOCKED ||
         isDockerOverlayProblem({ reason }) ||
         (type !== 'Ready' && (isPressure(type) ? status === 'True' : status !== 'True' || type === DRAINED)),
     )

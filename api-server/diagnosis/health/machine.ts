@@ -1,4 +1,5 @@
 /** The health of machines. */
+
 import { Machine, PersistentVolume, Pod, Subnet, Unit, UpdatePolicy } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
@@ -15,6 +16,7 @@ import {
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
+import { FIREWALL_BLOCKED } from '../../../lib/ingress/machines.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { explainMachine } from '../explain/machine.ts'
 import { describePeers } from '../explain/pod-network.ts'
@@ -100,7 +102,7 @@ function checkCondition(machine: Readonly<Machine>, condition: Condition, view: 
   if (isPressure(type)) return status === 'True' ? failure(type) : HEALTHY
   // NetworkReady reports the fault. If it has none, the machine is about to be restored.
   if (type === NETWORK_UNAVAILABLE) return status === 'True' ? PROGRESSING : HEALTHY
-  if (isDockerOverlayProblem(condition)) return failure(reason)
+  if (isProblemWhileTrue(condition)) return failure(reason)
   // A machine that runs only units needs no Docker.
   if (status !== 'False' || reason === 'NoDocker') return HEALTHY
   if (type === DRAINED)
@@ -112,6 +114,10 @@ function checkCondition(machine: Readonly<Machine>, condition: Condition, view: 
   if (isRebooting(machine, view)) return PROGRESSING
   const isConfirmed = type === NETWORK_READY && isIsolated(machine)
   return isConfirmed ? failure(name) : afterGrace(failure(name), graceMs, view)
+}
+
+function isProblemWhileTrue(condition: Condition): boolean {
+  return isDockerOverlayProblem(condition) || condition.reason === FIREWALL_BLOCKED
 }
 
 export function isAnyMachineDown(view: View): boolean {

@@ -54,6 +54,29 @@ function addIngress(program: Command, io: Io): void {
     'flotilla ingress trust --forwarded-headers 173.245.48.0/20,2400:cb00::/32',
     'flotilla ingress trust --proxy-protocol 10.0.0.2',
   ])
+  addMachineChoice(ingress, io)
+}
+
+function addMachineChoice(ingress: Command, io: Io): void {
+  const addVerb = (verb: string, description: string): Command =>
+    withKubeconfig(ingress.command(verb).description(description))
+      .argument('<machines...>', 'names of the machines')
+      .option('--timeout <duration>', 'how long to wait for their agents; 0 means no limit', '30s')
+  const exclude = addVerb(
+    'exclude',
+    'keep the proxy off machines, and leave their ports 80 and 443 to other programs',
+  ).action((names, options) =>
+    runClient(io, options, async (session) => (await import('./machines.ts')).excludeMachines(session, names, options)),
+  )
+  withExamples(exclude, ['flotilla ingress exclude mail-1'])
+  const include = addVerb('include', 'undo an exclusion, and take ports that another program has released')
+    .option('--ignore-firewall', 'do not report that the host firewall blocks the ports')
+    .action((names, options) =>
+      runClient(io, options, async (session) =>
+        (await import('./machines.ts')).includeMachines(session, names, options),
+      ),
+    )
+  withExamples(include, ['flotilla ingress include web-1 web-2'])
 }
 
 function addAcme(program: Command, io: Io): void {

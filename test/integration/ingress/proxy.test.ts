@@ -1,5 +1,6 @@
 // deadline: 90 s
 /** The ingress controller and the agent's proxy, with a real HAProxy in a private network namespace. */
+
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, renameSync } from 'node:fs'
@@ -11,8 +12,10 @@ import * as assert from 'uvu/assert'
 import { WebSocket, WebSocketServer } from 'ws'
 import { Namespace, Secret } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
 import { ACME_DIRECTORY, ACME_THUMBPRINT } from '../../../lib/ingress/acme.ts'
 import { CLAIMS } from '../../../lib/ingress/claims.ts'
+import { EXCLUDE_LABEL, TAKE_PORTS_ANNOTATION } from '../../../lib/ingress/machines.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { generatePrivateKey, publicKeyOf, signLeaf, validity } from '../../../lib/pki/certificates.ts'
 import { sendCommand } from '../../../node-agent/ingress/admin-socket.ts'
@@ -259,15 +262,35 @@ test('ACME challenges are answered only for hosts that Flotilla orders, and a so
   )
 })
 
-test('a taken port is reported on the Ingress, and used once it is free', async () => {
+const patchMachine = (metadata: object) => stage.admin.patch(Machine, 'm1', { type: 'merge', body: { metadata } })
+const handOverPorts = () => patchMachine({ annotations: { [TAKE_PORTS_ANNOTATION]: new Date().toISOString() } })
+
+test('an excluded machine releases its ports, and is not an address of the Ingress', async () => {
+  await create('site', { defaultBackend: backendOf('a') })
+  await eventually(() => addressesOf('site'), [{ ip: ADDRESS }])
+  await patchMachine({ labels: { [EXCLUDE_LABEL]: 'true' } })
+  await eventually(() => addressesOf('site'), [])
+  await eventually(() => outcome('http://any.example/').catch(({ code }) => code), 'ECONNREFUSED')
+  await patchMachine({ labels: null })
+  await routes({ 'http://any.example/': A })
+})
+
+test('a taken port is reported on the Ingress, and stays reserved until it is handed over', async () => {
   const other = createTcpServer().listen(443, ADDRESS)
   await once(other, 'listening')
   await create('waiting', { defaultBackend: backendOf('a') })
   assert.match(await warning('waiting', 'PortInUse'), 'on m1: port 443 is in use')
   await eventually(() => addressesOf('waiting'), [])
   other.close()
+  await stage.admin.delete(Ingress, 'waiting', IN_DEFAULT)
+  await until(async () => (await stage.admin.get(Machine, 'm1')).status?.conditions?.length === 1, {
+    what: 'no IngressReady',
+  })
+  await create('later', { defaultBackend: backendOf('a') })
+  assert.match(await warning('later', 'PortInUse'), /"flotilla ingress exclude m1".*"flotilla ingress include m1"/)
+  await handOverPorts()
   await routes({ 'http://any.example/': A })
-  await eventually(() => addressesOf('waiting'), [{ ip: ADDRESS }])
+  await eventually(() => addressesOf('later'), [{ ip: ADDRESS }])
 })
 
 test('the files of a proxy that could not start are removed with the last Ingress', async () => {
@@ -277,6 +300,7 @@ test('the files of a proxy that could not start are removed with the last Ingres
   await warning('blocked', 'PortInUse')
   await stage.admin.delete(Ingress, 'blocked', IN_DEFAULT)
   await until(() => !existsSync(stage.directory), { what: 'the files are removed' }).finally(() => other.close())
+  await handOverPorts()
 })
 
 test('a proxy is stopped even if its master does not answer at first, as after a reload', async () => {

@@ -1,5 +1,7 @@
 /** The ports that a host's new roles need, and whether other programs hold them. Pure. */
+
 import { isLoopback } from '../../../../api-server/managed-etcd/addresses.ts'
+import { EXCLUDE_LABEL } from '../../../../lib/ingress/machines.ts'
 import type { ExaminedHost, ListeningSocket } from './facts.ts'
 import { commandBlock, error, type Problem, warning } from './finding.ts'
 import type { FleetState } from './fleet-state.ts'
@@ -12,7 +14,6 @@ export interface Port {
   readonly purpose: PortPurpose
 }
 
-const EXCLUDE_LABEL = 'ingress.flotilla.dev/exclude'
 const SERVER_PORTS = [tcpPort(6443, 'API'), tcpPort(2379, 'etcd'), tcpPort(2380, 'etcd')]
 const AGENT_PORT = tcpPort(10_250, 'agent')
 const INGRESS_PORTS = [tcpPort(80, 'Ingress'), tcpPort(443, 'Ingress')]

@@ -1,0 +1,119 @@
+/** `flotilla ingress exclude` and `include`: choose the machines that run the proxy, and wait for their agents. */
+import { setTimeout as delay } from 'node:timers/promises'
+import { parseDurationMs } from '../../../crds/kind/duration.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import { INGRESS_READY } from '../../../lib/ingress/class.ts'
+import {
+  EXCLUDE_LABEL,
+  FIREWALL_BLOCKED,
+  IGNORE_FIREWALL_ANNOTATION,
+  INGRESS_EXCLUDED,
+  isExcluded,
+  TAKE_PORTS_ANNOTATION,
+} from '../../../lib/ingress/machines.ts'
+import { isHandledByBuiltInController, planIngresses } from '../../../lib/ingress/plan.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { retryTransient } from '../client/retry.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+import { FORBIDDEN, readRouting } from './objects.ts'
+
+export interface MachineOptions {
+  readonly timeout: string
+  readonly ignoreFirewall?: boolean
+}
+
+interface Change {
+  /** A merge patch, in which null removes a key. */
+  readonly metadata: object
+  /** Undefined once the agent has applied the change. */
+  readonly findProblem: (machine: Readonly<Machine>) => string | undefined
+  readonly result: string
+}
+
+const POLL_MS = 500
+
+export async function excludeMachines(
+  session: Session,
+  names: readonly string[],
+  options: MachineOptions,
+): Promise<number> {
+  const code = await applyChange(session, names, options, {
+    metadata: { labels: { [EXCLUDE_LABEL]: 'true' } },
+    findProblem: ({ status }) =>
+      findCondition(status?.conditions, INGRESS_EXCLUDED)
+        ? undefined
+        : 'its agent has not confirmed the exclusion; an agent of version 0.3.0 or older needs "flotilla upgrade"',
+    result: 'is excluded from the Ingress; remove its address from the DNS records of your sites',
+  })
+  const { items } = await typedClient(session.api).list(Machine, { signal: session.signal })
+  if (items.every(isExcluded)) session.out.note('warning: every machine is excluded, so no Ingress is served')
+  return code
+}
+
+export async function includeMachines(
+  session: Session,
+  names: readonly string[],
+  options: MachineOptions,
+): Promise<number> {
+  const annotations = {
+    [TAKE_PORTS_ANNOTATION]: new Date().toISOString(),
+    [IGNORE_FIREWALL_ANNOTATION]: options.ignoreFirewall ? 'true' : null,
+  }
+  const metadata = { labels: { [EXCLUDE_LABEL]: null }, annotations }
+  const change = (await hasIngress(session))
+    ? { findProblem: findProxyProblem, result: 'serves the Ingress' }
+    : { findProblem: () => undefined, result: 'is included; its proxy starts with the first Ingress' }
+  return await applyChange(session, names, options, { metadata, ...change })
+}
+
+async function hasIngress(session: Session): Promise<boolean> {
+  const { ingresses, classes } = await readRouting(session, session.api.namespace)
+  if (classes === FORBIDDEN) return ingresses.length > 0
+  return [...planIngresses(ingresses, classes).verdicts.values()].some(isHandledByBuiltInController)
+}
+
+function findProxyProblem({ status }: Readonly<Machine>): string | undefined {
+  const condition = findCondition(status?.conditions, INGRESS_READY)
+  if (condition === undefined) return 'its proxy has not started yet'
+  return condition.status === 'True' && condition.reason !== FIREWALL_BLOCKED ? undefined : condition.message
+}
+
+/** Resolves with the exit code. */
+async function applyChange(
+  session: Session,
+  names: readonly string[],
+  { timeout }: MachineOptions,
+  change: Change,
+): Promise<number> {
+  const { api, out, signal } = session
+  const client = typedClient(api)
+  const untilMs = performance.now() + (parseDurationMs(timeout) || Number.POSITIVE_INFINITY)
+  // A misspelled name changes nothing.
+  for (const name of names) await client.get(Machine, name, { signal })
+  for (const name of names)
+    await client.patch(Machine, name, { type: 'merge', body: { metadata: change.metadata }, signal })
+
+  const waitForAgent = async (name: string): Promise<string | undefined> => {
+    for (;;) {
+      const machine = await retryTransient(signal, () => client.get(Machine, name, { signal }), { untilMs })
+      if (!isMachineReady(machine)) return 'it is not ready; the change takes effect when it returns'
+      const problem = change.findProblem(machine)
+      if (problem === undefined || performance.now() >= untilMs) return problem
+      await delay(POLL_MS, undefined, { signal })
+    }
+  }
+  let code = 0
+  for (const name of names) {
+    const problem = await waitForAgent(name)
+    if (problem === undefined) {
+      await out.line(`${name} ${change.result}.`)
+    } else {
+      out.note(printable(`error: ${name}: ${problem}`))
+      code = 1
+    }
+  }
+  return code
+}
