@@ -8,7 +8,10 @@ export const TriggerStatus = z.strictObject({
   name: z.string().describe('Name of the timer, socket or path unit in systemd.'),
   intervalSeconds: z.int().optional().describe('Approximate time between the runs of a repeating timer.'),
   runStartTime: z.string().optional().describe("Time at which the main process of the timer's current run started."),
-  recentRunSeconds: z.array(z.int()).optional().describe('Durations of the latest runs that did not fail.'),
+  recentRunSeconds: z
+    .array(z.int())
+    .optional()
+    .describe('Durations of the latest runs that did not fail. Outliers are capped.'),
   lastRunFailed: z.boolean().optional().describe('True from a failed run until a later one succeeds.'),
 })
 export type TriggerStatus = z.infer<typeof TriggerStatus>

@@ -33,6 +33,8 @@ export interface ObservedUnit extends UnitState, ObservedFacts {
    * not show it. Absent if only a previous agent saw the job.
    */
   readonly jobResult?: string
+  /** The unit is starting, and its previous start failed. The failed state in between may be too brief to observe. */
+  readonly isRetry?: true
   /** Why the unit is inactive, if it has not failed. */
   readonly rest?: InactiveReason
 }

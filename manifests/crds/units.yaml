@@ -694,7 +694,7 @@ spec:
                       description: Time at which the main process of the timer's current run started.
                       type: string
                     recentRunSeconds:
-                      description: Durations of the latest runs that did not fail.
+                      description: Durations of the latest runs that did not fail. Outliers are capped.
                       type: array
                       items:
                         type: integer

@@ -39,6 +39,8 @@ export interface UnitReportInput {
 }
 
 export interface UnitReport {
+  /** See `ObservedUnit.isRetry`. */
+  readonly isRetry?: boolean | undefined
   readonly currentState: 'inactive' | 'loaded' | 'launched'
   readonly systemd: SystemdStatus | undefined
   /** Hash of the installed content, if any. */
@@ -104,6 +106,7 @@ export function report(facts: UnitReportInput): UnitReport {
     hash: isHere ? facts.installedHash : undefined,
     active,
     trigger: facts.trigger,
+    isRetry: facts.observed?.isRetry,
     generation: facts.unit.generation,
     needsExplanation:
       active.reason === 'Failed' || (active.reason === 'Refused' && facts.conflictingUnit === undefined),

@@ -7,6 +7,8 @@ import type { DesiredUnit } from './plan.ts'
 import type { UnitReport } from './status.ts'
 
 const MAX_RECENT_RUNS = 10
+/** A hung run that a user stops can look like a success, and must not become the measure for later runs. */
+const MAX_GROWTH = 3
 
 /** Also keeps each trigger's identity, by which the status writer detects changes. */
 const parsed = new WeakMap<DesiredUnit, Trigger | undefined>()
@@ -29,7 +31,7 @@ export function findActiveTriggers(
 /** Continues from the stored status, so the record of the runs survives a restart of the agent. */
 export function computeTriggerStatus(
   stored: NonNullable<Unit['status']>,
-  { trigger, systemd }: Pick<UnitReport, 'trigger' | 'systemd'>,
+  { trigger, systemd, isRetry = false }: Pick<UnitReport, 'trigger' | 'systemd' | 'isRetry'>,
   now: Date,
 ): TriggerStatus | undefined {
   if (trigger === undefined || systemd === undefined) return undefined
@@ -43,13 +45,14 @@ export function computeTriggerStatus(
   const previousPID = stored.systemd?.mainPID ?? 0
   const isNextProcess = previousPID > 0 && systemd.mainPID !== previousPID && systemd.activeState !== 'deactivating'
   if (isIdle || isNextProcess) {
-    if (runStartTime !== undefined) {
+    if (runStartTime !== undefined && !isRetry) {
       const seconds = Math.round((now.getTime() - Date.parse(runStartTime)) / 1_000)
-      recentRunSeconds = [...recentRunSeconds, seconds].slice(-MAX_RECENT_RUNS)
+      const limit = MAX_GROWTH * Math.max(intervalSeconds, ...recentRunSeconds)
+      recentRunSeconds = [...recentRunSeconds, Math.min(seconds, limit)].slice(-MAX_RECENT_RUNS)
     }
     runStartTime = undefined
     lastRunFailed = false
   }
-  const status = { name, intervalSeconds, recentRunSeconds, lastRunFailed }
+  const status = { name, intervalSeconds, recentRunSeconds, lastRunFailed: lastRunFailed || isRetry }
   return isIdle ? status : { ...status, runStartTime: runStartTime ?? formatTime(now) }
 }

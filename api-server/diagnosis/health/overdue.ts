@@ -1,8 +1,9 @@
 /** The rule for any object that is not in its desired state and has stopped changing, without a known cause. */
 import { Machine, Pod, Unit } from '../../../crds/index.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
+import { qualifiedResource } from '../../../crds/kind/kind.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { type Assessment, formatRef } from '../../../lib/diagnosis/report.ts'
+import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import { listOwnedCandidates } from '../owners.ts'
 import type { Rule } from '../rules.ts'
@@ -34,7 +35,9 @@ export async function withProgressDeadline(
 
   const message = `no progress for ${humanDuration(stalledMs)}: it ${assessment.verdict}`
   const failure = failed(object, 'Overdue', message, { since: formatTime(new Date(changedMs)) })
-  const next = assessment.next.length > 0 ? assessment.next : [`flotilla get ${formatRef(assessment.object)} -o yaml`]
+  const { name, namespace } = object.metadata
+  const describe = `kubectl describe ${qualifiedResource(rule.kind)} ${name}${namespace ? ` -n ${namespace}` : ''}`
+  const next = assessment.next.length > 0 ? assessment.next : [describe]
   return { ...assessment, ...failure, tone: 'bad', next }
 }
 

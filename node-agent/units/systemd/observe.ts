@@ -111,13 +111,20 @@ async function list(bus: SystemdBus, names: readonly string[]): Promise<ListedUn
 async function observeUnit(bus: SystemdBus, { path, ...unit }: ListedUnit): Promise<ObservedUnit> {
   if (unit.loadState === 'not-found' && unit.activeState === 'inactive') return { ...unit, ...EMPTY_UNIT_FACTS }
   const jobResult = unit.activeState === 'inactive' ? bus.failedJob(unit.name) : ''
+  const isRetry = unit.activeState === 'activating' && bus.failedJob(unit.name) !== ''
   const isAtRest = unit.activeState === 'inactive' && unit.loadState === 'loaded'
   try {
     const [facts, rest] = await Promise.all([
       readUnitProperties(bus, path, unit),
       isAtRest ? readInactiveCause(bus, path, splitUnitName(unit.name).type === 'service') : undefined,
     ])
-    return { ...unit, ...facts, ...(rest && { rest }), ...(jobResult === '' ? {} : { jobResult }) }
+    return {
+      ...unit,
+      ...facts,
+      ...(rest && { rest }),
+      ...(isRetry && { isRetry }),
+      ...(jobResult === '' ? {} : { jobResult }),
+    }
   } catch (error) {
     // The unit may have vanished since the list call, which must not fail the other units.
     if (error instanceof BusRefusedError) return { ...unit, ...EMPTY_UNIT_FACTS }

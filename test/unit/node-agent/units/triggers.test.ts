@@ -31,9 +31,9 @@ test('a trigger starts the service of its own name, unless it names another', ()
 test('runs are timed, and a failure is remembered until a run succeeds', () => {
   const trigger = { name: 'a.timer', target: 'a.service', intervalSeconds: 60 }
   let status: NonNullable<Unit['status']> = {}
-  const observe = (second: number, activeState: string, mainPID = 0) => {
+  const observe = (second: number, activeState: string, mainPID = 0, isRetry = false) => {
     const systemd = { activeState, mainPID } as SystemdStatus
-    status = { systemd, trigger: computeTriggerStatus(status, { trigger, systemd }, new Date(second * 1_000)) }
+    status = { systemd, trigger: computeTriggerStatus(status, { trigger, systemd, isRetry }, new Date(second * 1_000)) }
     return status.trigger
   }
   observe(0, 'activating', 1)
@@ -42,6 +42,9 @@ test('runs are timed, and a failure is remembered until a run succeeds', () => {
   assert.is(observe(90, 'activating', 2)?.runStartTime, '1970-01-01T00:01:00Z')
   assert.not.ok(observe(130, 'activating', 3)?.lastRunFailed)
   assert.equal(observe(140, 'inactive')?.recentRunSeconds, [70, 10])
+  observe(180, 'activating', 4)
+  assert.ok(observe(300, 'activating', 5, true)?.lastRunFailed)
+  assert.equal(observe(90_000, 'inactive')?.recentRunSeconds, [70, 10, 210])
 })
 
 test.run()
