@@ -17,6 +17,8 @@ import { addImageCommands } from './cli/machines/image-commands.ts'
 import { addNetworkCommands } from './cli/network/commands.ts'
 import { addNotifyCommands } from './cli/notify/commands.ts'
 import { addObjectCommands } from './cli/objects/commands.ts'
+import { addSetCommands } from './cli/set/commands.ts'
+import { addStatusCommand } from './cli/status/commands.ts'
 import { type Io, processIo } from './cli/terminal/io.ts'
 import { protectArguments } from './cli/terminal/option-values.ts'
 import { addUnitCommands } from './cli/units/commands.ts'
@@ -34,12 +36,13 @@ import { addJoinCommand } from './install/join-command.ts'
 import { addMachineSetupCommands } from './install/remote/commands.ts'
 import { addOsCommands } from './os/commands.ts'
 import { addUpdateHostCommands } from './os/host/commands.ts'
+import { addAutoUpdatesCommand, checkProduction } from './production/commands.ts'
 import { addUpCommands } from './up/commands.ts'
 
 /** Sections of `flotilla --help`, in order. */
 const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Getting started:': ['up', 'down', 'console'],
-  'Manage objects:': ['apply', 'get', 'watch', 'delete', 'history', 'undo', 'image'],
+  'Manage objects:': ['apply', 'get', 'watch', 'set', 'delete', 'history', 'undo', 'image'],
   'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
   'Publish sites:': ['expose', 'ingress', 'acme'],
   'Inspect and troubleshoot:': ['status', 'why', 'notify', 'journal', 'top', 'exec'],
@@ -92,12 +95,15 @@ To use kubectl, set KUBECONFIG to the path that "flotilla up" prints.`,
   addBootstrapCommand(program, io)
   addObjectCommands(program, io)
   addHistoryCommands(program, io)
+  addSetCommands(program, io)
+  addStatusCommand(program, io, checkProduction)
   addUnitCommands(program, io)
   addIngressCommands(program, io)
   addNetworkCommands(program, io)
   addMachineCommands(program, io)
   const machine = program.command('machine').description('create a fleet, and add and remove its machines')
   addMachineSetupCommands(machine, io)
+  addAutoUpdatesCommand(machine, io)
   addMachineRemoveCommand(machine, io)
   const update = addUpdateCommands(program, io)
   addUpdateHostCommands(update, io)

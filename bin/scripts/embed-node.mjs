@@ -4,18 +4,11 @@
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
+import { findSupportProblem } from '../../lib/os/node-support.mjs'
 
 const ELF_MACHINES = { amd64: 62, arm64: 183 }
 const SHT_DYNAMIC = 6
 const DT_NEEDED = 1
-
-/** LTS lines have even numbers. Line N is one from October of the year 2013 + N / 2, for two and a half years. */
-function supportProblem(version, today) {
-  const year = 2013 + Number.parseInt(version, 10) / 2
-  const endOfLife = `${year + 3}-04-30`
-  if (!Number.isInteger(year) || today < `${year}-10`) return 'is not an LTS release'
-  return today > endOfLife ? `reached its end of life on ${endOfLife} and gets no security fixes` : undefined
-}
 
 /** The names of the shared libraries that a 64-bit ELF file needs. ldd works only for this host's architecture. */
 function neededLibraries(path) {
@@ -85,7 +78,7 @@ function checkRuntime(node, arch, libraries) {
   if (libraries.length === 0 && abi >= 115 && arch !== 'amd64') return console.log(`libnode${abi} (>= 20.19.2)`)
   if (version.localeCompare('20.19.2', 'en', { numeric: true }) < 0)
     throw new Error(`${node} is not a self-contained Node.js 20.19.2 or newer; use one from nodejs.org or conda-forge`)
-  const problem = supportProblem(version, new Date().toISOString().slice(0, 10))
+  const problem = findSupportProblem(version, new Date())
   if (problem)
     console.error(
       `warning: Node.js v${version} ${problem}; embed a maintained LTS release: npm run package -- --node PATH`,

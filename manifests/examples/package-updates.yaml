@@ -1,6 +1,6 @@
 # Machines reboot for their package updates at night, one at a time.
 #   flotilla update status
-# The machines must install the package updates themselves: apt install unattended-upgrades
+# The machines must install the package updates themselves: flotilla machine auto-updates
 apiVersion: flotilla.dev/v1
 kind: UpdatePolicy
 metadata: {name: default}

@@ -10,6 +10,8 @@ spec:
   template:
     labels: {app: site}
   ports: [{port: 8082}]
+  resources:
+    requests: {cpu: 10m, memory: 16Mi}
   readinessProbe:
     httpGet: {path: /, port: 8082}
     periodSeconds: 2

@@ -94,6 +94,7 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
     'bin/daemons',
   ],
   'bin/os': [...COMMAND_BASE, 'node-agent/update', 'bin/cli/update', 'bin/install/cloud-config.ts'],
+  'bin/production': ['crds', 'lib', 'bin/cli', 'bin/install'],
   'bin/lab': ['crds', 'lib', 'bin/os/host'],
   'bin/up': [
     ...COMMAND_BASE,
@@ -113,6 +114,7 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
     'bin/daemons/oneshot',
     'bin/install',
     'bin/os',
+    'bin/production',
     'bin/up',
   ],
   'bin/flotilla.ts': ['lib', 'bin/cli/terminal', 'bin/daemons', 'bin/program.ts'],

@@ -1,9 +1,19 @@
 /** `flotilla status` and `flotilla why`. */
-import type { Command } from 'commander'
-import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
+import { type Command, Option } from 'commander'
+import type { KubeconfigChoice } from '../client/kubeconfig.ts'
+import { runClient, type Session, withExamples, withKubeconfig } from '../client/session.ts'
 import type { Io } from '../terminal/io.ts'
 
-export function addStatusCommand(program: Command, io: Io): void {
+export interface ProductionOptions extends KubeconfigChoice {
+  readonly output?: string
+  readonly check?: boolean
+  readonly skip?: readonly string[]
+}
+
+/** Resolves with the exit code. It is passed in, because it inspects hosts with the installer's code. */
+export type CheckProduction = (session: Session, options: ProductionOptions) => Promise<number>
+
+export function addStatusCommand(program: Command, io: Io, checkProduction: CheckProduction): void {
   const command = withKubeconfig(
     program.command('status').description('list the problems of the fleet, or show the status of units and workloads'),
   )
@@ -12,12 +22,30 @@ export function addStatusCommand(program: Command, io: Io): void {
     .option('-n, --lines <count>', 'number of log lines to show (default: 10; 3 for each problem of the fleet)')
     .option('--all', 'show all problems, instances or pods instead of the first 20')
     .option('-o, --output <format>', 'output format: json')
+    .addOption(
+      new Option(
+        '--production',
+        'check the production checklist; exit with 1 if an item fails, or 3 if one is unknown',
+      ).conflicts('lines'),
+    )
+    .option(
+      '--skip <items>',
+      'with --production: comma-separated items to ignore, as ID or ID:SUBJECT; repeatable',
+      (list: string, earlier: string[] = []) => [...earlier, list],
+    )
     .action((words, options) =>
-      runClient(io, options, async (session) => (await import('./status.ts')).status(session, words, options)),
+      runClient(io, options, async (session) => {
+        if (options.skip && !options.production) throw new Error('--skip requires --production')
+        if (!options.production) return (await import('./status.ts')).status(session, words, options)
+        if (words.length > 0) throw new Error(`--production checks the whole fleet; omit "${words[0]}"`)
+        return checkProduction(session, options)
+      }),
     )
   withExamples(command, [
     'flotilla status',
     'flotilla status --check -o json           for monitoring',
+    'flotilla status --production              what to fix before you rely on the fleet',
+    'flotilla status --production --skip hardware,replicas:deployment/default/wiki',
     'flotilla status web.service',
     'flotilla status web@.service --all',
     'flotilla status deployment/shop statefulset/prod/db',

@@ -1,12 +1,11 @@
 /** Unit commands, modeled on systemctl and fleetctl. */
 import type { Command } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
-import { addStatusCommand, addWhyCommand } from '../status/commands.ts'
+import { addWhyCommand } from '../status/commands.ts'
 import { type Io, processIo } from '../terminal/io.ts'
 import type { DesiredState } from './desired-state.ts'
 
 export function addUnitCommands(program: Command, io: Io = processIo): void {
-  addStatusCommand(program, io)
   addTop(program, io)
   addJournal(program, io)
   addWhyCommand(program, io)

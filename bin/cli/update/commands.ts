@@ -7,6 +7,7 @@ import { type Io, processIo } from '../terminal/io.ts'
 export function addUpdateCommands(program: Command, io: Io = processIo): Command {
   const update = program.command('update').description('monitor and control operating system updates')
   addStatus(update, io)
+  addWindow(update, io)
   addRolloutCommands(update, io)
   withExamples(update, [
     'flotilla update status',
@@ -30,6 +31,25 @@ function addStatus(update: Command, io: Io): void {
       ),
     )
   withExamples(command, ['flotilla update status', 'flotilla update status default -o json'])
+}
+
+function addWindow(update: Command, io: Io): void {
+  const command = withKubeconfig(update.command('window'))
+    .summary('set when machines may reboot for their updates')
+    .description(
+      'Replaces the maintenance windows of an UpdatePolicy. If the policy does not exist, creates it for all machines that have none; they reboot one at a time.',
+    )
+    .argument('<start>', 'daily or weekly start time, such as 02:00 or "Sun 02:00"')
+    .option('--length <duration>', 'how long the window stays open', '3h')
+    .option('--timezone <name>', "IANA time zone (default: this host's)")
+    .option('--policy <name>', 'name of the UpdatePolicy', 'default')
+    .action((start, options) =>
+      runClient(io, options, async (session) => (await import('./window.ts')).setWindow(session, start, options)),
+    )
+  withExamples(command, [
+    'flotilla update window 02:00',
+    'flotilla update window "Sun 04:00" --length 2h --timezone Europe/Berlin',
+  ])
 }
 
 const STEPS = [

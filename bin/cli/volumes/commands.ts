@@ -56,6 +56,7 @@ export function addVolumeCommands(program: Command, io: Io = processIo): void {
     )
   addTransferCommands(volume, io)
   addCheckCommand(volume, io)
+  addScheduleCommand(volume, io)
   addRepositoryCommands(volume, io)
 }
 
@@ -97,4 +98,20 @@ function addRepositoryCommands(volume: Command, io: Io): void {
     .action((args, options) =>
       runClient(io, options, async (session) => (await repository()).runRestic(session, args, options)),
     )
+}
+
+function addScheduleCommand(volume: Command, io: Io): void {
+  const command = withKubeconfig(volume.command('schedule'))
+    .description('set when the volumes of a BackupPolicy are backed up and tested')
+    .argument('[policy]', 'name of the BackupPolicy', 'default')
+    .option('--backups <cron>', 'when to back up (default: unchanged, or every 6 hours)')
+    .option('--restore-tests <cron>', 'when to test a restore (default: unchanged, or never)')
+    .option('--all', 'make the policy select all claims and Units, and create it if necessary')
+    .action((name, options) =>
+      runClient(io, options, async (session) => (await import('./schedule.ts')).setSchedule(session, name, options)),
+    )
+  withExamples(command, [
+    'flotilla volume schedule --restore-tests "0 5 * * 0"',
+    'flotilla volume schedule databases --backups "0 * * * *"',
+  ])
 }

@@ -51,6 +51,7 @@ export async function initFleet(
   if (options.dryRun) return context.print(DRY_RUN_RESULT)
   const fleet = await setUpHosts(survey, resolved)
   await reportProtections(fleet, context)
+  context.note(`before you rely on the fleet, run "flotilla status --production --kubeconfig ${context.kubeconfig}"`)
   await context.print(`ready: kubeconfig ${context.kubeconfig}`)
 }
 

@@ -16,6 +16,8 @@ type ScriptName =
   | 'check-server'
   | 'inspect-docker'
   | 'configure-docker'
+  | 'inspect-production'
+  | 'enable-auto-updates'
   | 'probe-pod-network'
 
 /** The text of a script in manifests/install/remote, with `args` as its positional parameters. */
@@ -35,6 +37,11 @@ function readProgram(file: string): string {
 /** Quotes each word, so that the shell passes it on unchanged. */
 export function shellCommand(words: readonly string[]): string {
   return words.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(' ')
+}
+
+/** Quotes a word only if necessary, for a command that the user copies. */
+export function shellWord(word: string): string {
+  return /^[\w@:./-]+$/.test(word) ? word : shellCommand([word])
 }
 
 /** A command that changes the host, and must not overlap with a step of an earlier run. */

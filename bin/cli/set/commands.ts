@@ -1,0 +1,68 @@
+/** `flotilla set`: the settings of applications and namespaces that the production checklist asks for. */
+import type { Command } from 'commander'
+import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
+import type { Io } from '../terminal/io.ts'
+
+export function addSetCommands(program: Command, io: Io): void {
+  const set = program
+    .command('set')
+    .summary("set an application's requests, probe, replicas and more")
+    .description(
+      'Changes objects in the fleet. Make the same change in your manifests, because applying them can revert it.',
+    )
+  const addSetting = (name: string, description: string, example: string): Command =>
+    withExamples(withKubeconfig(set.command(name)), [`flotilla set ${name} ${example}`])
+      .description(description)
+      .argument('<application>', 'a unit, or KIND/[NAMESPACE/]NAME of a Deployment, StatefulSet or DaemonSet')
+
+  addSetting(
+    'requests',
+    'set the resources that the scheduler reserves; pods are replaced',
+    'deployment/shop --cpu 100m --memory 128Mi',
+  )
+    .option('--cpu <cores>', 'such as 100m or 2')
+    .option('--memory <bytes>', 'such as 128Mi')
+    .option('-c, --container <name>', 'container to change (default: the only one, or those without that request)')
+    .action((word, options) =>
+      runClient(io, options, async (session) =>
+        (await import('./applications.ts')).setRequests(session, word, options),
+      ),
+    )
+  addSetting('probe', 'set the readiness probe; pods are replaced', 'deployment/shop --port 8080 --path /healthz')
+    .requiredOption('--port <port>', 'number or name of a TCP port')
+    .option('--path <path>', 'send an HTTP request for this path (default: only connect)')
+    .option('-c, --container <name>', 'container to change (default: the one with the port, or the first)')
+    .action((word, options) =>
+      runClient(io, options, async (session) => (await import('./applications.ts')).setProbe(session, word, options)),
+    )
+  addSetting('replicas', "set the number of replicas, or the minimum of the application's autoscaler", 'web@.service 3')
+    .argument('<count>', 'number of replicas')
+    .action((word, count, options) =>
+      runClient(io, options, async (session) => (await import('./applications.ts')).setReplicas(session, word, count)),
+    )
+  addSetting('spread', 'prefer a different machine for each replica; pods are replaced', 'deployment/shop').action(
+    (word, options) =>
+      runClient(io, options, async (session) => (await import('./applications.ts')).setSpread(session, word)),
+  )
+  addSetting('budget', 'create or change the PodDisruptionBudget', 'deployment/prod/shop')
+    .option('--max-unavailable <count>', 'number or percentage of replicas that drains may stop at once', '1')
+    .action((word, options) =>
+      runClient(io, options, async (session) =>
+        (await import('./applications.ts')).setBudget(session, word, options.maxUnavailable),
+      ),
+    )
+  addIsolation(set, io)
+}
+
+function addIsolation(set: Command, io: Io): void {
+  const command = withKubeconfig(set.command('isolation'))
+    .summary('enforce Pod Security and network policies in a namespace')
+    .description(
+      'Enforces the baseline Pod Security Standard, and lets pods accept connections only from their own namespace. The ports that an Ingress, a NodePort or a LoadBalancer publishes stay open; run it again after you change those. A stricter standard is kept, and a namespace with NetworkPolicies of its own gets no others.',
+    )
+    .argument('<namespace>', 'name of the namespace')
+    .action((name, options) =>
+      runClient(io, options, async (session) => (await import('./isolation.ts')).isolateNamespace(session, name)),
+    )
+  withExamples(command, ['flotilla set isolation team-a'])
+}

@@ -1,0 +1,87 @@
+/** `flotilla set isolation`. */
+import { Namespace, NetworkPolicy, Service } from '../../../crds/index.ts'
+import type { ObjectOf } from '../../../crds/kind/kind.ts'
+import { Ingress } from '../../../crds/kubernetes/network.ts'
+import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
+import type { Draft } from '../../../lib/client/client.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
+import type { Session } from '../client/session.ts'
+
+type PolicySpec = NonNullable<Draft<typeof NetworkPolicy>['spec']>
+
+/** Marks the policies that this command maintains. */
+const MANAGED_LABEL = 'flotilla.dev/isolation'
+
+export async function isolateNamespace(session: Session, name: string): Promise<void> {
+  const { api, out, signal } = session
+  const client = typedClient(api)
+  const { metadata } = await client.get(Namespace, name, { signal })
+  const level = metadata.labels?.[ENFORCE_LABEL] === 'restricted' ? 'restricted' : 'baseline'
+  await client.patch(Namespace, name, {
+    type: 'merge',
+    body: { metadata: { labels: { [ENFORCE_LABEL]: level } } },
+    signal,
+  })
+  await out.line(`namespace/${name} enforces the ${level} Pod Security Standard for new pods`)
+  await applyPolicies(session, name)
+}
+
+async function applyPolicies({ api, out, signal }: Session, namespace: string): Promise<void> {
+  const client = typedClient(api)
+  const scope = { namespace, signal }
+  const { items: existing } = await client.list(NetworkPolicy, scope)
+  // Policies add up, so ours would allow traffic that the user's deny.
+  if (existing.some(({ metadata }) => !metadata.labels?.[MANAGED_LABEL]))
+    return await out.line(`namespace/${namespace} has NetworkPolicies of its own, so none was added or changed`)
+
+  const { items: services } = await client.list(Service, scope)
+  const { items: ingresses } = await client.list(Ingress, scope)
+  const planned = planPolicies(services, ingresses)
+  const existingNames = existing.map(({ metadata }) => metadata.name)
+  for (const [name, spec] of planned) {
+    if (existingNames.includes(name))
+      await client.patch(NetworkPolicy, name, {
+        ...scope,
+        type: 'json',
+        body: [{ op: 'add', path: '/spec', value: spec }],
+      })
+    else
+      await client.create(
+        NetworkPolicy,
+        { metadata: { name, namespace, labels: { [MANAGED_LABEL]: 'true' } }, spec },
+        scope,
+      )
+    await out.line(`networkpolicy/${namespace}/${name} applied`)
+  }
+  for (const name of existingNames.filter((each) => !planned.has(each))) {
+    await client.delete(NetworkPolicy, name, scope)
+    await out.line(`networkpolicy/${namespace}/${name} deleted`)
+  }
+  out.note('other namespaces reach only the published ports; run this command again after you publish a Service')
+}
+
+/** By name. The published ports come first, so that they are never closed. */
+function planPolicies(
+  services: readonly Service[],
+  ingresses: readonly ObjectOf<typeof Ingress>[],
+): Map<string, PolicySpec> {
+  const backends = ingresses.flatMap(({ spec }) => {
+    const paths = (spec?.rules ?? []).flatMap(({ http }) => http?.paths ?? [])
+    return [spec?.defaultBackend, ...paths.map(({ backend }) => backend)].flatMap((backend) => backend?.service ?? [])
+  })
+  const policies = new Map<string, PolicySpec>()
+  for (const { metadata, spec } of services) {
+    const { selector = {}, type, externalIPs = [] } = spec
+    const isExternal = type === 'NodePort' || type === 'LoadBalancer' || externalIPs.length > 0
+    const routed = backends.flatMap(({ name, port }) =>
+      name === metadata.name ? (port?.number ?? port?.name ?? []) : [],
+    )
+    const published = (spec.ports ?? []).filter(
+      ({ port, name = '' }) => isExternal || routed.includes(port) || routed.includes(name),
+    )
+    if (published.length === 0 || Object.keys(selector).length === 0) continue
+    const ports = published.map(({ protocol, port, targetPort }) => ({ protocol, port: targetPort ?? port }))
+    policies.set(`published-${metadata.name}`, { podSelector: { matchLabels: selector }, ingress: [{ ports }] })
+  }
+  return policies.set('same-namespace', { podSelector: {}, ingress: [{ from: [{ podSelector: {} }] }] })
+}

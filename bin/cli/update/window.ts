@@ -1,0 +1,30 @@
+/** `flotilla update window`. */
+import { validateWindow } from '../../../crds/update-policy/reboot-windows.ts'
+import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
+import type { Session } from '../client/session.ts'
+
+interface WindowOptions {
+  readonly length: string
+  readonly timezone?: string
+  readonly policy: string
+}
+
+/** Replaces the policy's windows. A new policy covers the machines that have none. */
+export async function setWindow({ api, out, signal }: Session, start: string, options: WindowOptions): Promise<void> {
+  const { length, timezone = Intl.DateTimeFormat().resolvedOptions().timeZone ?? 'UTC', policy: name } = options
+  const window = { start, length, timezone }
+  const problem = validateWindow(window)
+  if (problem !== undefined) throw new Error(`invalid window: ${problem}`)
+
+  const client = typedClient(api)
+  const spec = { windows: [window] }
+  const patched = await client
+    .patch(UpdatePolicy, name, { type: 'merge', body: { spec }, signal })
+    .catch(ignoreApiError(404))
+  if (patched === undefined) await client.create(UpdatePolicy, { metadata: { name }, spec }, { signal })
+  await out.line(
+    `updatepolicy/${name} ${patched ? 'configured' : 'created'}: its window opens at ${start} (${timezone}) for ${length}`,
+  )
+}

@@ -1,0 +1,134 @@
+/** The items about each application. Probes, replicas and budgets matter to those that a Service sends traffic to. */
+import { formatRef } from '../../../lib/diagnosis/report.ts'
+import { budgetSelects } from '../../../lib/workloads/disruption.ts'
+import { shellWord } from '../../install/remote/scripts.ts'
+import { APPLICATION_FACTS, type Application, type ApplicationFacts, listApplications } from '../applications.ts'
+import type { Facts } from '../facts.ts'
+import { about, defineItem, exempt, type Finding, failed, type Item, unknown } from '../item.ts'
+
+function judgeApplications(
+  facts: ApplicationFacts,
+  judge: (application: Application, all: readonly Application[]) => Finding | undefined,
+): Finding[] {
+  const all = listApplications(facts)
+  return all.flatMap((application) => about(formatRef(application.object), judge(application, all)))
+}
+
+function setCommand(setting: string, { object }: Application, ...args: string[]): string {
+  return ['flotilla set', setting, shellWord(formatRef(object)), ...args].join(' ')
+}
+
+const requests = defineItem({
+  id: 'requests',
+  title: 'Applications request CPU and memory',
+  needs: APPLICATION_FACTS,
+  judge: (facts) =>
+    judgeApplications(facts, (application) => {
+      const { missingRequests } = application
+      if (missingRequests.length === 0) return undefined
+      const flags = missingRequests.map((resource) => `--${resource} ${resource.toUpperCase()}`)
+      return failed(
+        `no request for ${missingRequests.join(' and ')}; "flotilla top" shows the usage`,
+        setCommand('requests', application, ...flags),
+      )
+    }),
+})
+
+const probes = defineItem({
+  id: 'probes',
+  title: 'Applications behind a Service have a readiness probe',
+  needs: APPLICATION_FACTS,
+  judge: (facts) =>
+    judgeApplications(facts, (application) => {
+      if (application.hasProbe || application.services.length === 0) return undefined
+      const port = application.services
+        .flatMap(({ spec }) => spec.ports ?? [])
+        .find(({ protocol }) => protocol === 'TCP')
+      if (port === undefined) return exempt('no Service has a TCP port to probe')
+      return failed('no readiness probe', setCommand('probe', application, `--port ${port.targetPort ?? port.port}`))
+    }),
+})
+
+const replicas = defineItem({
+  id: 'replicas',
+  title: 'Applications behind a Service run on at least two machines',
+  needs: [...APPLICATION_FACTS, 'autoscalers'],
+  judge: (facts) => judgeApplications(facts, (application, all) => judgeReplicas(application, all, facts.autoscalers)),
+})
+
+function judgeReplicas(
+  application: Application,
+  all: readonly Application[],
+  autoscalers: Facts['autoscalers'],
+): Finding | undefined {
+  const { object, namespace, services } = application
+  if (services.length === 0) return undefined
+  const autoscaler = autoscalers.find(
+    ({ metadata, spec: { scaleTargetRef: target } }) =>
+      metadata.namespace === namespace && target.kind === object.kind && target.name === object.name,
+  )
+  if (autoscaler && (autoscaler.spec.minReplicas ?? 1) < 2 && !application.hasData)
+    return failed('the autoscaler may leave only one replica', ...scaleUpCommands(application))
+
+  // Separate Units, or a canary, are replicas of each other if they serve the same Services.
+  const peers = all.filter((other) => services.every((service) => other.services.includes(service)))
+  const placements = peers.flatMap(({ members }) => members.flatMap(({ machine }) => machine || []))
+  if (new Set(placements).size > 1) return undefined
+  if (application.isPinned) return exempt('pinned to a machine, and down whenever that machine is')
+  if (application.replicas === 1) return judgeSingleReplica(application)
+  if (placements.length < 2)
+    return failed('fewer than two replicas are scheduled', `flotilla why ${shellWord(formatRef(object))}`)
+  if (application.hasData)
+    return failed(`all replicas have their data on ${placements[0]}`, 'flotilla volume move VOLUME --to MACHINE')
+  const needsRule = application.isScalable && !application.spreadsOverMachines
+  return failed(
+    `all replicas run on ${placements[0]}`,
+    needsRule ? setCommand('spread', application) : 'flotilla rebalance',
+  )
+}
+
+function scaleUpCommands(application: Application): string[] {
+  const scale = setCommand('replicas', application, '2')
+  return application.spreadsOverMachines ? [scale] : [setCommand('spread', application), scale]
+}
+
+function judgeSingleReplica(application: Application): Finding {
+  if (application.hasData)
+    return exempt('one replica with its own data, which is unavailable while its machine is down')
+  if (application.isExclusive) return exempt('an exclusive unit, which restarts on another machine')
+  if (application.isScalable) return failed('only one replica', ...scaleUpCommands(application))
+  return failed(
+    'a single unit; replace it with a template NAME@.service that has "replicas: 2"',
+    'flotilla apply -f FILE',
+  )
+}
+
+const budgets = defineItem({
+  id: 'budgets',
+  title: 'Replicas behind a Service have a PodDisruptionBudget that allows drains',
+  needs: [...APPLICATION_FACTS, 'budgets'],
+  judge: (facts) => judgeApplications(facts, (application) => judgeBudget(application, facts.budgets)),
+})
+
+function judgeBudget(application: Application, all: Facts['budgets']): Finding | undefined {
+  const { object, namespace, labels, replicas: count, services } = application
+  if (count === undefined) return undefined // a drain does not evict it
+  const member = { metadata: { name: object.name, labels } }
+  const [budget, second] = all.filter((each) => each.metadata.namespace === namespace && budgetSelects(each, member))
+  const fix = setCommand('budget', application)
+  if (budget === undefined) return count > 1 && services.length > 0 ? failed('no budget', fix) : undefined
+  const { metadata, status } = budget
+  if (second)
+    return failed(
+      `the budgets ${metadata.name} and ${second.metadata.name} overlap`,
+      `flotilla delete poddisruptionbudget ${shellWord(second.metadata.name)} -n ${namespace}`,
+    )
+  const { observedGeneration, desiredHealthy = 0, expectedPods = 0 } = status ?? {}
+  if (observedGeneration !== metadata.generation || expectedPods === 0)
+    return unknown(`the budget ${metadata.name} has not counted the replicas yet`)
+  return desiredHealthy < expectedPods
+    ? undefined
+    : failed(`the budget ${metadata.name} never allows an eviction, so it blocks reboots`, fix)
+}
+
+export const APPLICATION_ITEMS: readonly Item[] = [requests, probes, replicas, budgets]

@@ -1,0 +1,98 @@
+/** The items about surviving the loss of a host. */
+import { isIPv4 } from 'node:net'
+import { CONTROL_PLANE, formatRef } from '../../../lib/diagnosis/report.ts'
+import { countTolerableFailures, displayName, isVoter } from '../../../lib/server-api/membership.ts'
+import { abbreviateList } from '../../../lib/util/text.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import type { Impact } from '../../../lib/workloads/simulation.ts'
+import { APPLICATION_FACTS, type Application, listApplications } from '../applications.ts'
+import { ADD_MACHINE, about, defineItem, type Finding, failed, type Item, judgeEach, unknown } from '../item.ts'
+
+const WANTED_SERVERS = 3
+const MAX_NAMED = 3
+
+const servers = defineItem({
+  id: 'servers',
+  title: 'The control plane tolerates the loss of a server',
+  needs: ['etcdMembers', 'announcedServers'],
+  judge({ etcdMembers, announcedServers }) {
+    if (etcdMembers === undefined) {
+      if (announcedServers > 1) return [unknown('the servers use an external etcd, whose members they do not report')]
+      const message =
+        'the only server does not manage an etcd; first move its data, as in docs/operations/high-availability.md'
+      return [failed(message, addServersCommand(1))]
+    }
+    if (countTolerableFailures(etcdMembers) > 0) return []
+    const healthy = etcdMembers.filter((member) => isVoter(member) && member.answers).length
+    const dead = etcdMembers.filter(({ answers }) => !answers).map(displayName)
+    if (dead.length === 0)
+      return [failed(`the fleet has ${healthy} of ${WANTED_SERVERS} servers`, addServersCommand(healthy))]
+    const removals = dead.map((name) => `flotilla cluster remove ${name}`)
+    return [
+      failed(`no response from ${dead.join(', ')}; if that is permanent, run`, ...removals, addServersCommand(healthy)),
+    ]
+  },
+})
+
+function addServersCommand(existing: number): string {
+  return `flotilla machine add --server ${existing > 1 ? 'root@HOST' : 'root@HOST1 root@HOST2'}`
+}
+
+const spareRoom = defineItem({
+  id: 'spare-room',
+  title: 'The other machines have room for the workloads of any one',
+  needs: [...APPLICATION_FACTS, 'machines', 'machineLosses'],
+  judge(facts) {
+    if (facts.machines.filter(isMachineReady).length < 2)
+      return [failed('fewer than two machines are ready', ADD_MACHINE)]
+    const movable = new Set(
+      listApplications(facts)
+        .filter(canFailOver)
+        .flatMap(({ members }) => members.map(({ ref }) => ref)),
+    )
+    return facts.machineLosses.results.flatMap((loss) => about(loss.machines.join(), judgeLoss(loss, movable)))
+  },
+})
+
+/** No amount of room helps the others. A pod waits for its volume, whereas a Unit moves without its state. */
+function canFailOver({ object, replicas, hasData, isPinned }: Application): boolean {
+  return replicas !== undefined && !isPinned && (object.kind === 'Unit' || !hasData)
+}
+
+function judgeLoss({ findings }: Impact, movable: ReadonlySet<string>): Finding | undefined {
+  if (findings.some(({ effect }) => effect === 'hidden'))
+    return unknown('you may not see all results of the simulation')
+  const down = findings.flatMap(({ effect, object, message }) =>
+    effect === 'down' && object ? { kind: object.kind, ref: formatRef(object), message } : [],
+  )
+  const stranded = down.filter(({ ref }) => movable.has(ref))
+  const [first] = stranded
+  if (first === undefined) return undefined
+  if (down.some(({ kind }) => kind === CONTROL_PLANE))
+    return unknown('nothing is rescheduled without this server; fix "servers" first')
+  const names = abbreviateList(
+    stranded.map(({ ref }) => ref),
+    MAX_NAMED,
+  )
+  return failed(`without it, ${names} would stay down: ${first.message ?? 'no machine fits'}`, ADD_MACHINE)
+}
+
+const dns = defineItem({
+  id: 'dns',
+  title: "No site's host name depends on one machine",
+  needs: ['siteAddresses', 'machines'],
+  judge: ({ siteAddresses, machines }) =>
+    judgeEach(siteAddresses, (addresses) => {
+      // One host often has an address of each family.
+      const [only, ...others] = new Set(addresses.some(isIPv4) ? addresses.filter(isIPv4) : addresses)
+      if (others.length > 0) return undefined
+      const machine = machines.find(({ status }) => status?.addresses?.some(({ address }) => address === only))
+      if (machine === undefined)
+        return unknown(`the only address, ${only}, may be a load balancer or one machine behind NAT`)
+      return failed(
+        `only ${machine.metadata.name} has a DNS record; add records for other machines at your DNS provider`,
+      )
+    }),
+})
+
+export const AVAILABILITY_ITEMS: readonly Item[] = [servers, spareRoom, dns]

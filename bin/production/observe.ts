@@ -1,0 +1,141 @@
+/** Reads the facts. Changes nothing, and a fact that cannot be read does not affect the others. */
+import { lookup } from 'node:dns/promises'
+import { readTokenSecret, TOKEN_TYPE } from '../../crds/access/bootstrap-token.ts'
+import { Lease, Machine, Secret } from '../../crds/index.ts'
+import type { Kind, ObjectOf } from '../../crds/kind/kind.ts'
+import { Ingress } from '../../crds/kubernetes/network.ts'
+import { RECEIVER_SECRET_TYPE } from '../../crds/notification/receiver.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
+import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
+import type { ListOptions } from '../../lib/client/client.ts'
+import { typedClient } from '../../lib/client/typed-client.ts'
+import { CONTROL_PLANE } from '../../lib/diagnosis/report.ts'
+import { MEMBERS_PATH, type MemberReport } from '../../lib/server-api/control-plane.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { SIMULATION_PATH, type SimulationReport } from '../../lib/workloads/simulation.ts'
+import { assess } from '../cli/client/diagnosis.ts'
+import type { Session } from '../cli/client/session.ts'
+import { findServersIgnoringDenial, isDenialStored } from '../cli/etcd-v2/legacy-clients.ts'
+import type { RunScript } from '../install/live-restore/enable.ts'
+import { createRunner } from '../install/machine-scripts.ts'
+import {
+  type FactName,
+  type Facts,
+  LISTED_KINDS,
+  type Observations,
+  type Observed,
+  type ObservedByName,
+} from './facts.ts'
+import { inspectHost, inspectRunningDocker } from './hosts.ts'
+
+type ListName = keyof typeof LISTED_KINDS
+type Readers = { readonly [Name in Exclude<FactName, ListName>]: (session: Session) => Promise<Facts[Name]> }
+
+const CONCURRENCY = 8
+const INSPECTION_TIMEOUT_MS = 30_000
+
+const READERS: Readers = {
+  now: async () => new Date(),
+  hosts: (session) => inspectMachines(session, inspectHost),
+  dockerDaemons: (session) => inspectMachines(session, inspectRunningDocker),
+  siteAddresses: resolveSites,
+  async announcedServers(session) {
+    const leases = await list(session, Lease, { namespace: 'kube-system' })
+    return leases.filter(({ metadata }) => metadata.name.startsWith('flotilla-server-')).length
+  },
+  async etcdMembers({ api, signal }) {
+    const response = await api.request('GET', MEMBERS_PATH, { signal }).catch(ignoreApiError(404))
+    return response && (response.value as { members: MemberReport[] }).members
+  },
+  async clocks(session) {
+    const [assessment] = await assess(session, [{ kind: CONTROL_PLANE, name: 'clocks' }])
+    if (assessment === undefined) throw new Error('the server returned no assessment')
+    return assessment
+  },
+  async machineLosses({ api, signal }) {
+    const { value } = await api.request('POST', SIMULATION_PATH, { body: { scenario: 'each' }, signal })
+    return value as SimulationReport
+  },
+  async legacyClients(session) {
+    const isDenied = await isDenialStored(session)
+    return { isDenied, olderServers: isDenied ? await findServersIgnoringDenial(session) : [] }
+  },
+  async joinTokens(session) {
+    const secrets = await listSystemSecrets(session, TOKEN_TYPE)
+    return secrets.flatMap((secret) => readTokenSecret(secret) ?? [])
+  },
+  async heartbeatSecrets(session) {
+    const secrets = await listSystemSecrets(session, RECEIVER_SECRET_TYPE)
+    return secrets.filter(({ data }) => data?.heartbeatUrl).map(({ metadata }) => metadata.name)
+  },
+}
+
+/** Rejects if no server is reachable, or if it rejects the kubeconfig. */
+export async function observe(session: Session, names: readonly FactName[]): Promise<Observations> {
+  const { api, signal } = session
+  await api.request('GET', '/api', { signal })
+  const read = (name: FactName): Promise<unknown> =>
+    isListName(name) ? list<Kind>(session, LISTED_KINDS[name]) : READERS[name](session)
+  return Object.fromEntries(await observeEach(names, read, signal))
+}
+
+function isListName(name: FactName): name is ListName {
+  return name in LISTED_KINDS
+}
+
+/** Reads each distinct name once. The result is sorted by name. */
+async function observeEach<Name extends string, T>(
+  names: readonly Name[],
+  read: (name: Name) => Promise<T>,
+  signal: AbortSignal,
+): Promise<ObservedByName<T>> {
+  const entries: [Name, Observed<T>][] = []
+  await forEachConcurrently([...new Set(names)], CONCURRENCY, async (name) => {
+    signal.throwIfAborted()
+    try {
+      entries.push([name, { value: await read(name) }])
+    } catch (error) {
+      signal.throwIfAborted()
+      const hint = isApiError(error, 404) ? '; the server may be too old for this check' : ''
+      entries.push([name, { error: errorMessage(error) + hint }])
+    }
+  })
+  return new Map(entries.sort(([a], [b]) => a.localeCompare(b)))
+}
+
+async function list<K extends Kind>(
+  { api, signal }: Session,
+  kind: K,
+  options: ListOptions = {},
+): Promise<readonly ObjectOf<K>[]> {
+  const { items } = await typedClient(api).list(kind, { ...options, signal })
+  return items.filter(({ metadata }) => metadata.deletionTimestamp === undefined)
+}
+
+function listSystemSecrets(session: Session, type: string): Promise<readonly Secret[]> {
+  return list(session, Secret, { namespace: 'kube-system', fieldSelector: `type=${type}` })
+}
+
+async function inspectMachines<T>(
+  session: Session,
+  inspect: (run: RunScript) => Promise<T>,
+): Promise<ObservedByName<T>> {
+  const machines = new Map((await list(session, Machine)).map((machine) => [machine.metadata.name, machine]))
+  if (machines.size === 0) throw new Error('the fleet has no machines')
+  const read = async (name: string): Promise<T> => {
+    if (!isMachineReady(machines.get(name))) throw new Error('the machine is not ready')
+    return await inspect(createRunner(session, name, scaledTimeout(INSPECTION_TIMEOUT_MS)))
+  }
+  return observeEach([...machines.keys()], read, session.signal)
+}
+
+/** The system's resolver applies its own timeout. */
+async function resolveSites(session: Session): Promise<Facts['siteAddresses']> {
+  const rules = (await list(session, Ingress)).flatMap(({ spec }) => spec?.rules ?? [])
+  const names = rules.flatMap(({ host }) => (host && !host.startsWith('*') ? host : []))
+  const resolve = async (name: string): Promise<string[]> =>
+    (await lookup(name, { all: true })).map(({ address }) => address)
+  return observeEach(names, resolve, session.signal)
+}

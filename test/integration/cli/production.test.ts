@@ -1,0 +1,160 @@
+// deadline: 120 s
+/** `flotilla status --production` and the commands that it prints, with real controllers and simulated machines. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { Machine, NetworkPolicy } from '../../../crds/index.ts'
+import { runCommand } from '../../support/cli.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
+import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
+import { fixItem, type RunLine, splitArguments, statusCommand, untilItem } from '../../support/production.ts'
+import { startReceiver } from '../../support/receiver.ts'
+import { scenario } from '../../support/scenario.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import {
+  deployment,
+  ingress,
+  inNamespace,
+  listOf,
+  manifest,
+  podSpec,
+  service,
+  serviceUnit,
+  workload,
+} from '../../support/workload-objects.ts'
+
+const test = suite('the production checks')
+const step = scenario(test)
+const RBAC = 'rbac.authorization.k8s.io'
+const LEASE_MS = 600_000
+let fleet: ControlPlane
+let pods: SimulatedPods
+
+const run: RunLine = async (line) => {
+  const { code, stdout, stderr } = await runCommand(splitArguments(line), fleet)
+  return { code, output: stdout || stderr }
+}
+
+async function apply(...objects: object[]): Promise<void> {
+  const { code, stderr } = await runCommand(['apply', '-f', '-'], {
+    kubeconfig: fleet.kubeconfig,
+    stdin: listOf(objects),
+  })
+  assert.is(code, 0, stderr)
+}
+
+async function addMachine(name: string): Promise<void> {
+  await registerSimulatedMachine(fleet.admin, name, {}, LEASE_MS)
+  const body = { status: { allocatable: { cpu: '4', memory: '4Gi', pods: '110' } } }
+  await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body })
+}
+
+test.before(async () => {
+  fleet = await startControlPlane()
+  for (const name of ['m1', 'm2']) await addMachine(name)
+  pods = simulatePods(fleet.admin, { onlyBound: true })
+})
+test.after(async () => {
+  await pods?.[Symbol.asyncDispose]()
+  await fleet?.[Symbol.asyncDispose]()
+})
+
+step('the example site passes as it is', async () => {
+  assert.is(
+    (await run(`flotilla apply -f '${join(import.meta.dirname, '../../../manifests/examples/site.yaml')}'`)).code,
+    0,
+  )
+  for (const id of ['requests', 'probes', 'replicas', 'budgets', 'spare-room', 'dns'])
+    await untilItem(run, id, 'passed')
+})
+
+step('applications pass after the printed commands, and a database keeps its single replica', async () => {
+  const unit = serviceUnit('api@.service', 'ExecStart=/bin/sleep infinity', {
+    replicas: 1,
+    ports: [{ port: 80 }],
+    template: { labels: { app: 'api' } },
+  })
+  await apply(deployment('shop'), workload('StatefulSet', 'db'), unit, service('shop'), service('db'), service('api'))
+  await fixItem(run, 'requests', { CPU: '10m', MEMORY: '16Mi' })
+  await fixItem(run, 'probes')
+  const { findings } = await fixItem(run, 'replicas')
+  assert.equal(
+    findings.map(({ subject, state }) => `${subject} ${state}`),
+    ['statefulset/default/db exempt'],
+  )
+  await fixItem(run, 'budgets')
+  await run('flotilla set budget deployment/shop --max-unavailable 0')
+  await fixItem(run, 'budgets')
+})
+
+step('a fleet without spare room passes with one more machine', async () => {
+  await apply(deployment('large', podSpec(undefined, { resources: { requests: { cpu: '3' } } }), { replicas: 2 }))
+  const { findings } = await untilItem(run, 'spare-room', 'failed')
+  assert.match(findings[0]?.message ?? '', /large-.* would stay down: .*cpu/)
+  await addMachine('m3')
+  await untilItem(run, 'spare-room', 'passed')
+  await pods[Symbol.asyncDispose]() // it polls, and no later step needs pods
+})
+
+step('access and maintenance pass after the printed commands', async () => {
+  await using receiver = await startReceiver()
+  await untilItem(run, 'unit-writers', 'passed')
+  await run('flotilla user create anna --role edit')
+  await run('flotilla token create')
+  for (const id of ['unit-writers', 'join-tokens', 'legacy-clients', 'update-window']) await fixItem(run, id)
+  await fixItem(run, 'notifications', { NAME: 'chat', FORMAT: 'json', URL: receiver.url, HEARTBEAT_URL: receiver.url })
+})
+
+step("a tenant's namespace is isolated, except for its published port", async () => {
+  const binding = manifest(`${RBAC}/v1`, 'RoleBinding', 'anna', {
+    roleRef: { apiGroup: RBAC, kind: 'ClusterRole', name: 'edit' },
+    subjects: [{ apiGroup: RBAC, kind: 'User', name: 'anna' }],
+  })
+  const objects = [binding, service('web', 'web', 8080), service('db'), ingress('web', 'web')]
+  await apply(manifest('v1', 'Namespace', 'team', {}), binding, ...objects.map((each) => inNamespace('team', each)))
+  await fixItem(run, 'tenants')
+  const readRules = async () =>
+    (await fleet.admin.list(NetworkPolicy, { namespace: 'team' })).items.flatMap(({ spec }) => spec?.ingress)
+  const sameNamespace = { from: [{ podSelector: {} }] }
+  assert.equal(await readRules(), [{ ports: [{ protocol: 'TCP', port: 8080 }] }, sameNamespace])
+  await run('flotilla delete ingress web -n team')
+  await run('flotilla set isolation team')
+  assert.equal(await readRules(), [sameNamespace])
+})
+
+step('a missing permission makes an item unknown, with an exit code of its own', async () => {
+  const kubeconfig = join(tempDir(), 'kubeconfig')
+  writeFileSync(kubeconfig, (await run('flotilla user create viewer --role view')).output)
+  const command = `${statusCommand('join-tokens')} --kubeconfig ${kubeconfig}`
+  const { code, output } = await run(command)
+  assert.match(output, /^unknown +join-tokens .*\n.*forbidden/m)
+  assert.is(code, 3)
+  assert.is((await run(`${command} --check`)).code, 1)
+  assert.is((await run(statusCommand('join-tokens'))).code, 0)
+  assert.is((await run(statusCommand('requests'))).code, 1)
+  assert.is((await run(`${statusCommand('requests')} --skip requests:deployment/default/large`)).code, 0)
+})
+
+step('bad input is rejected with its cause', async () => {
+  const errors = {
+    'status --production --skip backup': 'there is no item "backup"',
+    'status --skip backups': 'requires --production',
+    'status --production web': 'checks the whole fleet',
+    'set requests deployment/shop --memory 128': 'at least 1Mi',
+    'set requests api@1 --cpu 1': 'change api@.service instead',
+    'set probe deployment/shop --port http': 'no port named',
+    'set replicas site 2': 'has no replicas',
+    'set budget service/shop': 'is not a unit',
+    'update window 25:00': 'invalid window',
+    'volume schedule missing --backups @daily': 'add --all',
+  }
+  for (const [line, expected] of Object.entries(errors)) {
+    const { code, output } = await run(`flotilla ${line}`)
+    assert.is(code, 1, line)
+    assert.match(output, expected, output)
+  }
+})
+
+test.run()

@@ -1,0 +1,204 @@
+import type { Command } from 'commander'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { processIo } from '../../../../bin/cli/terminal/io.ts'
+import { ITEMS, type ItemResult, judgeChecklist } from '../../../../bin/production/checklist.ts'
+import { type FactName, LISTED_KINDS } from '../../../../bin/production/facts.ts'
+import type { Host } from '../../../../bin/production/hosts.ts'
+import { programWith } from '../../../support/cli.ts'
+import { splitArguments } from '../../../support/production.ts'
+import { deployment, inNamespace, podSpec, serviceUnit, workload } from '../../../support/workload-objects.ts'
+
+const test = suite('the production checklist')
+type Overrides = Partial<Record<FactName, unknown>>
+
+const HOST: Host = {
+  hardware: { cores: 2, memoryGiB: 3.7, diskGiB: 37 },
+  isServer: true,
+  isInstalled: true,
+  disabledServices: [],
+  nodeVersion: '24.11.0',
+  isClockSynchronized: true,
+  apt: { installsUpdates: true, rebootsItself: false },
+}
+const LABELS = { app: 'web' }
+
+const named = (name: string, fields: object = {}) => ({
+  metadata: { name, namespace: 'default', labels: LABELS },
+  ...fields,
+})
+const observed = (value: unknown) => new Map([['m1', { value }]])
+const host = (fields: Partial<Host>) => ({ hosts: observed({ ...HOST, ...fields }) })
+const machine = (name: string, status: object = {}) =>
+  named(name, { status: { machineID: name, networks: [], ...status } })
+const members = (...states: boolean[]) => ({
+  etcdMembers: states.map((answers, at) => ({ name: `s${at}`, role: 'member', answers })),
+})
+const pod = (name: string) => named(name, { spec: { ...podSpec(), nodeName: 'm1' } })
+const budget = (name: string) => named(name, { spec: { selector: {} } })
+const policy = (spec: object) => ({ updatePolicies: [named('default', { spec })] })
+const web = (replicas: number, fields = {}) => ({
+  deployments: [inNamespace('default', deployment('web', podSpec(undefined, {}, fields), { replicas }))],
+  services: [named('web', { spec: { selector: LABELS, ports: [{ protocol: 'TCP', port: 80 }] } })],
+})
+const backup = (phase: string, time: string) => ({
+  metadata: { name: 'git', namespace: 'kube-system', creationTimestamp: time },
+  spec: { source: { kind: 'Unit', name: 'git.service' } },
+  status: { phase, snapshotTime: time },
+})
+
+const DEFAULTS: Overrides = {
+  ...Object.fromEntries(Object.keys(LISTED_KINDS).map((name) => [name, []])),
+  ...host({}),
+  ...members(true, true, true),
+  now: new Date('2026-12-01'),
+  announcedServers: 1,
+  clocks: {},
+  machines: [machine('m1', { addresses: [{ address: '192.0.2.1' }] })],
+  services: [named('kubernetes', { spec: { clusterIP: '10.96.0.1' } })],
+  machineLosses: { results: [] },
+  heartbeatSecrets: [],
+}
+const STATE = { units: [{ ...serviceUnit('git.service', 'StateDirectory=git'), status: { machineName: 'm1' } }] }
+const SCHEDULED = {
+  ...STATE,
+  backupPolicies: [named('default', { spec: { units: {}, schedule: '@daily', restoreTest: { schedule: '@weekly' } } })],
+}
+const GRANT = { roleRef: { name: 'edit' }, subjects: [{ kind: 'User', name: 'anna' }] }
+const CROWDED = { ...web(2), pods: [pod('a'), pod('b')] }
+
+/** For each item, facts that fail it, with a part of the text that it must print. */
+const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrides])[] = [
+  ['hardware', '1.9 of 3 GiB of memory', host({ hardware: { cores: 2, memoryGiB: 1.9, diskGiB: 37 } })],
+  ['services', 'machine init', host({ isInstalled: false })],
+  ['services', 'enable flotilla-agent', host({ disabledServices: ['flotilla-agent'] })],
+  ['nodejs', 'end of life on 2026-04-30', host({ nodeVersion: '20.19.2' })],
+  ['clocks', 'exec m1', host({ isClockSynchronized: false })],
+  ['clocks', 'is ahead', { clocks: { cause: { reason: 'ClockSkew', message: 'm1 is ahead' } } }],
+  ['machine-ids', 'reboot m2', { machines: [machine('m1'), machine('m2', { machineID: 'm1' })] }],
+  ['address-ranges', 'Service range', { machines: [machine('m1', { networks: ['10.96.4.0/24'] })] }],
+  ['live-restore', 'is off', { dockerDaemons: observed({ isResponding: true }) }],
+  ['servers', '2 of 3', members(true, true)],
+  ['servers', 'cluster remove s2', members(true, true, false)],
+  ['servers', 'move its data', { etcdMembers: undefined }],
+  ['spare-room', 'fewer than two', {}],
+  ['dns', 'only m1', { siteAddresses: observed(['192.0.2.1', '2001:db8::1']) }],
+  ['requests', '--cpu CPU --memory MEMORY', web(1)],
+  ['probes', '--port 80', web(1)],
+  ['replicas', 'set replicas', web(1)],
+  ['replicas', 'flotilla why', web(2)],
+  ['replicas', 'set spread', CROWDED],
+  [
+    'replicas',
+    'rebalance',
+    { ...CROWDED, ...web(2, { topologySpreadConstraints: [{ topologyKey: 'kubernetes.io/hostname' }] }) },
+  ],
+  [
+    'replicas',
+    'volume move',
+    {
+      ...CROWDED,
+      deployments: [],
+      statefulSets: [inNamespace('default', workload('StatefulSet', 'web', podSpec(), { replicas: 2 }))],
+    },
+  ],
+  [
+    'replicas',
+    'autoscaler',
+    { ...web(2), autoscalers: [named('web', { spec: { scaleTargetRef: { kind: 'Deployment', name: 'web' } } })] },
+  ],
+  ['budgets', 'no budget', web(2)],
+  ['budgets', 'overlap', { ...web(2), budgets: [budget('a'), budget('b')] }],
+  ['backups', 'not enabled', {}],
+  [
+    'backups',
+    'denied',
+    { repositories: [named('default', { spec: {}, status: { serverBackup: { error: 'denied' } } })] },
+  ],
+  ['volume-backups', 'schedule --all', STATE],
+  ['volume-backups', 'backup failed', { ...SCHEDULED, backups: [backup('Failed', '2026-11-30')] }],
+  ['volume-backups', 'missed', { ...SCHEDULED, backups: [backup('Completed', '2026-11-20')] }],
+  ['restore-tests', '--restore-tests', STATE],
+  ['restore-tests', 'volume check unit/git.service', SCHEDULED],
+  ['wireguard', 'network set', {}],
+  ['legacy-clients', 'clients deny', { legacyClients: { isDenied: false } }],
+  ['legacy-clients', 'upgrade', { legacyClients: { isDenied: true, olderServers: ['192.0.2.1'] } }],
+  [
+    'unit-writers',
+    "'a; b'",
+    {
+      clusterRoles: [named('edit', { rules: [{ apiGroups: ['*'], resources: ['units'], verbs: ['patch'] }] })],
+      clusterRoleBindings: [named('a; b', GRANT)],
+    },
+  ],
+  ['tenants', 'delete rolebinding', { namespaces: [named('default')], roleBindings: [named('anna', GRANT)] }],
+  [
+    'tenants',
+    'isolation team',
+    { namespaces: [named('team')], roleBindings: [{ metadata: { namespace: 'team' }, ...GRANT }] },
+  ],
+  ['join-tokens', 'forever', { joinTokens: [{ id: 'abcdef', usedBy: [] }] }],
+  ['update-window', '--policy default', policy({})],
+  ['update-window', 'not coordinated', policy({ strategy: 'off' })],
+  ['update-window', 'resume', policy({ windows: [{}], paused: true })],
+  ['update-window', 'not selected', policy({ machineSelector: { matchLabels: { zone: 'b' } } })],
+  ['auto-updates', 'without a drain', host({ apt: { installsUpdates: true, rebootsItself: true } })],
+  ['notifications', 'no receiver has a heartbeat', { receivers: [named('chat')] }],
+]
+
+function judge(id: string, overrides: Overrides = {}): ItemResult {
+  const entries = Object.entries({ ...DEFAULTS, ...overrides }).map(([name, value]) => [name, { value }])
+  const others = new Set(ITEMS.map((item) => item.id).filter((other) => other !== id))
+  return judgeChecklist(Object.fromEntries(entries), others).find((item) => item.id === id) as ItemResult
+}
+
+test('every item reports its failures', () => {
+  assert.equal(
+    [...new Set(FAILURES.map(([id]) => id))],
+    ITEMS.map(({ id }) => id),
+  )
+  for (const [id, expected, facts] of FAILURES) {
+    const result = judge(id, facts)
+    assert.is(result.state, 'failed', JSON.stringify(result))
+    assert.match(JSON.stringify(result), expected, JSON.stringify(result))
+  }
+})
+
+test('every printed command parses', async () => {
+  const findings = FAILURES.flatMap(([id, , facts]) => judge(id, facts).findings)
+  const program = programWith(processIo)
+  const disarm = (command: Command): void => {
+    // Replaces the action of each leaf, so that only the parser runs.
+    if (command.commands.length === 0) command.action(() => undefined)
+    for (const subcommand of command.commands) disarm(subcommand)
+  }
+  disarm(program)
+  for (const line of new Set(findings.flatMap(({ commands }) => commands))) {
+    assert.match(line, /^flotilla /)
+    await program.parseAsync(splitArguments(line.replace('FORMAT', 'slack')), { from: 'user' })
+  }
+})
+
+test('a typical rented server passes', () => {
+  for (const id of [
+    'hardware',
+    'services',
+    'nodejs',
+    'clocks',
+    'machine-ids',
+    'address-ranges',
+    'servers',
+    'auto-updates',
+  ])
+    assert.is(judge(id).state, 'passed', id)
+})
+
+test('what could not be observed never passes', () => {
+  for (const { id, state } of judgeChecklist({}, new Set())) assert.is(state, 'unknown', id)
+  assert.is(judge('hardware', { hosts: new Map([['m1', { error: 'the machine is not ready' }]]) }).state, 'unknown')
+  assert.is(judge('nodejs', { announcedServers: 3 }).state, 'unknown')
+  assert.is(judge('servers', { etcdMembers: undefined, announcedServers: 3 }).state, 'unknown')
+  assert.is(judge('dns', { siteAddresses: observed(['198.51.100.1']) }).state, 'unknown')
+})
+
+test.run()
