@@ -109,7 +109,7 @@ step("a provider's firewall is found by the probes", async () => {
 })
 
 step('the fleet and its pod network work behind those rules', async () => {
-  await succeeds('flotilla machine add root@a && flotilla network set vxlan')
+  await succeeds('flotilla machine add root@a --lease-duration 2m && flotilla network set vxlan')
   assert.match(await succeeds('flotilla machine add root@a root@c'), /^root@c: ready as a machine$/m)
 })
 
@@ -138,7 +138,7 @@ step("a copy of a member's disk is refused, and joins after the remedy without h
     ssh root@c tar -C / -c etc/flotilla var/lib/flotilla | ssh root@b tar -C / -x
     ssh root@b systemctl enable --now flotilla-agent`)
   await pasteRemedies(await assertRefused('root@b', /^root@b: error: it has the credentials of machine c/m))
-  assert.match(await succeeds('flotilla machine add root@b'), /^root@b: ready as a machine$/m)
+  assert.match(await succeeds('flotilla machine add root@b --lease-duration 2m'), /^root@b: ready as a machine$/m)
   assert.is(await succeeds('flotilla get machines | grep -cE "^[abc] +True "'), '3\n')
   assert.is(await identity(), original)
 })
@@ -148,6 +148,7 @@ step('a host behind NAT joins only with WireGuard, and not as a server', async (
   await router.run(`nft 'insert rule ip router forward ct status dnat accept
     table ip router { chain ssh { type nat hook prerouting priority dstnat; iifname eth0 tcp dport 22 dnat to ${PRIVATE_ADDRESS}; }; }'`)
   const output = await assertRefused('root@d', /^root@d: error: it appears to be behind NAT/m)
+  await hosts.on('c', 'nft insert rule inet filter input udp dport 51820 accept')
   await succeeds(remedy(output, 'd'))
   await assertRefused('--server root@d', /A server must be reachable/)
   assert.match(await succeeds('flotilla machine add root@d'), /^root@d: ready as a machine$/m)
