@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { run, runOrThrow, toolEnv } from '../../lib/os/command.ts'
+import { installAdvice } from '../../lib/os/install-advice.ts'
 import { sendSignal } from '../../lib/os/signals.ts'
 import { isDockerBridge, isPodNetworkLink } from '../network/names.ts'
 import type { ServiceNetwork } from '../network/service-overlap.ts'
@@ -33,7 +34,7 @@ export function findHaproxy(): string {
     .map((directory) => `${directory}/haproxy`)
     .find((path) => existsSync(path))
   if (found) return found
-  throw new ProxyUnavailable('HAProxyMissing', 'HAProxy is not installed; run "apt-get install haproxy" on the machine')
+  throw new ProxyUnavailable('HAProxyMissing', `HAProxy is not installed; ${installAdvice('haproxy')} on the machine`)
 }
 
 export async function requireSupportedVersion(haproxy: string, signal: AbortSignal): Promise<void> {

@@ -2,6 +2,7 @@
 # Runs as the login user. Prints accepted=yes if sudo accepts the password on standard input.
 # This is a step of its own, because after a wrong password sudo would read a script as the next attempt.
 
+use_login_path
 IFS= read -r password
 
 # Scripts follow the password on the same stream, and early releases of sudo-rs discard what follows it.

@@ -8,7 +8,13 @@ echo flotilla-script-started >&2
 set -e
 cd /
 umask 022
+login_path=$PATH
 export LC_ALL=C.UTF-8 PATH=/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin
+
+# Scripts that test sudo must find the one that the login shell runs.
+use_login_path() {
+  PATH=$login_path:$PATH
+}
 
 # Shows a line to the user immediately.
 progress() {

@@ -1,6 +1,7 @@
 # shellcheck shell=sh
 # Runs as the login user. Prints how that user becomes root, and the address at which SSH reached this host.
 
+use_login_path
 if [ "$(id -u)" = 0 ]; then
   echo access=root
 elif ! command -v sudo >/dev/null; then

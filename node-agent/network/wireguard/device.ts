@@ -4,13 +4,14 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { CHOOSE_PORT_HINT } from '../../../lib/network/wireguard-switch.ts'
 import { type CommandResult, run, runOrThrow, toolEnv } from '../../../lib/os/command.ts'
+import { installAdvice } from '../../../lib/os/install-advice.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { WIREGUARD_DEVICE } from '../names.ts'
 import type { Key } from './key.ts'
 import type { ObservedDevice, ObservedPeer } from './plan.ts'
 
 const NONE = '(none)'
-const NO_DRIVER = 'the kernel has no WireGuard and wireguard-go is not installed; run "apt install wireguard-go"'
+const NO_DRIVER = `the kernel has no WireGuard and wireguard-go is not installed; ${installAdvice('wireguard-go')}`
 const COMMAND_NOT_FOUND = 127
 /** Creates and configures the device $0. wireguard-go exits when its device is deleted. */
 const TRIAL = `set -e
@@ -39,7 +40,7 @@ export const hasDevice = (): boolean => existsSync(`/proc/sys/net/ipv4/conf/${WI
 
 /** Undefined if `wg` is installed. */
 export function findMissingTool(): string | undefined {
-  return isInstalled('wg') ? undefined : 'wg is not installed; run "apt install wireguard-tools"'
+  return isInstalled('wg') ? undefined : `wg is not installed; ${installAdvice('wireguard-tools')}`
 }
 
 /** Cached, because the kernel changes only with a reboot. */

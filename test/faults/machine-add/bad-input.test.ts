@@ -117,14 +117,14 @@ test('a kubeconfig that is not for a fleet is left unchanged', async () => {
 })
 
 test('a sudo that discards the input after the password is named as the cause', async () => {
-  await hosts.on('b', `printf '#!/bin/sh\\nsed -n 1p | /usr/bin/sudo "$@"' | install /dev/stdin /usr/sbin/sudo`)
+  await hosts.on('b', `printf '#!/bin/sh\\nsed -n 1p | /usr/bin/sudo "$@"' | install /dev/stdin /usr/local/bin/sudo`)
   try {
     await fails(
       `admin@b --sudo-password-file <(echo '${PASSWORD}')`,
       /^admin@b: error: its sudo .* discards the input/m,
     )
   } finally {
-    await hosts.on('b', 'rm /usr/sbin/sudo')
+    await hosts.on('b', 'rm /usr/local/bin/sudo')
   }
 })
 

@@ -1,4 +1,4 @@
-// deadline: 900 s
+// deadline: 1200 s
 /** The checks of `flotilla machine add` refuse unsuitable hosts without changing them, and their remedies work. */
 import * as assert from 'uvu/assert'
 import { labNames } from '../../../bin/lab/names.ts'

@@ -3,13 +3,17 @@ import { isIPv4 } from 'node:net'
 import { contains, isPublicAddress, parseEnclosingRange } from '../../../../crds/subnet/ipv4-range.ts'
 import { commandBlock, error, type Problem, warning } from './finding.ts'
 import type { FleetState } from './fleet-state.ts'
-import type { Probe } from './probes.ts'
+import type { Observations } from './probes.ts'
 import type { LocatedHost, Node } from './topology.ts'
 
-/** The nodes on other networks that reach none of the host's ports. `probes` are those to the host. */
-export function findPeersOutsideNat(host: LocatedHost, probes: readonly Probe[], hasFirewall: boolean): Node[] {
+/** The nodes on other networks that reach none of the host's ports. */
+export function findPeersOutsideNat(node: Node, observations: Observations): Node[] {
+  const host = node.listed
+  if (host === undefined) return []
   const { fleetAddress } = host
   if (!isIPv4(fleetAddress) || isPublicAddress(fleetAddress)) return []
+  const probes = observations.probes.filter(({ to }) => to === node)
+  const hasFirewall = observations.reports.get(node)?.firewalls.some(({ deniesByDefault }) => deniesByDefault)
   const senders = new Set(probes.filter(({ outcome }) => outcome !== undefined).map(({ from }) => from))
   return [...senders].filter((peer) => {
     if (probes.some(({ from, outcome }) => from === peer && outcome === 'open')) return false

@@ -29,9 +29,16 @@ const RULE_FILES: Partial<Record<Firewall['kind'], string>> = {
 }
 
 export function checkNetwork(observations: Observations, fleet: FleetState): Finding[] {
-  return observations.nodes.flatMap((node) =>
+  const findings = observations.nodes.flatMap((node) =>
     checkNode(node, observations, fleet).map((problem) => ({ host: node.label, ...problem })),
   )
+  const checked = new Set(observations.nodes.map(({ machineName }) => machineName))
+  const down = fleet.machines.map(({ metadata }) => metadata.name).filter((name) => !checked.has(name))
+  const unchecked = warning(
+    'it is not ready, so its connections to the new hosts were not checked',
+    'Include its address in firewall rules that list the machines.',
+  )
+  return [...findings, ...down.map((name) => ({ host: `machine ${name}`, ...unchecked }))]
 }
 
 function checkNode(node: Node, observations: Observations, fleet: FleetState): Problem[] {
@@ -47,22 +54,25 @@ function checkNode(node: Node, observations: Observations, fleet: FleetState): P
   const firewalls = observations.reports.get(node)?.firewalls ?? []
   const hasFirewall = firewalls.some(({ deniesByDefault }) => deniesByDefault)
   const probes = observations.probes.filter(({ to }) => to === node)
-  const outside = listed ? findPeersOutsideNat(listed, probes, hasFirewall) : []
+  const outside = findPeersOutsideNat(node, observations)
   if (listed && outside.length > 0) {
     const ports = node.newPorts.filter(({ purpose }) => purpose !== 'Ingress').map(formatPort)
     problems.push(describeNat(listed, formatNodes(outside), ports.join(', '), fleet))
   }
 
-  const explained = probes.filter(({ from }) => !outside.includes(from))
+  // A rule for the private address of a host behind NAT would have no effect.
+  const isTranslated = ({ from, port }: Probe): boolean =>
+    !OPEN_TO_ALL.includes(port.purpose) && findPeersOutsideNat(from, observations).includes(node)
+  const direct = probes.filter((probe) => !outside.includes(probe.from) && !isTranslated(probe))
   const needsWireguardPort = fleet.isNew && !hasWireguardHub(observations)
   const closed = [...node.ports, ...node.newPorts].flatMap((port): ClosedPort[] => {
-    const toPort = explained.filter((probe) => probe.port === port)
+    const toPort = direct.filter((probe) => probe.port === port)
     const found = findClosedPort(port, toPort, firewalls, node.newPorts.includes(port))
     if (found === undefined) return []
     return [port.purpose === 'WireGuard' && needsWireguardPort ? { ...found, isRequired: true } : found]
   })
   if (closed.length > 0) problems.push(describeClosedPorts(node, closed, firewalls))
-  if (failure === undefined) problems.push(...checkUnprobedTunnel(explained, hasFirewall))
+  if (failure === undefined) problems.push(...checkUnprobedTunnel(direct, hasFirewall))
   if (listed?.becomesMachine) problems.push(...firewalls.flatMap(checkPodRules))
   return problems
 }
@@ -137,18 +147,19 @@ function checkPodRules(firewall: Firewall): Problem[] {
 function describeClosedPorts(node: Node, closed: readonly ClosedPort[], firewalls: readonly Firewall[]): Problem {
   const openings = closed.flatMap(listOpenings)
   const blocking = firewalls.filter((firewall) => openings.some((opening) => blocks(firewall, opening)))
-  const suspects = blocking.length > 0 ? blocking : firewalls.filter(({ deniesByDefault }) => deniesByDefault)
-  const remedy = suspects.flatMap((firewall) =>
-    describeCommands(
-      firewall,
-      openings.map((opening) => formatOpening(firewall, opening)),
-    ),
-  )
-  if (blocking.length === 0)
+  const describeRules = (firewall: Firewall, introduction?: string): string[] => {
+    const commands = openings.map((opening) => formatOpening(firewall, opening))
+    return describeCommands(firewall, commands, introduction)
+  }
+  const remedy = blocking.flatMap((firewall) => describeRules(firewall))
+  if (blocking.length === 0) {
+    const suspects = firewalls.filter(({ deniesByDefault }) => deniesByDefault)
     remedy.push(
       "Allow this traffic in the provider's firewall, and in the senders' rules for outgoing traffic:",
       ...closed.map(describeTraffic),
+      ...suspects.flatMap((firewall) => describeRules(firewall, `If ${firewall.kind} is the cause, run on it as root`)),
     )
+  }
   const purposes = new Set(closed.map(({ port }) => port.purpose))
   remedy.push(...[...purposes].flatMap((purpose) => CONSEQUENCES[purpose] ?? []))
   if (node.listed && purposes.has('Ingress')) remedy.push(describeIngressExclusion(node.listed))
@@ -177,11 +188,12 @@ function describeTraffic(closed: ClosedPort): string {
   return `- ${formatPort(closed.port)} from ${sources.join(', ')}`
 }
 
-function describeCommands({ kind }: Firewall, commands: readonly string[]): string[] {
-  const block = commandBlock(
-    'Run on it as root',
-    kind === 'firewalld' ? [...commands, 'firewall-cmd --reload'] : commands,
-  )
+function describeCommands(
+  { kind }: Firewall,
+  commands: readonly string[],
+  introduction = 'Run on it as root',
+): string[] {
+  const block = commandBlock(introduction, kind === 'firewalld' ? [...commands, 'firewall-cmd --reload'] : commands)
   const file = RULE_FILES[kind]
   return file ? [...block, `Add these rules to the file that it loads at boot too, such as ${file}.`] : block
 }

@@ -148,6 +148,15 @@ test('a server behind 1:1 NAT is told its public address', () => {
   assert.match(text(checkNetwork(seen, WIREGUARD)), /^error: .*NAT.*h2,address=192\.0\.2\.2/)
 })
 
+test('no rule is suggested for the private address of a host behind NAT', () => {
+  const hidden = host(2, { addresses: ['10.0.0.2'] }, { fleetAddress: '10.0.0.2' })
+  const seen = observe([host(1), hidden], VXLAN, ({ to, port }) => to.label === 'h2' || port.protocol === 'udp')
+  assert.equal(
+    checkNetwork(seen, VXLAN).map((finding) => finding.host),
+    ['h2'],
+  )
+})
+
 test('a member that is down is not probed', () => {
   const nodes = planNodes([host(3)], { ...VXLAN, machines: [machine(1), machine(2, 'Unknown')] })
   assert.equal(
