@@ -23,6 +23,8 @@ import { describeExcess } from './volume.ts'
 
 type Warning = Pick<Cause, 'reason' | 'message' | 'machine' | 'since'>
 
+/** The servers cannot tell whether a kubeconfig was updated, so its problem must end by itself. */
+const EXPIRED_KUBECONFIG_REPORT_MS = 7 * 86_400_000
 const CA_LIFETIME_MS = CA_DAYS * 86_400_000
 
 export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
@@ -101,7 +103,7 @@ function listUserTokens(view: View): ApiObject[] {
     .flatMap(({ name }) => view.get(Secret, TOKEN_NAMESPACE, name) ?? [])
 }
 
-/** A user's kubeconfig has a copy of the CA certificate, which no renewal reaches. */
+/** A user's kubeconfig has a copy of the CA certificate, which `flotilla` updates and other clients do not. */
 function checkUserKubeconfig(secret: ApiObject, view: View): Warning[] {
   const user = userOf(secret)
   if (user === undefined) return []
@@ -109,9 +111,13 @@ function checkUserKubeconfig(secret: ApiObject, view: View): Warning[] {
   const recorded = secret.metadata.annotations?.[CA_EXPIRY_ANNOTATION]
   const expiryMs = recorded ? Date.parse(recorded) : estimateFirstCaExpiryMs(view)
   if (Number.isNaN(expiryMs) || expiryMs - nowMs > MAX_WARNING_MS) return []
-  const remedy = `issue a new one with "flotilla user remove ${user}" and "flotilla user create ${user} --role ROLE"`
-  const message = `the CA certificate in the kubeconfig of user ${user} ${describeExpiry(expiryMs, nowMs)}; ${remedy}`
-  return [{ reason: expiryMs > nowMs ? 'KubeconfigExpiring' : 'KubeconfigExpired', message }]
+  if (nowMs - expiryMs > EXPIRED_KUBECONFIG_REPORT_MS) return []
+  const expiry = `the CA certificate that was issued with the kubeconfig of user ${user} ${describeExpiry(expiryMs, nowMs)}`
+  const reissue = `issue a new one with "flotilla user remove ${user}" and "flotilla user create ${user} --role ROLE"`
+  if (expiryMs <= nowMs)
+    return [{ reason: 'KubeconfigExpired', message: `${expiry}; unless it was updated, ${reissue}` }]
+  const message = `${expiry}; update that file by running "flotilla status" with it, or ${reissue}`
+  return [{ reason: 'KubeconfigExpiring', message }]
 }
 
 /** For users that a release up to 0.3.0 created. The first CA is as old as the system namespace. NaN if that is hidden. */

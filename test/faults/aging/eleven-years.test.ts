@@ -189,11 +189,13 @@ step('everything works into the tenth year, and no problem is sent', async () =>
 step("a user's kubeconfig with the first CA certificate is announced while it still works", async () => {
   await advance(3_635)
   await waitForMessage(/kubeconfig of user observer expires at/)
-  await run(file('observer'), 'get machines')
+  copyFileSync(file('observer'), file('updated'))
+  await tryCommand(file('updated'), 'status')
 })
 
-step('only that kubeconfig fails in the eleventh year, and the advice repairs it', async () => {
+step('in the eleventh year, only a copy whose user ignored the advice fails', async () => {
   await advance(3_660, 3_900, 4_020)
+  await run(file('updated'), 'get machines')
   assert.match((await tryCommand(file('observer'), 'get machines')).stderr, 'the CA certificate in this kubeconfig')
   await run(file('admin'), 'user remove observer')
   writeFileSync(file('renewed'), await run(file('admin'), 'user create observer --role cluster-admin'))

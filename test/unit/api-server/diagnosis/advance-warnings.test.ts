@@ -1,0 +1,60 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { newAuthority } from '../../../../api-server/pki/authorities.ts'
+import { CA_EXPIRY_ANNOTATION, USER_TOKEN_TYPE } from '../../../../crds/access/user-token.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { manifest } from '../../../support/workload-objects.ts'
+import { ago, assessFirst, condition, createTestDiagnoser, machine, READY, stored } from './fixtures.ts'
+
+const test = suite('advance warnings')
+
+const daysAgo = (days: number) => ago(days * 86_400)
+
+async function findWarnings(...objects: ApiObject[]): Promise<string[]> {
+  const [diagnoser, viewer] = createTestDiagnoser(objects)
+  const { problems } = await diagnoser.fleet(viewer)
+  return problems.filter(({ isAdvanceWarning }) => isAdvanceWarning).map(({ cause }) => cause.reason)
+}
+
+test('each warning of a machine is a problem, until the failure replaces it', async () => {
+  const conditions = [READY, condition('DiskSpaceLow', 'True', 60), condition('KeyringExpiring', 'True', 60)]
+  assert.equal(await findWarnings(machine({ conditions })), ['DiskSpaceLow', 'KeyringExpiring'])
+  const { assessment, text } = await assessFirst([machine({ conditions })])
+  assert.is(assessment.health, 'healthy')
+  assert.match(text, 'DiskSpaceLow')
+  const full = machine({ conditions: [...conditions, condition('DiskPressure', 'True', 10)] })
+  assert.equal(await findWarnings(full), ['KeyringExpiring'])
+})
+
+test('a claim beyond its request is a problem', async () => {
+  const claim = manifest('v1', 'PersistentVolumeClaim', 'data', {
+    spec: { resources: { requests: { storage: '1Ki' } } },
+  })
+  const using = (bytes: string) =>
+    stored(claim, { phase: 'Bound' }, { annotations: { 'flotilla.dev/used-bytes': bytes } })
+  assert.equal(await findWarnings(using('1024')), [])
+  assert.equal(await findWarnings(using('1025')), ['RequestExceeded'])
+})
+
+test("a channel's keyring is reported half a year ahead", async () => {
+  const createPolicy = async (ageDays: number) => {
+    const { certificate: keyring } = await newAuthority(Date.parse(daysAgo(ageDays)))
+    const spec = { channel: { url: 'https://os.example', name: 'stable', keyring } }
+    return stored(manifest('flotilla.dev/v1', 'UpdatePolicy', 'os', { spec }), {}, { namespace: undefined })
+  }
+  assert.equal(await findWarnings(await createPolicy(3_400)), [])
+  assert.equal(await findWarnings(await createPolicy(3_500)), ['KeyringExpiring'])
+})
+
+test("a user's kubeconfig expires as recorded, or else with the fleet's first CA", async () => {
+  const secret = manifest('v1', 'Secret', 'user-token-1', { type: USER_TOKEN_TYPE, data: { user: btoa('anna') } })
+  const token = (annotations = {}) => stored(secret, {}, { namespace: 'kube-system', annotations })
+  const metadata = { namespace: undefined, creationTimestamp: daysAgo(3_630) }
+  const namespace = stored(manifest('v1', 'Namespace', 'kube-system', {}), {}, metadata)
+  assert.equal(await findWarnings(namespace, token()), ['KubeconfigExpiring'])
+  assert.equal(await findWarnings(namespace, token({ [CA_EXPIRY_ANNOTATION]: daysAgo(-31) })), [])
+  assert.equal(await findWarnings(namespace, token({ [CA_EXPIRY_ANNOTATION]: daysAgo(1) })), ['KubeconfigExpired'])
+  assert.equal(await findWarnings(namespace, token({ [CA_EXPIRY_ANNOTATION]: daysAgo(8) })), [])
+})
+
+test.run()
