@@ -20,6 +20,7 @@ import { runEventExpiry } from './reconcilers/event-expiry.ts'
 import { runQuotaStatus } from './reconcilers/quota-status.ts'
 import { startRbac } from './reconcilers/rbac-controller.ts'
 import { Feed } from './registry/feed.ts'
+import { fitHistoryToQuota } from './registry/history/archive.ts'
 import { runHistoryRetention } from './registry/history/retention.ts'
 import { ensureNamespaces, runNamespaceController } from './registry/namespaces.ts'
 import { Registry } from './registry/registry.ts'
@@ -32,6 +33,10 @@ export type Cleanup = () => Promise<unknown>
 export interface NewFleetOptions extends ServiceRangeOptions {
   /** Has no effect on an existing fleet. */
   readonly secureDefaults?: boolean | undefined
+}
+
+interface RegistryOptions extends NewFleetOptions {
+  readonly etcd?: { readonly quotaBytes?: number | undefined } | undefined
 }
 
 export interface RunningRegistry {
@@ -51,11 +56,12 @@ export async function startRegistry(
   store: Store,
   log: Logger,
   cleanups: Cleanup[],
-  options: NewFleetOptions = {},
+  options: RegistryOptions = {},
 ): Promise<RunningRegistry> {
   const feed = new Feed(store, withDefinitions(KINDS), log)
   const registry = new Registry(store, feed)
   registry.history.isComponent = isComponentUser
+  registry.history.limits = fitHistoryToQuota(options.etcd?.quotaBytes)
   const webhooks = new WebhookClient()
   registry.conversion.webhook = createWebhookConverter(registry, webhooks)
   const custom = createCustomKinds(registry, log)

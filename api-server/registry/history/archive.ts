@@ -19,6 +19,13 @@ export const HISTORY_LIMITS: HistoryLimits = {
   deletedMs: 7 * 24 * 3_600_000,
 }
 
+const MAX_QUOTA_SHARE = 1 / 8
+
+/** A deletion copies the object into the history, so without this bound, making room would fill a small store. */
+export function fitHistoryToQuota(quotaBytes = Number.POSITIVE_INFINITY): HistoryLimits {
+  return { ...HISTORY_LIMITS, totalBytes: Math.min(HISTORY_LIMITS.totalBytes, quotaBytes * MAX_QUOTA_SHARE) }
+}
+
 /** The revision that a write replaces. */
 export interface ReplacedRevision extends Pick<LogValue, 'scope' | 'changedMs'> {
   readonly objectKey: string

@@ -13,7 +13,7 @@ const test = suiteOf('automatic defragmentation', { needs: ['etcd'] })
 
 const FLAGS = ['--etcd-quota-bytes', String(32 * 2 ** 20), '--log-level', 'info']
 const IN = { namespace: 'default' }
-const PATIENCE = { timeoutMs: 90_000 }
+const PATIENCE = { timeoutMs: 45_000 }
 
 const hasCompacted = ({ process }: Product) => process.lines.some((line) => line.includes('history compacted'))
 
@@ -33,7 +33,7 @@ test('a filling store is announced, and is defragmented one member at a time onc
   await using second = await startProduct([...joinArguments(first.kubeconfig), ...FLAGS])
   await using third = await startProduct([...joinArguments(first.kubeconfig), ...FLAGS])
   await receiver.addTo(first, 'owner', '--after', '1s')
-  const names = Array.from({ length: 240 }, (_, index) => `big-${index}`)
+  const names = Array.from({ length: 230 }, (_, index) => `big-${index}`)
   for (const name of names)
     await first.admin.create(ConfigMap, { metadata: { name }, data: { text: 'x'.repeat(100_000) } }, IN)
   const isAnnounced = () => receiver.messages().some(({ text }) => text.includes('of its quota of 32 MiB'))
