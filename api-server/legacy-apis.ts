@@ -10,7 +10,6 @@ import { type ClientPolicy, watchClientPolicy } from './legacy/client-policy.ts'
 import { createEtcdV2Api, type EtcdV2Api } from './legacy/etcd-v2/api.ts'
 import { createTlsHandler, listenEtcdV2 } from './legacy/etcd-v2/listen.ts'
 import type { ObjectAccess } from './legacy/etcd-v2/projection/index.ts'
-import type { TlsFiles } from './legacy/etcd-v2/tls-files.ts'
 import { createFleetV1Api, type FleetV1Api } from './legacy/fleet-v1/api.ts'
 import {
   createFleetTlsHandler,
@@ -18,6 +17,7 @@ import {
   type ListenAddress,
   listenFleetV1,
 } from './legacy/fleet-v1/listen.ts'
+import type { TlsFiles } from './legacy-tls-files.ts'
 import { startInBackground } from './registry/reconciler.ts'
 import type { Registry } from './registry/registry.ts'
 import type { Cleanup, RunningRegistry } from './running-registry.ts'

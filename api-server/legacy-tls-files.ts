@@ -1,9 +1,9 @@
-/** The operator's certificates for the dedicated listener, which are reloaded when their files change. */
+/** The operator's certificates for the etcd v2 listener, which are reloaded when their files change. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { DONE, type Result } from '../../../lib/controller/controller.ts'
-import { runLoop } from '../../../lib/controller/loop.ts'
-import type { ListenerTls } from './listen.ts'
+import { DONE, type Result } from '../lib/controller/controller.ts'
+import { runLoop } from '../lib/controller/loop.ts'
+import type { ListenerTls } from './legacy/etcd-v2/listen.ts'
 
 /** The fields follow the files while `watch` runs. */
 export interface TlsFiles extends ListenerTls {
