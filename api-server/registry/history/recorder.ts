@@ -48,6 +48,8 @@ export class HistoryRecorder {
   isComponent = (_user: string): boolean => false
   readonly #store: Store
   readonly #feed: Feed
+  /** The content of the commits in progress, which the logs do not count yet. */
+  #pendingBytes = 0
 
   constructor(store: Store, feed: Feed) {
     this.#store = store
@@ -114,11 +116,13 @@ export class HistoryRecorder {
 
   /** Commits `write` together with the replaced revision, or alone if the store would reject it only for that reason. */
   async commit(write: Transaction, replaced: ReplacedRevision): Promise<bigint | null> {
+    if (!this.#hasRoom(replaced.content.length)) return commitTransaction(this.#store, this.#feed, write)
     const bytes = write.operations.reduce((sum, each) => sum + (each.do === 'put' ? each.value.length : 0), 0)
     const isInline = bytes + replaced.content.length <= MAX_INLINE_BYTES
     const archive = planArchive(this.#feed.logs.get(replaced.objectKey), replaced, isInline, this.limits)
     const compare = [...write.compare, ...archive.compare]
     const operations = [...write.operations, ...archive.operations]
+    this.#pendingBytes += replaced.content.length
     try {
       if (operations.length > MAX_OPERATIONS) throw new InvalidTransactionError('too many operations')
       const version = await commitTransaction(this.#store, this.#feed, { compare, operations })
@@ -128,7 +132,13 @@ export class HistoryRecorder {
       if (!(error instanceof StoreFullError || error instanceof InvalidTransactionError)) throw error
       this.#feed.log.warn({ err: error, key: replaced.objectKey }, 'failed to record a revision, writing without it')
       return commitTransaction(this.#store, this.#feed, write)
+    } finally {
+      this.#pendingBytes -= replaced.content.length
     }
+  }
+
+  #hasRoom(bytes: number): boolean {
+    return this.#feed.logs.totalBytes + this.#pendingBytes + bytes + MAX_OVERHEAD_BYTES <= this.limits.totalBytes
   }
 
   /** Writes only while the log lists the revision, so that no content is orphaned. Never rejects. */
@@ -157,7 +167,7 @@ export class HistoryRecorder {
     const objectKey = storeKey(place.kind, place.namespace, place.name)
     const namespace = this.#namespaceOf(objectKey)
     if (place.namespace !== undefined && (namespace === undefined || isDeleting(namespace))) return undefined
-    if (this.#feed.logs.totalBytes + entry.bytes.length + MAX_OVERHEAD_BYTES > this.limits.totalBytes) return undefined
+    if (!this.#hasRoom(entry.bytes.length)) return undefined
     const scope = namespace === undefined ? '' : uidOf(namespace)
     return { objectKey, scope, changedMs: Date.now(), stamp, deletion, content: storedForm(place.kind, entry) }
   }

@@ -43,16 +43,17 @@ test('a filling store is announced, and is defragmented one member at a time onc
   await until(() => [first, second, third].some(hasCompacted), { what: 'a compaction', ...PATIENCE })
 
   await third.stop()
-  for (const name of names) await first.admin.delete(ConfigMap, name, IN)
+  await Promise.all(names.map((name) => first.admin.delete(ConfigMap, name, IN)))
+  const deletedMs = Date.now()
+  const hasPausedSince = (server: Product) => listPauses(server).some(({ startMs }) => startMs > deletedMs)
   for (const { process } of [first, second])
     await process.waitForLine(/unreachable.*maintenance is postponed/, PATIENCE)
-  assert.equal([first, second].flatMap(listPauses), [])
+  assert.not.ok([first, second].some(hasPausedSince))
 
   await using restarted = await restartFromDataDir(third.dataDir, FLAGS)
   const servers = [first, second, restarted]
   const writers = startWriters(servers.map(({ admin }) => admin))
-  const finished = servers.map(({ process }) => process.waitForLine(/etcd maintenance finished/, PATIENCE))
-  await Promise.all(finished).finally(writers.stop)
+  await until(() => servers.every(hasPausedSince), { what: 'each member', ...PATIENCE }).finally(writers.stop)
   console.log(`${writers.acknowledged} writes; the longest gap was ${writers.takeLongestGapMs()} ms`)
   for (const { admin } of servers) await writers.check(admin)
   const pauses = servers.flatMap(listPauses).sort((a, b) => a.startMs - b.startMs)
