@@ -1,5 +1,6 @@
 /** The part of `flotilla machine remove` that concerns a machine that is also a server. */
 import { setTimeout as delay } from 'node:timers/promises'
+import { activeRequest } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
@@ -81,6 +82,11 @@ export function planServerRemoval(name: string, { members, machines }: Fleet, is
   const remaining = members.filter((other) => other !== member && isVoter(other))
   if (remaining.length === 0)
     return { warning: `the fleet's only server keeps running on the host of ${name}; erasing it destroys the fleet` }
+
+  // Following a removal that was requested with --keep-server must not widen it.
+  const request = machine && activeRequest(machine)
+  if (request?.remove && request.etcdMember === undefined && !isForced)
+    return { warning: `the removal in progress keeps etcd member ${displayName(member)}` }
 
   const isAmbiguous = candidates.length > 1 || findHostMachines(member, machines).length > 1
   // The host may have been reinstalled and joined as a server, so that only the Machine is left over.

@@ -8,6 +8,7 @@ import { failedStart, joinServer, memberNotes, PORTS, startFirst } from '../../s
 import { flotilla, type Product } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 
 const test = suiteOf('managed etcd: membership', { needs: ['etcd'] })
@@ -35,10 +36,13 @@ test('a failed join removes its learner and its files', async () => {
   assert.equal(readdirSync(dataDir, { recursive: true }), ['etcd'])
 })
 
-test('the learner of a server that was killed does not block the next join', async () => {
+test('the learner of a server that was killed is reported, and does not block the next join', async () => {
   await using first = await startFirst()
   await failedStart(tempDir(), joinWithBrokenEtcd(first, 'kill -KILL $PPID'))
   assert.equal(await roles(first), ['leader', 'not started'])
+  const isReported = async (): Promise<boolean> =>
+    (await flotilla(['status'], first)).stdout.includes('has not finished joining')
+  await until(isReported, { what: 'the problem', timeoutMs: 60_000 })
   await using _second = await joinServer(first.kubeconfig, { timeoutMs: 90_000 })
   assert.equal(await roles(first), ['leader', 'member'])
 })

@@ -21,6 +21,11 @@ const CASES: readonly (readonly [string, readonly Machine[], string | undefined]
   ['a plain machine', [host('a', 'other', '10.0.0.9')], undefined],
   ["a machine with a server's host name", [host('a', 'm1', '10.0.0.9'), host('b', 'm1', '10.0.0.1')], undefined],
   ['a machine whose address a server took', [host('a', 'old', '10.0.0.1'), host('b', 'm1', '10.0.0.1')], undefined],
+  [
+    'a server whose removal keeps it',
+    [{ ...SERVER, spec: { unschedulable: true, drain: { id: 'a', remove: true } } }],
+    undefined,
+  ],
   ['one of two agents on a server', [SERVER, host('b', 'm1', '10.0.0.1')], undefined],
 ]
 for (const [title, machines, id] of CASES)
