@@ -42,6 +42,10 @@ export class ClientConfigService implements ClientConfigSource {
       () => true,
       () => false,
     )
-    return { ...this.listServers(), self: this.#self, isReady }
+    const fleet = this.listServers()
+    // A removed server responds for a few more seconds. A kubeconfig that dropped it now would keep its address as the
+    // main one, mistaking it for a load balancer.
+    const isUnlisted = fleet.servers.length > 0 && !fleet.servers.some(({ url }) => url === this.#self?.url)
+    return { ...fleet, isComplete: fleet.isComplete && !isUnlisted, self: this.#self, isReady }
   }
 }

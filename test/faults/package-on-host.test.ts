@@ -1,6 +1,7 @@
 // deadline: 400 s
 /** The package next to apt, needrestart and NetworkManager, and what its purge leaves behind. */
 import { copyFileSync } from 'node:fs'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type DebianHosts, openDebianHosts } from '../support/lab/debian-hosts.ts'
 import { importBusyboxScript } from '../support/pods/import-busybox.ts'
@@ -45,7 +46,7 @@ step("apt selects WireGuard from Debian's archive, but no kernel", async () => {
 step('a server runs the example site and a pod', async () => {
   await on('apt-get -q install etcd-server needrestart ./flotilla_*.deb && systemctl disable --now etcd')
   await on('flotilla install server --cluster-init --lease-duration 2m && $(flotilla token create 2>/dev/null)')
-  copyFileSync(commandPath('busybox') ?? '', `/proc/${hosts.machine('host').pid()}/root/srv/busybox`)
+  copyFileSync(commandPath('busybox') ?? '', join(`/proc/${hosts.machine('host').pid()}/root`, 'srv/busybox'))
   await on(importBusyboxScript('busybox:1', '/srv/busybox'))
   await on('mkdir -p /srv/data/app && echo kept >/srv/data/app/file')
   await on(`flotilla apply -f /usr/lib/flotilla/manifests/examples/site.yaml && echo '${POD}' | flotilla apply -f -`)

@@ -1,6 +1,7 @@
-// deadline: 1500 s
+// deadline: 1200 s
 /** Replaces every server of the README's fleet with only `machine remove` and `machine add`, then gives the fleet up. */
 import { copyFileSync } from 'node:fs'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { commandsBelow, createManualRunner } from '../../support/manual.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
@@ -71,7 +72,7 @@ step('the README creates three servers, and one machine joins', async () => {
 })
 
 step('a pod runs on the first server', async () => {
-  copyFileSync(commandPath('busybox') ?? '', `/proc/${hosts.machine('host1').pid()}/root/srv/busybox`)
+  copyFileSync(commandPath('busybox') ?? '', join(`/proc/${hosts.machine('host1').pid()}/root`, 'srv/busybox'))
   await hosts.on('host1', importBusyboxScript('busybox:1', '/srv/busybox'))
   const spec = '{nodeName: host1, containers: [{name: main, image: "busybox:1", command: [sleep, "9999"]}]}'
   const template = `{metadata: {labels: {app: idle}}, spec: ${spec}}`
@@ -116,6 +117,7 @@ step('a live server is removed, purged and replaced', async () => {
   const output = await succeeds('flotilla machine remove host2')
   assert.match(output, /one more failure loses its quorum.*etcd member host2-\w+ removed.*CA key/s)
   await waitForStoppedServer('host2')
+  await succeeds('kubectl get nodes')
   assert.not.match(await hosts.on('host2', PURGE), /quorum/)
   await hosts.machine('host2').kill()
   await hosts.create('host6')
