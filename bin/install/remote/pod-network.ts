@@ -35,11 +35,12 @@ interface Fault {
   readonly isConfirmed?: true
 }
 
-/** Together, longer than the network probe takes to fail with a lease of a minute. */
-const ATTEMPTS = 40
+/** Longer than the agent's probe takes to fail with a lease of a minute. */
+const TIMING = { timeoutMs: 150_000, intervalMs: 2_000 }
+/** A single slow request must not use up the whole time. */
+const MIN_ATTEMPTS = 5
 /** Lets the agent notice a repair that the user has made just before. */
 const CONFIRMED_ATTEMPTS = 5
-const INTERVAL_MS = 2_000
 const MAX_NAMED_PEERS = 5
 
 /** Resolves with the fault and its remedy for each member that has one, or with undefined if there is no pod network. */
@@ -47,12 +48,14 @@ export async function findNetworkFaults(
   flotilla: RunFlotilla,
   members: readonly Member[],
   signal: AbortSignal,
-  intervalMs = INTERVAL_MS,
+  { timeoutMs, intervalMs } = TIMING,
 ): Promise<Map<string, string> | undefined> {
   const added = new Set(members.map(({ name }) => name))
   const faults = new Map<string, Fault>(members.map(({ name }) => [name, pending(name)]))
   let confirmations = 0
-  for (let attempt = 0; attempt < ATTEMPTS && confirmations < CONFIRMED_ATTEMPTS && faults.size > 0; attempt++) {
+  const deadlineMs = performance.now() + timeoutMs
+  for (let attempt = 0; faults.size > 0 && confirmations < CONFIRMED_ATTEMPTS; attempt++) {
+    if (attempt >= MIN_ATTEMPTS && performance.now() >= deadlineMs) break
     if (attempt > 0) await delay(intervalMs, undefined, { signal })
     // The API is briefly unavailable after a host has joined as a server.
     const observed = await observe(flotilla, added).catch((error: unknown) => {

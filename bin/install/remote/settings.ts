@@ -68,8 +68,9 @@ async function assertServersKeepAddresses({ flotilla }: Fleet, candidates: reado
 async function assertCanConfigureDocker({ candidates }: Survey, context: SetupContext): Promise<void> {
   const checked = await runPhase(candidates, context, async (candidate) => {
     const docker = await inspectDocker(candidate.host.run)
-    // Installing the package also completes an interrupted installation of Docker.
-    if (docker?.isResponding || candidate.deb === undefined) planLiveRestore(docker)
+    // Installing the package also completes an interrupted installation of Docker, so only its file is checked.
+    const mayStartLater = docker !== undefined && !docker.isResponding && candidate.deb !== undefined
+    planLiveRestore(mayStartLater ? { ...docker, isResponding: true, commandLine: '' } : docker)
     return candidate
   })
   const failed = listFailed(candidates, checked)

@@ -17,6 +17,7 @@ const SUBNETS = [
   })),
 ]
 const { signal } = new AbortController()
+const NO_WAIT = { timeoutMs: 0, intervalMs: 0 }
 
 /** The added machine goes through `states`, and stays in the last. `peers` are the reasons that m1 and m2 report. */
 async function check(
@@ -27,7 +28,7 @@ async function check(
   const others = peers.map((reason, at) => reporting(machine(`m${at + 1}`), reason))
   const flotilla = async (_: string, resource = '') =>
     JSON.stringify({ items: resource.startsWith('subnets') ? SUBNETS : [...others, states[calls++] ?? states.at(-1)] })
-  const faults = await findNetworkFaults(flotilla, [{ name: 'm3', run: async () => replies }], signal, 0)
+  const faults = await findNetworkFaults(flotilla, [{ name: 'm3', run: async () => replies }], signal, NO_WAIT)
   assert.ok(faults)
   return faults.get('m3') ?? 'ready'
 }
@@ -50,8 +51,8 @@ test("the agent's report is not enough", async () => {
 
 test('neither a missing pod network nor an unreachable API counts as a passed check', async () => {
   const members = [{ name: 'm3', run: async () => '' }]
-  assert.is(await findNetworkFaults(async () => '{"items":[]}', members, signal, 0), undefined)
-  const faults = await findNetworkFaults(() => Promise.reject(new Error('no server')), members, signal, 0)
+  assert.is(await findNetworkFaults(async () => '{"items":[]}', members, signal, NO_WAIT), undefined)
+  const faults = await findNetworkFaults(() => Promise.reject(new Error('no server')), members, signal, NO_WAIT)
   assert.is(faults?.get('m3'), 'it could not be checked: no server')
 })
 
