@@ -2,7 +2,6 @@
 import { randomUUID } from 'node:crypto'
 import * as assert from 'uvu/assert'
 import { capture } from '../../support/capture.ts'
-import { runProcess } from '../../support/process.ts'
 import { until } from '../../support/until.ts'
 import type { SshHosts } from './hosts.ts'
 
@@ -43,13 +42,12 @@ export async function assertLegacyClients(
   }
 }
 
-/** Resolves with the packets between all hosts while the Ingress of `entry` passes a cookie to each of `backends`. */
+/** Resolves with the packets on the link of `entry` while its Ingress passes a cookie to each of `backends`. */
 export async function captureRequests(hosts: SshHosts, entry: string, backends: readonly string[]): Promise<string> {
   const { address } = hosts.machine(entry)
-  const route = await runProcess(['ip', '-json', 'route', 'get', address])
-  const [{ dev: bridge }] = JSON.parse(route.stdout)
+  const inHostNetwork = ['nsenter', '--net', `--target=${hosts.machine(entry).pid()}`]
   const request = sendCommand({ to: `${address}/80`, line: 'GET /', header: `Cookie: ${MARKER}` })
-  return capture([], bridge, async (read) => {
+  return capture(inHostNetwork, 'eth0', async (read) => {
     for (const backend of backends) {
       const isAnswered = async () => (await hosts.on(entry, request)).includes(`hello from ${backend}`)
       await until(isAnswered, { what: `a response from ${backend}`, timeoutMs: WAIT_TIMEOUT_MS })
