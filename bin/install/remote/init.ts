@@ -6,6 +6,7 @@ import { DEFAULT_SERVICE_RANGE } from '../../../crds/subnet/service-range.ts'
 import { DEFAULT_LEASE_LENGTH } from '../../../crds/subnet/subnet-network.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
+import type { Candidate } from './candidate.ts'
 import {
   DRY_RUN_RESULT,
   type NewFleet,
@@ -20,7 +21,7 @@ import { parseHostSpecs } from './host-spec.ts'
 import { listMachines, readPodNetwork, readSettings } from './objects.ts'
 import { resolveSettings } from './settings.ts'
 import { setUpHosts } from './setup.ts'
-import { type Candidate, surveyHosts } from './survey.ts'
+import { surveyHosts } from './survey.ts'
 
 export interface InitOptions extends SetupOptions {
   readonly servers?: string

@@ -3,10 +3,10 @@ import { hasSecureDefaults } from '../../../crds/access/fleet-settings.ts'
 import { tunnelPort } from '../../../crds/subnet/backend.ts'
 import { inspectDocker } from '../live-restore/enable.ts'
 import { planLiveRestore } from '../live-restore/plan.ts'
+import type { Candidate, Survey } from './candidate.ts'
 import { listFailed, type NewFleet, RETRY_HINT, runPhase, type SetupContext } from './context.ts'
 import type { Fleet } from './fleet.ts'
 import { listMachines, readLeaseDurationMs, readPodNetwork, readServiceCidr, readSettings } from './objects.ts'
-import type { Candidate, Survey } from './survey.ts'
 
 export interface ResolvedContext extends SetupContext {
   readonly hasSecureDefaults: boolean

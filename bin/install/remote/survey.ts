@@ -1,28 +1,13 @@
 /** The phases that change no host: inspects all hosts, decides what each becomes, and checks them. */
-import type { DebianPackage } from '../../../lib/os/debian-package.ts'
+
 import { machineNameOfHost } from '../../daemons/machine-name.ts'
+import type { Candidate, Survey } from './candidate.ts'
 import { checkHosts } from './checks/index.ts'
 import { listFailed, RETRY_HINT, runPhase, type SetupContext } from './context.ts'
 import { type Fleet, findFleet, isSameFleet } from './fleet.ts'
-import { type Host, inspectHost } from './host.ts'
+import { inspectHost } from './host.ts'
 import type { HostSpec } from './host-spec.ts'
 import { choosePackage } from './packages.ts'
-
-/** A host, and what it is to become. */
-export interface Candidate extends HostSpec {
-  readonly host: Host
-  readonly name: string
-  /** False if it is a server already. */
-  readonly becomesServer: boolean
-  /** Undefined if the host needs no package. */
-  readonly deb: DebianPackage | undefined
-}
-
-export interface Survey {
-  readonly candidates: readonly Candidate[]
-  /** Undefined if a fleet has to be created. */
-  readonly fleet: Fleet | undefined
-}
 
 type InspectedHost = HostSpec & Pick<Candidate, 'host'>
 

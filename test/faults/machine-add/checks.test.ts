@@ -134,7 +134,7 @@ step("a member's name is refused without the advice to remove that member", asyn
 step("a copy of a member's disk is refused, and joins after the remedy without harm to the original", async () => {
   const identity = () => succeeds(`flotilla get machine c -o json | grep -E '"(uid|machineID|bootID)"'`)
   const original = await identity()
-  await succeeds(`set -e; ssh root@b 'cat >/root/flotilla.deb && dpkg -i /root/flotilla.deb' <dist/package/*.deb
+  await succeeds(`set -e; ssh root@b 'cat >flotilla.deb && dpkg -i flotilla.deb' <dist/package/*.deb
     ssh root@c tar -C / -c etc/flotilla var/lib/flotilla | ssh root@b tar -C / -x
     ssh root@b systemctl enable --now flotilla-agent`)
   await pasteRemedies(await assertRefused('root@b', /^root@b: error: it has the credentials of machine c/m))

@@ -1,8 +1,8 @@
 /** Gathers the facts about a listed host, without changing it. */
 import { contains, parseEnclosingRange } from '../../../../crds/subnet/ipv4-range.ts'
 import { parseRouteTable, type UsedRange } from '../../../../lib/os/host-networks.ts'
+import type { Candidate } from '../candidate.ts'
 import { loadScript, networkCommand, parseFields, parseList } from '../scripts.ts'
-import type { Candidate } from '../survey.ts'
 import type { FleetState } from './fleet-state.ts'
 
 export type PackageName = 'etcd-server' | 'docker.io' | 'haproxy' | 'wireguard-tools' | 'wireguard-go'

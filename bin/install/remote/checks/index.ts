@@ -1,9 +1,9 @@
 /** Checks all hosts, and the network between them and the fleet, before any host is changed. */
 import { step } from '../../../cli/terminal/progress.ts'
+import type { Survey } from '../candidate.ts'
 import { listFailed, runPhase, type SetupContext } from '../context.ts'
 import { findJoinBlocker } from '../dead-members.ts'
 import type { Fleet } from '../fleet.ts'
-import type { Survey } from '../survey.ts'
 import { type ExaminedHost, examineHost } from './facts.ts'
 import { type CheckName, error, type Finding, formatFinding, IGNORABLE_CHECKS, type Problem } from './finding.ts'
 import { describeNewFleet, type FleetState, readFleetState } from './fleet-state.ts'
