@@ -28,10 +28,15 @@ export async function setSchedule(
   }
   const body = { spec: { ...schedules, ...(all && SELECT_ALL) } }
   const patched = await client.patch(BackupPolicy, name, { type: 'merge', body, signal }).catch(ignoreApiError(404))
-  if (patched === undefined) {
-    if (!all) throw new Error(`there is no backuppolicy/${name}; add --all to create it for all volumes`)
-    await client.create(BackupPolicy, { metadata: { name }, spec: { ...schedules, claims: {}, units: {} } }, { signal })
-  }
+  if (patched === undefined && !all)
+    throw new Error(`there is no backuppolicy/${name}; add --all to create it for all volumes`)
+  const draft = { metadata: { name }, spec: { ...schedules, claims: {}, units: {} } }
+  const stored = patched ?? (await client.create(BackupPolicy, draft, { signal }))
+  // An older server drops the field.
+  if (restoreTests && stored.spec.restoreTest === undefined)
+    throw new Error(
+      `backuppolicy/${name} has no restore tests, because the server is too old; run "flotilla upgrade" first`,
+    )
   await out.line(`backuppolicy/${name} ${patched ? 'configured' : 'created'}`)
   const repository = await client.get(BackupRepository, REPOSITORY_NAME, { signal }).catch(ignoreApiError(404))
   if (repository === undefined || repository.spec.suspend || repository.spec.readOnly)

@@ -43,6 +43,10 @@ export function judgeHosts(
   return [...findings, ...about('servers', unknown('a server that is not also a machine cannot be inspected'))]
 }
 
+export function usesSystemImages(machines: Facts['machines'], name: string): boolean {
+  return machines.some(({ metadata, status }) => metadata.name === name && status?.update?.engine === 'rauc')
+}
+
 const hardware = defineItem({
   id: 'hardware',
   title: 'Hosts have the recommended size',
@@ -92,12 +96,14 @@ const services = defineItem({
 const nodeRelease = defineItem({
   id: 'nodejs',
   title: 'Hosts run a maintained LTS release of Node.js',
-  needs: [...HOST_FACTS, 'now'],
+  needs: [...HOST_FACTS, 'machines', 'now'],
   judge: (facts) =>
-    judgeHosts(facts, ({ nodeVersion }) => {
+    judgeHosts(facts, ({ nodeVersion }, name) => {
       if (nodeVersion === undefined) return unknown('the Node.js version of flotilla-agent.service could not be read')
       const problem = findSupportProblem(nodeVersion, facts.now)
       if (problem === undefined) return undefined
+      if (usesSystemImages(facts.machines, name))
+        return failed(`Node.js ${nodeVersion} ${problem}; release a new system image, as in docs/operations/os.md`)
       return failed(`Node.js ${nodeVersion} ${problem}; rebuild with "npm run package -- --node PATH"`, UPGRADE)
     }),
 })

@@ -5,7 +5,7 @@ import { strategyOf } from '../../../crds/update-policy/reboot-locks.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { assignMachines } from '../../../lib/update/reboot-membership.ts'
 import { about, defineItem, exempt, type Finding, failed, type Item, unknown } from '../item.ts'
-import { HOST_FACTS, judgeHosts } from './hosts.ts'
+import { HOST_FACTS, judgeHosts, usesSystemImages } from './hosts.ts'
 
 const SET_WINDOW = 'flotilla update window 02:00'
 
@@ -44,8 +44,7 @@ const autoUpdates = defineItem({
   needs: [...HOST_FACTS, 'machines'],
   judge: (facts) =>
     judgeHosts(facts, ({ apt, isInstalled }, name) => {
-      const machine = facts.machines.find(({ metadata }) => metadata.name === name)
-      if (machine?.status?.update?.engine === 'rauc') return exempt('updated with system images')
+      if (usesSystemImages(facts.machines, name)) return exempt('updated with system images')
       if (apt === undefined || !isInstalled) return unknown('only installed hosts with apt can be checked')
       const fix = `flotilla machine auto-updates ${name}`
       if (!apt.installsUpdates) return failed('unattended-upgrades is missing or turned off', fix)
