@@ -8,7 +8,7 @@ import { Machine, NetworkPolicy } from '../../../crds/index.ts'
 import { runCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
-import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
+import { simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { fixItem, type RunLine, splitArguments, statusCommand, untilItem } from '../../support/production.ts'
 import { startReceiver } from '../../support/receiver.ts'
 import { scenario } from '../../support/scenario.ts'
@@ -30,7 +30,6 @@ const step = scenario(test)
 const RBAC = 'rbac.authorization.k8s.io'
 const LEASE_MS = 600_000
 let fleet: ControlPlane
-let pods: SimulatedPods
 
 const run: RunLine = async (line) => {
   const { code, stdout, stderr } = await runCommand(splitArguments(line), fleet)
@@ -54,10 +53,8 @@ async function addMachine(name: string): Promise<void> {
 test.before(async () => {
   fleet = await startControlPlane()
   for (const name of ['m1', 'm2']) await addMachine(name)
-  pods = simulatePods(fleet.admin, { onlyBound: true })
 })
 test.after(async () => {
-  await pods?.[Symbol.asyncDispose]()
   await fleet?.[Symbol.asyncDispose]()
 })
 
@@ -79,6 +76,7 @@ step('applications pass after the printed commands, and a database keeps its sin
   await apply(deployment('shop'), workload('StatefulSet', 'db'), unit, service('shop'), service('db'), service('api'))
   await fixItem(run, 'requests', { CPU: '10m', MEMORY: '16Mi' })
   await fixItem(run, 'probes')
+  await using _pods = simulatePods(fleet.admin, { onlyBound: true })
   const { findings } = await fixItem(run, 'replicas')
   assert.equal(
     findings.map(({ subject, state }) => `${subject} ${state}`),
@@ -91,11 +89,11 @@ step('applications pass after the printed commands, and a database keeps its sin
 
 step('a fleet without spare room passes with one more machine', async () => {
   await apply(deployment('large', podSpec(undefined, { resources: { requests: { cpu: '3' } } }), { replicas: 2 }))
+  await using _pods = simulatePods(fleet.admin, { onlyBound: true })
   const { findings } = await untilItem(run, 'spare-room', 'failed')
   assert.match(findings[0]?.message ?? '', /large-.* would stay down: .*cpu/)
   await addMachine('m3')
   await untilItem(run, 'spare-room', 'passed')
-  await pods[Symbol.asyncDispose]() // it polls, and no later step needs pods
 })
 
 step('access and maintenance pass after the printed commands', async () => {
