@@ -50,7 +50,7 @@ async function runRounds(fleet: BackupLab, receiver: Receiver, minutes: number) 
     }
     await waitForMinute(minute + ROUND_MINUTES)
     const events = await fleet.admin.list(Event)
-    const sample = { minute: minute + ROUND_MINUTES, Events: events.items.length, ...sampleMemory(fleet) }
+    const sample = { minute: minute + ROUND_MINUTES, Events: events.items.length, ...(await sampleMemory(fleet)) }
     samples.push(sample)
     console.log(JSON.stringify({ ...sample, problems: listProblems(receiver).map(({ text }) => text) }))
   }

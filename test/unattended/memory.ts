@@ -19,8 +19,8 @@ function findControllers(serverPid: number) {
 }
 
 /** In MiB, by process. */
-export function sampleMemory({ product }: LabFleet): Record<string, number> {
-  const daemons = findDaemons(labNames(product.dataDir)).filter(({ role }) => MACHINE_ROLES.includes(role))
+export async function sampleMemory({ product }: LabFleet): Promise<Record<string, number>> {
+  const daemons = findDaemons(await labNames(product.dataDir)).filter(({ role }) => MACHINE_ROLES.includes(role))
   const onMachines = daemons.map(({ host, role, pid }) => [`${role} ${host}`, readMebibytes(pid)])
   return {
     server: readMebibytes(product.process.pid),

@@ -18,14 +18,15 @@ const FILES = ['examples/site.yaml', 'examples/announced.yaml', 'quickstart/web.
 
 function startServer(file: string, port: number) {
   const text = readFileSync(join(MANIFESTS, file), 'utf8').replaceAll(/808\d/g, String(port))
-  const [{ metadata, spec }] = parseAllDocuments(text).map((document) => document.toJS())
-  const [command] = parseService({ name: metadata.name, content: spec.content }, (word) => word).start
+  const [{ spec }] = parseAllDocuments(text).map((document) => document.toJS())
+  const [command] = parseService(spec, (word) => word).start
+  assert.ok(command)
   return startProcess([command.path, ...expandVariables(command.args, new Map())], {})
 }
 
 for (const file of FILES)
   test(`${file} answers while other clients are idle or stop in mid-request`, async () => {
-    const [port] = await freePorts(1)
+    const [port = 0] = await freePorts(1)
     await using _server = await startServer(file, port)
     const fetchPage = async () => {
       const response = await fetch(`http://127.0.0.1:${port}/`, { signal: AbortSignal.timeout(30_000) })
