@@ -4,6 +4,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
+// biome-ignore lint/correctness/useImportExtensions: the rule expects the extension of the declaration file
 import { findSupportProblem } from '../../lib/os/node-support.mjs'
 
 const ELF_MACHINES = { amd64: 62, arm64: 183 }
