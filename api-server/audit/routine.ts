@@ -1,6 +1,6 @@
 /** Recognizes the writes that programs repeat all day, which would push people's actions out of the audit log. */
 import { isComponentUser } from '../../crds/access/identity.ts'
-import type { AuditRecord } from './log.ts'
+import type { AuditRecord } from './record.ts'
 
 /** Programs lose races all the time: the object is gone, or has changed. */
 const RACE_CODES: ReadonlySet<number> = new Set([404, 409])

@@ -65,7 +65,7 @@ export class Sender {
 
   /** Starts a pass, unless the last one is still running. */
   update(receiver: NotificationReceiver, observation: Observation): void {
-    if (this.#pass) return
+    if (this.#pass !== undefined) return
     this.#configure(receiver)
     this.#pass = this.#runPass(observation)
       .catch((err: unknown) => {
