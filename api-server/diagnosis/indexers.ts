@@ -24,7 +24,7 @@ import { findAwaitedTrigger, PROGRESSING } from '../../crds/unit/unit-conditions
 import { findUnfinishedRestart } from '../../crds/unit/unit-restart.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import { failure, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import { failure, isExitedOrSkipped, isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import type { Indexer } from './object-index.ts'
 import type { Handle, ObjectSource } from './source.ts'
 import { findUnhealthyCondition, hasStandardConditions, readConditions } from './standard-conditions.ts'
@@ -136,6 +136,7 @@ function isUnitSettled(unit: Readonly<Unit>): boolean {
   // A unit that is only loaded is available whatever becomes of its runs.
   if (failure(unit) !== undefined || status?.trigger?.runStartTime || status?.systemd?.subState === 'elapsed')
     return false
+  if (isExitedOrSkipped(unit)) return false
   return isUnitAvailable(unit) && (status?.systemd?.restarts ?? 0) < CRASH_LOOP_RESTARTS
 }
 

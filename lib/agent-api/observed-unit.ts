@@ -134,7 +134,9 @@ const RESTS: Readonly<Record<InactiveReason['how'], string>> = {
   stopped: 'stopped on the machine: manually, or by another unit (BindsTo=, PartOf=, Conflicts= …)',
 }
 
-export function describeInactiveReason({ how, unmet }: InactiveReason): string {
+export function describeInactiveReason({ how, unmet }: InactiveReason, exitStatus = 0): string {
+  if (how === 'exited' && exitStatus !== 0)
+    return `the main process ended with signal or exit code ${exitStatus} and is not restarted`
   return unmet ? `${RESTS[how]} (${unmet})` : RESTS[how]
 }
 

@@ -1,12 +1,14 @@
 /** Services that run periodically, by exiting successfully under Restart=always with a long RestartSec=. */
+import { parseTimeSpanMs } from '../../crds/unit/time-span.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
 
-/** At least 10 s. */
-const SLOW_RESTART = /^RestartSec=(?:\d{2,9}s?|\d{1,9} ?(?:m|min|h|d))$/m
+const MIN_PERIOD_MS = 10_000
 
 /** If such a unit fails instead, that shows while it waits for its restart. */
 export function mayRunPeriodically({ spec }: Readonly<Unit>): boolean {
-  return SLOW_RESTART.test(spec.content)
+  const restartSec = parseValidUnit(spec)?.last('Service', 'RestartSec') ?? ''
+  return (parseTimeSpanMs(restartSec) ?? 0) >= MIN_PERIOD_MS
 }
 
 /** Whether the current generation has run successfully and awaits its next run. A server is never in this state. */

@@ -202,7 +202,7 @@ function inactiveVerdict(seen: ObservedUnit, { unit, record, trigger }: UnitRepo
   if (seen.jobResult !== undefined) return activeFalse('Failed', describeJobResult(seen.jobResult))
   if (!isHealthy(seen) && seen.rest?.how !== 'skipped') return activeFalse('Stopped', `not started: ${seen.result}`)
   const rest = seen.rest ?? { how: 'stopped' }
-  return activeFalse(REASONS[rest.how], describeInactiveReason(rest))
+  return activeFalse(REASONS[rest.how], describeInactiveReason(rest, seen.exitStatus))
 }
 
 const REASONS: Readonly<Record<InactiveReason['how'], ActiveReason>> = {

@@ -229,6 +229,7 @@ function nextFor(reason: string, { unit }: UnitSnapshot): string[] {
     case 'Exited':
       return [
         `flotilla journal ${name} -n 50`,
+        `to start it again: flotilla start ${name}`,
         'in spec.content, set Type=oneshot for a task that exits, or Restart=always to keep it running',
       ]
     case 'ConfigMissing':

@@ -16,6 +16,7 @@ import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { restartOperation } from '../../../lib/diagnosis/restart.ts'
 import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { mayRunPeriodically } from '../../../lib/workloads/periodic-units.ts'
+import { describeExitedDaemon } from '../exited-daemon.ts'
 import { explainUnit } from '../explain/unit.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner, listOwnedCandidates } from '../owners.ts'
@@ -42,6 +43,8 @@ import {
 import { checkElapsedTimer, checkTimerRun, explainRun } from './runs.ts'
 import { checkUnscheduled, diagnoseScheduling } from './scheduling.ts'
 
+const DEAD_REASONS: ReadonlySet<string | undefined> = new Set(['Failed', 'Exited'])
+
 export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Assessment> {
   const name = unit.spec.machineName
   const machine = name ? view.get<Machine>(Machine, undefined, name) : undefined
@@ -52,7 +55,9 @@ export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Asse
   const operation = findUnfinishedRestart(unit) && restartOperation(unit)
   const { readyReplicas = 0, desiredReplicas = 0 } = unit.status ?? {}
   const result = withAvailability(await checkUnit(unit, view), readyReplicas, desiredReplicas)
-  return withOperation(toAssessment(unit, explainRun(unit, explanation, result), result), operation)
+  const isLooping = result.cause?.reason === 'CrashLoop' && !isParent(unit)
+  const verdict = isLooping ? `keeps restarting on ${name}` : explanation.verdict
+  return withOperation(toAssessment(unit, explainRun(unit, { ...explanation, verdict }, result), result), operation)
 }
 
 export async function checkUnit(unit: Readonly<Unit>, view: View): Promise<HealthResult> {
@@ -90,7 +95,7 @@ async function checkUnitSet(set: Readonly<Unit>, view: View): Promise<HealthResu
   const parts = instances.map((instance) => checkDeletion(instance, view) ?? checkInstance(instance, view))
   // If an updated instance had failed, the set would report that. These are about to be replaced.
   const isReplacing = rollout.reason === 'RollingOut'
-  const failure = firstFailure(parts.filter(({ cause }) => !(isReplacing && cause?.reason === 'Failed')))
+  const failure = firstFailure(parts.filter(({ cause }) => !(isReplacing && DEAD_REASONS.has(cause?.reason))))
   if (rollout.reason === DEADLINE_EXCEEDED) return checkOverdueRollout(set, rollout, failure)
   if (failure) return failure
   if (restart?.phase === 'Stalled') return failed(set, 'RestartStalled', `its restart has stalled: ${restart.message}`)
@@ -134,7 +139,6 @@ function checkInstance(unit: Readonly<Unit>, view: View): HealthResult {
 
 function checkProcess(unit: Readonly<Unit>, active: Condition, view: View): HealthResult {
   const { reason, message, lastTransitionTime: since } = active
-  const { subState, result, restarts = 0 } = unit.status?.systemd ?? {}
   const run = checkTimerRun(unit, unitLogPath(unit), view) ?? checkElapsedTimer(unit, since, view)
   if (run) return run
   switch (reason) {
@@ -146,10 +150,9 @@ function checkProcess(unit: Readonly<Unit>, active: Condition, view: View): Heal
     case 'ConfigMissing':
       return afterGrace(failed(unit, reason, message, { machine: unit.spec.machineName, since }), APPLY_GRACE_MS, view)
     case 'Starting':
-      if (subState !== 'auto-restart') return unit.spec.desiredState === 'loaded' ? HEALTHY : PROGRESSING
-      // With Restart=always and RestartSec, a service that succeeds runs periodically.
-      if (result === 'success') return HEALTHY
-      return restarts > 0 ? failedWithLog(unit, 'CrashLoop', message, since) : PROGRESSING
+      return checkStartingUnit(unit, active)
+    case 'Exited':
+      return checkExitedUnit(unit, active, view)
     case 'Stopped':
       return checkStoppedUnit(unit, active, view)
     case 'Running':
@@ -170,6 +173,24 @@ function failedWithLog(unit: Readonly<Unit>, reason: string, message: string, si
   return failed(unit, reason, message, { machine: spec.machineName, since, exitCode, logPath })
 }
 
+function checkStartingUnit(unit: Readonly<Unit>, { message, lastTransitionTime: since }: Condition): HealthResult {
+  const { subState, result, restarts = 0 } = unit.status?.systemd ?? {}
+  if (subState !== 'auto-restart') return unit.spec.desiredState === 'loaded' ? HEALTHY : PROGRESSING
+  if (result !== 'success') return restarts > 0 ? failedWithLog(unit, 'CrashLoop', message, since) : PROGRESSING
+  if (restarts < CRASH_LOOP_RESTARTS || mayRunPeriodically(unit)) return HEALTHY
+  return failedWithLog(
+    unit,
+    'CrashLoop',
+    `it was restarted ${restarts} times, and has exited again without an error`,
+    since,
+  )
+}
+
+function checkExitedUnit(unit: Readonly<Unit>, { lastTransitionTime: since }: Condition, view: View): HealthResult {
+  const message = describeExitedDaemon(unit)
+  return message ? afterGrace(failedWithLog(unit, 'Exited', message, since), APPLY_GRACE_MS, view) : HEALTHY
+}
+
 function checkStoppedUnit(unit: Readonly<Unit>, { message, lastTransitionTime }: Condition, view: View): HealthResult {
   const { spec, status } = unit
   if (spec.desiredState === 'loaded') return status?.currentState === 'loaded' ? HEALTHY : PROGRESSING
@@ -180,7 +201,7 @@ function checkStoppedUnit(unit: Readonly<Unit>, { message, lastTransitionTime }:
 function checkRunningUnit(unit: Readonly<Unit>, { lastTransitionTime: since }: Condition, view: View): HealthResult {
   const { spec, status } = unit
   const restarts = status?.systemd?.restarts ?? 0
-  if (restarts >= CRASH_LOOP_RESTARTS && !mayRunPeriodically(unit) && !view.isOlderThan(since, RECOVERY_MS))
+  if (restarts >= CRASH_LOOP_RESTARTS && !view.isOlderThan(since, RECOVERY_MS) && !mayRunPeriodically(unit))
     return failedWithLog(
       unit,
       'CrashLoop',

@@ -62,9 +62,14 @@ function cronJob(lastSuccessfulTime: string, script = 'run'): ApiObject[] {
   return [owner, stored(manifest('batch/v1', 'Job', 'c-1', { spec: jobSpec(podSpec('run')) }), status, ownedBy(owner))]
 }
 
-function unit(reason: string, systemd: object, seconds = 600): ApiObject {
+const settings = (lines: string) => ({ content: `[Service]\n${lines}\n` })
+const exited = (exitStatus: number, spec: object = {}) =>
+  unit('Exited', { activeState: 'inactive', exitStatus }, 600, spec)
+const CLEAN_RESTART = { subState: 'auto-restart', result: 'success', restarts: 2 }
+
+function unit(reason: string, systemd: object, seconds = 600, spec: object = {}): ApiObject {
   const conditions = [condition('Active', reason === 'Running' ? 'True' : 'False', seconds, reason)]
-  const object = serviceUnit('u.service', '', { desiredState: 'launched', machineName: 'm1' })
+  const object = serviceUnit('u.service', '', { desiredState: 'launched', machineName: 'm1', ...spec })
   return stored(object, { machineName: 'm1', currentState: 'launched', conditions, systemd })
 }
 
@@ -111,7 +116,14 @@ const CASES: readonly HealthCase[] = [
   ['a DaemonSet that has lost all its pods', 'NoMatchingMachine', [LOST_PODS]],
   ['a Service of a DaemonSet that matches no machine', 'NoMatchingMachine', [stored(service('web'), {}), daemonSet({})]],
   ['a unit that restarts after errors', 'CrashLoop', [unit('Starting', { subState: 'auto-restart', result: 'exit-code', restarts: 2 })]],
-  ['a unit that runs periodically', 'healthy', [unit('Starting', { subState: 'auto-restart', result: 'success', restarts: 2 })]],
+  ['a unit that runs periodically', 'healthy', [unit('Starting', CLEAN_RESTART, 600, settings('RestartSec=1h 30min'))]],
+  ['a unit that keeps exiting cleanly', 'CrashLoop', [unit('Starting', CLEAN_RESTART)], /keeps restarting on m1/],
+  ['a task that has finished', 'healthy', [exited(0, settings('Restart=no'))]],
+  ['a task with an accepted exit code', 'healthy', [exited(1, settings('SuccessExitStatus=1'))]],
+  ['a task whose errors are ignored', 'healthy', [exited(2, settings('ExecStart=-/bin/task'))]],
+  ['a unit that was terminated', 'Exited', [exited(15)], /killed by SIGTERM/],
+  ['a daemon that has exited', 'Exited', [exited(0, settings('Restart=on-failure'))]],
+  ['a server that has exited', 'Exited', [exited(0, { ports: [{ port: 80 }] })]],
   ['a unit between two crashes', 'CrashLoop', [unit('Running', { restarts: 5 }, 1)]],
   ['a unit that has recovered', 'healthy', [unit('Running', { restarts: 5 })]],
   ['a unit that is stopping', 'progressing', [unit('Stopped', { activeState: 'deactivating' })]],
