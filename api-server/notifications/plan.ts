@@ -72,8 +72,10 @@ export function planUpdates(before: Readonly<Record<string, string>>, policies: 
     const result = UPDATE_RESULTS.has(phase) ? `${phase} ${version}` : undefined
     // Each reboot adds its duration. Without one, the policy is complete because the request was canceled.
     const active = `active ${turnSeconds.join()}`
-    const isCanceled = phase === 'Complete' && version === '' && previous === active
-    if (result && previous && previous !== result && !isCanceled) ended.push(policy)
+    const isCanceled = version === '' && previous === active
+    // A machine that joins, fails or returns changes the result without a rollout.
+    const isSameRollout = [...UPDATE_RESULTS.keys()].some((earlier) => previous === `${earlier} ${version}`)
+    if (result && previous && !isSameRollout && !isCanceled) ended.push(policy)
     const hasBegun = ACTIVE_PHASES.includes(phase) && !previous.startsWith('active')
     updates[uid] = hasBegun ? active : (result ?? previous)
   }

@@ -153,6 +153,15 @@ test('each end of an update is reported once, and an update that had ended befor
   assert.equal(reported, ['Complete 2', 'RolledBack 3', 'Complete 4'])
 })
 
+test('a machine that joins or returns does not end an update', () => {
+  for (const version of ['', '2']) {
+    const policy = (phase: string) => [{ metadata: { uid: 'u' }, status: { phase, version } } as UpdatePolicy]
+    const joined = planUpdates(planUpdates({}, policy('Complete')).updates, policy('Incomplete'))
+    assert.equal(joined.ended, [])
+    assert.equal(planUpdates(joined.updates, policy('Complete')).ended, [])
+  }
+})
+
 test('a reboot is reported as finished only if it took place', () => {
   const policy = (phase: string, ...turnSeconds: number[]) => [
     { metadata: { uid: 'u' }, status: { phase, turnSeconds } } as UpdatePolicy,
