@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { stripVTControlCharacters } from 'node:util'
 import type { UpdatePolicy } from '../../crds/index.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
-import type { Evidence, RecentChange } from '../../lib/diagnosis/evidence.ts'
+import { type Evidence, formatUndoCommand, type RecentChange } from '../../lib/diagnosis/evidence.ts'
 import { formatRef } from '../../lib/diagnosis/report.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import type { Finding } from './findings.ts'
@@ -82,8 +82,9 @@ function describeChange({ object, action, user, time, summary }: RecentChange): 
 }
 
 /** Suggests a deletion only for an object that failed soon after its creation, and never for a volume. */
-function undoCommand({ object, action, canUndo, time }: RecentChange, finding: Finding, startMs: number) {
-  if (action !== 'Created') return canUndo ? `flotilla undo ${formatRef(object)}` : undefined
+function undoCommand(change: RecentChange, finding: Finding, startMs: number): string | undefined {
+  const { object, action, canUndo, time } = change
+  if (action !== 'Created') return canUndo ? formatUndoCommand(change) : undefined
   const { kind, name, namespace } = object
   const isNew = formatRef(object) === formatRef(finding.object) && startMs - Date.parse(time) < RECENT_CREATION_MS
   const command = `flotilla delete ${kind.toLowerCase()} ${name}${namespace ? ` -n ${namespace}` : ''}`

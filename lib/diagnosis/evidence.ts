@@ -2,8 +2,8 @@
  * Reads the log lines and the change behind a cause. Clients do this with their own credentials, so the API server
  * authorizes it like any other read. Runs in browsers too.
  */
-import { type History, REVISIONS } from '../history/api.ts'
-import type { Cause, ObjectRef } from './report.ts'
+import { type History, REVISIONS, type Revision } from '../history/api.ts'
+import { type Cause, formatRef, type ObjectRef } from './report.ts'
 
 export interface RecentChange {
   readonly object: ObjectRef
@@ -14,12 +14,14 @@ export interface RecentChange {
   readonly summary: string
   /** False also for a change that is too old to be the likely cause. */
   readonly canUndo: boolean
+  /** The revision before the change, if a plain undo would revert a later one. */
+  readonly undoTo?: number
 }
 
 export interface Evidence {
   /** As the program wrote them: escape them for display. */
   readonly log: readonly string[]
-  /** The latest change that a user made to the cause's inputs. */
+  /** The latest change that a user made to the cause's inputs, except incidental ones since the failure began. */
   readonly change?: RecentChange | undefined
 }
 
@@ -27,6 +29,8 @@ type ReadText = (path: string) => Promise<string>
 
 const MAX_LINE_LENGTH = 300
 const MAX_INPUTS = 8
+const MAX_REVISIONS = 8
+const INCIDENTAL_FIELD = /^metadata\.|^spec\.replicas$|\.resources(?:$|\.requests)|\/restartedAt/
 /** A bad edit of a nightly job takes a day to fail. */
 const MAX_CHANGE_AGE_MS = 48 * 3_600_000
 /** systemd's own messages about a failing unit, which are skipped, can outnumber the unit's. */
@@ -35,13 +39,13 @@ const SYSTEMD_LINES = 10
 /** Never rejects: omits what cannot be read. */
 export async function gatherEvidence(cause: Cause, readText: ReadText, lines = 5): Promise<Evidence> {
   const inputs = (cause.inputs ?? []).slice(0, MAX_INPUTS)
+  const failedMs = cause.since ? Date.parse(cause.since) : Date.now()
   const [log, ...changes] = await Promise.all([
     readLog(cause, readText, lines).catch(() => []),
-    ...inputs.map((input) => readLastChange(input, readText).catch(() => undefined)),
+    ...inputs.map((input) => readLastChange(input, failedMs, readText).catch(() => undefined)),
   ])
   const found = changes.filter((change) => change !== undefined)
   const [change] = found.sort((a, b) => Date.parse(b.time) - Date.parse(a.time))
-  const failedMs = cause.since ? Date.parse(cause.since) : Date.now()
   const isOld = change !== undefined && failedMs - Date.parse(change.time) > MAX_CHANGE_AGE_MS
   return { log, change: isOld ? { ...change, canUndo: false } : change }
 }
@@ -60,12 +64,31 @@ function unitMessage(entry: string): string[] {
   return typeof MESSAGE === 'string' && _PID !== '1' && SYSLOG_IDENTIFIER !== 'flotilla' ? [MESSAGE] : []
 }
 
-async function readLastChange(object: ObjectRef, readText: ReadText): Promise<RecentChange | undefined> {
-  const { revisions, undoTo } = JSON.parse(await readText(`${objectPath(object)}/${REVISIONS}?limit=3`)) as History
-  const revision = revisions.find(({ automatic }) => !automatic)
+async function readLastChange(
+  object: ObjectRef,
+  failedMs: number,
+  readText: ReadText,
+): Promise<RecentChange | undefined> {
+  const path = `${objectPath(object)}/${REVISIONS}?limit=${MAX_REVISIONS}`
+  const { revisions, undoTo } = JSON.parse(await readText(path)) as History
+  const byUsers = revisions.filter(({ automatic }) => !automatic)
+  const revision = byUsers.find((each) => !isIncidental(each, failedMs))
   if (revision === undefined) return undefined
   const { action, user, time, summary } = revision
-  return { object, action, user, time, summary, canUndo: undoTo !== undefined }
+  const change = { object, action, user, time, summary }
+  if (revision === byUsers[0]) return { ...change, canUndo: undoTo !== undefined }
+  const target = revisions.find((each) => each.revision === revision.revision - 1 && each.restorable)
+  return target ? { ...change, canUndo: true, undoTo: target.revision } : { ...change, canUndo: false }
+}
+
+/** The time alone does not clear an edit, because a condition keeps its time when only its reason changes. */
+function isIncidental({ time, changes }: Revision, failedMs: number): boolean {
+  return Date.parse(time) > failedMs && changes.length > 0 && changes.every(({ field }) => INCIDENTAL_FIELD.test(field))
+}
+
+export function formatUndoCommand({ object, undoTo }: RecentChange): string {
+  const command = `flotilla undo ${formatRef(object)}`
+  return undoTo === undefined ? command : `${command} --to ${undoTo}`
 }
 
 /** Inputs are of built-in kinds, which have a regular plural and, autoscalers included, a version v1. */

@@ -6,6 +6,7 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Event } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { EVENTS, PODS, SERVICES } from '../../../lib/client/resources.ts'
+import { formatUndoCommand } from '../../../lib/diagnosis/evidence.ts'
 import { type Assessment, formatRef, type ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { assess, readEvidence } from '../client/diagnosis.ts'
@@ -41,7 +42,7 @@ export async function why(
   const isRevertible = assessment.cause && change?.canUndo && change.action !== 'Created'
   const next = [
     ...assessment.next,
-    ...(isRevertible ? [`to revert the last change: flotilla undo ${formatRef(change.object)}`] : []),
+    ...(isRevertible ? [`to revert the last change: ${formatUndoCommand(change)}`] : []),
   ]
   if (output === 'json') return await out.write(toJsonText({ ...assessment, next, ...evidence }))
   const now = new Date()
