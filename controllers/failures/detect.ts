@@ -18,6 +18,10 @@ export interface Failure {
   readonly message: string
   /** A restart of the host or of Docker looks the same, so it does not add up with the failures of other replicas. */
   readonly isAmbiguous?: boolean
+  /** A unit's restart counter once it has been restarted after this failure. */
+  readonly restartNumber?: number
+  /** Only the restart counter shows it, so it may continue a series but not start one. */
+  readonly isInferred?: boolean
 }
 
 type ContainerStatus = NonNullable<NonNullable<Pod['status']>['containerStatuses']>[number]
@@ -75,10 +79,24 @@ export function findUnitFailure(previous: Readonly<Unit>, unit: Readonly<Unit>, 
   const active = findCondition(previous.status?.conditions, ACTIVE)
   if (active?.status !== 'True' || nowMs - Date.parse(active.lastTransitionTime) < MIN_RUN_MS) return undefined
 
-  const failure = { instance: unit, atMs: nowMs }
+  const failure = { instance: unit, atMs: nowMs, restartNumber: subState === 'auto-restart' ? restarts + 1 : restarts }
   const { name } = unit.metadata
   if (subState === 'auto-restart' || activeState === 'failed')
     return result === 'success' ? undefined : { ...failure, message: `${name}: ${describeResult(result, exitStatus)}` }
   const hasRestarted = restarts > (before.restarts ?? 0) && !mayRunPeriodically(unit)
   return hasRestarted ? { ...failure, message: `${name} exited and was restarted` } : undefined
+}
+
+/** The latest automatic restart of a running unit, which may have happened while no controller was watching. */
+export function inferUnitFailure(unit: Readonly<Unit>): Failure | undefined {
+  const restarts = unit.status?.systemd?.restarts ?? 0
+  const active = findCondition(unit.status?.conditions, ACTIVE)
+  if (restarts === 0 || active?.status !== 'True' || mayRunPeriodically(unit)) return undefined
+  return {
+    instance: unit,
+    atMs: Date.parse(active.lastTransitionTime),
+    message: `${unit.metadata.name} exited and was restarted`,
+    restartNumber: restarts,
+    isInferred: true,
+  }
 }

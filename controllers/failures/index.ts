@@ -15,7 +15,7 @@ import type { Runnable } from '../../lib/controller/runnable.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { withWatches } from '../workloads/shared/controller.ts'
 import { watch } from '../workloads/shared/dependents.ts'
-import { type Failure, findPodFailure, findUnitFailure } from './detect.ts'
+import { type Failure, findPodFailure, findUnitFailure, inferUnitFailure } from './detect.ts'
 import { extendSeries, locateSeries, MAX_GAP_MS } from './series.ts'
 
 type Owners = Pick<Informer<ApiObject>, 'get'>
@@ -64,7 +64,10 @@ export function createFailureCounter(options: FailureCounterOptions): Runnable {
   }
   const controller = createController({ name: 'failure-counter', reconcile, log, clock })
   const watches = [watch(pods, (key) => observePod(pods.get(key))), watch(units, observeUnit)]
-  return withWatches(controller, watches, () => pods.list().flatMap(observePod))
+  return withWatches(controller, watches, () => [
+    ...pods.list().flatMap(observePod),
+    ...units.list().map(inferUnitFailure).flatMap(remember),
+  ])
 }
 
 /** The top-level owner, which is at most two levels up, or the instance itself. */

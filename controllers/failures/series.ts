@@ -2,9 +2,11 @@
 import { EVENT_NAMESPACE } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Event } from '../../crds/kubernetes/index.ts'
+import { Unit } from '../../crds/unit/unit.ts'
 import type { Draft } from '../../lib/client/client.ts'
 import { canonicalJson } from '../../lib/encoding/json.ts'
 import { formatTime } from '../../lib/time/format.ts'
+import { restartHash } from '../../lib/workloads/unit-hash.ts'
 import { computeHash } from '../workloads/shared/template-hash.ts'
 import { type Failure, MIN_RUN_MS } from './detect.ts'
 
@@ -13,15 +15,22 @@ export const SERIES_NAME_PREFIX = 'failures.'
 export const MAX_GAP_MS = 3_600_000
 /** Event annotation: the `hashProgram` of the workload that failed. */
 const PROGRAM_HASH = 'flotilla.dev/program-hash'
+/** Event annotation: the `restartNumber` of the latest failure. */
+const RESTART_NUMBER = 'flotilla.dev/restart-number'
 
 export function locateSeries({ metadata }: Readonly<ApiObject>): { name: string; namespace: string } {
   return { name: SERIES_NAME_PREFIX + metadata.uid, namespace: metadata.namespace ?? EVENT_NAMESPACE }
 }
 
 /** Changes with an edit that may be a fix, but not with scaling or scheduling. */
-function hashProgram({ spec }: Readonly<ApiObject>): string {
-  const { template, replicas: _replicas, machineName: _machineName, ...rest } = spec as Record<string, unknown>
-  return computeHash(canonicalJson(template ?? rest))
+function hashProgram(workload: Readonly<ApiObject>): string {
+  if (workload.kind !== Unit.kind) {
+    const { template } = workload.spec as { readonly template?: unknown }
+    return computeHash(canonicalJson(template ?? workload.spec))
+  }
+  const unit = workload as Unit
+  const { desiredState, resources } = unit.spec
+  return computeHash(canonicalJson([restartHash(unit), desiredState, resources?.limits ?? {}]))
 }
 
 /** False once the workload has been edited. */
@@ -38,12 +47,16 @@ export function extendSeries(
   const gapMs = failure.atMs - Date.parse(stored?.lastTimestamp ?? '')
   if (gapMs < MIN_RUN_MS) return undefined
   const continued = stored && gapMs <= MAX_GAP_MS && isCurrentSeries(stored, workload) ? stored : undefined
+  if (failure.isInferred && !isUncountedRestart(continued, failure)) return undefined
   const time = formatTime(new Date(failure.atMs))
   return {
     metadata: {
       ...stored?.metadata,
       ...locateSeries(workload),
-      annotations: { [PROGRAM_HASH]: hashProgram(workload) },
+      annotations: {
+        [PROGRAM_HASH]: hashProgram(workload),
+        ...(failure.restartNumber !== undefined && { [RESTART_NUMBER]: String(failure.restartNumber) }),
+      },
     },
     involvedObject: toReference(workload),
     related: { ...toReference(failure.instance), ...(failure.container && { fieldPath: failure.container }) },
@@ -55,6 +68,11 @@ export function extendSeries(
     lastTimestamp: time,
     count: (continued?.count ?? 0) + 1,
   }
+}
+
+function isUncountedRestart(series: Readonly<Event> | undefined, { instance, restartNumber = 0 }: Failure): boolean {
+  if (series === undefined || series.related?.uid !== instance.metadata.uid) return false
+  return restartNumber > Number(series.metadata.annotations?.[RESTART_NUMBER])
 }
 
 function toReference({ apiVersion, kind, metadata }: Readonly<ApiObject>): Event['involvedObject'] {

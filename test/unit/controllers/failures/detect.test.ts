@@ -1,7 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { findPodFailure, findUnitFailure } from '../../../../controllers/failures/detect.ts'
-import type { Machine, Pod, Unit } from '../../../../crds/index.ts'
+import { findPodFailure, findUnitFailure, inferUnitFailure } from '../../../../controllers/failures/detect.ts'
+import { extendSeries, isCurrentSeries } from '../../../../controllers/failures/series.ts'
+import type { Event, Machine, Pod, Unit } from '../../../../crds/index.ts'
 import { serviceUnit } from '../../../support/workload-objects.ts'
 import { ago, condition, M1, machine, NOW, pod, READY, REBOOTING, stored } from '../../api-server/diagnosis/fixtures.ts'
 
@@ -36,6 +37,30 @@ test("a unit's crash counts once, even if only its restart was reported", () => 
   assert.not.ok(isCrash(crashed, restarted))
   assert.ok(isCrash(running, restarted))
   assert.not.ok(isCrash(running, unit('False', { subState: 'auto-restart', result: 'success' })))
+})
+
+function restartedUnit(restarts: number, spec: object = {}): Unit {
+  const status = { conditions: [condition('Active', 'True', 20)], systemd: { restarts } }
+  return stored(serviceUnit('u.service', '', spec), status) as Unit
+}
+const FIRST_CRASH = { instance: restartedUnit(1), atMs: Date.parse(ago(300)), message: '', restartNumber: 1 }
+const SERIES = extendSeries(undefined, FIRST_CRASH.instance, FIRST_CRASH) as Event
+
+test('a new leader counts a restart that it missed, once', () => {
+  const catchUp = (series: Event | undefined, unit: Unit) => {
+    const failure = inferUnitFailure(unit)
+    return failure && (extendSeries(series, unit, failure) as Event | undefined)
+  }
+  const extended = catchUp(SERIES, restartedUnit(2))
+  assert.is(extended?.count, 2)
+  assert.not.ok(catchUp(extended, restartedUnit(2)))
+  assert.not.ok(catchUp(SERIES, restartedUnit(1)))
+  assert.not.ok(catchUp(undefined, restartedUnit(2)))
+})
+
+test("a new limit ends a unit's series, but a new request does not", () => {
+  assert.ok(isCurrentSeries(SERIES, restartedUnit(1, { resources: { requests: { cpu: '20m' } } })))
+  assert.not.ok(isCurrentSeries(SERIES, restartedUnit(1, { resources: { limits: { memory: '1Gi' } } })))
 })
 
 test.run()
