@@ -150,7 +150,8 @@ function assessMissedRun(cronJob: Readonly<CronJob>, view: View): Assessment | u
   const { metadata, spec, status } = cronJob
   const lastRunMs = latestMs([status?.lastScheduleTime, status?.lastSuccessfulTime])
   const dueMs = nextDueTimeMs(cronJob, Math.max(lastRunMs, lastEditMs(cronJob, view)))
-  if (dueMs === undefined || view.now.getTime() - dueMs <= RUN_GRACE_MS || isLeaderMissing(view)) return undefined
+  if (dueMs === undefined) return assessImpossibleSchedule(cronJob)
+  if (view.now.getTime() - dueMs <= RUN_GRACE_MS || isLeaderMissing(view)) return undefined
   const since = formatTime(new Date(dueMs))
   const failure = failed(cronJob, 'MissedSchedule', `no run has started since one was due at ${since}`, { since })
   const { name, namespace } = metadata
@@ -160,6 +161,14 @@ function assessMissedRun(cronJob: Readonly<CronJob>, view: View): Assessment | u
   if (spec.startingDeadlineSeconds !== undefined)
     next.push('to let late runs start, raise or remove startingDeadlineSeconds')
   return toBriefAssessment(cronJob, 'has missed a run', failure, next)
+}
+
+/** Only a notice, because February 31 is a common schedule for a CronJob that is started manually. */
+function assessImpossibleSchedule(cronJob: Readonly<CronJob>): Assessment {
+  const { metadata, spec } = cronJob
+  const verdict = `never runs automatically: no date matches its schedule "${spec.schedule}"`
+  const next = [`correct the schedule, or set suspend: kubectl edit cronjob ${metadata.name} -n ${metadata.namespace}`]
+  return toAssessment(cronJob, { verdict, tone: 'warn', because: [], next }, HEALTHY)
 }
 
 function longestSuccessMs({ metadata, status }: Readonly<CronJob>, view: View): number {

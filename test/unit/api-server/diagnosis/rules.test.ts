@@ -49,12 +49,8 @@ const web = (metadata = {}, script = 'serve', spec = {}) =>
   stored(deployment('web', podSpec(script), spec), ROLLED_OUT, metadata)
 const job = (status: object) =>
   stored(manifest('batch/v1', 'Job', 'j', { spec: jobSpec(podSpec()) }), status, written(DAY))
-const nightly = (status: object, seconds = 3 * DAY) =>
-  stored(
-    manifest('batch/v1', 'CronJob', 'c', { spec: { schedule: '@daily', jobTemplate: {} } }),
-    status,
-    written(seconds),
-  )
+const nightly = (status: object, seconds = 3 * DAY, schedule = '@daily') =>
+  stored(manifest('batch/v1', 'CronJob', 'c', { spec: { schedule, jobTemplate: {} } }), status, written(seconds))
 const locked = (holder: string, seconds: number) =>
   own('UpdatePolicy', {}, { holders: [holder], grants: [{ holder, grantedAt: ago(seconds) }] })
 const transfer = (phase: string, seconds: number) =>
@@ -115,6 +111,8 @@ const CASES: readonly HealthCase[] = [
   ['a blocked reboot that is no longer needed', 'healthy', [blocked('Idle')]],
 
   ['a CronJob that ran on time', 'healthy', [nightly({ lastScheduleTime: ago(12 * HOUR) })]],
+  ['a schedule for February 31', 'healthy', [nightly({}, DAY, '0 0 31 2 *')], /never runs automatically/],
+  ['a schedule for February 29', 'healthy', [nightly({}, DAY, '0 0 29 2 *')], /has not completed a run/],
   ['a missed run', 'MissedSchedule', [nightly({ lastScheduleTime: ago(36 * HOUR) })]],
   ['a missed run that was made up for', 'healthy', [nightly({ lastSuccessfulTime: ago(60) })]],
   ['a CronJob that was just resumed', 'healthy', [nightly({ lastScheduleTime: ago(36 * HOUR) }, 600)]],
