@@ -97,8 +97,8 @@ function isConsequence(type: string, machine: Readonly<Machine>): boolean {
 
 function checkCondition(machine: Readonly<Machine>, condition: Condition, view: View): HealthResult {
   const { type, status, reason, message, lastTransitionTime: since } = condition
-  const failure = (name: string) =>
-    failed(machine, name, `${type}: ${message}`, { machine: machine.metadata.name, since, inputs: [] })
+  const text = status === 'False' ? `${type} is False: ${message}` : `${type}: ${message}`
+  const failure = (name: string) => failed(machine, name, text, { machine: machine.metadata.name, since, inputs: [] })
   if (isPressure(type)) return status === 'True' ? failure(type) : HEALTHY
   // NetworkReady reports the fault. If it has none, the machine is about to be restored.
   if (type === NETWORK_UNAVAILABLE) return status === 'True' ? PROGRESSING : HEALTHY

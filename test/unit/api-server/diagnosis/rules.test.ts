@@ -107,6 +107,7 @@ const CASES: readonly HealthCase[] = [
   ['a new reboot lock', 'progressing', [locked('host', 600)]],
   ['an old reboot lock', 'RebootLockOverdue', [locked('host', DAY)], /kubectl patch updatepolicy/],
   ['the lock of a machine that is reported as lost', 'progressing', [locked('m1', DAY), machine(LOST)]],
+  ['a false condition', 'NetworkNotReady', [machine({ conditions: [READY, condition('NetworkReady', 'False', DAY)] })], /NetworkReady is False: /],
   ['a blocked reboot', 'RebootBlocked', [blocked('Staged')]],
   ['a blocked reboot that is no longer needed', 'healthy', [blocked('Idle')]],
 
