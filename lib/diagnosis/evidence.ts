@@ -30,7 +30,7 @@ type ReadText = (path: string) => Promise<string>
 const MAX_LINE_LENGTH = 300
 const MAX_INPUTS = 8
 const MAX_REVISIONS = 8
-const INCIDENTAL_FIELD = /^metadata\.|^spec\.replicas$|\.resources(?:$|\.requests)|\/restartedAt/
+const INCIDENTAL_FIELD = /^metadata\.|^spec\.replicas$|\.resources\.requests|\/restartedAt/
 /** A bad edit of a nightly job takes a day to fail. */
 const MAX_CHANGE_AGE_MS = 48 * 3_600_000
 /** systemd's own messages about a failing unit, which are skipped, can outnumber the unit's. */

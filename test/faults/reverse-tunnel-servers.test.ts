@@ -63,10 +63,13 @@ test('every server reaches the machine, also behind a load balancer and after a 
 
   await home.router.run(reject('6442'))
   const status = async () => (await flotilla(['status'], first)).stdout
-  await until(async () => /machine\/home: Reachable: server 198\.51\.100\.254:6442 cannot reach/.test(await status()), {
-    what: 'status names the server without a tunnel',
-    ...WAIT_OPTIONS,
-  })
+  await until(
+    async () => /machine\/home: Reachable is False: server 198\.51\.100\.254:6442 cannot reach/.test(await status()),
+    {
+      what: 'status names the server without a tunnel',
+      ...WAIT_OPTIONS,
+    },
+  )
   assert.is((await flotilla(['exec', 'home', '--', 'true'], first)).code, 0)
   assert.match(
     (await flotilla(['exec', 'home', '--', 'true'], second)).stderr,
@@ -74,7 +77,7 @@ test('every server reaches the machine, also behind a load balancer and after a 
   )
   await home.router.run('nft flush chain ip router forward; nft add rule ip router forward accept')
   await waitForReachability(first.admin, 'home', 'Tunneled')
-  assert.not.match(await status(), 'Reachable:')
+  assert.not.match(await status(), 'Reachable is False:')
 })
 
 test('an agent or a server of 0.2.0 is reported, and upgrading it is enough', async () => {

@@ -96,9 +96,9 @@ function isConsequence(type: string, machine: Readonly<Machine>): boolean {
 }
 
 function checkCondition(machine: Readonly<Machine>, condition: Condition, view: View): HealthResult {
-  const { type, status, reason, message, lastTransitionTime: since } = condition
-  const text = status === 'False' ? `${type} is False: ${message}` : `${type}: ${message}`
-  const failure = (name: string) => failed(machine, name, text, { machine: machine.metadata.name, since, inputs: [] })
+  const { type, status, reason, lastTransitionTime: since } = condition
+  const failure = (name: string) =>
+    failed(machine, name, describeCondition(condition), { machine: machine.metadata.name, since, inputs: [] })
   if (isPressure(type)) return status === 'True' ? failure(type) : HEALTHY
   // NetworkReady reports the fault. If it has none, the machine is about to be restored.
   if (type === NETWORK_UNAVAILABLE) return status === 'True' ? PROGRESSING : HEALTHY
@@ -114,6 +114,10 @@ function checkCondition(machine: Readonly<Machine>, condition: Condition, view: 
   if (isRebooting(machine, view)) return PROGRESSING
   const isConfirmed = type === NETWORK_READY && isIsolated(machine)
   return isConfirmed ? failure(name) : afterGrace(failure(name), graceMs, view)
+}
+
+function describeCondition({ type, status, message }: Condition): string {
+  return status === 'False' ? `${type} is False: ${message}` : `${type}: ${message}`
 }
 
 function isProblemWhileTrue(condition: Condition): boolean {

@@ -39,7 +39,7 @@ test("a unit's crash counts once, even if only its restart was reported", () => 
   assert.not.ok(isCrash(running, unit('False', { subState: 'auto-restart', result: 'success' })))
 })
 
-function restartedUnit(restarts: number, spec: object = {}): Unit {
+function restartedUnit(restarts: number, spec = {}): Unit {
   const status = { conditions: [condition('Active', 'True', 20)], systemd: { restarts } }
   return stored(serviceUnit('u.service', '', spec), status) as Unit
 }
