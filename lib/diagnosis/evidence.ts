@@ -40,9 +40,12 @@ const SYSTEMD_LINES = 10
 export async function gatherEvidence(cause: Cause, readText: ReadText, lines = 5): Promise<Evidence> {
   const inputs = (cause.inputs ?? []).slice(0, MAX_INPUTS)
   const failedMs = cause.since ? Date.parse(cause.since) : Date.now()
+  // Other causes may date from their object's creation, and an annotation can break an Ingress.
+  const isProcess = ['Unit', 'Pod'].includes(cause.object.kind) || cause.reason === 'RepeatedFailures'
+  const isSuspect = (revision: Revision): boolean => !isProcess || !isIncidental(revision, failedMs)
   const [log, ...changes] = await Promise.all([
     readLog(cause, readText, lines).catch(() => []),
-    ...inputs.map((input) => readLastChange(input, failedMs, readText).catch(() => undefined)),
+    ...inputs.map((input) => readLastChange(input, isSuspect, readText).catch(() => undefined)),
   ])
   const found = changes.filter((change) => change !== undefined)
   const [change] = found.sort((a, b) => Date.parse(b.time) - Date.parse(a.time))
@@ -66,13 +69,13 @@ function unitMessage(entry: string): string[] {
 
 async function readLastChange(
   object: ObjectRef,
-  failedMs: number,
+  isSuspect: (revision: Revision) => boolean,
   readText: ReadText,
 ): Promise<RecentChange | undefined> {
   const path = `${objectPath(object)}/${REVISIONS}?limit=${MAX_REVISIONS}`
   const { revisions, undoTo } = JSON.parse(await readText(path)) as History
   const byUsers = revisions.filter(({ automatic }) => !automatic)
-  const revision = byUsers.find((each) => !isIncidental(each, failedMs))
+  const revision = byUsers.find(isSuspect)
   if (revision === undefined) return undefined
   const { action, user, time, summary } = revision
   const change = { object, action, user, time, summary }
