@@ -7,6 +7,7 @@ export type RepeatReason = 'worse' | 'new-cause' | 'reminder'
 /** What the receiver knows about an open problem. Times are Unix milliseconds. */
 export interface Baseline {
   readonly sentMs: number
+  /** The last one was described most recently. */
   readonly reasons: readonly string[]
   /** See `measureLevel`. */
   readonly level: number
@@ -40,7 +41,8 @@ const EQUIVALENT_REASONS: readonly (readonly string[])[] = [
 ]
 
 export function createBaseline(finding: Finding, sentMs: number): Baseline {
-  return { sentMs, reasons: listCauses(finding).map(normalizeReason), level: measureLevel(finding), escalations: 0 }
+  const reasons = listCauses(finding).map(normalizeReason).toReversed()
+  return { sentMs, reasons, level: measureLevel(finding), escalations: 0 }
 }
 
 /** Returns the baseline to keep if nothing is queued, and the message that is due, if any. */
@@ -60,7 +62,7 @@ export function planRepeat(
   if (exceeds && excess && nowMs - excess.sinceMs >= delayMs) {
     const raised: Baseline = {
       sentMs: nowMs,
-      reasons: [...before.reasons, ...newCauses.map(normalizeReason)].slice(0, MAX_REASONS),
+      reasons: [...before.reasons, ...newCauses.map(normalizeReason).toReversed()].slice(0, MAX_REASONS),
       level: Math.max(level, baseline.level),
       escalations: before.escalations + 1,
     }

@@ -59,6 +59,11 @@ test('a new cause is sent under the same ID, and the resolution ends both alerts
   assert.equal(messages[2]?.alerts, [{ alertname: 'Unschedulable' }, { alertname: 'OOMKilled', escalation: '1' }])
 })
 
+test('a reminder repeats the cause that was sent', async () => {
+  const { sent } = await play(DAY + 60, () => shop({ otherCauses: [cause('Error')] }), { step: 60 })
+  assert.equal(sent, ['60 problem Unschedulable', '1500 reminder Unschedulable'])
+})
+
 test('a replica on a lost machine does not hide the crash of the others', async () => {
   const lost = { ...cause('MachineNotReady'), object: { kind: 'Machine', name: 'm1' } }
   const { sent } = await play(20, (minute) => [
