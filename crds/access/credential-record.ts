@@ -40,4 +40,4 @@ export function describeRenewal({ isRenewable }: Pick<CredentialRecord, 'isRenew
 }
 
 export const EXPIRED_KUBECONFIG_HINT =
-  "use a new kubeconfig (the administrator's is /var/lib/flotilla/kubeconfig on each server)"
+  "use a new kubeconfig (the administrator's is in each server's data directory, by default /var/lib/flotilla/kubeconfig)"

@@ -129,7 +129,8 @@ export function checkCertificateValidity(config: KubeConfig, path: string): stri
   if (!pem) return undefined
   const { validFrom, validTo, subject } = new X509Certificate(pem)
   // A server's data directory holds the administrator's kubeconfig, which a machine must not be given.
-  const next = subject.split('\n').some((part) => part.startsWith(`CN=${machineUser('')}`)) ? REJOIN_HINT : NEXT
+  const isMachine = subject.split('\n').some((part) => part.startsWith(`CN=${machineUser('')}`))
+  const next = isMachine ? `${REJOIN_HINT} unless the agent recovers by itself` : NEXT
   if (Date.parse(validTo) <= Date.now())
     return `the certificate in ${path} expired on ${validTo}: ${next}, or ${checkClock('this host')}`
   if (Date.parse(validFrom) > Date.now())
