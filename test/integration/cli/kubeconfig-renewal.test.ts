@@ -105,7 +105,7 @@ test('expired certificates, other users and the old CA of a rotation get no rene
   await using server = await startTestServer()
   const expired = await issue(server, 366)
   await assertRenewalIsRefused(expired, 401)
-  const remedy = /has expired; use a new kubeconfig .* on each server/
+  const remedy = /has expired; use a new kubeconfig .* in each server's data directory/
   assert.match((await runCommand(['status'], { kubeconfig: expired })).stderr, remedy)
   assert.match(await readKubectlErrors(expired), remedy)
 
