@@ -1,7 +1,6 @@
 /** Distinguishes a dead daemon from a finished task. systemd reports both as a success. */
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, findAwaitedTrigger } from '../../crds/unit/unit-conditions.ts'
-import { isGlobal, parentUid } from '../../crds/unit/unit-set.ts'
 import type { UnitSections } from '../../crds/unit/unit-syntax.ts'
 import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
@@ -19,7 +18,7 @@ export function describeExitedDaemon(unit: Readonly<Unit>): string | undefined {
   if (file === undefined) return undefined
   const signal = findSignal(status?.systemd?.exitStatus ?? 0, file)
   if (signal) return `its process was killed by ${signal} and is not restarted`
-  const setting = findDaemonSetting(unit, file)
+  const setting = findDaemonSetting(unit)
   return setting && `its process exited cleanly and is not restarted, but a unit with ${setting} should keep running`
 }
 
@@ -31,11 +30,8 @@ function findSignal(exitStatus: number, file: UnitSections): string | undefined 
   return acceptsErrors ? undefined : CLEAN_SIGNALS[exitStatus]
 }
 
-function findDaemonSetting(unit: Readonly<Unit>, file: UnitSections): string | undefined {
-  const { spec } = unit
+/** `Restart=on-failure` and replicas are no evidence, because tasks use them too. */
+function findDaemonSetting({ spec }: Readonly<Unit>): string | undefined {
   if (spec.ports?.length) return 'ports'
-  if (spec.readinessProbe) return 'a readiness probe'
-  if (parentUid(unit) !== undefined && !isGlobal(spec)) return 'replicas'
-  const restart = file.last('Service', 'Restart') ?? 'no'
-  return restart === 'no' ? undefined : `Restart=${restart}`
+  return spec.readinessProbe ? 'a readiness probe' : undefined
 }

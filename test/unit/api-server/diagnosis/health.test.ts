@@ -122,7 +122,7 @@ const CASES: readonly HealthCase[] = [
   ['a task with an accepted exit code', 'healthy', [exited(1, settings('SuccessExitStatus=1'))]],
   ['a task whose errors are ignored', 'healthy', [exited(2, settings('ExecStart=-/bin/task'))]],
   ['a unit that was terminated', 'Exited', [exited(15)], /killed by SIGTERM/],
-  ['a daemon that has exited', 'Exited', [exited(0, settings('Restart=on-failure'))]],
+  ['a task that retries and has succeeded', 'healthy', [exited(0, settings('Restart=on-failure'))]],
   ['a server that has exited', 'Exited', [exited(0, { ports: [{ port: 80 }] })]],
   ['a unit between two crashes', 'CrashLoop', [unit('Running', { restarts: 5 }, 1)]],
   ['a unit that has recovered', 'healthy', [unit('Running', { restarts: 5 })]],
