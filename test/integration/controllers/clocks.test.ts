@@ -45,10 +45,14 @@ for (const offset of ['-730d', '+730d'])
     try {
       if (offset.startsWith('-')) assert.equal(certificatesOf(server), before)
       await using agent = await startAgent()
-      await agent.waitForLine(/rejects this machine: .*check the clock of the server/, { timeoutMs: 30_000 })
+      const readLease = () => server.admin.get(Lease, 'm1', { namespace: MACHINE_LEASES })
+      // A machine's certificate is valid from 1970, so only a clock that is ahead rejects it.
+      if (offset.startsWith('-')) await until(readLease, { what: 'the first heartbeat', timeoutMs: 30_000 })
+      else await agent.waitForLine(/rejects this machine: .*check the clock of the server/, { timeoutMs: 30_000 })
       clock.set('+0')
-      const heartbeat = () => server.admin.get(Lease, 'm1', { namespace: MACHINE_LEASES })
-      await until(heartbeat, { what: 'a heartbeat', timeoutMs: 20_000 })
+      const correctedMs = Date.now() + 1_000 // libfaketime caches the offset
+      const isRenewed = async () => Date.parse((await readLease()).spec?.renewTime ?? '') > correctedMs
+      await until(isRenewed, { what: 'a heartbeat', timeoutMs: 20_000 })
     } finally {
       await server.stop()
     }
