@@ -43,7 +43,7 @@ test('a filling store is announced, and is defragmented one member at a time onc
   await until(() => [first, second, third].some(hasCompacted), { what: 'a compaction', ...PATIENCE })
 
   await third.stop()
-  await Promise.all(names.map((name) => first.admin.delete(ConfigMap, name, IN)))
+  for (const name of names) await first.admin.delete(ConfigMap, name, IN)
   const deletedMs = Date.now()
   const hasPausedSince = (server: Product) => listPauses(server).some(({ startMs }) => startMs > deletedMs)
   for (const { process } of [first, second])
