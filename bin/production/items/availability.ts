@@ -22,7 +22,10 @@ const servers = defineItem({
         'the only server does not manage an etcd; first move its data, as in docs/operations/high-availability.md'
       return [failed(message, addServersCommand(1))]
     }
-    if (countTolerableFailures(etcdMembers) > 0) return []
+    const tolerableFailures = countTolerableFailures(etcdMembers)
+    if (tolerableFailures > 0) return []
+    // During an election, healthy members look like dead ones. Without a quorum, none can be removed anyway.
+    if (tolerableFailures < 0) return [failed('etcd has no quorum or is electing a leader', 'flotilla cluster status')]
     const healthy = etcdMembers.filter((member) => isVoter(member) && member.answers).length
     const dead = etcdMembers.filter(({ answers }) => !answers).map(displayName)
     if (dead.length === 0)

@@ -80,6 +80,7 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
   ['live-restore', 'is off', { dockerDaemons: observed({ isResponding: true }) }],
   ['servers', '2 of 3', members(true, true)],
   ['servers', 'cluster remove s2', members(true, true, false)],
+  ['servers', 'cluster status', members(false, false, false)],
   ['servers', 'move its data', { etcdMembers: undefined }],
   ['spare-room', 'fewer than two', {}],
   ['dns', 'only m1', { siteAddresses: observed(['192.0.2.1', '2001:db8::1']) }],
