@@ -37,7 +37,7 @@ export interface FailoverCall {
 export class FleetMismatchError extends Error {
   constructor(url: string) {
     super(
-      `the server at ${url} belongs to another fleet with the same CA, such as a restored copy, so the request was not sent. To use that fleet, copy the kubeconfig from that server's data directory; otherwise select another server with "kubectl config use-context"`,
+      `the server at ${url} belongs to another fleet with the same CA, such as a restored copy, so the request was not sent. If it replaces the original, stop the original's servers and run "kubectl config set-cluster flotilla --server ${url}", or copy the kubeconfig from its data directory; otherwise select another server with "kubectl config use-context"`,
     )
     this.name = 'FleetMismatchError'
   }
