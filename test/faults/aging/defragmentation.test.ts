@@ -29,7 +29,7 @@ function listPauses({ process }: Product): { startMs: number; endMs: number }[] 
 
 test('a filling store is announced, and is defragmented one member at a time once all are healthy', async () => {
   await using receiver = await startReceiver()
-  await using first = await startFirst(FLAGS)
+  await using first = await startFirst(FLAGS, { requestTimeoutMs: 60_000 })
   await using second = await startProduct([...joinArguments(first.kubeconfig), ...FLAGS])
   await using third = await startProduct([...joinArguments(first.kubeconfig), ...FLAGS])
   await receiver.addTo(first, 'owner', '--after', '1s')
