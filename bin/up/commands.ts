@@ -17,7 +17,7 @@ function addUp(program: Command): void {
     .command('up')
     .summary('run a complete fleet on this host until Ctrl-C')
     .description(
-      'Runs a complete fleet on this host: the API server with its embedded store, the controllers, and isolated machines that each run systemd. Prints `ready: kubeconfig <path>` when the fleet is ready.',
+      'Runs a complete fleet on this host: the API server with its store, the controllers, and isolated machines that each run systemd. Prints `ready: kubeconfig <path>` when the fleet is ready.',
     )
     .option(
       '--machines <n>',
@@ -25,6 +25,7 @@ function addUp(program: Command): void {
       parseCount,
     )
     .option('--here', 'also register this host as a machine')
+    .addOption(storeOption())
     .addOption(controllersOption())
     .addOption(dataDirOption())
     .addOption(
@@ -48,6 +49,12 @@ Examples:
       const { up } = await import('./up.ts')
       await up(flags)
     })
+}
+
+function storeOption(): Option {
+  return new Option('--store <backend>', 'storage backend; etcd starts a managed etcd, as on an installed server')
+    .choices(['embedded', 'etcd'])
+    .default('embedded')
 }
 
 /** With fewer cores, a second process only costs memory. */

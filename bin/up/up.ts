@@ -3,15 +3,19 @@
  * failed start.
  */
 
+import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
+import type { ManagedEtcd } from '../../api-server/managed-etcd/index.ts'
+import { storeDirectory } from '../../api-server/store/embedded/embedded.ts'
 import { readHostNetworks } from '../../lib/os/host-networks.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { serveLinks } from '../console/server/link-socket.ts'
 import { startConsole } from '../console/server/loopback.ts'
 import { createFileSource } from '../console/server/upstream.ts'
 import { createLog, openDataDir, stopSignal } from '../daemons/daemon.ts'
+import { startManagedEtcdFromFlags } from '../daemons/etcd-flags.ts'
 import { explainStartFailure } from '../daemons/full-disk.ts'
 import { machineNameOfHost } from '../daemons/machine-name.ts'
 import { type OidcFlags, resolveOidcFlags } from '../daemons/oidc-flags.ts'
@@ -35,6 +39,7 @@ import { findUnmetSlotRequirement } from './slots.ts'
 export interface UpFlags extends ListenFlags, OidcFlags, AuditFlags, ControllersFlags {
   readonly machines?: number
   readonly here?: boolean
+  readonly store: 'embedded' | 'etcd'
 }
 
 const DEFAULT_MACHINES = 3
@@ -87,8 +92,10 @@ async function bringUp(running: Running): Promise<ApiServer> {
       ? undefined
       : await progress.step('network for the machines', () => openLab({ dataDir: flags.dataDir, log, signal }))
   if (lab) teardown.add('machines', () => lab.close())
-  const server = await progress.step('API server', () => startServer(flags, lab, log))
+  const etcd = flags.store === 'etcd' ? await progress.step('etcd', () => startEtcd(running)) : undefined
+  const server = await progress.step('API server', () => startServer(running, lab, etcd))
   teardown.add('API server', () => server.close())
+  etcd?.startMaintenance(server.registry)
   for (const sentence of server.notices) progress.print(sentence)
   const names = Array.from({ length: count }, (_, index) => `m${index + 1}`)
   if (lab && WITHOUT_DOCKER !== undefined) progress.print(WITHOUT_DOCKER)
@@ -109,11 +116,34 @@ async function bringUp(running: Running): Promise<ApiServer> {
   return server
 }
 
-async function startServer(flags: UpFlags, lab: Lab | undefined, log: Logger): Promise<ApiServer> {
+/** A single member on free loopback ports, because no other server joins it. */
+async function startEtcd({ flags, teardown, log, signal }: Running): Promise<ManagedEtcd | undefined> {
+  const { dataDir, store } = flags
+  if (existsSync(storeDirectory(dataDir)))
+    throw new Error(`${dataDir} holds a fleet on the embedded store: omit --store etcd, or use another --data-dir`)
+  const listen = '127.0.0.1:0'
+  const addresses = { listen, etcdListenClient: listen, etcdListenPeer: listen }
+  const etcd = await startManagedEtcdFromFlags({ dataDir, store, clusterInit: true, ...addresses }, log, signal)
+  if (etcd) teardown.add('etcd', () => etcd.stop())
+  return etcd
+}
+
+async function startServer(
+  { flags, log }: Running,
+  lab: Lab | undefined,
+  managed: ManagedEtcd | undefined,
+): Promise<ApiServer> {
   const { dataDir, listen } = flags
   return startApiServer({
     dataDir,
     listen,
+    store: flags.store,
+    ...(managed && {
+      etcd: managed.etcd,
+      controlPlane: managed.controlPlane,
+      pki: managed.pki,
+      servers: managed.servers,
+    }),
     legacyListen: legacyListen(flags),
     fleetListen: fleetListen(flags),
     etcdV2: await etcdV2Settings(flags),
