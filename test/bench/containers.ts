@@ -9,25 +9,28 @@ import { bundle } from './flotilla/bundle.ts'
 import { atMost, type Benchmark, type Unit } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
 
-const WHOLE: Size = { singles: 10, many: 30, composed: 10, rolled: 10, idleMs: 12_000 }
-const SHORT: Size = { singles: 2, many: 4, composed: 2, rolled: 2, idleMs: 1_000 }
+const WHOLE: Size = { singles: 10, many: 30, more: 45, composed: 10, rolled: 10, idleMs: 12_000 }
+const SHORT: Size = { singles: 2, many: 4, more: 5, composed: 2, rolled: 2, idleMs: 1_000 }
 
 /** The name, the unit, the value, and the target for its ratio to Kubernetes. */
 type Row = readonly [string, Unit, (measurement: Measurement) => number, number?]
 
-const rowsOf = ({ many, composed, rolled }: Size): readonly Row[] => [
+const rowsOf = ({ many, more, composed, rolled }: Size): readonly Row[] => [
   ['one pod until its process runs', 'ms', ({ one }) => one.runsMs, 0.8],
   ['one pod until Ready', 'ms', ({ one }) => one.readyMs],
-  [`${many} pods until Ready`, 's', (all) => all.many.readyMs / 1_000, 0.9],
+  [`${many} pods until Ready`, 's', (all) => all.many.readyMs / 1_000, 0.8],
+  [`${more} pods until Ready`, 's', (all) => all.more.readyMs / 1_000, 0.8],
   [`${many} pods, CPU time`, 's', (all) => all.many.cpuSeconds, 1],
   [`${composed} pods with an init container, a sidecar and volumes`, 's', (all) => all.composed.readyMs / 1_000, 0.9],
   [`${composed} such pods, CPU time`, 's', (all) => all.composed.cpuSeconds, 1],
   [`rolling replacement of ${rolled}`, 's', ({ roll }) => roll.readyMs / 1_000, 0.9],
-  ['cold start to the first container', 's', ({ cold }) => cold.runsMs / 1_000, 0.7],
-  ['idle CPU time per second, empty', 'ms', ({ empty }) => empty.cpuMsPerSecond, 0.35],
+  ['cold start to the first container', 's', ({ cold }) => cold.runsMs / 1_000, 0.9],
+  ['idle CPU time per second, empty', 'ms', ({ empty }) => empty.cpuMsPerSecond, 0.6],
   [`idle CPU time per second, ${many} pods`, 'ms', ({ full }) => full.cpuMsPerSecond, 0.35],
   ['memory, empty', 'MB', ({ empty }) => empty.memoryMB, 0.41],
   [`memory, ${many} pods`, 'MB', ({ full }) => full.memoryMB, 0.41],
+  ['memory with the container runtime, empty', 'MB', ({ empty }) => empty.withRuntimeMB],
+  [`memory with the container runtime, ${many} pods`, 'MB', ({ full }) => full.withRuntimeMB],
 ]
 
 export const containers: Benchmark = {
@@ -58,7 +61,8 @@ export const containers: Benchmark = {
       }
     })
     const notes = [
-      'CPU time for starts covers all processes; idle CPU time and memory (PSS) cover the orchestrator alone',
+      'CPU time for starts covers all processes; idle CPU time and memory (PSS) cover the orchestrator and its etcd',
+      'the container runtime is dockerd, containerd and the shims',
       ...(KUBE_APISERVER ? [] : ['Kubernetes was not measured: set KUBE_APISERVER, with the kubelet beside it']),
       ...(NOMAD ? [] : ['Nomad was not measured: set NOMAD to its executable']),
     ]

@@ -14,6 +14,8 @@ import { eventually, HOST, REPORT_PORT } from './system.ts'
 export interface Size {
   readonly singles: number
   readonly many: number
+  /** A second, larger number of pods that start at once. */
+  readonly more: number
   readonly composed: number
   readonly rolled: number
   readonly idleMs: number
@@ -23,7 +25,9 @@ export type Measurement = Awaited<ReturnType<typeof measure>>
 const SYSTEMS = { flotilla: startFlotillaSystem, kubernetes: startKubernetes, nomad: startNomad }
 export type SystemName = keyof typeof SYSTEMS
 
-const ORCHESTRATOR = /^(?:\S*\/)?(?:node \S*flotilla\.js|etcd|kube-\S+|kubelet|nomad|ip (?:-4 )?monitor|nft monitor)\b/
+const ORCHESTRATOR =
+  /^(?:\S*\/)?(?:node (?:-\S+ )*\S*flotilla\.js|etcd|kube-\S+|kubelet|nomad|ip (?:-4 )?monitor|nft monitor)\b/
+const RUNTIME = /^(?:\S*\/)?(?:dockerd|docker-proxy|containerd)\b/
 const SETTLE_MS = 5_000
 const MS_PER_TICK = 10
 
@@ -41,7 +45,9 @@ async function idle(periodMs: number) {
   const before = sum(pids.flatMap(ticksOf).map(Number))
   await delay(periodMs)
   const ticks = sum(pids.flatMap(ticksOf).map(Number)) - before
-  return { cpuMsPerSecond: (ticks * MS_PER_TICK * 1_000) / periodMs, memoryMB: sum(pids.map(kibOf)) / 1_024 }
+  const memoryMB = sum(pids.map(kibOf)) / 1_024
+  const runtimeMB = sum(processes(RUNTIME).map(kibOf)) / 1_024
+  return { cpuMsPerSecond: (ticks * MS_PER_TICK * 1_000) / periodMs, memoryMB, withRuntimeMB: memoryMB + runtimeMB }
 }
 
 /** Of everything on the isolated host but this process. */
@@ -102,12 +108,14 @@ async function measure(name: SystemName, program: string, size: Size) {
   const many = await timed('many', size.many, () => system.startMany('many', size.many, 'simple'))
   const full = await idle(size.idleMs)
   await remove('many')
+  const more = await timed('more', size.more, () => system.startMany('more', size.more, 'simple'))
+  await remove('more')
   const composed = await timed('composed', size.composed, () => system.startMany('composed', size.composed, 'composed'))
   await remove('composed')
   await timed('old', size.rolled, () => system.startMany('old', size.rolled, 'simple'))
   await delay(2_000)
   const roll = await timed('new', size.rolled, () => system.roll('old', 'new', size.rolled))
-  return { cold, empty, one, many, full, composed, roll }
+  return { cold, empty, one, many, more, full, composed, roll }
 }
 
 const [name, program = '', size = ''] = process.argv.slice(2)

@@ -9,10 +9,13 @@ import { CNI_PLUGINS, createClient, eventually, HOST, PAUSE_IMAGE, run, startDae
 export const CONTAINERD_SOCKET = '/run/containerd/containerd.sock'
 const words = (text: string) => text.trim().split(/\s+/)
 
-/** With its defaults, which include TLS, RBAC, an audit log and a DNS server. It also boots the machine's systemd. */
+/** The processes and the log level of an installed server. */
+const INSTALLED_FLAGS = '--store etcd --controllers separate --log-level info'
+
+/** Its defaults include TLS, RBAC, an audit log and a DNS server. It also boots the machine's systemd. */
 export async function startFlotillaSystem(program: string) {
   const kubeconfig = '/var/lib/flotilla/kubeconfig'
-  startDaemon('flotilla', 'node', program, ...words('up --machines 1 --data-dir /var/lib/flotilla'))
+  startDaemon('flotilla', 'node', program, ...words(`up --machines 1 --data-dir /var/lib/flotilla ${INSTALLED_FLAGS}`))
   await eventually('flotilla up', () => /^ready: /m.test(readFileSync('flotilla.log', 'utf8')))
   await run('node', program, '--kubeconfig', kubeconfig, 'image', 'load', '../busybox.tar')
   const { clusters, users } = parse(readFileSync(kubeconfig, 'utf8'))

@@ -1,7 +1,6 @@
 /** Starts a whole control plane: Flotilla's on either store, or that of Kubernetes. Each part is a process of its own. */
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { SNAPSHOT_COUNT } from '../../../api-server/managed-etcd/supervisor.ts'
 import { ServiceAccount } from '../../../crds/kubernetes/index.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { NODE_LEASE_SECONDS, type NodeOptions } from '../../support/fakes/simulated-nodes.ts'
@@ -13,7 +12,6 @@ import { bundle } from '../flotilla/bundle.ts'
 import { readCpuSeconds, residentMB } from '../flotilla/proc.ts'
 import { nodeFlags, startBenchFleet } from '../flotilla/running.ts'
 import type { Target } from '../load/connection.ts'
-import { startPeerEtcd } from '../peers/etcd.ts'
 import { startKubeApiserver } from '../peers/kube-apiserver.ts'
 
 export const PLANES = ['embedded', 'etcd', 'kubernetes'] as const
@@ -38,8 +36,9 @@ type AddPart = (name: string, pid: number, stop?: () => PromiseLike<unknown>, li
 const WARNING = /"level":(?:[456]0|"(?:warn|error|fatal)")|^[EF]\d{4} /
 const SHOWN_WARNINGS = 3
 
-/** As Flotilla and kubeadm start their etcd. */
-const ETCD_FLAGS = [`--snapshot-count=${SNAPSHOT_COUNT}`]
+const MANAGED_ETCD_FLAGS = ['--cluster-init', '--etcd-listen-client=127.0.0.1:0', '--etcd-listen-peer=127.0.0.1:0']
+
+const KUBEADM_ETCD_FLAGS = ['--snapshot-count=10000']
 
 const STOP = { timeoutMs: 60_000 }
 /** A saturated server is slow, which must not fail the run. */
@@ -99,20 +98,20 @@ async function startPart(add: AddPart, name: string, command: readonly string[])
 }
 
 async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Target> {
-  const etcd = store === 'etcd' ? await startPeerEtcd(ETCD_FLAGS) : undefined
-  if (etcd) add('etcd', etcd.pid, etcd[Symbol.asyncDispose])
-  const lease = `--lease-duration=${NODE_LEASE_SECONDS}s`
-  const endpoints = etcd ? [`--etcd-endpoints=http://127.0.0.1:${etcd.target.port}`] : []
-  const server = await startBenchFleet(['server', lease, `--store=${store}`, ...endpoints])
+  // The installed services log at this level.
+  const shared = ['--log-level=info', `--lease-duration=${NODE_LEASE_SECONDS}s`]
+  const etcdFlags = store === 'etcd' ? MANAGED_ETCD_FLAGS : []
+  const server = await startBenchFleet(['server', ...shared, `--store=${store}`, ...etcdFlags])
+  if (store === 'etcd') add('etcd', Number(readFileSync(join(server.dataDir, 'etcd.pid'), 'utf8')))
   add('API server', server.pid, server[Symbol.asyncDispose], server.lines)
   const files = [`--kubeconfig=${join(server.dataDir, 'controllers.kubeconfig')}`, `--data-dir=${server.dataDir}`]
-  await startPart(add, 'controllers', [process.execPath, ...nodeFlags(), bundle(), 'controllers', lease, ...files])
+  await startPart(add, 'controllers', [process.execPath, ...nodeFlags(), bundle(), 'controllers', ...shared, ...files])
   return server.api
 }
 
 /** The controllers and the scheduler use the administrator's certificate, which exempts them from all server-side limits. */
 async function startKubernetes(add: AddPart): Promise<Target> {
-  const server = await startKubeApiserver(ETCD_FLAGS)
+  const server = await startKubeApiserver(KUBEADM_ETCD_FLAGS)
   if (server === undefined) throw new Error('KUBE_APISERVER is not set')
   const [serverPid = 0, etcdPid = 0] = server.pids
   add('etcd', etcdPid)
