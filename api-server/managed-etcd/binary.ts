@@ -1,6 +1,6 @@
 /** Finds the etcd binary and decides whether its version may run. */
 import { accessSync, constants } from 'node:fs'
-import { delimiter, join } from 'node:path'
+import { delimiter, resolve } from 'node:path'
 import { run } from '../../lib/os/command.ts'
 
 /** ETCD_* variables would override the flags, and a proxy would intercept traffic between members. */
@@ -10,7 +10,7 @@ export function environment(): NodeJS.ProcessEnv {
 
 /** Resolves a path, or a name in $PATH. Throws if there is no such executable. */
 export function findEtcdBinary(binary = 'etcd'): string {
-  const found = binary.includes('/') ? [binary].find(isExecutable) : findInPath(binary)
+  const found = binary.includes('/') ? [resolve(binary)].find(isExecutable) : findInPath(binary)
   if (found !== undefined) return found
   throw new Error(
     `${binary} not found: install etcd 3.4 or newer (Debian: apt-get install etcd-server), or name one with --etcd-binary`,
@@ -74,7 +74,7 @@ export function checkVersionStep(cluster: string, version: string): string | und
 
 export function findInPath(name: string): string | undefined {
   const directories = [...(process.env.PATH ?? '').split(delimiter), '/usr/sbin', '/usr/bin', '/usr/local/bin']
-  return directories.map((directory) => join(directory, name)).find(isExecutable)
+  return directories.map((directory) => resolve(directory, name)).find(isExecutable)
 }
 
 function isExecutable(path: string): boolean {

@@ -40,6 +40,8 @@ export interface EtcdCertificates {
   readonly files: EtcdFiles
   /** The API server's client credentials; follows renewals. */
   readonly client: EtcdTls
+  /** Like `client`, but reaches the local member at `localUrl`. */
+  clientVia(localUrl: string): EtcdTls
   /** Renews certificates past two thirds of their lifetime. etcd rereads them on every handshake. */
   renew(): Promise<void>
 }
@@ -51,25 +53,27 @@ export async function ensureEtcdCertificates(pki: Pki, dataDir: string, member: 
   const pair = (name: string) => ({ certificate: join(directory, `${name}.crt`), key: join(directory, `${name}.key`) })
   let client = await issue(pki, hosts)
   const listeners = new Set<() => void>()
+  const clientVia = (localUrl: string): EtcdTls => ({
+    get ca() {
+      return Buffer.from(pki.caCertificate)
+    },
+    get certificate() {
+      return Buffer.from(client.certificate)
+    },
+    get key() {
+      return Buffer.from(client.key)
+    },
+    serverName: SERVER_NAME,
+    redirects: new Map([[member.clientUrl, localUrl]]),
+    onRenewal(listener) {
+      listeners.add(listener)
+      return () => listeners.delete(listener)
+    },
+  })
   return {
     files: { ca: join(directory, 'ca.crt'), server: pair('etcd-server'), peer: pair('etcd-peer') },
-    client: {
-      get ca() {
-        return Buffer.from(pki.caCertificate)
-      },
-      get certificate() {
-        return Buffer.from(client.certificate)
-      },
-      get key() {
-        return Buffer.from(client.key)
-      },
-      serverName: SERVER_NAME,
-      redirects: new Map([[member.clientUrl, localClientUrl(member)]]),
-      onRenewal(listener) {
-        listeners.add(listener)
-        return () => listeners.delete(listener)
-      },
-    },
+    client: clientVia(localClientUrl(member)),
+    clientVia,
     async renew() {
       client = await issue(pki, hosts)
       for (const listener of listeners) listener()

@@ -54,9 +54,9 @@ export async function startManagedEtcd(options: ManagedEtcdOptions, signal: Abor
 
 function manageMember(context: MemberContext, started: Started): ManagedEtcd {
   const { options, data } = context
-  const { child, member, pki, certificates } = started
+  const { child, member, pki, certificates, socket } = started
   const { dataDir, log, quotaBytes } = options
-  const { client: tls } = certificates
+  const tls = socket ? certificates.clientVia(socket.url) : certificates.client
   const followers = new Set<(urls: readonly string[]) => void>()
   const removalListeners = new Set<(hostname: string) => void>()
   const useEndpoints = (endpoints: readonly string[]): void => {

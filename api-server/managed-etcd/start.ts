@@ -21,6 +21,7 @@ import {
   writeMemberFile,
 } from './member.ts'
 import { waitForLeader } from './readiness.ts'
+import { type ClientSocket, prepareClientSocket } from './socket.ts'
 import { type Bootstrap, type EtcdChild, etcdArguments, killOrphanedEtcd, superviseEtcd } from './supervisor.ts'
 
 export interface ManagedEtcdOptions {
@@ -50,6 +51,7 @@ export interface Started {
   readonly member: MemberFile
   readonly pki: Pki
   readonly certificates: EtcdCertificates
+  readonly socket: ClientSocket | undefined
 }
 
 export interface MemberContext {
@@ -99,11 +101,11 @@ async function restartMember(context: MemberContext, stored: MemberFile, signal:
   const member = { ...stored, ...addresses, endpoints }
   const hasMoved = member.peerUrl !== stored.peerUrl
   if (hasMoved) options.log.warn({ from: stored.peerUrl, to: member.peerUrl }, 'moving the etcd member')
-  const { start, ...credentials } = await prepareLaunch(context, member)
+  const { start, ...access } = await prepareLaunch(context, member)
   const child = await start(initialBootstrap(member))
-  const tls = credentials.certificates.client
+  const tls = access.certificates.client
   await waitForLeader({ ...options, child, member, data, tls, database, hasMoved }, signal)
-  return { child, member, ...credentials }
+  return { child, member, ...access }
 }
 
 /** A failure leaves nothing that would block a corrected command, unless the cluster may depend on the member. */
@@ -134,13 +136,13 @@ async function createMember(
   const phase = mode.do === 'join' ? 'joining' : 'initializing'
   const member: MemberFile = { name: stored?.name ?? newMemberName(), phase, ...addresses, endpoints }
   await writeMemberFile(dataDir, member)
-  const { start, pki, certificates } = await prepareLaunch(context, member)
-  const tls = certificates.client
+  const { start, ...access } = await prepareLaunch(context, member)
+  const tls = access.certificates.client
   if (mode.do === 'join') {
     const others = endpoints.filter((url) => url !== member.clientUrl)
     const isResumed = stored?.phase === 'joining'
     const deps = { member, version, endpoints: others, tls, data, start, isResumed, discard, log }
-    if (others.length > 0) return { child: await joinCluster(deps, signal), member, pki, certificates }
+    if (others.length > 0) return { child: await joinCluster(deps, signal), member, ...access }
     if (!isResumed) await discard()
     throw new Error(
       `there is no server to join except at this one's own address, ${member.clientUrl}: correct --advertise-host`,
@@ -153,7 +155,7 @@ async function createMember(
     if (mode.do === 'init') await discard()
     throw error
   })
-  return { child, member, pki, certificates }
+  return { child, member, ...access }
 }
 
 /** Throws if the mode is missing, or would destroy or duplicate a member. */
@@ -196,11 +198,13 @@ async function prepareLaunch({ data, options, binary, version, pidFile }: Member
   const { dataDir, certificateDays, quotaBytes, log } = options
   const pki = await openPki(dataDir, { ...(certificateDays && { leafDays: certificateDays }) })
   const certificates = await ensureEtcdCertificates(pki, dataDir, member)
+  const socket = await prepareClientSocket(dataDir, log)
   const start = (bootstrap: Bootstrap) => {
     const command = { member, dataDirectory: data.path, files: certificates.files, bootstrap, quotaBytes, version }
-    return superviseEtcd({ binary, arguments: etcdArguments(command), pidFile, log })
+    const args = etcdArguments({ ...command, socketUrl: socket?.listenUrl })
+    return superviseEtcd({ binary, arguments: args, cwd: socket?.directory, pidFile, log })
   }
-  return { pki, certificates, start }
+  return { pki, certificates, socket, start }
 }
 
 export function initialBootstrap({ name, peerUrl }: MemberFile): Bootstrap {

@@ -23,6 +23,7 @@ import type { MemberFile } from './member.ts'
 interface ChildOptions {
   readonly binary: string
   readonly arguments: readonly string[]
+  readonly cwd?: string | undefined
   readonly pidFile: string
   readonly log: Logger
 }
@@ -155,12 +156,12 @@ function failureAfter(
 
 /** Resolves with a description of the exit. */
 async function runOnce(options: ChildOptions, state: State, signal: AbortSignal): Promise<string> {
-  const { binary, pidFile, log } = options
+  const { binary, cwd, pidFile, log } = options
   const setpriv = findInPath('setpriv')
   const argv = [...(setpriv ? [setpriv, '--pdeathsig', 'KILL', '--'] : []), binary, ...options.arguments]
   const [program = binary, ...args] = argv
   // A separate session shields etcd from Ctrl-C, so that the server can close its store before etcd stops.
-  const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'], detached: true, env: environment() })
+  const child = spawn(program, args, { cwd, stdio: ['ignore', 'ignore', 'pipe'], detached: true, env: environment() })
   const closed = once(child, 'close') as Promise<[number | null, NodeJS.Signals | null]>
   closed.catch(() => undefined)
   state.child = child
@@ -262,6 +263,8 @@ export interface EtcdCommand {
   readonly member: MemberFile
   readonly dataDirectory: string
   readonly files: EtcdFiles
+  /** An additional client listener. */
+  readonly socketUrl?: string | undefined
   readonly bootstrap: Bootstrap
   /** Starts a single-member cluster from the existing data. */
   readonly isForced?: boolean
@@ -290,12 +293,12 @@ export type Bootstrap =
  * the cluster CA passes the chain check, so specific names are required as well.
  */
 export function etcdArguments(command: EtcdCommand): string[] {
-  const { member, dataDirectory, files, bootstrap, isForced, quotaBytes } = command
+  const { member, dataDirectory, files, socketUrl, bootstrap, isForced, quotaBytes } = command
   const { name, clientListen, clientUrl, peerListen, peerUrl } = member
   const options: Record<string, string | undefined> = {
     name,
     'data-dir': dataDirectory,
-    'listen-client-urls': `https://${clientListen}`,
+    'listen-client-urls': [`https://${clientListen}`, socketUrl].filter(Boolean).join(','),
     'advertise-client-urls': clientUrl,
     'listen-peer-urls': `https://${peerListen}`,
     'initial-advertise-peer-urls': peerUrl,

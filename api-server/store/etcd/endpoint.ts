@@ -18,7 +18,7 @@ export interface EtcdTls {
   readonly key?: Uint8Array
   /** Name that every member's certificate carries; without it, each must carry the host of its URL. */
   readonly serverName?: string
-  /** Where to connect instead, by URL, for a member behind NAT. Requires `serverName`. */
+  /** Where to connect instead, by URL: a `unix://PATH`, or an address behind NAT, which requires `serverName`. */
   readonly redirects?: ReadonlyMap<string, string>
   /**
    * Subscribes to certificate renewals and returns a function that unsubscribes. The fields above always hold the
@@ -126,7 +126,10 @@ function channelOf(secure: boolean, { serverName }: EtcdTls) {
 }
 
 export function createEndpoint(url: string, tls: EtcdTls): Endpoint {
-  const { address, secure } = addressOf(tls.redirects?.get(url) ?? url)
+  const redirect = tls.redirects?.get(url)
+  const { address, secure } = redirect?.startsWith('unix://')
+    ? { address: redirect, secure: false }
+    : addressOf(redirect ?? url)
   const [trusted, channel] = [credentialsOf(secure, tls), channelOf(secure, tls)]
   const client = new Client(address, trusted, channel)
   return {
