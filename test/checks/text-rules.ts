@@ -55,6 +55,7 @@ const RULES: readonly TextRule[] = [
     forbidden: /"resolved":\s*"https?:/,
     why: 'the lock file names no registry (omit-lockfile-registry-resolved in .npmrc)',
   },
+  { applies: () => true, forbidden: /^(?:<{7}|>{7}) /, why: 'resolve the merge conflict' },
   { applies: isSetUp, forbidden: /https?:\/\/(?!127\.0\.0\.1|localhost)/, why: 'set-up names no host' },
 ]
 
