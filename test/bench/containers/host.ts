@@ -1,7 +1,7 @@
 /** Runs a measurement on an isolated host: namespaces without a route to anywhere, and cgroups of its own. */
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { chmodSync, copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { runProcess } from '../../support/process.ts'
 import { commandPath } from '../../support/requirements.ts'
@@ -10,6 +10,7 @@ import { until } from '../../support/until.ts'
 import type { Measurement, Size, SystemName } from './measure.ts'
 import { IDLE_SCRIPT, IMAGE, PAUSE_IMAGE } from './system.ts'
 
+const EMBED_NODE = join(import.meta.dirname, '../../../bin/scripts/embed-node.mjs')
 const TIMEOUT_MS = 900_000
 const text = (file: string, ...args: readonly string[]) => String(execFileSync(file, args)).trim()
 
@@ -25,18 +26,18 @@ export function prepareHosts(): string {
   const digest = createHash('sha256')
     .update(readFileSync(join(work, 'layer.tar')))
     .digest('hex')
+  const architecture = process.arch === 'x64' ? 'amd64' : process.arch
   for (const [file, tag] of Object.entries({ busybox: IMAGE, pause: PAUSE_IMAGE })) {
     const config = { Env: ['PATH=/bin'], Cmd: ['/bin/sh', '-c', IDLE_SCRIPT.replace('86400', '90000')] }
     const rootfs = { type: 'layers', diff_ids: [`sha256:${digest}`] }
-    const architecture = process.arch === 'x64' ? 'amd64' : process.arch
     writeFileSync(join(work, 'config.json'), JSON.stringify({ architecture, os: 'linux', config, rootfs }))
     const manifest = [{ Config: 'config.json', RepoTags: [tag], Layers: ['layer.tar'] }]
     writeFileSync(join(work, 'manifest.json'), JSON.stringify(manifest))
     execFileSync('tar', ['-cf', `${file}.tar`, 'layer.tar', 'config.json', 'manifest.json'], { cwd: work })
   }
   // Pages shared with the measuring processes would lower Flotilla's proportional set size.
-  mkdirSync(join(work, 'bin'))
-  copyFileSync(process.execPath, join(work, 'bin/node'))
+  mkdirSync(join(work, 'bin/licences'), { recursive: true })
+  execFileSync(process.execPath, [EMBED_NODE, process.execPath, architecture, join(work, 'bin')])
   return work
 }
 
