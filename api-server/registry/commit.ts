@@ -1,10 +1,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { MAX_OPERATIONS, type Store, type Transaction } from '../store/store.ts'
+import { MAX_OPERATIONS, type Transaction, type Writes } from '../store/store.ts'
 import { unavailable } from './errors.ts'
 import type { Feed } from './feed.ts'
 
 /** Returns the new revision, or null if a compare failed. In both cases, waits until the caches reflect the outcome. */
-export async function commitTransaction(store: Store, feed: Feed, transaction: Transaction): Promise<bigint | null> {
+export async function commitTransaction(store: Writes, feed: Feed, transaction: Transaction): Promise<bigint | null> {
   const { compare, operations } = transaction
   if (operations.length > MAX_OPERATIONS)
     throw unavailable(`a write of ${operations.length} operations is more than one transaction holds`)

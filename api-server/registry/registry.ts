@@ -12,7 +12,7 @@ import { CustomResourceDefinition } from '../../crds/index.ts'
 import type { ApiObject, Change, Kind } from '../../crds/kind/kind.ts'
 import { DEFAULT_SERVICE_RANGE, type ServiceRange } from '../../crds/subnet/service-range.ts'
 import { snapshotBytes } from '../store/snapshot/file.ts'
-import type { Compare, Operation, Store, Transaction } from '../store/store.ts'
+import type { Compare, Operation, Store, Transaction, Writes } from '../store/store.ts'
 import {
   type AdmissionPlugin,
   type AdmissionTarget,
@@ -55,6 +55,7 @@ import { isNoOp, prepareCreate, prepareUpdate, type Subresource, updateGeneratio
 import { resolveReferences } from './related-objects.ts'
 import { checkRevert } from './revert-check.ts'
 import { createThroughView, deleteThroughView, hasView, isView, updateThroughView } from './view-writes.ts'
+import { WriteBatcher } from './write-batcher.ts'
 import type { DeleteOptions, WriteObserver, WriteOptions, WriteResult } from './writes.ts'
 
 export type { ObjectLocation }
@@ -75,13 +76,15 @@ export class Registry {
   serviceRange: ServiceRange = DEFAULT_SERVICE_RANGE
   plugins: readonly AdmissionPlugin[] = []
   readonly #queue = new KeyedQueue()
+  readonly #writes: Writes
 
   constructor(store: Store, feed: Feed) {
     this.store = store
     this.feed = feed
     this.cacheSync = new CacheSync(store, feed)
     this.conversion = new Conversion(feed)
-    this.history = new HistoryRecorder(store, feed)
+    this.#writes = store.shared ? new WriteBatcher(store) : store
+    this.history = new HistoryRecorder(this.#writes, feed)
   }
 
   find({ kind, namespace, name }: ObjectLocation): Entry | undefined {
@@ -369,7 +372,7 @@ export class Registry {
 
   #txn(compare: readonly Compare[], operations: readonly Operation[], { replaced }: Recording): Promise<bigint | null> {
     const write = { compare, operations }
-    return replaced ? this.history.commit(write, replaced) : commitTransaction(this.store, this.feed, write)
+    return replaced ? this.history.commit(write, replaced) : commitTransaction(this.#writes, this.feed, write)
   }
 }
 

@@ -11,9 +11,9 @@ import {
   InvalidTransactionError,
   MAX_OPERATIONS,
   type Operation,
-  type Store,
   StoreFullError,
   type Transaction,
+  type Writes,
 } from '../../store/store.ts'
 import { commitTransaction } from '../commit.ts'
 import { isDeleting } from '../deletion.ts'
@@ -46,12 +46,12 @@ export class HistoryRecorder {
   limits = HISTORY_LIMITS
   /** Whether the user is a controller or an agent of the fleet. */
   isComponent = (_user: string): boolean => false
-  readonly #store: Store
+  readonly #store: Writes
   readonly #feed: Feed
   /** The content of the commits in progress, which the logs do not count yet. */
   #pendingBytes = 0
 
-  constructor(store: Store, feed: Feed) {
+  constructor(store: Writes, feed: Feed) {
     this.#store = store
     this.#feed = feed
   }

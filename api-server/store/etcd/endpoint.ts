@@ -46,9 +46,9 @@ export interface Endpoint {
   ): Promise<T>
   /**
    * Each watch has its own connection, so that unread or large responses do not block other calls. `close` closes the
-   * stream and the connection.
+   * stream and the connection. etcd sends at most `windowBytes` ahead of the reader.
    */
-  watch(): { readonly stream: ClientDuplexStream<object, WatchResponse>; close(): void }
+  watch(windowBytes: number): { readonly stream: ClientDuplexStream<object, WatchResponse>; close(): void }
   close(): void
 }
 
@@ -69,6 +69,7 @@ const CHANNEL = {
   'grpc.initial_reconnect_backoff_ms': 50,
   'grpc.max_reconnect_backoff_ms': 500,
   'grpc.use_local_subchannel_pool': 1,
+  'grpc.enable_channelz': 0,
   // Proxy environment variables are meant for external traffic.
   'grpc.enable_http_proxy': 0,
 }
@@ -138,9 +139,9 @@ export function createEndpoint(url: string, tls: EtcdTls): Endpoint {
       return client.getChannel().getConnectivityState(false) === connectivityState.READY
     },
     call: (method, request, limits) => unary(client, method, request, limits),
-    watch() {
+    watch(windowBytes) {
       const { path, requestSerialize, responseDeserialize } = methodOf('Watch.Watch')
-      const own = new Client(address, trusted, channel)
+      const own = new Client(address, trusted, { ...channel, 'grpc-node.flow_control_window': windowBytes })
       const answerOf = responseDeserialize as (bytes: Buffer) => WatchResponse
       const stream = own.makeBidiStreamRequest(path, requestSerialize, answerOf, requireLeader())
       return {

@@ -8,7 +8,6 @@ export interface EtcdKeyValue {
   readonly key: Buffer
   readonly create_revision: string
   readonly mod_revision: string
-  readonly version: string
   readonly value: Buffer
 }
 

@@ -23,12 +23,11 @@ const choice = (name: string, fields: Fields) => ({ fields, oneofs: { [name]: { 
 const HEADER = { header: of('ResponseHeader', 1) }
 
 const VALUES = {
-  ResponseHeader: message({ cluster_id: uint64(1), member_id: uint64(2), revision: int64(3), raft_term: uint64(4) }),
+  ResponseHeader: message({ cluster_id: uint64(1), revision: int64(3), raft_term: uint64(4) }),
   KeyValue: message({
     key: bytes(1),
     create_revision: int64(2),
     mod_revision: int64(3),
-    version: int64(4),
     value: bytes(5),
   }),
   Event: message({ type: number(1), kv: of('KeyValue', 2), prev_kv: of('KeyValue', 3) }),
@@ -45,19 +44,13 @@ const KEYS = {
   }),
   RangeResponse: message({ ...HEADER, kvs: many('KeyValue', 2), more: flag(3), count: int64(4) }),
   PutRequest: message({ key: bytes(1), value: bytes(2) }),
-  PutResponse: message(HEADER),
   DeleteRangeRequest: message({ key: bytes(1), range_end: bytes(2) }),
-  DeleteRangeResponse: message({ ...HEADER, deleted: int64(2) }),
   RequestOp: choice('request', {
     request_range: of('RangeRequest', 1),
     request_put: of('PutRequest', 2),
     request_delete_range: of('DeleteRangeRequest', 3),
   }),
-  ResponseOp: choice('response', {
-    response_range: of('RangeResponse', 1),
-    response_put: of('PutResponse', 2),
-    response_delete_range: of('DeleteRangeResponse', 3),
-  }),
+  ResponseOp: choice('response', { response_range: of('RangeResponse', 1) }),
   Compare: {
     fields: {
       result: number(1),

@@ -134,7 +134,9 @@ export class Transactions {
     signal: AbortSignal | undefined,
   ): Promise<TransactionResult> {
     const isIdempotent = isSafeToRetry(transaction)
+    let isRepeated = false
     const beforeRetry = async (timeoutMs: number): Promise<void> => {
+      isRepeated = true
       if (hasLastingGuard(transaction)) return
       const caughtUp = this.#allDelivered('etcd', signal).then(() => 'not committed')
       // If the ID has arrived, the caller already has its result and ignores this error.
@@ -143,9 +145,13 @@ export class Transactions {
     }
     try {
       const result = await this.#send(transaction, request, { isIdempotent, signal, beforeRetry })
+      if (result.ok) return result
       // If an earlier attempt was committed, its ID arrives before the watch reaches the failed compare's revision.
-      if (result.ok || (await this.#delivered(result.revision, signal)) || !isIdempotent) return result
-      throw new UnknownOutcomeError('timed out waiting for the etcd watch')
+      const isDelivered = await this.#delivered(result.revision, signal)
+      if (isIdempotent && !isDelivered) throw new UnknownOutcomeError('timed out waiting for the etcd watch')
+      if (isRepeated && mayCommitLater(transaction, result.current))
+        throw new UnknownOutcomeError('etcd did not respond to the first attempt')
+      return result
     } catch (error) {
       if (error instanceof NoSpaceError) await this.#allDelivered('etcd is out of space and', signal)
       else if (!(error instanceof UnknownOutcomeError)) throw error
@@ -242,6 +248,19 @@ export function isSafeToRetry({ compare, operations }: Transaction): boolean {
 /** Whether it changes a key whose revision it compares. Unlike a key's absence, that can never hold again. */
 function hasLastingGuard({ compare, operations }: Transaction): boolean {
   return compare.some(({ key, modified }) => modified !== 0n && operations.some((each) => each.key === key))
+}
+
+/**
+ * Whether a delayed attempt could still change other keys, after a retry has failed only because a key exists. That key
+ * may be deleted, whereas an outdated revision never matches again.
+ */
+export function mayCommitLater(
+  { compare, operations }: Transaction,
+  current: readonly (KeyValue | undefined)[],
+): boolean {
+  return (
+    operations.length > 1 && compare.every(({ modified }, i) => modified === 0n || modified === current[i]?.modified)
+  )
 }
 
 /** Whether the transaction writes if its compares hold: it has a put, or deletes a key that is known to exist. */

@@ -7,7 +7,7 @@ import { classifyError, toStoreError } from '../../../../../api-server/store/etc
 import { createLayout, decodeHead, encodeHead, revisionMapping } from '../../../../../api-server/store/etcd/layout.ts'
 import { methodOf } from '../../../../../api-server/store/etcd/protocol.ts'
 import { checkRevisionNotRegressed, coalesceReads } from '../../../../../api-server/store/etcd/reads.ts'
-import { alwaysWrites, isSafeToRetry } from '../../../../../api-server/store/etcd/txn.ts'
+import { alwaysWrites, isSafeToRetry, mayCommitLater } from '../../../../../api-server/store/etcd/txn.ts'
 import { InvalidTransactionError, type Transaction, UnavailableError } from '../../../../../api-server/store/store.ts'
 import { failure, put, remove } from '../../../../suites/store-backend.ts'
 
@@ -36,6 +36,15 @@ test('a transaction is retried only if committing it invalidates its own compare
 test('only a transaction that always writes updates the head key', () => {
   for (const [what, [transaction, , writes]] of Object.entries(TRANSACTIONS))
     assert.is(alwaysWrites(transaction), writes, what)
+})
+
+test('a failed retry of several writes is final only if a compared revision is outdated', () => {
+  const at = (modified: bigint) => ({ key: '/a', value: new Uint8Array(), created: 1n, modified })
+  const updateAndCreate = { compare: [present, { key: '/b', modified: 0n }], operations: [put('/a'), put('/b')] }
+  assert.ok(mayCommitLater(updateAndCreate, [at(7n), at(8n)]))
+  assert.not.ok(mayCommitLater(updateAndCreate, [at(9n), at(8n)]))
+  assert.not.ok(mayCommitLater(updateAndCreate, [undefined, undefined]))
+  assert.not.ok(mayCommitLater({ compare: [absent], operations: [put('/a')] }, [at(8n)]))
 })
 
 function etcdError(code: status, details: string): ServiceError {
