@@ -1,5 +1,5 @@
 /** Opens a backend by the name that `--store` takes, and times its transactions. */
-import { type EmbeddedOptions, openEmbeddedStore } from './embedded/embedded.ts'
+import type { EmbeddedOptions } from './embedded/embedded.ts'
 import type { EtcdOptions } from './etcd/etcd.ts'
 import { openMemoryStore } from './memory.ts'
 import type { Store } from './store.ts'
@@ -15,10 +15,16 @@ export interface OpenOptions extends EmbeddedOptions {
 }
 
 const OPENERS: Readonly<Record<string, (options: OpenOptions) => Promise<Store>>> = {
-  embedded: openEmbeddedStore,
+  embedded: openEmbedded,
   etcd: openEtcd,
   memory: async ({ watchBounds, historyMaxChanges }) =>
     openMemoryStore({ ...(watchBounds && { watchBounds }), ...(historyMaxChanges && { historyMaxChanges }) }),
+}
+
+/** lmdb is imported lazily, because its addon and buffers take memory. */
+async function openEmbedded(options: OpenOptions): Promise<Store> {
+  const { openEmbeddedStore } = await import('./embedded/embedded.ts')
+  return openEmbeddedStore(options)
 }
 
 /** gRPC is imported lazily, because it slows down startup. */

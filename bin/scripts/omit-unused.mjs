@@ -6,6 +6,8 @@ const DBUS_EXPORTS = [
   `export { Variant } from './lib/variant.js'`,
 ].join('\n')
 
+const omitted = (feature) => `() => { throw new Error('${feature} are not bundled; see omit-unused.mjs') }`
+
 /**
  * Replacements for modules that would load unused code into every daemon. Importing a name that a replaced index omits
  * fails the build.
@@ -18,6 +20,9 @@ const REPLACED = [
   [/client-node\/dist\/gen\/index\.js$/, `export * from './configuration.js'; export * from './servers.js'`],
   // Only the wire layer is used, not the proxies and their XML parser.
   [/dbus-next\/index\.js$/, DBUS_EXPORTS],
+  // No route has a Fastify schema, and nothing calls `inject`.
+  [/@fastify\/(?:ajv|fast-json-stringify)-compiler\/index\.js$/, `module.exports = () => ${omitted('route schemas')}`],
+  [/light-my-request\/index\.js$/, `module.exports = ${omitted('injected requests')}`],
 ]
 
 /** The web APIs, mocks, caches and interceptors that undici's index loads. Only `fetch` is used, and rarely. */
@@ -37,10 +42,23 @@ function omitUndiciExtras({ onResolve, onLoad }) {
   onLoad({ namespace, filter: /^extras$/ }, ({ pluginData }) => ({ contents: UNDICI_STUB, ...pluginData }))
 }
 
+/**
+ * Importing a built-in module evaluates all its getters, and since Node.js 22 those of `http` load a second undici.
+ * `require` leaves them alone.
+ */
+function omitBuiltinUndici({ onResolve, onLoad }) {
+  const namespace = 'required'
+  onResolve({ filter: /^(?:node:)?http$/ }, ({ kind }) =>
+    kind === 'import-statement' ? { namespace, path: 'http' } : undefined,
+  )
+  onLoad({ namespace, filter: /^http$/ }, () => ({ contents: `module.exports = require('node:http')` }))
+}
+
 export const omitUnused = {
   name: 'omit unused',
   setup: (build) => {
     for (const [filter, contents] of REPLACED) build.onLoad({ filter }, () => ({ contents }))
     omitUndiciExtras(build)
+    omitBuiltinUndici(build)
   },
 }

@@ -155,7 +155,8 @@ const GO_UNITS: Readonly<Record<string, bigint>> = {
   m: 60_000_000_000n,
   h: 3_600_000_000_000n,
 }
-const GO_PART = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h)/y
+/** The Greek letter is escaped, or V8 would store the source of its whole chunk with two bytes per character. */
+const GO_PART = /(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|\u03bcs|ms|s|m|h)/y
 
 /** Scala's units: short forms match whole words, and long forms match by prefix. */
 const SCALA_UNITS: readonly (readonly [unit: RegExp, nanos: bigint])[] = [
