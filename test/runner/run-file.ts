@@ -43,7 +43,7 @@ export const BATCH_MAIN = join(import.meta.dirname, 'batch-main.ts')
 /** The start of the last line of uvu's summary. */
 const SUMMARY_END = '\n  Duration: '
 
-/** Most tests exit before optimized code repays its compilation; bin/daemons/heap.ts explains the flags. */
+/** Most tests exit before optimized code repays its compilation; bin/daemons/tuning.ts explains the flags. */
 const V8_FLAGS = [
   '--no-wasm-dynamic-tiering',
   '--no-wasm-tier-up',

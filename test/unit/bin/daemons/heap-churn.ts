@@ -1,13 +1,13 @@
 /** Keeps replacing long-lived objects, and prints the peak size of the old generation as a multiple of its live size. */
 import { getHeapSpaceStatistics } from 'node:v8'
-import { limitHeapGarbage } from '../../../../bin/daemons/heap.ts'
+import { limitHeapGrowth } from '../../../../bin/daemons/heap.ts'
 
 const OBJECTS = 20_000
 const oldBytes = () =>
   getHeapSpaceStatistics().find(({ space_name }) => space_name === 'old_space')?.space_used_size ?? 0
 const create = () => new Array(200).fill(0)
 
-limitHeapGarbage()
+limitHeapGrowth(2)
 const live = Array.from({ length: OBJECTS }, create)
 gc?.()
 const liveBytes = oldBytes()

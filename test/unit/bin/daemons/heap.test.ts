@@ -1,10 +1,13 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { heapGrowthPercent } from '../../../../bin/daemons/heap.ts'
+import { planHeapGrowth } from '../../../../bin/daemons/heap.ts'
 import { buildTestProgram } from '../../../support/built-program.ts'
 import { runProcess } from '../../../support/process.ts'
 import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
+
+const MIB = 1024 ** 2
+const BUSY = { isBusy: true, usedBytes: 40 * MIB, semiSpaceBytes: MIB }
 
 const test = suite('the heap of a daemon')
 
@@ -17,9 +20,15 @@ test('garbage is collected long before it reaches four times the live size', asy
 })
 
 test('the heap growth factor is raised only for a busy process with a small heap', () => {
-  const busy = (mebibytes: number) => heapGrowthPercent(0.9, mebibytes * 2 ** 20)
+  const busy = (mebibytes: number) => planHeapGrowth({ ...BUSY, usedBytes: mebibytes * MIB }, 8).oldPercent
   assert.equal([40, 100, 400].map(busy), [60, 48, 30])
-  assert.is(heapGrowthPercent(0.1, 40 * 2 ** 20), 30)
+  assert.is(planHeapGrowth({ ...BUSY, isBusy: false }, 8).oldPercent, 30)
+})
+
+test('the young generation grows only in a busy process, and up to its limit', () => {
+  const busy = (mebibytes: number) => planHeapGrowth({ ...BUSY, semiSpaceBytes: mebibytes * MIB }, 8).youngFactor
+  assert.equal([1, 4, 7.9, 16].map(busy), [2, 2, 1, 1])
+  assert.is(planHeapGrowth({ ...BUSY, isBusy: false }, 8).youngFactor, 1)
 })
 
 test.run()

@@ -1,0 +1,50 @@
+/** The V8 settings of each kind of process. */
+import { limitHeapGrowth } from './heap.ts'
+import { setDefaultFlag } from './v8-flags.ts'
+
+/** The daemons that run on every machine take their memory from its workloads, so they keep the initial size. */
+const MAX_SEMI_SPACE_MIB = { up: 8, server: 8, controllers: 4, agent: 1, dns: 1 }
+
+type Daemon = keyof typeof MAX_SEMI_SPACE_MIB
+
+/** The larger built-in modules that every API client and server loads. */
+const COMMON_BUILTINS = ['assert', 'dns', 'http2', 'https', 'zlib']
+
+export function isDaemon(command: string): command is Daemon {
+  return Object.hasOwn(MAX_SEMI_SPACE_MIB, command)
+}
+
+export function tuneV8(command: string): void {
+  if (command !== 'dns') preloadBuiltins()
+  skipWasmOptimization()
+  if (!isDaemon(command)) return
+  limitHeapGrowth(MAX_SEMI_SPACE_MIB[command])
+  // Helper threads cost more to wake than they save on a small young generation.
+  setDefaultFlag('parallel-scavenge', false)
+  delayOptimization()
+}
+
+/**
+ * Call this before changing a flag. Node.js ships its built-in modules precompiled, but V8 rejects that code once any
+ * flag differs, and compiling them takes three times as long.
+ */
+function preloadBuiltins(): void {
+  for (const name of COMMON_BUILTINS) process.getBuiltinModule(name)
+}
+
+/**
+ * Keeps the client's HTTP parser, which is WebAssembly, on the baseline compiler. Optimizing it takes a third of a short
+ * command's CPU time, and the C library keeps much of the memory.
+ */
+function skipWasmOptimization(): void {
+  setDefaultFlag('wasm-dynamic-tiering', false)
+  setDefaultFlag('wasm-tier-up', false)
+}
+
+/**
+ * Optimizes only code that stays hot. V8 11, that of Node.js 20, has no middle tier, and spends more time optimizing for a
+ * burst of a few hundred requests than that saves.
+ */
+function delayOptimization(): void {
+  if (process.versions.v8.startsWith('11.')) setDefaultFlag('interrupt-budget', 1_000_000)
+}
