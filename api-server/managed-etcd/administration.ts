@@ -280,7 +280,7 @@ export function createMemberMonitor(deps: MemberMonitorDeps): MemberMonitor {
   }
   async function round(cluster: EtcdCluster, signal: AbortSignal): Promise<void> {
     const members = await cluster.members(signal)
-    const alarms = await cluster.alarms(signal)
+    const alarms = (await cluster.hasErrors(signal)) ? await cluster.alarms(signal) : []
     track(members)
     problem = problemOf(members, alarms)
     absences = members.some(({ name }) => name === deps.name) ? 0 : absences + 1

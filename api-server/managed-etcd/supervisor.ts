@@ -15,10 +15,10 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { createBackoff } from '../../lib/async/backoff.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
-import { DEFAULT_QUOTA_BYTES } from '../store/etcd/etcd.ts'
-import { environment, findInPath, minorOf } from './binary.ts'
+import { environment, findInPath } from './binary.ts'
 import { CLIENT_NAME, type EtcdFiles, PEER_USER } from './certificates.ts'
 import type { MemberFile } from './member.ts'
+import { batchOptions, RAFT_TIMING } from './tuning.ts'
 
 interface ChildOptions {
   readonly binary: string
@@ -321,26 +321,13 @@ export function etcdArguments(command: EtcdCommand): string[] {
     'max-request-bytes': String(MAX_REQUEST_BYTES),
     'snapshot-count': String(SNAPSHOT_COUNT),
     'quota-backend-bytes': quotaBytes === undefined ? undefined : String(quotaBytes),
-    ...compactionOptions(command),
+    ...RAFT_TIMING,
+    ...batchOptions(command.version, quotaBytes),
     logger: 'zap',
     'log-outputs': 'stderr',
     'log-level': 'info',
   }
   return Object.entries(options).flatMap(([option, value]) => (value === undefined ? [] : [`--${option}=${value}`]))
-}
-
-const COMPACTION_BATCH = { minKeys: 10, maxKeys: 1_000, quotaBytesPerKey: 8 * 1024 ** 2 }
-
-/**
- * A compaction copies every page from which it deletes a revision, and can reuse the old pages only in a later batch.
- * With large objects, etcd's default of 1,000 keys per batch doubles the file, and so exceeds the quota from half of it.
- */
-function compactionOptions({ version, quotaBytes = DEFAULT_QUOTA_BYTES }: EtcdCommand): Record<string, string> {
-  if (version === undefined) return {}
-  const { minKeys, maxKeys, quotaBytesPerKey } = COMPACTION_BATCH
-  const keys = Math.max(minKeys, Math.min(maxKeys, Math.floor(quotaBytes / quotaBytesPerKey)))
-  const flag = minorOf(version) < 6 ? 'experimental-compaction-batch-limit' : 'compaction-batch-limit'
-  return { [flag]: String(keys) }
 }
 
 /**

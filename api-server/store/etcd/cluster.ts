@@ -38,6 +38,9 @@ export interface EtcdCluster {
   /** Transfers the leadership from the leader at `url` to the member `id`. */
   moveLeader(url: string, id: string): Promise<void>
   updatePeerUrl(id: string, peerUrl: string, signal?: AbortSignal): Promise<void>
+  /** Whether a member knows of an alarm or another error. Rejects if none has a leader. */
+  hasErrors(signal?: AbortSignal): Promise<boolean>
+  /** etcd appends this query to the raft log, so it costs every member a disk write. */
   alarms(signal?: AbortSignal): Promise<readonly Alarm[]>
   disarm(alarm: Alarm, signal?: AbortSignal): Promise<void>
   /** Queries only the member at `url`. */
@@ -75,6 +78,10 @@ export function createClusterClient(urls: readonly string[], tls: EtcdTls): Etcd
       await callMember(url, tls, (endpoint) => endpoint.call('Maintenance.MoveLeader', { targetID: id }, limits))
     },
     updatePeerUrl: (id, url, signal) => change('Cluster.MemberUpdate', { ID: id, peerURLs: [url] }, signal),
+    hasErrors: async (signal) => {
+      const { errors } = await endpoints.call<StatusResponse>('Maintenance.Status', {}, { isIdempotent: true, signal })
+      return errors.length > 0
+    },
     alarms: (signal) => listAlarms(endpoints, signal),
     disarm: async ({ memberId, what }, signal) => {
       const request = { action: DEACTIVATE, memberID: memberId, alarm: ALARMS[what] }

@@ -34,12 +34,15 @@ const ROUND_MS = 10_000
 const SAMPLE_MS = 10_000
 /** History that is kept for reconnecting clients even when etcd is low on space. */
 const SHORT_OF_SPACE_AGE_MS = 10_000
+/** A compaction rewrites pages on every member, so one that would drop little of the history is postponed. */
+const SMALL_COMPACTION = { historyShare: 0.1, intervalMs: 300_000 }
 
 export class Compaction {
   readonly #deps: CompactionDeps
   /** Stops automatic compaction. */
   readonly stop: () => void
   #compacted: Revision
+  #compactedAtMs = Number.NEGATIVE_INFINITY
   #samples: Sample[] = []
 
   constructor(deps: CompactionDeps) {
@@ -84,7 +87,11 @@ export class Compaction {
     const target = urgent > policyTarget ? urgent : policyTarget
     const before = this.#compacted
     if (target <= before) return
+    const isSmall = target - before < policy.historyMaxChanges * SMALL_COMPACTION.historyShare
+    const isRecent = Math.abs(now() - this.#compactedAtMs) < SMALL_COMPACTION.intervalMs
+    if (urgent === 0n && isSmall && isRecent) return
     await this.compact(target)
+    this.#compactedAtMs = now()
     this.#samples = this.#samples.filter((sample) => sample.revision >= target)
     log?.info({ before, target }, 'history compacted')
   }
