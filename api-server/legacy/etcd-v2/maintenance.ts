@@ -54,9 +54,14 @@ export function startMaintenance(
 ): Maintenance {
   const expiring = setInterval(() => expireDue(replica, writer), SWEEP_EVERY_MS)
   let runningCleanup: Promise<void> | undefined
+  let trimmedAt: string | undefined
   const cleanUp = async () => {
     if (isBehind(replica, bounds)) await checkpoint(store, replica)
+    // Trimming reads the store, and finds nothing new until one of these has advanced.
+    const position = `${replica.head.index}/${replica.checkpoint.index}`
+    if (position === trimmedAt) return
     await trimLog(store, replica, bounds)
+    trimmedAt = position
   }
   const cleanupTimer = setInterval(() => {
     runningCleanup ??= cleanUp()
