@@ -107,12 +107,15 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     ingressClasses: informer(IngressClass),
   }
   const events = createRecorder({ client, component: 'flotilla-controllers', host: identity, log })
+  const fieldSelector = `metadata.name=${CONTROLLERS_LEASE}`
+  const leaderLease = createInformer({ client, kind: Lease, namespace: EVENT_NAMESPACE, fieldSelector, log })
   const election: Election = createElection({
     client,
     identity,
     log,
     name: CONTROLLERS_LEASE,
     namespace: EVENT_NAMESPACE,
+    cached: () => leaderLease.list()[0],
     timing: leaderTiming(options.leaseDurationMs),
     lead: () => createLeaderControllers(shared, workloads, lifecycle),
   })
@@ -120,7 +123,7 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
   const lifecycle = createMachineLifecycle({ ...shared, pods: workloads.pods })
   const all = group('controllers of this process', [
     ...[...following, machines, units, leases, ...Object.values(workloads)],
-    ...[events, election],
+    ...[events, leaderLease, election],
   ])
   return { ...all, isLeader: election.isLeader }
 }

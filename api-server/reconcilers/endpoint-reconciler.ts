@@ -12,6 +12,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
 import { Lease, Service } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { UNTRACKED } from '../../crds/kubernetes/lease.ts'
 import type { FleetServer } from '../../lib/server-api/client-config.ts'
 import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../lib/server-api/server-status.ts'
 import { type Address, addressText, parseAddress } from '../address.ts'
@@ -160,6 +161,7 @@ async function renew(
   } else {
     const marked = ({ metadata }: ApiObject) => ({
       ...metadata,
+      ...UNTRACKED,
       annotations: { ...metadata.annotations, ...annotations },
     })
     const change = (current: ApiObject) => ({ ...current, metadata: marked(current), spec }) as ApiObject

@@ -3,7 +3,7 @@
  * when a CRD changes, and every 30 seconds.
  */
 import type { Logger } from 'pino'
-import { MACHINE_LEASES } from '../../crds/group.ts'
+import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { MetadataClient, Resource } from '../../lib/client/client.ts'
 import { createReflector, type Informer, type ReflectorParts } from '../../lib/client/informer.ts'
@@ -42,8 +42,11 @@ const SILENCE_MS = 75_000
 const NEEDED_VERBS = ['list', 'watch', 'delete']
 /** Events expire after an hour anyway. */
 const IGNORED = new Set(['/events', 'events.k8s.io/events'])
-/** Machine leases are renewed every two seconds and have no owner. */
-const HEARTBEATS = { key: 'coordination.k8s.io/leases', fieldSelector: `metadata.namespace!=${MACHINE_LEASES}` }
+/** The leases of the machines and of the leader are renewed every second or two, and have no owner. */
+const HEARTBEATS = {
+  key: 'coordination.k8s.io/leases',
+  fieldSelector: `metadata.namespace!=${MACHINE_LEASES},metadata.name!=${CONTROLLERS_LEASE}`,
+}
 const DEFINITIONS = 'apiextensions.k8s.io/customresourcedefinitions'
 
 export function createKinds(options: KindsOptions): Kinds {

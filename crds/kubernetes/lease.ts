@@ -50,3 +50,9 @@ export const Lease = defineBuiltIn({
   columns: [{ name: 'Holder', type: 'string', jsonPath: '.spec.holderIdentity', description: 'Current holder.' }, AGE],
 })
 export type Lease = ObjectOf<typeof Lease>
+
+/**
+ * Metadata with which a renewal turns off field tracking. A heartbeat's managedFields are 40% of its size, and every
+ * server would store and replicate them every few seconds.
+ */
+export const UNTRACKED = { managedFields: [{}] }

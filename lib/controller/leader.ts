@@ -9,8 +9,10 @@
  */
 import type { Logger } from 'pino'
 import { Lease } from '../../crds/kubernetes/index.ts'
+import { UNTRACKED } from '../../crds/kubernetes/lease.ts'
 import { ignoreApiError, isApiError } from '../client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../client/client.ts'
+import { versionOf } from '../client/informer.ts'
 import { type Clock, sleep, systemClock } from '../time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS, scaledTimeout } from '../time/timeouts.ts'
 import { createLeaderGate, type LeaderGate } from './leader-gate.ts'
@@ -47,6 +49,8 @@ export interface LeaderOptions {
   readonly namespace: string
   /** Unique among the candidates. A process that restarts with the same identity reacquires its lease immediately. */
   readonly identity: string
+  /** The lease from an informer. While it shows timely renewals, a candidate sends no requests. */
+  readonly cached?: () => Lease | undefined
   /** Creates the controllers; called once for each term. */
   readonly lead: () => Runnable
   readonly log: Logger
@@ -142,7 +146,7 @@ async function renewUntilLost({ lease, gate, timing, clock, signal, log }: Term)
   }
 }
 
-type LeaseSettings = Pick<LeaderOptions, 'client' | 'name' | 'namespace' | 'identity' | 'log'> & {
+type LeaseSettings = Pick<LeaderOptions, 'client' | 'cached' | 'name' | 'namespace' | 'identity' | 'log'> & {
   readonly timing: LeaderTiming
   readonly clock: Clock
 }
@@ -164,7 +168,7 @@ interface LeaseState {
   held: Lease | undefined
   sentAtMs: number
   /** The version that a candidate read last, and the sum of its pauses between consecutive reads of that version. */
-  observed: { readonly version: string | undefined; readonly unchangedForMs: number } | undefined
+  observed: { readonly version: bigint; readonly unchangedForMs: number } | undefined
 }
 
 function createLeaderLease(settings: LeaseSettings): LeaderLease {
@@ -181,7 +185,7 @@ async function acquire(state: LeaseState, signal: AbortSignal): Promise<boolean>
   const { name, log, timing } = state.settings
   try {
     // After a timeout, this read also has to open a connection.
-    const current = await read(state, signal, timing.leaseDurationMs)
+    const current = findTimelyLease(state) ?? (await read(state, signal, timing.leaseDurationMs))
     if (current && !isFree(state, current)) return false
     await write(state, current, signal, timing.callTimeoutMs)
     return true
@@ -190,6 +194,16 @@ async function acquire(state: LeaseState, signal: AbortSignal): Promise<boolean>
     if (!signal.aborted) log.debug({ lease: name, err: error }, 'could not take the leader lease')
     return false
   }
+}
+
+/** The cached lease, unless its next renewal is due: only a read can distinguish a lost leader from a stalled watch. */
+function findTimelyLease({ settings, observed }: LeaseState): Lease | undefined {
+  const { cached, timing } = settings
+  const lease = cached?.()
+  if (lease === undefined || observed === undefined || versionOf(lease) < observed.version) return undefined
+  const isRenewed = versionOf(lease) > observed.version
+  const isDue = observed.unchangedForMs + timing.retryEveryMs >= timing.renewEveryMs
+  return isRenewed || !isDue ? lease : undefined
 }
 
 async function renew(state: LeaseState, signal: AbortSignal, timeoutMs: number) {
@@ -239,7 +253,11 @@ async function write(
   const startedMs = clock.monotonicMs()
   const spec = claim(current, state.settings)
   state.held = current
-    ? await client.update(Lease, { ...current, spec }, { timeoutMs, signal })
+    ? await client.update(
+        Lease,
+        { ...current, metadata: { ...current.metadata, ...UNTRACKED }, spec },
+        { timeoutMs, signal },
+      )
     : await client.create(Lease, { metadata: { name, namespace }, spec }, { timeoutMs, signal })
   state.sentAtMs = startedMs
 }
@@ -251,7 +269,7 @@ async function write(
 function isFree(state: LeaseState, { spec, metadata }: Lease): boolean {
   const { timing, identity } = state.settings
   const { observed } = state
-  const version = metadata.resourceVersion
+  const version = versionOf({ metadata })
   const unchangedForMs =
     observed !== undefined && observed.version === version ? observed.unchangedForMs + timing.retryEveryMs : 0
   state.observed = { version, unchangedForMs }

@@ -5,6 +5,7 @@
 import type { Logger } from 'pino'
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { Lease } from '../../crds/kubernetes/index.ts'
+import { UNTRACKED } from '../../crds/kubernetes/lease.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
@@ -101,7 +102,7 @@ async function renew(options: HeartbeatOptions, signal: AbortSignal): Promise<vo
   }
   const call = requestOptions(options, signal)
   try {
-    await client.patch(Lease, machineName, { type: 'merge', body: { spec }, ...call })
+    await client.patch(Lease, machineName, { type: 'merge', body: { metadata: UNTRACKED, spec }, ...call })
   } catch (error) {
     if (!isApiError(error, 404)) throw error
     await client.create(Lease, { metadata: { name: machineName }, spec: { ...spec, acquireTime: now } }, call)

@@ -27,8 +27,14 @@ function createWorld(machineLeaseMs?: number) {
   }
   const simulateLatency = async (ms: number) => ms > 0 && sleep(clock, ms, stop.signal)
   const contend = (identity: string) => {
-    const state = { link: 'up' as Link, latencyMs: 0, terms: 0 }
+    const state = { link: 'up' as Link, latencyMs: 0, terms: 0, requests: 0, isWatching: true }
+    let watched: Lease | undefined
+    const cached = (): Lease | undefined => {
+      if (state.isWatching && state.link === 'up') watched = stored
+      return watched
+    }
     const overLink = async (request: () => Lease | undefined): Promise<Lease> => {
+      state.requests++
       await simulateLatency(state.latencyMs)
       const response = state.link === 'down' ? undefined : request()
       if (state.link !== 'up') throw new Error('no response')
@@ -38,7 +44,17 @@ function createWorld(machineLeaseMs?: number) {
     const client = { get: () => overLink(() => stored), create: write, update: write } as LeaderOptions['client']
     const lead = () => ({ name: `term ${++state.terms}`, start: aborted })
     const timing = leaderTiming(machineLeaseMs)
-    const election = createElection({ client, identity, lead, log, clock, timing, name: 'test', namespace: 'default' })
+    const election = createElection({
+      client,
+      cached,
+      identity,
+      lead,
+      log,
+      clock,
+      timing,
+      name: 'test',
+      namespace: 'default',
+    })
     running.push(election.start(stop.signal))
     return Object.assign(state, election)
   }
@@ -100,6 +116,24 @@ test('after an outage of the API, the leader has a whole lease duration to renew
   await world.clock.advance(10_000)
   assert.equal([first.isLeader(), first.terms, second.terms], [true, 1, 0])
 })
+
+for (const isWatching of [true, false])
+  test(`a standby ${isWatching ? 'sends no requests while its watch works' : 'polls while its watch is stalled'}, and takes over in time`, async () => {
+    await using world = createWorld()
+    const first = world.contend('a')
+    await world.clock.advance(100)
+    const second = world.contend('b')
+    await world.clock.advance(2_000)
+    second.isWatching = isWatching
+    second.requests = 0
+    await world.clock.advance(60_000)
+    assert.is(second.requests === 0, isWatching)
+    first.link = 'down'
+    await world.clock.advance(2_900)
+    assert.is(second.terms, 0)
+    await world.clock.advance(100)
+    assert.is(second.terms, 1)
+  })
 
 test('a slow API postpones a takeover, but does not prevent it', async () => {
   await using world = createWorld()
