@@ -1,13 +1,20 @@
 /** Keeps the WireGuard device configured, and finds out with which peers it has a session. */
-import { createSocket, type Socket } from 'node:dgram'
 import { isDeepStrictEqual } from 'node:util'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { DONE, type Result } from '../../../lib/controller/controller.ts'
 import { createLoop } from '../../../lib/controller/loop.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import { PROBE_PORT } from '../names.ts'
-import { configureDevice, readDevice } from './device.ts'
-import { type Activity, type DeviceConfig, DISCONNECTED_AFTER_POLLS, planDevice, planRecovery } from './plan.ts'
+import { configureDevice, hasDevice, readDevice } from './device.ts'
+import { createPinger } from './pings.ts'
+import {
+  type Activity,
+  type DeviceConfig,
+  DISCONNECTED_AFTER_POLLS,
+  type ObservedDevice,
+  planDevice,
+  planRecovery,
+} from './plan.ts'
 
 export interface WireguardMonitor {
   start(signal: AbortSignal): Promise<void>
@@ -20,22 +27,33 @@ export interface WireguardMonitor {
 }
 
 const POLL_MS = 2_000
+/** Reading the device runs `wg`. While every peer answers its pings, that can only reveal changes by other programs. */
+const MAX_SKIPPED_READS = 14
 
 /** Calls `onChange` when `disconnected` changes, or when the device has to be configured again. */
 export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
   const serialize = limiter(1)
   const loop = createLoop()
+  const pinger = createPinger(PROBE_PORT)
   let applied: DeviceConfig | undefined
   let activity: ReadonlyMap<string, Activity> = new Map()
   let disconnected: readonly string[] | undefined
-  let socket: Socket | undefined
+  let skippedReads = 0
   const poll = async (config: DeviceConfig): Promise<void> => {
+    const unansweredKeys = [...config.peers].flatMap(([key, { address }]) => (pinger.hasAnswered(address) ? [] : key))
+    const wasHealthy =
+      disconnected?.length === 0 && [...config.peers.keys()].every((key) => activity.get(key)?.silentPolls === 0)
+    if (wasHealthy && unansweredKeys.length === 0 && hasDevice() && skippedReads < MAX_SKIPPED_READS) {
+      skippedReads++
+      return pinger.ping(listDirectAddresses(config))
+    }
     const seen = await readDevice()
+    if (skippedReads > 0) activity = discountOldTraffic(activity, unansweredKeys, seen)
+    skippedReads = 0
     const recovery = planRecovery(config, seen, activity, systemClock.now().getTime() / 1_000)
     await configureDevice([...planDevice(config, seen), ...recovery.args], config)
     activity = recovery.activity
-    socket ??= createSocket('udp4').on('error', () => undefined)
-    ping(socket, config)
+    pinger.ping(listDirectAddresses(config))
     const silences = [...config.peers].map(([key, { name }]) => ({ name, polls: activity.get(key)?.silentPolls ?? 0 }))
     const silent = silences.filter(({ polls }) => polls >= DISCONNECTED_AFTER_POLLS).map(({ name }) => name)
     const isPending = disconnected === undefined && silences.filter(({ polls }) => polls > 0).length > silent.length
@@ -61,6 +79,7 @@ export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
         const before = applied
         applied = undefined
         if (config === undefined) {
+          pinger.close()
           activity = new Map()
           disconnected = undefined
         } else {
@@ -72,15 +91,28 @@ export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
       }),
     start: async (signal) => {
       await loop.run({ sync }, signal)
-      socket?.close()
+      pinger.close()
     },
   }
 }
 
-/**
- * A keepalive gets no reply, and postpones the receiver's own. These packets do reach the peer's counters, and its
- * kernel answers them with "port unreachable" even while its agent is down.
- */
-function ping(socket: Socket, { peers }: DeviceConfig): void {
-  for (const { address, allowedIPs } of peers.values()) if (allowedIPs.length > 0) socket.send('', PROBE_PORT, address)
+/** A relayed peer cannot be pinged directly. */
+function listDirectAddresses({ peers }: DeviceConfig): Set<string> {
+  const direct = [...peers.values()].filter(({ allowedIPs }) => allowedIPs.length > 0)
+  return new Set(direct.map(({ address }) => address))
+}
+
+/** After skipped reads, the counter of a peer that has just gone silent has grown too. That must not count as activity. */
+function discountOldTraffic(
+  activity: ReadonlyMap<string, Activity>,
+  unansweredKeys: readonly string[],
+  seen: ObservedDevice,
+): Map<string, Activity> {
+  const updated = new Map(activity)
+  for (const key of unansweredKeys) {
+    const last = activity.get(key)
+    const peer = seen.peers.get(key)
+    if (last && peer) updated.set(key, { ...last, receivedBytes: peer.receivedBytes })
+  }
+  return updated
 }
