@@ -14,7 +14,7 @@ import { fleet } from './fleet.ts'
 import { gets } from './gets.ts'
 import type { Benchmark } from './harness/figure.ts'
 import { history } from './history.ts'
-import { rest } from './idle.ts'
+import { idle } from './idle.ts'
 import { ingress } from './ingress.ts'
 import { join } from './join.ts'
 import { journal } from './journal.ts'
@@ -22,6 +22,7 @@ import { list } from './list.ts'
 import { memory } from './memory.ts'
 import { network } from './network.ts'
 import { pods } from './pods.ts'
+import { rest } from './rest.ts'
 import { scheduler } from './scheduler.ts'
 import { services } from './services.ts'
 import { simulate } from './simulate.ts'
@@ -64,4 +65,5 @@ export const BENCHMARKS: readonly Benchmark[] = [
   ingress,
   volumeMove,
   rest,
+  idle,
 ]

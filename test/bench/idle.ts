@@ -1,63 +1,55 @@
-/** Measures the cost of an idle fleet, including systemd on the machines. */
+/** Measures what each host of an installed fleet uses while nothing changes. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { requirement } from '../support/requirements.ts'
-import { until } from '../support/until.ts'
-import { call } from './flotilla/call.ts'
-import { machineSeconds } from './flotilla/machines.ts'
-import { readCpuSeconds } from './flotilla/proc.ts'
-import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
-import { createOneshot, createSleeper, UNITS } from './flotilla/units.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
-import { runLoad } from './load/run.ts'
+import { HOSTS, PODS, SERVERS, startInstalledFleet } from './idle/fleet.ts'
+import { type Counters, readUsage, type Usage } from './idle/usage.ts'
 
-const MACHINES = ['m1', 'm2', 'm3']
-const UNITS_EACH = 100
-const TIMEOUT_MS = 180_000
-const WHAT = 'CPU time per second'
-const ALL = atMost(0.05)
+const SETTLE_MS = 40_000
+/** A multiple of the periods of nearly all timers. */
+const SAMPLE_MS = 60_000
+const QUICK_MS = 5_000
+const SECONDS_PER_DAY = 86_400
+const REQUIREMENTS = ['lab', 'etcd', 'docker', 'wireguard'] as const
 
-export const rest: Benchmark = {
-  name: 'rest',
-  asks: `cost of an idle fleet with ${UNITS_EACH} running and ${UNITS_EACH} finished units on ${MACHINES.length} machines`,
-  lacking: () => requirement('lab'),
-  async run({ quick }) {
-    await using flotilla = await startBenchFleet(['up', '--machines', String(MACHINES.length)])
-    await fill(flotilla)
-    const measuredMs = quick ? 3_000 : 10_000
-    const figures = await rounds(quick ? 1 : 3, 1, (collect) => round(collect, flotilla, measuredMs))
-    return { figures, notes: ['machines: their agents and systemds, and the units themselves, which sleep'] }
+export const idle: Benchmark = {
+  name: 'idle',
+  asks: `cost per host of an idle fleet: ${SERVERS.length} servers with etcd, one more machine, WireGuard and ${PODS} pods`,
+  lacking: () => REQUIREMENTS.map((name) => requirement(name)).find((reason) => reason !== undefined),
+  async run({ quick, report }) {
+    await using fleet = await startInstalledFleet(report)
+    report('measuring')
+    await delay(quick ? QUICK_MS : SETTLE_MS)
+    const sampleHost = async (collect: Collector, host: string): Promise<void> => {
+      const before = await readUsage(fleet.dataDir, host)
+      await delay(quick ? QUICK_MS : SAMPLE_MS)
+      addFigures(collect, host, before, await readUsage(fleet.dataDir, host))
+    }
+    const figures = await rounds(quick ? 1 : 3, 0, async (collect) => {
+      await Promise.all(HOSTS.map((host) => sampleHost(collect, host)))
+    })
+    return {
+      figures: figures.toSorted((a, b) => a.what.localeCompare(b.what) || a.who.localeCompare(b.who)),
+      notes: [
+        'every server is also a machine; the first one normally leads etcd and the controllers',
+        "Flotilla's CPU time and memory include etcd; wireguard-go, for a kernel without WireGuard, is in the whole host's only",
+        'memory is the proportional set size, and the hosts share the pages of their programs',
+      ],
+    }
   },
 }
 
-async function fill({ api }: BenchFleet): Promise<void> {
-  const load = { do: 'burst', target: api, connections: 8, requests: UNITS_EACH } as const
-  await runLoad({ ...load, request: createSleeper(api), firstNumber: 0 })
-  await runLoad({ ...load, request: createOneshot(api), firstNumber: UNITS_EACH })
-  const areReported = async () => {
-    const { items } = (await call(api, 'GET', UNITS)) as { items: { status?: { systemd?: object } }[] }
-    return items.every(({ status }) => status?.systemd !== undefined)
-  }
-  await until(areReported, { what: 'all units reported', timeoutMs: TIMEOUT_MS })
-}
-
-async function round(collect: Collector, flotilla: BenchFleet, measuredMs: number): Promise<void> {
-  const before = await spent(flotilla)
-  await delay(measuredMs)
-  const after = await spent(flotilla)
-  const share = (part: keyof Spent) => (after[part] - before[part]) / (measuredMs / 1_000)
-  collect.add('server and controllers', WHAT, 's', share('control'))
-  collect.add('machines', WHAT, 's', share('machines'))
-  collect.add('all together', WHAT, 's', share('control') + share('machines'), ALL)
-}
-
-interface Spent {
-  readonly control: number
-  readonly machines: number
-}
-
-async function spent({ pid, dataDir }: BenchFleet): Promise<Spent> {
-  const each = await Promise.all(MACHINES.map((machine) => machineSeconds(dataDir, machine)))
-  const machines = each.reduce<number>((sum, seconds) => sum + (seconds ?? Number.NaN), 0)
-  return { control: await readCpuSeconds(pid), machines }
+function addFigures(collect: Collector, host: string, before: Usage, after: Usage): void {
+  const perSecond = (counter: keyof Counters): number =>
+    (after[counter] - before[counter]) / (after.seconds - before.seconds)
+  const dailyGB = (counter: keyof Counters): number => (perSecond(counter) * SECONDS_PER_DAY) / 1e9
+  collect.add(host, 'CPU, Flotilla', '%', perSecond('cpuSeconds') * 100)
+  collect.add(host, 'CPU, whole host', '%', perSecond('hostCpuSeconds') * 100)
+  collect.add(host, 'memory, Flotilla', 'MB', after.memoryMB)
+  collect.add(host, 'memory, with the container runtime', 'MB', after.memoryMB + after.runtimeMemoryMB)
+  collect.add(host, 'disk, written per day', 'GB', dailyGB('writtenBytes'), atMost(3))
+  collect.add(host, 'disk, flushes', '/s', perSecond('flushes'))
+  collect.add(host, 'network, sent per day', 'GB', dailyGB('sentBytes'), atMost(0.7))
+  collect.add(host, 'network, received per day', 'GB', dailyGB('receivedBytes'))
 }

@@ -11,11 +11,15 @@ export interface LoopDisk extends AsyncDisposable {
 
 const SLOW = { timeoutMs: 120_000 }
 
-export async function mountLoopDisk(type: 'ext4' | 'xfs' | 'btrfs', mebibytes: number): Promise<LoopDisk> {
+export async function mountLoopDisk(
+  type: 'ext4' | 'xfs' | 'btrfs',
+  mebibytes: number,
+  mountPoint?: string,
+): Promise<LoopDisk> {
   const parent = tempDir()
   const image = join(parent, 'image')
-  const directory = join(parent, 'disk')
-  mkdirSync(directory)
+  const directory = mountPoint ?? join(parent, 'disk')
+  mkdirSync(directory, { recursive: true })
   await runOrThrow('truncate', ['--size', `${mebibytes}M`, image])
   await runOrThrow(`mkfs.${type}`, ['-q', image], SLOW)
   await runOrThrow('mount', ['-o', 'loop', image, directory], SLOW)

@@ -21,6 +21,8 @@ export interface BenchFleet extends AsyncDisposable {
 }
 
 const started = new Set<RunningProcess>()
+/** Other resources that `stopAll` must release. */
+export const openFixtures = new Set<AsyncDisposable>()
 const READY_TIMEOUT_MS = 90_000
 const STOP_TIMEOUT_MS = 60_000
 
@@ -57,6 +59,7 @@ export async function startBenchFleet(args: readonly string[], dataDir = tempDir
 /** Stops all instances cleanly on an early exit. A killed `up` would leak its machines' networks. */
 export async function stopAll(): Promise<void> {
   await Promise.allSettled([...started].map(stop))
+  await Promise.allSettled([...openFixtures].map((fixture) => fixture[Symbol.asyncDispose]()))
 }
 
 /** For profiles: FLOTILLA_BENCH_NODE_FLAGS="--cpu-prof --cpu-prof-dir=…". */

@@ -1,7 +1,7 @@
 /** Types for benchmarks and their results. */
 import { median } from './statistics.ts'
 
-export type Unit = 'µs' | 'ms' | 's' | '/s' | 'KB' | 'MB' | 'events' | '×'
+export type Unit = 'µs' | 'ms' | 's' | '/s' | 'KB' | 'MB' | 'GB' | '%' | 'events' | '×'
 
 /** The target for a figure. */
 export interface Goal {
