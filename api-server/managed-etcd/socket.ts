@@ -15,6 +15,8 @@ export interface ClientSocket {
   readonly listenUrl: string
   /** For its client. */
   readonly url: string
+  /** Call before each start. A killed etcd leaves its socket behind, and the next one could not bind it. */
+  reset(): Promise<void>
 }
 
 /** etcd 3.4 accepts only HOST:PORT in a `unix://` URL, and uses that as the file name. */
@@ -29,6 +31,10 @@ export async function prepareClientSocket(
 ): Promise<ClientSocket | undefined> {
   const directory = join(dataDir, 'etcd.socket')
   const path = join(directory, SOCKET_NAME)
+  const reset = async (): Promise<void> => {
+    await mkdir(directory, { recursive: true, mode: 0o700 })
+    await rm(path, { force: true })
+  }
   try {
     if (Buffer.byteLength(path) > MAX_PATH_BYTES) throw new Error(`the path is longer than ${MAX_PATH_BYTES} bytes`)
     // A copied data directory may have lost its permissions.
@@ -37,7 +43,7 @@ export async function prepareClientSocket(
     const probe = createServer().listen(path)
     await once(probe, 'listening')
     await once(probe.close(), 'close')
-    return { directory, listenUrl: `unix://${SOCKET_NAME}`, url: `unix://${path}` }
+    return { directory, listenUrl: `unix://${SOCKET_NAME}`, url: `unix://${path}`, reset }
   } catch (error) {
     log.info({ path, reason: String(error) }, 'cannot create a Unix socket for etcd, using TLS instead')
     return undefined

@@ -202,7 +202,7 @@ async function prepareLaunch({ data, options, binary, version, pidFile }: Member
   const start = (bootstrap: Bootstrap) => {
     const command = { member, dataDirectory: data.path, files: certificates.files, bootstrap, quotaBytes, version }
     const args = etcdArguments({ ...command, socketUrl: socket?.listenUrl })
-    return superviseEtcd({ binary, arguments: args, cwd: socket?.directory, pidFile, log })
+    return superviseEtcd({ binary, arguments: args, socket, pidFile, log })
   }
   return { pki, certificates, socket, start }
 }

@@ -18,12 +18,13 @@ import { tryParseObject } from '../../lib/encoding/json.ts'
 import { environment, findInPath } from './binary.ts'
 import { CLIENT_NAME, type EtcdFiles, PEER_USER } from './certificates.ts'
 import type { MemberFile } from './member.ts'
+import type { ClientSocket } from './socket.ts'
 import { batchOptions, RAFT_TIMING } from './tuning.ts'
 
 interface ChildOptions {
   readonly binary: string
   readonly arguments: readonly string[]
-  readonly cwd?: string | undefined
+  readonly socket?: ClientSocket | undefined
   readonly pidFile: string
   readonly log: Logger
 }
@@ -156,7 +157,9 @@ function failureAfter(
 
 /** Resolves with a description of the exit. */
 async function runOnce(options: ChildOptions, state: State, signal: AbortSignal): Promise<string> {
-  const { binary, cwd, pidFile, log } = options
+  const { binary, socket, pidFile, log } = options
+  if (socket !== undefined) await socket.reset()
+  const cwd = socket?.directory
   const setpriv = findInPath('setpriv')
   const argv = [...(setpriv ? [setpriv, '--pdeathsig', 'KILL', '--'] : []), binary, ...options.arguments]
   const [program = binary, ...args] = argv

@@ -14,7 +14,7 @@ test('its directory is private and empty, whatever a crash or a copy left behind
   assert.ok(socket)
   chmodSync(socket.directory, 0o755)
   writeFileSync(new URL(socket.url).pathname, '')
-  assert.equal(await prepareClientSocket(dataDir, log), socket)
+  assert.is((await prepareClientSocket(dataDir, log))?.url, socket.url)
   assert.is(statSync(socket.directory).mode & 0o777, 0o700)
   assert.equal(readdirSync(socket.directory), [])
 })
