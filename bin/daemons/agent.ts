@@ -5,10 +5,12 @@ import { join } from 'node:path'
 import type { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
 import { claimsToBeMachine, MACHINES_GROUP, machineUser } from '../../crds/access/identity.ts'
+import { waitFor } from '../../lib/async/wait-for.ts'
 import { type ApiClient, connect } from '../../lib/client/client.ts'
 import { knownServers } from '../../lib/client/known-servers.ts'
 import { serverOf, serversFile } from '../../lib/client/server-addresses.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
+import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { CONFIG_DIR } from '../../lib/os/installation.ts'
 import { ROOT_ETCD_SOCKET } from '../../lib/server-api/legacy-forwarding.ts'
 import type { LegacySettings } from '../../node-agent/etcd-v2-forward/listeners.ts'
@@ -25,6 +27,7 @@ import { machineNameFor } from './machine-name.ts'
 
 export interface AgentFlags extends LeaseDurationFlag {
   readonly kubeconfig: string
+  readonly waitForKubeconfig?: boolean
   readonly name?: string
   readonly dataDir: string
   readonly driver: 'auto' | 'system' | 'user' | 'process'
@@ -44,6 +47,7 @@ export interface AgentFlags extends LeaseDurationFlag {
 export async function agent(flags: AgentFlags): Promise<void> {
   const { dataDir, address, manifests } = flags
   const allowedUnsafeSysctls = parseAllowedSysctls(flags.allowedUnsafeSysctls ?? '')
+  if (flags.waitForKubeconfig) await waitForContent(flags.kubeconfig)
   const signal = stopSignal()
   const log = createLog(flags.logLevel, 'agent')
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
@@ -89,6 +93,12 @@ export async function agent(flags: AgentFlags): Promise<void> {
     await driver.close()
     await client.close()
   }
+}
+
+const KUBECONFIG_WAIT = { timeoutMs: 60_000, everyMs: 25 }
+
+async function waitForContent(file: string): Promise<void> {
+  await waitFor(() => readTextOrEmpty(file) || undefined, { ...KUBECONFIG_WAIT, what: `waiting for ${file}` })
 }
 
 interface CertificateRenewalOptions {

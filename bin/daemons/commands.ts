@@ -153,6 +153,7 @@ function addAgent(program: Command): void {
       'Registers this host as a machine and runs the units and pods scheduled to it. They keep running when the agent stops.',
     )
     .addOption(kubeconfigOption().makeOptionMandatory())
+    .addOption(new Option('--wait-for-kubeconfig', 'wait until "flotilla up" has written the kubeconfig').hideHelp())
     .addOption(dataDirOption())
   for (const option of agentOptions()) command.addOption(option)
   command

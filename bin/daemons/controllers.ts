@@ -1,6 +1,7 @@
 /**
  * Runs the controllers, either as `flotilla controllers` against any reachable API server, or in the process of `up`.
  */
+import { once } from 'node:events'
 import { hostname } from 'node:os'
 import { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
@@ -30,6 +31,7 @@ const CONNECTION = {
 }
 
 export async function controllers(flags: ControllersFlags): Promise<void> {
+  await waitForParent()
   rejectRemovedServer(flags.dataDir)
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
   const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
@@ -75,6 +77,13 @@ async function listenForMetrics(listen: string, log: Logger): Promise<{ close():
   const listener = await serveMetrics(host, port)
   log.info({ url: `http://${addressText({ host, port: listener.port })}/metrics` }, 'serving metrics')
   return listener
+}
+
+/** `up` spawns this process early, and replies once its server runs. If `up` exits first, so does this process. */
+async function waitForParent(): Promise<void> {
+  if (process.send === undefined) return
+  process.send('loaded', () => {})
+  await once(process, 'message')
 }
 
 const SECOND_SIGNAL_MS = 5_000

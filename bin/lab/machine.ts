@@ -7,6 +7,7 @@ import { type CommandOptions, type CommandResult, run } from '../../lib/os/comma
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { type BootSpec, consoleTail, type ExitReason } from './boot.ts'
 import { type Hierarchy, machineCgroupPath } from './cgroups.ts'
+import { type MachineFile, putFiles } from './machine-files.ts'
 import type { LabNames } from './names.ts'
 import type { Power, PowerState } from './power.ts'
 
@@ -52,6 +53,8 @@ export interface Machine extends MachinePower, MachineCable {
    * timeout (default 10 s).
    */
   exec(argv: readonly string[], options?: ExecOptions): Promise<CommandResult>
+  /** Writes files to the machine's disk, in order and each atomically. Not for a machine with its own `system`. */
+  putFiles(files: readonly MachineFile[]): Promise<void>
   /** Resolves when systemd reports that the boot is complete. Rejects immediately if the machine is off. */
   waitRunning(timeoutMs: number, signal?: AbortSignal): Promise<BootState>
   /** Called whenever a boot ends. After `reboot`, the lab restarts the machine. Returns an unsubscribe function. */
@@ -93,6 +96,7 @@ export function machine(parts: MachineParts): Machine {
     poweroff: () => shutDown(parts, 'poweroff'),
     freeze: () => power.setFrozen(true),
     thaw: () => power.setFrozen(false),
+    putFiles: (files) => putFiles(parts.spec.dataDir, files),
     waitRunning: (timeoutMs, signal) => waitRunning(parts, timeoutMs, signal),
     onExit: power.onExit,
   }

@@ -5,7 +5,7 @@ import { dataDirOption } from '../cli/terminal/options.ts'
 import { leaseDurationOption, logLevelOption } from '../daemons/flags.ts'
 import { oidcOptions } from '../daemons/oidc-flags.ts'
 import { auditOptions, listenOptions } from '../daemons/server-flags.ts'
-import type { UpFlags } from './up.ts'
+import type { UpFlags } from './running.ts'
 
 export function addUpCommands(program: Command): void {
   addUp(program)

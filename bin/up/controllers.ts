@@ -16,7 +16,6 @@ import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { tryKill } from '../../lib/os/signals.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
-import { startControllers } from '../daemons/controllers.ts'
 import type { LeaseDurationFlag } from '../daemons/flags.ts'
 
 export interface ControllersFlags extends LeaseDurationFlag {
@@ -31,15 +30,34 @@ const MAX_BACKOFF_MS = 10_000
 const HEALTHY_AFTER_MS = 30_000
 const STOP_MS = 10_000
 
-export async function startControllersOfUp(
-  server: ApiServer,
-  flags: ControllersFlags,
-  log: Logger,
-): Promise<{ close(): Promise<void> }> {
-  if (flags.controllers === 'in-process') return startControllers(server, flags.leaseDuration, log)
+interface Controllers {
+  start(server: ApiServer): Promise<void>
+  /** Idempotent. */
+  close(): Promise<void>
+}
+
+/** A separate process is spawned immediately. It loads its code, and waits for `start`. */
+export function prepareControllers(flags: ControllersFlags, log: Logger): Controllers {
+  return flags.controllers === 'in-process' ? prepareInProcess(flags, log) : prepareChild(flags, log)
+}
+
+function prepareInProcess({ leaseDuration }: ControllersFlags, log: Logger): Controllers {
+  let running: Pick<Controllers, 'close'> | undefined
+  return {
+    async start(server) {
+      const { startControllers } = await import('../daemons/controllers.ts')
+      running = await startControllers(server, leaseDuration, log)
+    },
+    async close() {
+      const closing = running?.close()
+      running = undefined
+      await closing
+    },
+  }
+}
+
+function prepareChild(flags: ControllersFlags, log: Logger): Controllers {
   const kubeconfig = kubeconfigIn(flags.dataDir)
-  await mkdir(dirname(kubeconfig), { recursive: true, mode: 0o700 })
-  await writeDurable(kubeconfig, await server.controllersKubeconfig(), 0o600)
   const options = {
     kubeconfig,
     'data-dir': flags.dataDir,
@@ -48,8 +66,17 @@ export async function startControllersOfUp(
   }
   const argv = ['controllers', ...Object.entries(options).flatMap(([name, value]) => [`--${name}`, value])]
   const stop = new AbortController()
-  const ended = keepRunning(argv, log, stop.signal)
+  let markStarted = (): void => {}
+  const started = new Promise<void>((resolve) => {
+    markStarted = resolve
+  })
+  const ended = keepRunning(argv, started, log, stop.signal)
   return {
+    async start(server) {
+      await mkdir(dirname(kubeconfig), { recursive: true, mode: 0o700 })
+      await writeDurable(kubeconfig, await server.controllersKubeconfig(), 0o600)
+      markStarted()
+    },
     close: () => {
       stop.abort()
       return ended
@@ -62,11 +89,16 @@ function kubeconfigIn(dataDir: string): string {
   return join(resolve(dataDir), 'controllers', 'kubeconfig')
 }
 
-async function keepRunning(argv: readonly string[], log: Logger, signal: AbortSignal): Promise<void> {
+async function keepRunning(
+  argv: readonly string[],
+  started: Promise<void>,
+  log: Logger,
+  signal: AbortSignal,
+): Promise<void> {
   const pause = createBackoff({ firstMs: INITIAL_BACKOFF_MS, maxMs: MAX_BACKOFF_MS })
   for (;;) {
     const begunMs = performance.now()
-    const how = await runOnce(argv, signal)
+    const how = await runOnce(argv, started, signal)
     if (signal.aborted) return
     if (performance.now() - begunMs > HEALTHY_AFTER_MS) pause.reset()
     log.warn({ how }, 'the controllers exited; restarting them')
@@ -75,10 +107,12 @@ async function keepRunning(argv: readonly string[], log: Logger, signal: AbortSi
 }
 
 /** Resolves with a description of the exit. On abort, the child gets `STOP_MS` to finish its requests. */
-async function runOnce(argv: readonly string[], signal: AbortSignal): Promise<string> {
+async function runOnce(argv: readonly string[], started: Promise<void>, signal: AbortSignal): Promise<string> {
   const [, program = ''] = process.argv
   // Detached, so that Ctrl-C reaches only `up`, which stops its components in order.
   const child = fork(program, argv, { detached: true, stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })
+  // Sending fails only if the child is exiting, which is reported below.
+  child.once('message', () => void started.then(() => child.send('start', () => {})))
   let timer: NodeJS.Timeout | undefined
   const end = () => {
     if (child.connected) child.disconnect()
