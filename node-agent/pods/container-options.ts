@@ -60,6 +60,12 @@ const OOM_POLICY_ANNOTATIONS = {
   'org.systemd.property.CollectMode': "'inactive-or-failed'",
 }
 
+/**
+ * Compiling the seccomp filter is a quarter of a sandbox's start, and its program reads no input. It keeps the filter if
+ * the pod's containers can see it. This user keeps the containers of `hostPID` pods from tracing it.
+ */
+const UNFILTERED_SANDBOX_USER = '65535:65535'
+
 /** `address` is the pod's in the pod network, in CIDR notation. Without one, the pod is on the host's or Docker's network. */
 export function sandboxOptions(
   pod: Readonly<Pod>,
@@ -69,6 +75,7 @@ export function sandboxOptions(
 ): ContainerCreateOptions {
   const { spec } = pod
   const onHost = spec.hostNetwork === true
+  const isUnfiltered = spec.shareProcessNamespace !== true && runtime === undefined
   const bindings: Record<string, { HostPort: string; HostIp?: string }[]> = {}
   for (const { containerPort, hostPort, hostIP, protocol } of onHost || address ? [] : hostPortsOf(pod)) {
     const port = `${containerPort}/${protocol.toLowerCase()}`
@@ -77,6 +84,7 @@ export function sandboxOptions(
   return {
     name: nameOf(pod, 'sandbox', attempt),
     Image: SANDBOX_IMAGE,
+    ...(isUnfiltered && { User: UNFILTERED_SANDBOX_USER }),
     Labels: {
       ...labelsOf(pod, attempt),
       [SANDBOX_VERSION_LABEL]: SANDBOX_VERSION,
@@ -91,6 +99,7 @@ export function sandboxOptions(
       IpcMode: spec.hostIPC ? 'host' : 'shareable',
       PortBindings: bindings,
       CapDrop: ['ALL'],
+      ...(isUnfiltered && { SecurityOpt: ['seccomp=unconfined'] }),
       ReadonlyRootfs: true,
       Mounts: sandboxMemoryMounts(pod),
       Sysctls: address ? podNetworkSysctls(pod, hasIpv6) : sysctlsOf(pod),

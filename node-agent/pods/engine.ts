@@ -198,7 +198,10 @@ async function createOnce(
   options: Dockerode.ContainerCreateOptions,
   serialize: Limiter,
 ): Promise<string> {
-  const create = async () => (await docker.createContainer(options)).id
+  const { name, ...body } = options
+  // dockerode otherwise repeats the whole body in the URL, including the environment.
+  const request = { name, _query: { name }, _body: body }
+  const create = async () => (await docker.createContainer(request)).id
   try {
     return await create()
   } catch (error) {
@@ -206,8 +209,8 @@ async function createOnce(
       await serialize(() => ensureSandboxImage(docker))
       return create()
     }
-    if (!isStatus(error, 409) || options.name === undefined) throw error
-    return (await docker.getContainer(options.name).inspect()).Id
+    if (!isStatus(error, 409) || name === undefined) throw error
+    return (await docker.getContainer(name).inspect()).Id
   }
 }
 
