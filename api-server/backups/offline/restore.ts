@@ -1,7 +1,8 @@
 /** Restores a verified backup into the store and the data directory of a stopped server. */
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { migratedStoreDirectory, readEmbeddedStore, storeDirectory } from '../../store/embedded/embedded.ts'
+import { migratedStoreDirectory, storeDirectory } from '../../store/embedded/directories.ts'
+import { readEmbeddedStore } from '../../store/embedded/embedded.ts'
 import { acquireLock } from '../../store/embedded/owner-lock.ts'
 import type { RestoreOptions, VerifiedSnapshot } from '../../store/snapshot/file.ts'
 import type { KeyValue, StoredFile } from '../../store/store.ts'

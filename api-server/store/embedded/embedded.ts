@@ -19,6 +19,7 @@ import { checkTransaction } from '../transaction.ts'
 import { type Bounds, createWatchHub, DEFAULT_BOUNDS, type WatchHub } from '../watch-hub.ts'
 import { Checkpoint } from './checkpoint.ts'
 import { Compaction } from './compaction.ts'
+import { migratedStoreDirectory, restoringDirectory, storeDirectory } from './directories.ts'
 import { checkReadable, migrateFormat } from './format.ts'
 import { createGroupCommit, type GroupCommit } from './group-commit.ts'
 import { LmdbWriter } from './lmdb-writer.ts'
@@ -61,20 +62,6 @@ interface Parts {
   readonly lmdb: LmdbWriter
   readonly wal: WriteAheadLog
   readonly release: () => void
-}
-
-export function storeDirectory(dataDir: string): string {
-  return join(dataDir, 'store')
-}
-
-/** The staging directory of a restore. Exists only while a restore is running or after it was interrupted. */
-export function restoringDirectory(dataDir: string): string {
-  return `${storeDirectory(dataDir)}.restoring`
-}
-
-/** Where the embedded store is kept after a migration to etcd. */
-export function migratedStoreDirectory(dataDir: string): string {
-  return `${storeDirectory(dataDir)}.moved-to-etcd`
 }
 
 /** A server started without its etcd would otherwise serve an empty cluster. */

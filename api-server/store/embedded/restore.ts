@@ -18,7 +18,7 @@ import {
   verifySnapshot,
 } from '../snapshot/file.ts'
 import type { KeyValue, Revision } from '../store.ts'
-import { restoringDirectory, storeDirectory } from './embedded.ts'
+import { restoringDirectory, storeDirectory } from './directories.ts'
 import { initialMetadata } from './format.ts'
 import { acquireLock } from './owner-lock.ts'
 import { Pending } from './pending.ts'

@@ -11,7 +11,7 @@ import {
   openManagedEtcdSource,
   type Source,
 } from '../../../api-server/backups/offline/sources.ts'
-import { storeDirectory } from '../../../api-server/store/embedded/embedded.ts'
+import { storeDirectory } from '../../../api-server/store/embedded/directories.ts'
 import { receiveSnapshot } from '../../../api-server/store/snapshot/file.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { DEFAULT_DATA_DIR } from '../../../lib/os/installation.ts'
