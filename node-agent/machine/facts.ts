@@ -39,6 +39,7 @@ const MAX_UNITS = 500
 const RESERVED_MEMORY_KIB = 128 * 1024
 const BOOT_ID = '/proc/sys/kernel/random/boot_id'
 const SYSTEMCTL_DEADLINE_MS = 2_000
+const VERSION_CACHE_MS = 50_000
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386' }
 
 /** `address` overrides the detected address. */
@@ -132,7 +133,16 @@ export function parseOsRelease(text: string): ReadonlyMap<string, string> {
   return fields
 }
 
+let lastVersion: { readonly value: string | undefined; readonly readAtMs: number } | undefined
+
+/** Cached briefly, because status reports come in bursts. */
 async function readSystemdVersion(): Promise<string | undefined> {
+  if (lastVersion?.value === undefined || performance.now() - lastVersion.readAtMs > VERSION_CACHE_MS)
+    lastVersion = { value: await querySystemdVersion(), readAtMs: performance.now() }
+  return lastVersion.value
+}
+
+async function querySystemdVersion(): Promise<string | undefined> {
   try {
     const stdout = await runOrThrow('systemctl', ['--version'], { env: process.env, timeoutMs: SYSTEMCTL_DEADLINE_MS })
     return /^systemd (\S+)/.exec(stdout)?.[1]

@@ -69,8 +69,9 @@ function record(ranges: readonly string[]): Promise<void> {
 
 /** Judged by its rules, with either backend: the firewalld on the system bus may belong to another network namespace. */
 async function isActive(): Promise<boolean> {
-  const tables = await runOrThrow('nft', ['list', 'tables', 'inet'])
-  return tables.split('\n').includes('table inet firewalld') || (await readIptables()).includes('\n:INPUT_ZONES ')
+  // `list tables` would read the rules of every table.
+  const tables = await runOrThrow('nft', ['list', 'chains', 'inet'])
+  return tables.split('\n').includes('table inet firewalld {') || (await readIptables()).includes('\n:INPUT_ZONES ')
 }
 
 /** Over D-Bus, because each run of firewall-cmd costs half a second of CPU time. */
