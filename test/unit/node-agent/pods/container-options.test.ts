@@ -73,6 +73,14 @@ test('a pod on the host network keeps its IPC sysctls, written with dots', () =>
   assert.equal(sandboxOptions(pod, 0, undefined, HOST).HostConfig?.Sysctls, { 'kernel.shm_rmid_forced': '1' })
 })
 
+test('a sandbox that containers could trace keeps its seccomp filter', () => {
+  const shared = sandboxOptions(podOf({ shareProcessNamespace: true }), 0, undefined, HOST)
+  assert.is(shared.HostConfig?.SecurityOpt, undefined)
+  const isolated = sandboxOptions(podOf({}), 0, undefined, HOST)
+  assert.equal(isolated.HostConfig?.SecurityOpt, ['seccomp=unconfined'])
+  assert.is(isolated.User, '65535:65535')
+})
+
 test('a sandbox on the pod network has its address as a label, and no network, ports or IPv6 from Docker', () => {
   const pod = podOf({
     containers: [{ ports: [{ containerPort: 80, hostPort: 8080, protocol: 'TCP' }] }],
