@@ -45,7 +45,13 @@ export function createGarbageCollector(options: GarbageCollectorOptions): Runnab
   }
   const kinds = createKinds({ client, informers: options.informers, graph, onChange: enqueueAll, log, clock })
   const onInvalidReference = (item: Item, reference: OwnerReference) => recordInvalidReference(options, item, reference)
-  const owners = createOwners({ client, graph, resolve: kinds.resolve, onInvalidReference })
+  const owners = createOwners({
+    client,
+    graph,
+    informers: options.informers,
+    resolve: kinds.resolve,
+    onInvalidReference,
+  })
   const reconcile = createReconcile({ client, graph, owners, kinds, clock })
   const objectOf = (id: string): Subject | undefined => {
     const item = graph.get(id)
@@ -130,13 +136,14 @@ interface Owners {
 interface OwnersOptions {
   readonly client: Pick<MetadataClient, 'get' | 'list'>
   readonly graph: Pick<Graph, 'get'>
+  readonly informers: SharedInformers | undefined
   /** Returns the kind's resource, if the server serves it. */
   readonly resolve: (group: string, kind: string) => Resource | undefined
   /** Reports an invalid reference: to another namespace, or from a cluster-scoped object to a namespaced one. */
   readonly onInvalidReference: (item: Item, reference: OwnerReference) => void
 }
 
-function createOwners({ client, graph, resolve, onInvalidReference }: OwnersOptions): Owners {
+function createOwners({ client, graph, informers, resolve, onInvalidReference }: OwnersOptions): Owners {
   /** By uid, then by resource, namespace and name. */
   const known = new Map<string, Map<string, Promise<OwnerState>>>()
 
@@ -163,6 +170,9 @@ function createOwners({ client, graph, resolve, onInvalidReference }: OwnersOpti
       const place = idOf(resource, { namespace, name: reference.name })
       const watched = graph.get(place)
       if (watched?.uid === reference.uid && !watched.deleting) return Promise.resolve('solid')
+      const key = namespace === '' ? reference.name : `${namespace}/${reference.name}`
+      const cached = informers?.get(`${resource.group}/${resource.plural}`)?.get(key)?.metadata
+      if (cached?.uid === reference.uid && !cached.deletionTimestamp) return Promise.resolve('solid')
       const places = known.get(reference.uid) ?? new Map<string, Promise<OwnerState>>()
       const answer = places.get(place) ?? queryOwner(resource, item, reference, signal)
       places.set(place, answer)
