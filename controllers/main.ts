@@ -9,6 +9,8 @@ import {
   CronJob,
   DaemonSet,
   Deployment,
+  EndpointSlice,
+  Endpoints,
   Job,
   Lease,
   Namespace,
@@ -28,6 +30,7 @@ import { isApiError } from '../lib/client/api-error.ts'
 import type { ApiClient } from '../lib/client/client.ts'
 import { createInformer, type Informer } from '../lib/client/informer.ts'
 import type { KnownServers } from '../lib/client/known-servers.ts'
+import { createLoadMeter, type ServerLoad } from '../lib/controller/batching.ts'
 import { createRecorder, type EventRecorder } from '../lib/controller/events.ts'
 import { createElection, type Election, leaderTiming } from '../lib/controller/leader.ts'
 import { gatedClient } from '../lib/controller/leader-gate.ts'
@@ -106,7 +109,8 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     ingresses: informer(Ingress),
     ingressClasses: informer(IngressClass),
   }
-  const events = createRecorder({ client, component: 'flotilla-controllers', host: identity, log })
+  const load = createLoadMeter(systemClock)
+  const events = createRecorder({ client, component: 'flotilla-controllers', host: identity, log, load })
   const fieldSelector = `metadata.name=${CONTROLLERS_LEASE}`
   const leaderLease = createInformer({ client, kind: Lease, namespace: EVENT_NAMESPACE, fieldSelector, log })
   const election: Election = createElection({
@@ -119,7 +123,8 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     timing: leaderTiming(options.leaseDurationMs),
     lead: () => createLeaderControllers(shared, workloads, lifecycle),
   })
-  const shared = { ...options, client: gatedClient(client, election.whileLeading), machines, units, leases, events }
+  const leaderClient = gatedClient(client, (signal, call) => load.track(election.whileLeading(signal, call)))
+  const shared = { ...options, client: leaderClient, machines, units, leases, events, load }
   const lifecycle = createMachineLifecycle({ ...shared, pods: workloads.pods })
   const all = group('controllers of this process', [
     ...[...following, machines, units, leases, ...Object.values(workloads)],
@@ -133,12 +138,17 @@ interface Shared extends ControllersOptions {
   readonly units: Informer<Unit>
   readonly leases: Informer<Lease>
   readonly events: EventRecorder
+  readonly load: ServerLoad
 }
 
 function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle: MachineLifecycle): Runnable {
   const { client, log, units } = shared
   const { pods } = workloads
   const all = { ...shared, ...workloads }
+  const endpoints = {
+    slices: createInformer({ client, kind: EndpointSlice, log }),
+    legacyEndpoints: createInformer({ client, kind: Endpoints, log }),
+  }
   const scheduler = createScheduler({
     ...shared,
     machines: lifecycle.schedulable,
@@ -150,9 +160,9 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     lifecycle,
     scheduler,
     createUnitSet({ ...shared, pods }),
-    ...createNetworkControllers(shared, workloads),
+    ...createNetworkControllers(shared, workloads, endpoints),
     ...createWorkloadControllers(shared, workloads),
-    createGarbageCollector({ ...shared, informers: busiestInformers(shared, workloads) }),
+    createGarbageCollector({ ...shared, informers: busiestInformers(shared, workloads, endpoints) }),
     createDrain({ ...all, withCluster: scheduler.withCluster }),
     createDisruption(all),
     createStaleTargetCleaner(all),
@@ -183,8 +193,18 @@ interface Workloads {
   readonly ingressClasses: Informer<ObjectOf<typeof IngressClass>>
 }
 
+/** These run only in the leader. */
+interface EndpointInformers {
+  readonly slices: Informer<EndpointSlice>
+  readonly legacyEndpoints: Informer<Endpoints>
+}
+
 /** Saves the garbage collector a second watch of the resources that change most often. */
-function busiestInformers({ units }: Shared, { pods, deployments, sets, jobs, services }: Workloads): SharedInformers {
+function busiestInformers(
+  { units }: Shared,
+  { pods, deployments, sets, jobs, services }: Workloads,
+  { slices, legacyEndpoints }: EndpointInformers,
+): SharedInformers {
   const pairs = [
     [Unit, units],
     [Pod, pods],
@@ -192,6 +212,8 @@ function busiestInformers({ units }: Shared, { pods, deployments, sets, jobs, se
     [ReplicaSet, sets],
     [Job, jobs],
     [Service, services],
+    [EndpointSlice, slices],
+    [Endpoints, legacyEndpoints],
   ] as const
   return new Map(pairs.map(([{ group, plural }, informer]) => [`${group}/${plural}`, informer as Informer<ApiObject>]))
 }
@@ -199,11 +221,14 @@ function busiestInformers({ units }: Shared, { pods, deployments, sets, jobs, se
 function createNetworkControllers(
   shared: Shared,
   { pods, services, ingresses, ingressClasses }: Workloads,
+  { slices, legacyEndpoints }: EndpointInformers,
 ): Runnable[] {
   return [
     createSubnets({ ...shared, pods, services }),
     createNetworkIsolation(shared),
-    createEndpointSlices({ ...shared, pods, services }),
+    slices,
+    legacyEndpoints,
+    createEndpointSlices({ ...shared, pods, services, slices, legacyEndpoints }),
     createLoadBalancers({ ...shared, services }),
     createIngress({ ...shared, services, ingresses, ingressClasses }),
     createAcme({ ...shared, ingresses, ingressClasses }),

@@ -2,9 +2,10 @@
  * An incremental index between label selectors and the objects that they select within a namespace, for example between
  * Services and pods. A change costs as much as the objects that share its rarest label, not the whole namespace.
  */
-import { isDeepStrictEqual } from 'node:util'
+
 import { type Selector, selects } from '../crds/kind/label-selector.ts'
 import { addToGroup, removeFromGroup } from '../lib/client/object-index.ts'
+import { sameJson } from '../lib/encoding/same-json.ts'
 
 export interface Labeled {
   readonly namespace: string
@@ -44,7 +45,7 @@ export function createSelectorIndex(): SelectorIndex {
   return {
     setSelector: (key, selector) => {
       const before = selectors.get(key)
-      if (isDeepStrictEqual(before?.selector, selector)) return
+      if (sameJson(before?.selector, selector)) return
       for (const term of before?.terms ?? []) removeFromGroup(selectorsByTerm, term, key)
       for (const target of matchesOfSelector.get(key) ?? []) removeFromGroup(matchesOfTarget, target, key)
       matchesOfSelector.delete(key)
@@ -61,7 +62,7 @@ export function createSelectorIndex(): SelectorIndex {
     setTarget: (key, target) => {
       const before = targets.get(key)
       const previous = matchesOf(key)
-      if (isDeepStrictEqual(before, target)) return previous
+      if (sameJson(before, target)) return previous
       for (const term of before ? termsOf(before) : []) removeFromGroup(targetsByTerm, term, key)
       for (const selector of previous) removeFromGroup(matchesOfSelector, selector, key)
       matchesOfTarget.delete(key)

@@ -1,52 +1,36 @@
-/**
- * Combines the changes to a Service's endpoints while the controller writes at a high rate, as in a mass rollout. Every
- * write goes to every machine. The loss of a ready endpoint is never delayed, because it costs requests.
- */
-import type { EndpointSlice } from '../../crds/kubernetes/index.ts'
-import type { Clock } from '../../lib/time/clock.ts'
-import type { Backend, Endpoint } from './backends.ts'
+/** Decides how long a change to a Service's endpoints may wait for further ones while the API server is busy. Pure. */
+import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
+import type { Backend } from './backends.ts'
 
-/** Batching starts after a burst of this many writes, and lasts while they come faster than one per interval. */
-export const BURST = 100
-const INTERVAL_MS = 100
-export const BATCH_MS = 1_000
+export const BATCH_MS = 3_000
+/** For a new endpoint that may be the only one that a client can reach. */
+export const FIRST_ENDPOINT_BATCH_MS = 1_000
 
-export interface Batching {
-  /** How long the Service's writes must wait for further changes. The first call starts the wait. */
-  delayMs(key: string, isUrgent: () => boolean): number
-  /** Must be called when the Service is deleted or loses its selector. */
-  forget(key: string): void
-  /** Counts a write. */
-  recordWrite(): void
-}
-
-export function createBatching(clock: Clock): Batching {
-  const dueMs = new Map<string, number>()
-  /** A leaky bucket: the time at which the writes so far will have drained. */
-  let drainedMs = Number.NEGATIVE_INFINITY
-  return {
-    delayMs: (key, isUrgent) => {
-      const nowMs = clock.monotonicMs()
-      const due = dueMs.get(key) ?? nowMs + BATCH_MS
-      const waits = drainedMs - nowMs > BURST * INTERVAL_MS && due > nowMs && !isUrgent()
-      if (waits) dueMs.set(key, due)
-      else dueMs.delete(key)
-      return waits ? due - nowMs : 0
-    },
-    forget: (key) => void dueMs.delete(key),
-    recordWrite: () => {
-      const nowMs = clock.monotonicMs()
-      drainedMs = Math.min(Math.max(drainedMs, nowMs) + INTERVAL_MS, nowMs + BURST * INTERVAL_MS + 2 * BATCH_MS)
-    },
-  }
-}
-
-/** Whether the slices list an address as ready that no longer is. */
-export function hasLostReadyEndpoint(
+/** A change that may take traffic away from an endpoint is never delayed, because that would cost requests. */
+export function maxBatchDelayMs(
+  { spec }: Readonly<Service>,
   slices: readonly Readonly<EndpointSlice>[],
   backends: readonly Backend[],
-): boolean {
-  const readyAddresses = ({ addresses, conditions }: Endpoint) => (conditions?.ready ? addresses : [])
-  const ready = new Set(backends.flatMap(({ endpoint }) => readyAddresses(endpoint)))
-  return slices.some(({ endpoints }) => endpoints.flatMap(readyAddresses).some((address) => !ready.has(address)))
+): number {
+  const listed = slices.flatMap(({ endpoints, ports = [] }) => endpoints.map((endpoint) => ({ endpoint, ports })))
+  const listedReady = readyTargets(listed)
+  const ready = new Set(readyTargets(backends))
+  if (listedReady.some((target) => !ready.has(target))) return 0
+  // An agent stops a Service's only endpoint without draining it, so it must learn of a replacement first.
+  if (listedReady.length === 1 && ready.size > 1) return 0
+  const fallbacks = listed.filter(({ endpoint: { conditions } }) => conditions?.serving && !conditions.ready)
+  // An isolated machine keeps using its own withdrawn endpoints.
+  if (fallbacks.some(({ endpoint }) => !endpoint.conditions?.terminating)) return 0
+  const isLocal = spec.internalTrafficPolicy === 'Local' || spec.externalTrafficPolicy === 'Local'
+  if (listedReady.length > 0 && !isLocal) return BATCH_MS
+  // A proxy that has no ready endpoint to choose from uses the terminating ones that still serve.
+  if (fallbacks.length > 0) return 0
+  return ready.size > 0 ? FIRST_ENDPOINT_BATCH_MS : BATCH_MS
+}
+
+/** Identifies each ready backend by its addresses and ports. */
+function readyTargets(backends: readonly Backend[]): string[] {
+  return backends
+    .filter(({ endpoint }) => endpoint.conditions?.ready)
+    .map(({ endpoint, ports }) => `${endpoint.addresses} ${ports.map(({ name, port }) => `${name}:${port}`)}`)
 }

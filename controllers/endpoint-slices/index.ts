@@ -4,13 +4,14 @@
  * size. Concurrent instances are safe, because every write is conditional on the version that it was decided on.
  */
 
-import { EndpointSlice, Endpoints, type Pod, type Service } from '../../crds/kubernetes/index.ts'
+import type { EndpointSlice, Endpoints, Pod, Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
 import { gatewayOf, readSubnets } from '../../crds/subnet/subnet-network.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { createInformer, distinctChanges, type Informer, keyOf } from '../../lib/client/informer.ts'
+import { createBatching } from '../../lib/controller/batching.ts'
 import { type ControllerDeps, createController, createTrigger } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, systemClock } from '../../lib/time/clock.ts'
@@ -19,7 +20,6 @@ import { machineOfPod } from '../../lib/workloads/pod-state.ts'
 import { createMutationCache } from '../mutation-cache.ts'
 import { createSelectorIndex } from '../selector-index.ts'
 import { type Backend, backendOfPod, backendOfUnit } from './backends.ts'
-import { createBatching } from './batching.ts'
 import { isOutOfRotation, withdrawIsolated } from './isolation.ts'
 import { createServiceReconciler, selectorOf, serviceOf } from './reconcile.ts'
 import type { WriterOptions } from './writer.ts'
@@ -27,6 +27,8 @@ import type { WriterOptions } from './writer.ts'
 export interface EndpointSliceOptions extends ControllerDeps {
   readonly client: ApiReader & WriterOptions['client']
   readonly services: Observed<Service>
+  readonly slices: Observed<EndpointSlice>
+  readonly legacyEndpoints: Observed<Endpoints>
   readonly machines: Observed<Machine>
   readonly pods: Observed<Pod> & Pick<Informer<Pod>, 'inGroup'>
   readonly units: Observed<Unit> & Pick<Informer<Unit>, 'inGroup'>
@@ -40,11 +42,9 @@ const UNIT = 'unit '
 
 const holderOf = ({ status }: Readonly<Unit>) => status?.machineName
 
-/** Must be started by the leader. Its informers run only while it does. */
+/** Must be started by the leader, after the informers have synced. */
 export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
-  const { client, services, machines, pods, units, log, clock = systemClock } = options
-  const slices = createInformer({ client, kind: EndpointSlice, log })
-  const legacyEndpoints = createInformer({ client, kind: Endpoints, log })
+  const { client, slices, legacyEndpoints, services, machines, pods, units, log, clock = systemClock } = options
   const subnets = createInformer({ client, kind: Subnet, log })
   const members = createSelectorIndex()
   const backendAt = (service: Readonly<Service>, key: string): Backend | undefined => {
@@ -60,7 +60,7 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
   const reconcile = createServiceReconciler({
     ...sliceCache,
     client,
-    batching: createBatching(clock),
+    batching: createBatching(options.load, clock, (key) => controller.enqueue(key)),
     getService: services.get,
     backendsOf: (service) => {
       const backends = members.targetsOf(keyOf(service)).flatMap((key) => backendAt(service, key) ?? [])
@@ -100,7 +100,7 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
       },
     },
   ])
-  return group('endpoint-slices', [slices, legacyEndpoints, subnets, addresses, following, controller])
+  return group('endpoint-slices', [subnets, addresses, following, controller])
 }
 
 /** Enqueues the Service of a slice that was changed or deleted. */

@@ -1,8 +1,8 @@
 /** The legacy Endpoints API: generated for legacy clients, and mirrored to slices if a user wrote the object. Pure. */
 import { isIPv6 } from 'node:net'
-import { isDeepStrictEqual } from 'node:util'
 import type { Endpoints, Service } from '../../crds/kubernetes/index.ts'
 import { checkSpecialAddress } from '../../crds/subnet/endpoint-address.ts'
+import { sameJson } from '../../lib/encoding/same-json.ts'
 import type { Backend } from './backends.ts'
 import type { Group } from './plan.ts'
 
@@ -61,8 +61,8 @@ function sorted({ addresses, notReadyAddresses, ...rest }: Subset): Subset {
 export function endpointsMatch({ metadata, subsets = [] }: Readonly<Endpoints>, content: EndpointsContent): boolean {
   const { [OVER_CAPACITY]: cut } = metadata.annotations ?? {}
   return (
-    isDeepStrictEqual(subsets, content.subsets) &&
-    isDeepStrictEqual(metadata.labels, content.labels) &&
+    sameJson(subsets, content.subsets) &&
+    sameJson(metadata.labels, content.labels) &&
     cut === content.annotations[OVER_CAPACITY]
   )
 }

@@ -2,8 +2,9 @@
  * Plans the writes to a Service's slices. An endpoint stays in its slice, so a change to one pod rewrites one slice.
  * Pure.
  */
-import { isDeepStrictEqual } from 'node:util'
+
 import type { EndpointSlice } from '../../crds/kubernetes/index.ts'
+import { sameJson } from '../../lib/encoding/same-json.ts'
 import type { Backend, Endpoint, Ports } from './backends.ts'
 
 /** Endpoints with the same ports and address type, which can share a slice. */
@@ -117,8 +118,6 @@ function fill(group: Group, slices: readonly Readonly<EndpointSlice>[], labels: 
 function sliceMatches(slice: Readonly<EndpointSlice>, content: Content): boolean {
   const { endpoints, labels } = content
   return (
-    keyOf(slice) === keyOf(content) &&
-    isDeepStrictEqual(slice.endpoints, endpoints) &&
-    isDeepStrictEqual(slice.metadata.labels, labels)
+    keyOf(slice) === keyOf(content) && sameJson(slice.endpoints, endpoints) && sameJson(slice.metadata.labels, labels)
   )
 }

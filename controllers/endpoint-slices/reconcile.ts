@@ -4,13 +4,14 @@ import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { EndpointSlice, Endpoints, Service } from '../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
+import type { Batching } from '../../lib/controller/batching.ts'
 import { DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { controllerUid } from '../../lib/workloads/owner-references.ts'
 import type { MutationCache } from '../mutation-cache.ts'
 import type { Backend } from './backends.ts'
-import { type Batching, hasLostReadyEndpoint } from './batching.ts'
+import { maxBatchDelayMs } from './batching.ts'
 import { buildEndpoints, endpointsMatch, isMirrored, mirrorEndpoints } from './legacy-endpoints.ts'
-import { type Group, groupEndpoints, plan } from './plan.ts'
+import { type Action, type Group, groupEndpoints, plan } from './plan.ts'
 import { type WriterOptions, writeEndpoints, writeSlice } from './writer.ts'
 
 export interface ServiceReconcilerOptions {
@@ -47,32 +48,32 @@ export function createServiceReconciler(options: ServiceReconcilerOptions): Reco
     const service = getService(key)
     const classic = legacyEndpoints.get(key)
     const isSelecting = service !== undefined && selectorOf(service) !== undefined
-    const write = async (owner: Readonly<ApiObject>, by: string, groups: readonly Group[]): Promise<void> => {
+    const planSlices = (owner: Readonly<ApiObject>, by: string, groups: readonly Group[]): Action[] => {
       const isHeadless = service?.spec.clusterIP === 'None'
       const labels = { ...owner.metadata.labels, ...(isHeadless && { [HEADLESS]: '' }), ...markOf(key, by) }
       // A recreated Service has a new uid, so the slices of its predecessor are deleted.
       const [own, left] = partition(slicesManagedBy(by), (slice) => controllerUid(slice) === owner.metadata.uid)
-      const actions = [...plan({ groups, labels }, own), ...left.map((slice) => ({ do: 'delete', slice }) as const)]
-      if (actions.length > 0) batching.recordWrite()
-      await forEachConcurrently(actions, AT_ONCE, (one) =>
-        writeSlice({ client, sliceCache: slices, signal }, owner, one),
-      )
+      return [...plan({ groups, labels }, own), ...left.map((slice) => ({ do: 'delete', slice }) as const)]
     }
+    const write = (owner: Readonly<ApiObject>, actions: readonly Action[]): Promise<void> =>
+      forEachConcurrently(actions, AT_ONCE, (one) => writeSlice({ client, sliceCache: slices, signal }, owner, one))
     const slicesManagedBy = (by: string) =>
       slices.childrenOf(key).filter(({ metadata }) => metadata.labels?.[MANAGED_BY] === by)
     if (isSelecting) {
       const backends = backendsOf(service)
-      const delayMs = batching.delayMs(key, () => hasLostReadyEndpoint(slicesManagedBy(FROM_SELECTOR), backends))
-      if (delayMs > 0) return { requeueAfterMs: delayMs }
-      await write(service, FROM_SELECTOR, groupEndpoints(backends))
+      const actions = planSlices(service, FROM_SELECTOR, groupEndpoints(backends))
+      const maxDelayMs = actions.length > 0 ? maxBatchDelayMs(service, slicesManagedBy(FROM_SELECTOR), backends) : 0
+      if (batching.postpone(key, maxDelayMs)) return DONE
+      await write(service, actions)
       const content = buildEndpoints(service, backends)
       const isOwn = classic !== undefined && controllerUid(classic) === service.metadata.uid
       if (!(isOwn && endpointsMatch(classic, content)))
         legacyEndpoints.recordWrite(await writeEndpoints({ client, signal }, service, classic, content))
     } else batching.forget(key)
     const isMirror = service !== undefined && !isSelecting && classic !== undefined && isMirrored(classic)
-    if (isMirror) await write(classic, FROM_ENDPOINTS, mirrorEndpoints(classic))
-    else if (service && slicesManagedBy(FROM_ENDPOINTS).length > 0) await write(service, FROM_ENDPOINTS, [])
+    if (isMirror) await write(classic, planSlices(classic, FROM_ENDPOINTS, mirrorEndpoints(classic)))
+    else if (service && slicesManagedBy(FROM_ENDPOINTS).length > 0)
+      await write(service, planSlices(service, FROM_ENDPOINTS, []))
     return DONE
   }
 }

@@ -282,9 +282,10 @@ export function createObjectCache(log: Logger): ObjectCache {
 
 /** Drops managedFields in place. No controller needs them, and they often make up most of an object. */
 export function stripManagedFields<T extends ApiObject>(object: T): T {
+  if (object.metadata.managedFields === undefined) return object
   // `delete` would turn the metadata into a hash table, which is larger and slower.
-  const { managedFields, ...metadata } = object.metadata
-  return managedFields === undefined ? object : Object.assign(object, { metadata })
+  const { managedFields: _, ...metadata } = object.metadata
+  return Object.assign(object, { metadata })
 }
 
 function isSame(a: ApiObject | undefined, b: ApiObject): boolean {

@@ -9,6 +9,7 @@ import { aborted, type Clock, systemClock } from '../time/clock.ts'
 import { withDeadline } from '../time/deadline.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { errorMessage } from '../util/errors.ts'
+import type { ServerLoad } from './batching.ts'
 import type { EventRecorder, Subject } from './events.ts'
 import { createQueue, type QueueOptions, type WorkQueue } from './queue.ts'
 import type { Runnable } from './runnable.ts'
@@ -40,6 +41,8 @@ export interface ControllerDeps {
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
   readonly clock?: Clock
+  /** Enables batching while the API server is busy. */
+  readonly load?: ServerLoad
 }
 
 export interface ControllerOptions extends QueueOptions {

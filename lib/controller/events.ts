@@ -1,6 +1,7 @@
 /**
  * Records Events without blocking or failing the caller. Repeats increment an Event's count; excess Events are
- * rate-limited per object, dropped and counted.
+ * rate-limited per object, dropped and counted. While the API server is busy, a workload's routine Events with the same
+ * reason share one Event that has all their messages.
  */
 import { randomUUID } from 'node:crypto'
 import type { Logger } from 'pino'
@@ -11,6 +12,7 @@ import { isApiError } from '../client/api-error.ts'
 import type { ApiWriter } from '../client/client.ts'
 import { trimEnd } from '../encoding/trim.ts'
 import { type Clock, systemClock } from '../time/clock.ts'
+import { createBatching, type ServerLoad } from './batching.ts'
 import { createQueue } from './queue.ts'
 import type { Runnable } from './runnable.ts'
 
@@ -46,6 +48,8 @@ export interface RecorderOptions {
   readonly host?: string
   readonly log: Logger
   readonly clock?: Clock
+  /** Enables combining Events while the API server is busy. */
+  readonly load?: ServerLoad
 }
 
 /** Distinct Events remembered for deduplication; the oldest is evicted first. */
@@ -56,10 +60,13 @@ const SENDERS = 4
 const BURST = 25
 const REFILL_MS = 30_000
 const MAX_MESSAGE_LENGTH = 1_024
+/** A rollout records these for every pod and step. */
+const COMBINED_REASONS: ReadonlySet<string> = new Set(['SuccessfulCreate', 'SuccessfulDelete', 'ScalingReplicaSet'])
+const MAX_COMBINE_DELAY_MS = 5_000
 
 interface RecordedEvent {
   readonly subject: Subject
-  readonly details: EventDetails
+  details: EventDetails
   readonly firstTimestamp: string
   lastTimestamp: string
   count: number
@@ -72,32 +79,40 @@ export function createRecorder(options: RecorderOptions): EventRecorder {
   const queue = createQueue({ clock })
   const known = createBounded<RecordedEvent>(MAX_KNOWN)
   const allowed = createLimiter(clock)
+  const batching = createBatching(options.load, clock, queue.add)
+  /** Unsent Events that accept further messages, by subject and reason. */
+  const combining = new Map<string, RecordedEvent>()
   let dropped = 0
 
+  const admit = (subject: Subject, isQueueFull: boolean): boolean => {
+    const isAdmitted = allowed(`${subject.kind}/${subject.metadata.name}`) && !isQueueFull
+    if (!isAdmitted) dropped++
+    return isAdmitted
+  }
+  /** Returns false if the Event must be recorded separately. */
+  const combine = (subject: Subject, details: EventDetails, now: string): boolean => {
+    const key = `${subject.metadata.uid} ${details.reason}`
+    const unsent = combining.get(key)
+    if (unsent) return appendMessage(unsent, details.message, now)
+    if (combining.size >= MAX_WAITING || !batching.postpone(key, MAX_COMBINE_DELAY_MS)) return false
+    if (admit(subject, false)) combining.set(key, firstOccurrence(subject, details, now))
+    return true
+  }
   const record = (subject: Subject, details: EventDetails): void => {
-    const key = JSON.stringify([subject.kind, subject.metadata.name, subject.metadata.uid, details])
     const now = timestamp(clock)
+    if (COMBINED_REASONS.has(details.reason) && combine(subject, details, now)) return
+    const key = JSON.stringify([subject.kind, subject.metadata.name, subject.metadata.uid, details])
     const before = known.get(key)
-    if (!allowed(`${subject.kind}/${subject.metadata.name}`) || (queue.size >= MAX_WAITING && !before)) {
-      dropped++
-      return
-    }
-    const event = before ?? {
-      subject,
-      details,
-      firstTimestamp: now,
-      lastTimestamp: now,
-      count: 0,
-      name: undefined,
-    }
-    event.count++
-    event.lastTimestamp = now
-    known.set(key, event)
+    if (!admit(subject, queue.size >= MAX_WAITING && !before)) return
+    if (before) countOccurrence(before, now)
+    known.set(key, before ?? firstOccurrence(subject, details, now))
     queue.add(key)
   }
   const send = async (signal: AbortSignal): Promise<void> => {
     for (let key = await queue.take(signal); key !== undefined; key = await queue.take(signal)) {
-      const event = known.get(key)
+      const event = combining.get(key) ?? known.get(key)
+      combining.delete(key)
+      batching.forget(key)
       try {
         if (event) await sendEvent(options, event, signal)
       } catch (error) {
@@ -117,6 +132,24 @@ export function createRecorder(options: RecorderOptions): EventRecorder {
       await Promise.all(Array.from({ length: SENDERS }, () => send(signal)))
     },
   }
+}
+
+function firstOccurrence(subject: Subject, details: EventDetails, now: string): RecordedEvent {
+  return { subject, details, firstTimestamp: now, lastTimestamp: now, count: 1, name: undefined }
+}
+
+function countOccurrence(event: RecordedEvent, now: string): void {
+  event.count++
+  event.lastTimestamp = now
+}
+
+/** Returns false if the message does not fit. */
+function appendMessage(event: RecordedEvent, addition: string, now: string): boolean {
+  const message = `${event.details.message}; ${addition}`
+  if (message.length > MAX_MESSAGE_LENGTH) return false
+  event.details = { ...event.details, message }
+  countOccurrence(event, now)
+  return true
 }
 
 async function sendEvent(options: RecorderOptions, event: RecordedEvent, signal: AbortSignal): Promise<void> {

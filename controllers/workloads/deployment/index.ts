@@ -10,8 +10,9 @@ import { isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import { bySelector, type Source, watch } from '../shared/dependents.ts'
 import { isSameTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
-import { type Action, plan, REVISION } from './plan.ts'
+import { type Action, plan } from './plan.ts'
 import { replicasOf } from './sizes.ts'
+import { isIntermediate } from './status.ts'
 
 export interface DeploymentOptions extends WorkloadOptions {
   readonly deployments: Owners<Deployment>
@@ -38,7 +39,12 @@ export function createDeployments(options: DeploymentOptions): Runnable {
     watches: [watch(pods, waitingForPod)],
     plan: (deployment, context) => {
       const { actions, ...rest } = plan({ deployment, sets: context.sets.items, remainingPods, nowMs: context.nowMs })
-      return { writes: actions.map((action) => () => apply(deployment, action, context)), ...rest }
+      const isStatusIntermediate = isIntermediate(deployment.status, rest.status)
+      return {
+        writes: actions.map((action) => () => apply(deployment, action, context)),
+        ...rest,
+        isStatusIntermediate,
+      }
     },
   })
 }
@@ -77,7 +83,5 @@ async function apply(
       return recordScaling(action.set.metadata.name, replicasOf(action.set), action.spec.replicas)
     case 'delete':
       return sets.delete(action.set)
-    case 'annotate':
-      return patchOwner({ metadata: { annotations: { [REVISION]: action.revision } } })
   }
 }

@@ -25,12 +25,12 @@ export type Action =
       readonly annotations: Annotations
     }
   | { readonly do: 'delete'; readonly set: Readonly<ReplicaSet> }
-  /** Sets the Deployment's own revision annotation. */
-  | { readonly do: 'annotate'; readonly revision: string }
 
 export interface Plan {
   readonly actions: readonly Action[]
   readonly status?: Deployment['status']
+  /** The Deployment's own revision annotation, if it is outdated. */
+  readonly annotations?: Annotations
   readonly requeueAfterMs?: number
 }
 
@@ -63,8 +63,8 @@ export function plan(observed: Observed): Plan {
       actions.push({ do: 'update', set, spec: { replicas }, annotations: sizes })
   }
   if (!paused) for (const set of expiredSets(deployment, oldSets)) actions.push({ do: 'delete', set })
-  if (newSet && deployment.metadata.annotations?.[REVISION] !== revision) actions.push({ do: 'annotate', revision })
-  return { actions, ...status }
+  const isRevisionOutdated = newSet !== undefined && deployment.metadata.annotations?.[REVISION] !== revision
+  return { actions, ...status, ...(isRevisionOutdated && { annotations: { [REVISION]: revision } }) }
 }
 
 /** Returns the oldest ReplicaSet that has the Deployment's current template. */

@@ -1,6 +1,6 @@
 /** Computes a Deployment's status, which is all that `kubectl rollout status` reads. Pure. */
 import type { Deployment, ReplicaSet } from '../../../crds/kubernetes/index.ts'
-import { REPLICA_FAILURE } from '../replica-set/plan.ts'
+import { hasLostReplicas, REPLICA_FAILURE } from '../replica-set/plan.ts'
 import { timestamp } from '../shared/values.ts'
 import { limitsOf, type Observed, replicasOf } from './sizes.ts'
 
@@ -42,6 +42,21 @@ export function computeStatus(
   const status = { ...deployment.status, ...counts, conditions }
   if (progress.reason !== PROGRESSING) return { status }
   return { status, requeueAfterMs: Math.max(1_000, deadlineMs(deployment, progress) - nowMs) }
+}
+
+/** Whether `next` only reports the progress of a rollout: no result, no lost replica and no change of health. */
+export function isIntermediate(stored: Status = {}, next: Status = {}): boolean {
+  const find = ({ conditions }: Status, type: string): Condition | undefined =>
+    conditions?.find((each) => each.type === type)
+  const isUnchanged = (type: string, initial: string): boolean =>
+    (find(stored, type)?.status ?? initial) === (find(next, type)?.status ?? initial)
+  return (
+    find(next, 'Progressing')?.reason === PROGRESSING &&
+    isUnchanged('Progressing', 'True') &&
+    isUnchanged('Available', 'False') &&
+    isUnchanged(REPLICA_FAILURE, 'False') &&
+    !hasLostReplicas(stored, next)
+  )
 }
 
 function condition(type: string, status: string, reason: string, message: string): Condition {

@@ -6,7 +6,7 @@ import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import type { Source } from '../shared/dependents.ts'
 import { ownPods, podFromTemplate } from '../shared/pods.ts'
-import { type PodSet, plan, selectorOf, withReplicaFailure } from './plan.ts'
+import { isIntermediate, type PodSet, plan, selectorOf, withReplicaFailure } from './plan.ts'
 
 export interface ReplicaSetOptions extends WorkloadOptions {
   readonly kind: typeof ReplicaSet | typeof ReplicationController
@@ -35,6 +35,7 @@ export function createReplicaSets(options: ReplicaSetOptions): Runnable {
           ...expired.map((pod) => () => pods.delete(pod)),
         ],
         status,
+        isStatusIntermediate: isIntermediate(set, status),
         statusOnFailure: (error) =>
           withReplicaFailure(status, missing > 0 ? 'FailedCreate' : 'FailedDelete', error, nowMs),
         requeueAfterMs,

@@ -60,6 +60,22 @@ export function plan(
   }
 }
 
+/** Whether `next` only reports progress toward a size that has not been reached. */
+export function isIntermediate({ spec, status: stored }: Readonly<PodSet>, next: Status): boolean {
+  const isIncomplete = (next.availableReplicas ?? 0) < (spec.replicas ?? 1)
+  return isIncomplete && !stored?.conditions?.length && !hasLostReplicas(stored ?? {}, next)
+}
+
+type ReadyCounts = Pick<Status, 'readyReplicas' | 'availableReplicas'>
+
+/** A rollout removes as many pods as these counts allow, so a decrease must be stored at once. */
+export function hasLostReplicas(stored: ReadyCounts, next: ReadyCounts): boolean {
+  return (
+    (next.readyReplicas ?? 0) < (stored.readyReplicas ?? 0) ||
+    (next.availableReplicas ?? 0) < (stored.availableReplicas ?? 0)
+  )
+}
+
 /** An existing condition is kept: a message with a new pod name would trigger another reconcile and defeat the backoff. */
 export function withReplicaFailure(status: Status, reason: string, error: unknown, nowMs: number): Status {
   const { conditions = [] } = status

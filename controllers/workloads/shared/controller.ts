@@ -6,6 +6,7 @@ import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { ApiError, isNamespaceTerminating } from '../../../lib/client/api-error.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
+import { type Batching, createBatching } from '../../../lib/controller/batching.ts'
 import {
   type Controller,
   type ControllerDeps,
@@ -67,6 +68,10 @@ export interface Plan<Status> {
   readonly writes: readonly Write[]
   /** The observed status. It is stored once no writes remain, or when one fails. */
   readonly status?: Status | undefined
+  /** The status only reports progress, so a busy server may be spared it in favor of a later one. */
+  readonly isStatusIntermediate?: boolean
+  /** Annotations that the owner lacks. They are stored in the same write as the status. */
+  readonly annotations?: Readonly<Record<string, string>>
   /** Stores the status before the writes, for a status that records facts that the writes destroy. */
   readonly statusFirst?: boolean
   /** Replaces `status` when a write fails. */
@@ -80,6 +85,7 @@ const WORKERS = 4
 const CONCURRENT_WRITES = 16
 /** Writes per reconcile. The rest follow in the next one, so that a large workload does not starve the others. */
 const MAX_WRITES = 256
+const MAX_STATUS_DELAY_MS = 3_000
 
 export function createWorkloadController<Owner extends ApiObject, Owned extends Record<keyof Owned, ApiObject>>(
   options: WorkloadOptions,
@@ -92,12 +98,13 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
     field,
     ...trackDependents(kind, owners, ownership, clock),
   }))
+  const batching = createBatching(options.load, clock, (key) => controller.enqueue(key))
   const reconcile: Reconcile = async ({ name: key }, { signal }) => {
     const owner = cache.get(key)
-    if (owner === undefined) for (const { forget } of trackers) forget(key)
+    if (owner === undefined) for (const { forget } of [batching, ...trackers]) forget(key)
     if (owner === undefined || !manages(owner)) return DONE
     const scope = createScope(options, kind, owner, signal)
-    const writer = createOwnerWriter(kind, scope, cache)
+    const writer = createOwnerWriter(kind, scope, cache, batching)
     const opened = trackers.map(({ field, open }) => ({ field, ...open(scope) }))
     const context = {
       ...Object.fromEntries(opened.map(({ field, dependents }) => [field, dependents])),
@@ -109,8 +116,11 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
     const prerequisites = opened.flatMap((each) => each.prerequisites)
     const plan: Plan<Owner['status']> =
       prerequisites.length > 0 ? { writes: prerequisites } : workload.plan(owner, context)
-    if ((await applyPlan(plan, writer.updateStatus)) === 'namespace terminating') return DONE
-    if (plan.writes.length > 0) return { requeueAfterMs: 0 }
+    if (plan.writes.length > 0) {
+      const outcome = await applyWrites(plan, writer.updateStatus)
+      return outcome === 'applied' ? { requeueAfterMs: 0 } : DONE
+    }
+    await writer.updateStatus(plan)
     const requeueAfterMs = shortestDelay([
       plan.requeueAfterMs,
       opened.some(({ isBehind }) => isBehind) ? MUTATION_TTL_MS : 0,
@@ -142,11 +152,14 @@ export function withWatches(controller: Controller, watches: readonly Watch[], i
   return group(controller.name, [controller, { name: `${controller.name} watches`, start }])
 }
 
-async function applyPlan<Status>(
-  { writes, status, statusFirst, statusOnFailure, statusEvents }: Plan<Status>,
-  updateStatus: (status: Status | undefined, events?: readonly EventDetails[]) => Promise<void>,
+type StatusUpdate<Status> = Pick<Plan<Status>, 'status' | 'isStatusIntermediate' | 'annotations' | 'statusEvents'>
+
+async function applyWrites<Status>(
+  plan: Plan<Status>,
+  updateStatus: (update: StatusUpdate<Status>) => Promise<void>,
 ): Promise<'applied' | 'namespace terminating'> {
-  if (statusFirst || writes.length === 0) await updateStatus(status, statusEvents)
+  const { writes, statusFirst, statusOnFailure } = plan
+  if (statusFirst) await updateStatus(plan)
   const batch = writes.slice(0, MAX_WRITES)
   const errors: unknown[] = []
   await forEachConcurrently(batch, CONCURRENT_WRITES, (write) => write().catch((error) => void errors.push(error)))
@@ -154,9 +167,12 @@ async function applyPlan<Status>(
   const failure = failures.find((error) => !isNamespaceTerminating(error)) ?? failures[0]
   // Conflicts in a batch that made progress are resolved by the next reconcile.
   if (errors.length === 0 || (failure === undefined && errors.length < batch.length)) return 'applied'
-  // The write's error is the one to report; the retry stores the status again.
-  if (!statusFirst)
-    await updateStatus(failure && statusOnFailure ? statusOnFailure(failure) : status).catch(() => undefined)
+  if (!statusFirst) {
+    const isStatusIntermediate = plan.isStatusIntermediate === true && failure === undefined
+    const status = failure && statusOnFailure ? statusOnFailure(failure) : plan.status
+    // The write's error is the one to report; the retry stores the status again.
+    await updateStatus({ ...plan, status, isStatusIntermediate, statusEvents: [] }).catch(() => undefined)
+  }
   // In a terminating namespace, a workload outlives its pods and cannot replace them.
   if (isNamespaceTerminating(failure)) return 'namespace terminating'
   throw failure ?? errors[0]
@@ -193,6 +209,7 @@ function createOwnerWriter<Owner extends ApiObject>(
   kind: Kind,
   { client, owner, call, record }: Scope<Owner>,
   cache: MutationCache<Owner>,
+  batching: Batching,
 ) {
   const { name, resourceVersion } = owner.metadata
   return {
@@ -201,10 +218,17 @@ function createOwnerWriter<Owner extends ApiObject>(
       const target = patch.status && { subresource: 'status' }
       cache.recordWrite((await client.patch(kind, name, { ...call, ...target, type: 'merge', body })) as Owner)
     },
-    updateStatus: async (status: Owner['status'] | undefined, events: readonly EventDetails[] = []): Promise<void> => {
-      if (status === undefined || equalsIgnoringNulls(status, owner.status ?? {})) return
-      cache.recordWrite((await client.update(kind, { ...owner, status }, { ...call, subresource: 'status' })) as Owner)
-      events.forEach(record)
+    updateStatus: async (update: StatusUpdate<Owner['status']>): Promise<void> => {
+      const { status, isStatusIntermediate, annotations, statusEvents } = update
+      const isCurrent = status === undefined || (!annotations && equalsIgnoringNulls(status, owner.status ?? {}))
+      if (isCurrent) return batching.forget(keyOf(owner))
+      if (batching.postpone(keyOf(owner), isStatusIntermediate ? MAX_STATUS_DELAY_MS : 0)) return
+      const metadata = annotations
+        ? { ...owner.metadata, annotations: { ...owner.metadata.annotations, ...annotations } }
+        : owner.metadata
+      const stored = await client.update(kind, { ...owner, metadata, status }, { ...call, subresource: 'status' })
+      cache.recordWrite(stored as Owner)
+      statusEvents?.forEach(record)
     },
   }
 }

@@ -2,7 +2,6 @@
 import { pino } from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { BURST } from '../../../controllers/endpoint-slices/batching.ts'
 import { createEndpointSlices } from '../../../controllers/endpoint-slices/index.ts'
 import { Deployment, EndpointSlice, Endpoints, Pod, Service } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
@@ -73,7 +72,11 @@ async function sliceWritesOfNewLeader(name: string): Promise<string[]> {
   const services = createInformer({ client, kind: Service, fieldSelector: `metadata.name=${name}`, log })
   const [pods, units] = [createInformer({ client, kind: Pod, log }), createInformer({ client, kind: Unit, log })]
   const machines = createInformer({ client, kind: Machine, log })
+  const slices = createInformer({ client, kind: EndpointSlice, log })
+  const legacyEndpoints = createInformer({ client, kind: Endpoints, log })
   const controller = createEndpointSlices({
+    slices,
+    legacyEndpoints,
     client,
     machines,
     services,
@@ -82,7 +85,7 @@ async function sliceWritesOfNewLeader(name: string): Promise<string[]> {
     log,
     events: { record: () => {} },
   })
-  const leader = group('leader', [machines, services, pods, units, controller])
+  const leader = group('leader', [machines, services, pods, units, slices, legacyEndpoints, controller])
   const stopping = new AbortController()
   const stopped = leader.start(stopping.signal)
   await Promise.race([leader.ready, stopped])
@@ -190,7 +193,7 @@ test('a recreated Service gets its endpoints immediately, and none from its pred
 
 test('every Service gets its endpoints when so many change that their updates are batched', async () => {
   await run('many', 1)
-  const names = Array.from({ length: 2 * BURST }, (_, index) => `many-${index}`)
+  const names = Array.from({ length: 200 }, (_, index) => `many-${index}`)
   await Promise.all(names.map((name) => serve(name, { clusterIP: 'None', selector: { app: 'many' } })))
   const isListed = async () => {
     const { items } = await admin.list(EndpointSlice, IN)

@@ -1,62 +1,57 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import {
-  BATCH_MS,
-  BURST,
-  createBatching,
-  hasLostReadyEndpoint,
-} from '../../../../controllers/endpoint-slices/batching.ts'
-import type { EndpointSlice } from '../../../../crds/kubernetes/index.ts'
-import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
+import { BATCH_MS, FIRST_ENDPOINT_BATCH_MS, maxBatchDelayMs } from '../../../../controllers/endpoint-slices/batching.ts'
+import type { EndpointSlice, Service } from '../../../../crds/kubernetes/index.ts'
 
 const test = suite('batching of endpoint updates')
-const [routine, urgent] = [() => false, () => true]
 
-function afterWrites(count: number) {
-  const clock = createFakeClock()
-  const batching = createBatching(clock)
-  for (let written = 0; written < count; written++) batching.recordWrite()
-  return { clock, batching }
+const endpoint = (host: number, ready: boolean, serving = ready, terminating = false) => ({
+  addresses: [`10.244.1.${host}`],
+  conditions: { ready, serving, terminating },
+})
+const READY = endpoint(2, true)
+const STARTING = endpoint(3, false)
+const TERMINATING = endpoint(4, false, true, true)
+
+function delayMs(listed: (typeof READY)[], current: (typeof READY)[], spec = {}): number {
+  const backends = current.map((each) => ({ endpoint: each, ports: [] }))
+  return maxBatchDelayMs({ spec } as Service, [{ endpoints: listed } as EndpointSlice], backends)
 }
 
-test('a short burst of writes is not delayed', () => {
-  assert.is(afterWrites(BURST).batching.delayMs('web', routine), 0)
+test('additions can wait, but the first ready address only briefly', () => {
+  assert.is(delayMs([READY, endpoint(3, true)], [READY, endpoint(3, true), endpoint(5, true)]), BATCH_MS)
+  assert.is(maxBatchDelayMs({ spec: {} } as Service, [], []), BATCH_MS)
+  assert.is(delayMs([STARTING], [READY]), FIRST_ENDPOINT_BATCH_MS)
 })
 
-test('after the burst allowance, a Service is delayed once, however often it changes', async () => {
-  const { clock, batching } = afterWrites(10 * BURST)
-  assert.is(batching.delayMs('web', routine), BATCH_MS)
-  await clock.advance(400)
-  assert.is(batching.delayMs('web', routine), BATCH_MS - 400)
-  await clock.advance(BATCH_MS - 400)
-  assert.is(batching.delayMs('web', routine), 0)
-  assert.is(batching.delayMs('web', routine), BATCH_MS)
+test('a change of the ports cannot wait', () => {
+  const slice = { endpoints: [READY], ports: [{ name: '', port: 80 }] } as EndpointSlice
+  const backends = [{ endpoint: READY, ports: [{ name: '', protocol: 'TCP', port: 8080 }] }]
+  assert.is(maxBatchDelayMs({ spec: {} } as Service, [slice], backends), 0)
 })
 
-test('an urgent change ends the batching delay', () => {
-  const { batching } = afterWrites(10 * BURST)
-  assert.is(batching.delayMs('web', routine), BATCH_MS)
-  assert.is(batching.delayMs('web', urgent), 0)
+test('the loss of a ready address cannot wait', () => {
+  assert.is(delayMs([READY, STARTING], [READY]), BATCH_MS)
+  assert.is(delayMs([READY, STARTING], [STARTING]), 0)
+  assert.is(delayMs([READY], [endpoint(2, false, true)]), 0)
 })
 
-test('batching ends soon after the writes do', async () => {
-  const { clock, batching } = afterWrites(100 * BURST)
-  await clock.advance(2 * BATCH_MS)
-  assert.is(batching.delayMs('web', routine), 0)
+test('the loss of a terminating address waits only if no proxy can be using it', () => {
+  assert.is(delayMs([READY, TERMINATING], [READY]), BATCH_MS)
+  assert.is(delayMs([TERMINATING], []), 0)
+  assert.is(delayMs([READY, TERMINATING], [READY], { externalTrafficPolicy: 'Local' }), 0)
 })
 
-test('only the loss of a ready address is urgent', () => {
-  const endpoint = (address: string, ready: boolean) => ({ addresses: [address], conditions: { ready } })
-  const [up, down] = [endpoint('10.244.1.2', true), endpoint('10.244.1.3', false)]
-  const hasLost = (...now: (typeof up)[]) =>
-    hasLostReadyEndpoint(
-      [{ endpoints: [up, down] } as EndpointSlice],
-      now.map((one) => ({ endpoint: one, ports: [] })),
-    )
-  assert.not.ok(hasLost(up))
-  assert.not.ok(hasLost(up, endpoint('10.244.1.3', true), endpoint('10.244.1.4', true)))
-  assert.ok(hasLost(down))
-  assert.ok(hasLost(endpoint('10.244.1.2', false), down))
+test('the replacement of a terminating address that is in use cannot wait', () => {
+  assert.is(delayMs([TERMINATING], [TERMINATING, READY]), 0)
+})
+
+test('the loss of an address on an isolated machine cannot wait', () => {
+  assert.is(delayMs([READY, endpoint(5, false, true)], [READY]), 0)
+})
+
+test('the second ready address cannot wait, because it may replace the first', () => {
+  assert.is(delayMs([READY], [READY, endpoint(3, true)]), 0)
 })
 
 test.run()

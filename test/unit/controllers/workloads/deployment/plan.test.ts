@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { type Action, plan, REVISION } from '../../../../../controllers/workloads/deployment/plan.ts'
 import { DESIRED_REPLICAS } from '../../../../../controllers/workloads/deployment/rollout.ts'
 import { limitsOf } from '../../../../../controllers/workloads/deployment/sizes.ts'
+import { isIntermediate } from '../../../../../controllers/workloads/deployment/status.ts'
 import type { Deployment, ReplicaSet } from '../../../../../crds/kubernetes/index.ts'
 
 const test = suite('Deployment plan')
@@ -98,10 +99,10 @@ for (const [replicas, maxSurge, maxUnavailable, surge, unavailable] of [
   })
 
 test('a rollback gives the restored ReplicaSet the next revision, even at zero replicas', () => {
-  const revisions = planFor('new 0/0, old 0/0', { replicas: 0 }).actions.map((action) =>
-    action.do === 'update' ? action.annotations[REVISION] : action.do === 'annotate' && action.revision,
-  )
-  assert.equal(revisions, ['3', '3'])
+  const { actions, annotations } = planFor('new 0/0, old 0/0', { replicas: 0 })
+  const revisions = actions.map((action) => action.do === 'update' && action.annotations[REVISION])
+  assert.equal(revisions, ['3'])
+  assert.equal(annotations, { [REVISION]: '3' })
 })
 
 const UNCHANGED = { replicas: 13, updatedReplicas: 5, readyReplicas: 8, availableReplicas: 8 }
@@ -149,6 +150,17 @@ for (const [title, sets, status, reason, requeueAfterMs] of [
     const next = planFor(sets, {}, status)
     const condition = next.status?.conditions?.find(({ type }) => type === 'Progressing')
     assert.equal([condition?.reason, next.requeueAfterMs], [reason, requeueAfterMs])
+  })
+
+for (const [title, before, after, expected] of [
+  ['progress', 'old 8/8, new 0/5', 'old 8/8, new 1/5', true],
+  ['a lost replica', 'old 8/8, new 1/5', 'old 8/8, new 0/5', false],
+  ['minimum availability', 'new 7/10', 'new 8/10', false],
+  ['completion', 'new 9/10', 'new 10/10', false],
+] as const)
+  test(`a status that reports ${title} ${expected ? 'can' : 'cannot'} be postponed`, () => {
+    const stored = planFor(before).status
+    assert.is(isIntermediate(stored, planFor(after, {}, stored).status), expected)
   })
 
 test.run()

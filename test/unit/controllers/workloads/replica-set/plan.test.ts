@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { plan } from '../../../../../controllers/workloads/replica-set/plan.ts'
+import { isIntermediate, plan } from '../../../../../controllers/workloads/replica-set/plan.ts'
 import type { Pod, ReplicaSet } from '../../../../../crds/kubernetes/index.ts'
 
 const test = suite('ReplicaSet plan')
@@ -84,6 +84,14 @@ test('keeps the three newest terminated pods, for a day', () => {
   }
   assert.equal(expired(40, 10, 30, 20), ['40'])
   assert.equal(expired(10, 90_000), ['90000'])
+})
+
+test('a status can be postponed unless it reports a lost replica or the full size', () => {
+  const status = (ready: number) => ({ replicas: 3, readyReplicas: ready, availableReplicas: ready })
+  const set = { ...replicaSet({ replicas: 3 }), status: status(1) }
+  assert.ok(isIntermediate(set, status(2)))
+  assert.not.ok(isIntermediate(set, status(0)))
+  assert.not.ok(isIntermediate(set, status(3)))
 })
 
 test.run()
