@@ -19,6 +19,7 @@ import {
   toDottedPath,
   valueAt,
 } from './schema-causes.ts'
+import { parseSparse } from './sparse-parser.ts'
 
 export type FieldValidation = 'Strict' | 'Warn' | 'Ignore'
 
@@ -122,12 +123,12 @@ function parse(kind: Kind, input: ApiObject) {
   const early: PrecheckResult = kind.structure ? NO_PROBLEMS : precheckLargeObject(kind, input)
   if (early.missing.length > 0) throw invalid(kind, nameOf(input), early.missing.map(requiredValue))
   let unknown = early.unknownFields.map((path) => `unknown field "${path}"`)
-  let result = kind.schema.safeParse(input)
+  let result = parseSparse(kind.schema, input)
   for (let round = 0; !result.success && round < 2; round++) {
     const strays = result.error.issues.filter((issue) => issue.code === 'unrecognized_keys')
     if (strays.length === 0) break
     unknown = [...unknown, ...strays.flatMap((issue) => removeKeys(input, issue))]
-    result = kind.schema.safeParse(input)
+    result = parseSparse(kind.schema, input)
   }
   return { result, unknown }
 }
