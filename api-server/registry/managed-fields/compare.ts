@@ -35,100 +35,97 @@ export interface Comparison {
 /** Does not modify its arguments. Skips subtrees that are identical by reference. */
 export function compare(type: MapType, before: unknown, after: unknown): Comparison {
   if (before === undefined) return { changed: allFields(type, after), removed: EMPTY }
-  const walk: Walk = { path: [], changed: {}, removed: {} }
-  compareMaps(walk, type, before, after)
-  return walk
+  return compareMaps(type, before, after, 0)
 }
 
 export function isEmptyComparison({ changed, removed }: Comparison): boolean {
   return isEmpty(changed) && isEmpty(removed)
 }
 
-interface Walk {
-  readonly path: string[]
-  readonly changed: FieldSetBuilder
-  readonly removed: FieldSetBuilder
+/** The nodes of one value in the two sets. A node is undefined if it would contain no path. */
+interface Difference {
+  readonly changed: FieldSet | undefined
+  readonly removed: FieldSet | undefined
 }
 
-function compareAt(walk: Walk, element: string, type: FieldType, before: unknown, after: unknown, mark?: FieldMark) {
-  walk.path.push(element)
-  compareValues(walk, type, before, after, mark)
-  walk.path.pop()
+/** The differences of a map's fields or a list's elements. */
+interface Children {
+  readonly changed: Record<string, FieldSet>
+  readonly removed: Record<string, FieldSet>
 }
 
-function compareValues(
-  walk: Walk,
-  type: FieldType,
-  before: unknown,
-  after: unknown,
-  mark: FieldMark | undefined,
-): void {
-  if (before === after) return
+const SAME: Difference = { changed: undefined, removed: undefined }
+const CHANGED_LEAF: Difference = { changed: EMPTY, removed: undefined }
+const REMOVED_LEAF: Difference = { changed: undefined, removed: EMPTY }
+
+function addChild(children: Children, element: string, { changed, removed }: Difference): void {
+  if (changed) children.changed[element] = changed
+  if (removed) children.removed[element] = removed
+}
+
+function compareValues(type: FieldType, before: unknown, after: unknown, depth: number, mark?: FieldMark): Difference {
+  if (before === after) return SAME
+  if (before === undefined) return { changed: fieldsAt(type, after, mark), removed: undefined }
   if (differsInJsonType(before, after)) {
-    compareValues(walk, type, before, undefined, mark)
-    compareValues(walk, type, undefined, after, mark)
-    return
+    const { removed } = compareValues(type, before, undefined, depth, mark)
+    return { changed: fieldsAt(type, after, mark), removed }
   }
   const shape = shapeOf(type, after ?? before)
-  if (shape.is === 'leaf' || shape.is === 'any' || (isNullOrEmpty(before) && isNullOrEmpty(after))) {
-    compareLeaves(walk, before, after)
-    return
-  }
-  if (shape.is === 'map') compareMaps(walk, shape, before, after)
-  else compareLists(walk, shape, before, after)
-  if (mark === 'kept') return
-  if (before === undefined && mark !== 'struct') insert(walk.changed, walk.path)
-  if (after === undefined) insert(walk.removed, walk.path)
+  if (shape.is === 'leaf' || shape.is === 'any' || (isNullOrEmpty(before) && isNullOrEmpty(after)))
+    return compareLeaves(before, after)
+  const { changed, removed } =
+    shape.is === 'map' ? compareMaps(shape, before, after, depth) : compareLists(shape, before, after, depth)
+  return { changed: nodeOf(false, changed), removed: nodeOf(after === undefined && mark !== 'kept', removed) }
 }
 
-function compareLeaves({ path, changed, removed }: Walk, before: unknown, after: unknown): void {
-  if (after === undefined) insert(removed, path)
-  else if (!sameJson(before, after)) insert(changed, path)
+function compareLeaves(before: unknown, after: unknown): Difference {
+  if (after === undefined) return REMOVED_LEAF
+  return sameJson(before, after) ? SAME : CHANGED_LEAF
 }
 
 const MAX_SHORTCUT_DEPTH = 4
 const EMPTY_MAP: Readonly<Record<string, unknown>> = {}
 
-function compareMaps(walk: Walk, type: MapType, before: unknown, after: unknown): void {
-  const [left, right] = [isRecord(before) ? before : EMPTY_MAP, isRecord(after) ? after : EMPTY_MAP]
-  for (const key in left) compareField(walk, type, key, left[key], Object.hasOwn(right, key) ? right[key] : undefined)
-  for (const key in right) if (!Object.hasOwn(left, key)) compareField(walk, type, key, undefined, right[key])
+function compareMaps(type: MapType, before: unknown, after: unknown, depth: number): Children {
+  const children: Children = { changed: {}, removed: {} }
+  const compareField = (key: string, oldValue: unknown, newValue: unknown): void => {
+    // Most of an object is unchanged, and this test is far cheaper than the walk. At every depth it would be quadratic.
+    if (oldValue === newValue || (depth < MAX_SHORTCUT_DEPTH && sameJson(oldValue, newValue))) return
+    const field = type.fields.get(key)
+    if (field?.mark === 'ignored') return
+    const difference = compareValues(field?.type ?? type.elements ?? LEAF, oldValue, newValue, depth + 1, field?.mark)
+    addChild(children, fieldPathElement(key, field), difference)
+  }
+  const left = isRecord(before) ? before : EMPTY_MAP
+  const right = isRecord(after) ? after : EMPTY_MAP
+  for (const key in left) compareField(key, left[key], Object.hasOwn(right, key) ? right[key] : undefined)
+  for (const key in right) if (!Object.hasOwn(left, key)) compareField(key, undefined, right[key])
+  return children
 }
 
-function compareField(walk: Walk, type: MapType, key: string, before: unknown, after: unknown): void {
-  if (before === after) return
-  // Most of an object is unchanged, and this test is far cheaper than the walk. At every depth it would be quadratic.
-  if (walk.path.length < MAX_SHORTCUT_DEPTH && sameJson(before, after)) return
-  const field = type.fields.get(key)
-  if (field?.mark === 'ignored') return
-  compareAt(walk, fieldPathElement(key, field), field?.type ?? type.elements ?? LEAF, before, after, field?.mark)
-}
-
-function compareLists(walk: Walk, type: GranularList, before: unknown, after: unknown): void {
-  const [left, right] = [elementsOf(type, before).byElement, elementsOf(type, after).byElement]
+function compareLists(type: GranularList, before: unknown, after: unknown, depth: number): Children {
+  const children: Children = { changed: {}, removed: {} }
+  const left = elementsOf(type, before).byElement
+  const right = elementsOf(type, after).byElement
   const inner = elementType(type)
-  for (const [element, leftValues] of left) compareElement(walk, element, inner, leftValues, right.get(element) ?? [])
-  for (const [element, rightValues] of right)
-    if (!left.has(element)) compareElement(walk, element, inner, [], rightValues)
+  for (const [element, values] of left)
+    addChild(children, element, compareElement(inner, values, right.get(element) ?? [], depth + 1))
+  for (const [element, values] of right)
+    if (!left.has(element)) addChild(children, element, compareElement(inner, [], values, depth + 1))
+  return children
 }
 
 /** Duplicate elements are owned together, under the path that they share. */
 function compareElement(
-  walk: Walk,
-  element: string,
   type: FieldType,
   before: readonly unknown[],
   after: readonly unknown[],
-) {
-  if (before.length <= 1 && after.length <= 1) compareAt(walk, element, type, before[0], after[0])
-  else if (before.length > 1 && after.length > 1) compareAt(walk, element, LEAF, before, after)
-  else if (before.length > 1) {
-    compareAt(walk, element, LEAF, before, undefined)
-    if (after.length > 0) compareAt(walk, element, type, undefined, after[0])
-  } else {
-    if (before.length > 0) compareAt(walk, element, type, before[0], undefined)
-    compareAt(walk, element, LEAF, undefined, after)
-  }
+  depth: number,
+): Difference {
+  if (before.length <= 1 && after.length <= 1) return compareValues(type, before[0], after[0], depth)
+  if (before.length > 1 && after.length > 1) return compareLeaves(before, after)
+  if (before.length > 1) return { changed: compareValues(type, undefined, after[0], depth).changed, removed: EMPTY }
+  return { changed: EMPTY, removed: compareValues(type, before[0], undefined, depth).removed }
 }
 
 function isNullOrEmpty(value: unknown): boolean {
@@ -162,6 +159,7 @@ export function allFields(type: MapType, object: unknown): FieldSet {
 }
 
 function fieldsAt(type: FieldType, value: unknown, mark?: FieldMark): FieldSet | undefined {
+  if (typeof value !== 'object') return EMPTY
   const shape = shapeOf(type, value)
   if (shape.is === 'leaf' || shape.is === 'any' || isNullOrEmpty(value)) return EMPTY
   const inside = shape.is === 'map' ? allFields(shape, value) : allElements(shape, value)

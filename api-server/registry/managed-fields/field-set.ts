@@ -75,7 +75,8 @@ function unionNodes(a: FieldSet, b: FieldSet): FieldSet {
   const isNewMember = isMember(b) && !isMember(a)
   let joined: FieldSetBuilder | undefined
   for (const element in b) {
-    const [inA, inB] = [a[element], b[element]]
+    const inA = a[element]
+    const inB = b[element]
     if (element === SELF || inB === undefined) continue
     const both = inA === undefined ? inB : unionNodes(inA, inB)
     if (both === inA) continue
@@ -99,7 +100,8 @@ function subtract(a: FieldSet, b: FieldSet): FieldSet | undefined {
   const children: FieldSetBuilder = {}
   let isSame = member === isMember(a)
   for (const element in a) {
-    const [inA, inB] = [a[element], b[element]]
+    const inA = a[element]
+    const inB = b[element]
     if (element === SELF || inA === undefined) continue
     const left = inB === undefined ? inA : subtract(inA, inB)
     if (left !== inA) isSame = false
@@ -117,7 +119,8 @@ function intersectNodes(a: FieldSet, b: FieldSet): FieldSet | undefined {
   if (a === b) return a
   const children: FieldSetBuilder = {}
   for (const element in a) {
-    const [inA, inB] = [a[element], b[element]]
+    const inA = a[element]
+    const inB = b[element]
     if (element === SELF || inA === undefined || inB === undefined) continue
     const both = intersectNodes(inA, inB)
     if (both !== undefined) children[element] = both as FieldSetBuilder
