@@ -11,6 +11,7 @@ import { writeDurable } from '../lib/os/durable-file.ts'
 import type { FleetServers } from '../lib/server-api/client-config.ts'
 import type { ClientConfigService } from './client-config.ts'
 import type { Pki } from './pki/files.ts'
+import { SERVER_SLICES_PREFIX } from './reconcilers/server-endpoints.ts'
 import { startReconciler } from './registry/reconciler.ts'
 import type { Registry } from './registry/registry.ts'
 import type { Cleanup } from './running-registry.ts'
@@ -42,9 +43,8 @@ export async function maintainCredentials(deps: Deps, server: string, cleanups: 
   await write()
   cleanups.push(pki.startRenewal(write, log))
   cleanups.push(pki.startRenewal(() => controllersPair(pki), log))
-  cleanups.push(
-    startReconciler({ name: 'admin-kubeconfig', log, watch: registry.feed.cache(EndpointSlice), reconcile }),
-  )
+  const watch = registry.feed.cache(EndpointSlice)
+  cleanups.push(startReconciler({ name: 'admin-kubeconfig', log, watch, keyPrefix: SERVER_SLICES_PREFIX, reconcile }))
   return path
 }
 

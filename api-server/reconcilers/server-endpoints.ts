@@ -27,6 +27,9 @@ const SERVICES_NAMESPACE = 'default'
 const AGENT_SLICE_NAME = SERVER_SLICES
 const KUBERNETES_SERVICE_NAME = 'kubernetes'
 
+/** The start of the cache keys of the slices that list the servers. */
+export const SERVER_SLICES_PREFIX = `${SERVICES_NAMESPACE}/${AGENT_SLICE_NAME}`
+
 const ignoreRace = ignoreStatus(404, 409)
 
 /**

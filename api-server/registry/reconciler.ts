@@ -5,12 +5,15 @@
 import type { Logger } from 'pino'
 import { limiter } from '../../lib/async/limiter.ts'
 import { type ControllerOptions, createController, type Result } from '../../lib/controller/controller.ts'
+import type { Change } from './changes.ts'
 import type { KindCache } from './kind-cache.ts'
 
 export interface ReconcilerOptions extends Pick<ControllerOptions, 'name' | 'clock'> {
   readonly log: Logger
   /** Any change in this cache triggers a pass. */
   readonly watch?: KindCache
+  /** Limits `watch` to the objects whose `<namespace or ->/<name>` starts with this. */
+  readonly keyPrefix?: string
   /** Receives a function that triggers a pass, for other sources of changes. */
   readonly subscribe?: (trigger: () => void) => void
   /** Batches the changes within this time. */
@@ -27,7 +30,7 @@ const TIMEOUT_MS = 600_000
 
 /** Resolves after `signal` has aborted and the last pass has finished. */
 export async function runReconciler(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
-  const { watch, subscribe, debounceMs = 0, reconcile, ...shared } = options
+  const { watch, keyPrefix = '', subscribe, debounceMs = 0, reconcile, ...shared } = options
   // A write to the registry cannot be canceled, so a pass can outlive its deadline or the shutdown.
   const serialize = limiter(1)
   const controller = createController({
@@ -36,7 +39,10 @@ export async function runReconciler(options: ReconcilerOptions, signal: AbortSig
     timeoutMs: TIMEOUT_MS,
     reconcile: (_, context) => serialize(() => reconcile(context.signal)),
   })
-  const unwatch = watch?.watchers.add({ deliver: () => controller.enqueueAfter(KEY, debounceMs) }, undefined)
+  const deliver = ({ key }: Change): void => {
+    if (key.startsWith(keyPrefix)) controller.enqueueAfter(KEY, debounceMs)
+  }
+  const unwatch = watch?.watchers.add({ deliver }, undefined)
   subscribe?.(() => signal.aborted || controller.enqueueAfter(KEY, debounceMs))
   controller.enqueue(KEY)
   await controller.start(signal).finally(unwatch)
