@@ -13,6 +13,7 @@ const MAX_ANNOTATIONS_BYTES = 256 * 1024
 
 /** Validates a decoded path segment. Keeps `..`, `%00` and double encoding out of store keys. */
 export function checkPathSegment(name: string): string | undefined {
+  if (name.length <= MAX_NAME_LENGTH && /^\w[\w.-]*$/.test(name)) return undefined
   if (name === '.' || name === '..') return `may not be '${name}'`
   if (name.includes('/')) return "may not contain '/'"
   if (name.includes('%')) return "may not contain '%'"
@@ -56,10 +57,13 @@ function checkName(kind: Kind, { name }: Metadata): Cause[] {
 }
 
 function checkLabels(labels: Readonly<Record<string, string>>): Cause[] {
-  return Object.entries(labels).flatMap(([key, value]) => {
-    const toCause = (text: string) => (why: string) => invalidValue('metadata.labels', text, why)
-    return [...checkQualifiedName(key).map(toCause(key)), ...checkLabelValue(value).map(toCause(value))]
-  })
+  const causes: Cause[] = []
+  for (const key in labels) {
+    const value = labels[key] ?? ''
+    for (const why of checkQualifiedName(key)) causes.push(invalidValue('metadata.labels', key, why))
+    for (const why of checkLabelValue(value)) causes.push(invalidValue('metadata.labels', value, why))
+  }
+  return causes
 }
 
 function checkAnnotations(annotations: Readonly<Record<string, string>>): Cause[] {
@@ -94,7 +98,7 @@ function checkOwners(owners: readonly OwnerReference[]): Cause[] {
 /** Removes duplicate owner references and returns the warning for them. */
 export function dropDuplicateOwners(metadata: Metadata): string[] {
   const { ownerReferences: owners } = metadata
-  if (!owners) return []
+  if (!owners || owners.length < 2) return []
   const seen = new Set<string>()
   const repeated = new Set<string>()
   const kept = owners.filter(({ uid }) => {

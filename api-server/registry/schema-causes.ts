@@ -182,11 +182,14 @@ function walkChild(one: unknown, known: JsonSchema | undefined, step: string | n
 /** Stops counting at `most`. */
 export function hasAtLeastValues(value: unknown, most: number): boolean {
   const pending = [value]
-  for (let count = 0; pending.length > 0; count++) {
+  let count = 1
+  while (pending.length > 0) {
     const one = pending.pop()
-    const inside = one !== null && typeof one === 'object' ? Object.values(one) : []
-    if (count + pending.length + inside.length >= most) return true
-    for (const each of inside) pending.push(each)
+    if (one === null || typeof one !== 'object') continue
+    const members: readonly unknown[] = Array.isArray(one) ? one : Object.values(one)
+    count += members.length
+    if (count > most) return true
+    for (const member of members) if (typeof member === 'object') pending.push(member)
   }
   return false
 }

@@ -17,9 +17,9 @@ export const StringMap = z
     if (value === null || typeof value !== 'object' || Array.isArray(value))
       issues.push({ code: 'invalid_type', expected: 'record', input: value })
     else
-      for (const [key, text] of Object.entries(value))
-        if (typeof text !== 'string')
-          issues.push({ code: 'invalid_type', expected: 'string', input: text, path: [key] })
+      for (const key in value)
+        if (typeof value[key] !== 'string')
+          issues.push({ code: 'invalid_type', expected: 'string', input: value[key], path: [key] })
   })
   .meta({ type: 'object', additionalProperties: { type: 'string' } }) as unknown as z.ZodRecord<
   z.ZodString,

@@ -38,6 +38,8 @@ export function checkResourceAmount(resource: string, quantity: unknown): string
 }
 
 const QUANTITY = /^([+-]?)(\d*)(?:\.(\d*))?(?:[eE]([+-]?\d{1,3})|([KMGTPE]i)|([numkMGTPE]))?$/
+/** The usual spellings, which need no arithmetic. */
+const ALREADY_CANONICAL = /^[1-9]\d{0,2}(?:[mkMGT]|[KMGT]i)?$/
 /** Longer numbers are left as written: the arithmetic is quadratic in their length. */
 const MAX_DIGITS = 100
 const BINARY = ['', 'Ki', 'Mi', 'Gi', 'Ti', 'Pi', 'Ei']
@@ -49,6 +51,7 @@ const DECIMAL = ['n', 'u', 'm', '', 'k', 'M', 'G', 'T', 'P', 'E']
  * unchanged.
  */
 export function canonicalQuantity(quantity: unknown): unknown {
+  if (typeof quantity === 'string' && ALREADY_CANONICAL.test(quantity)) return quantity
   if (!['string', 'number', 'bigint'].includes(typeof quantity)) return quantity
   const [, sign, whole = '', part = '', exponent, binary, decimal = ''] = QUANTITY.exec(String(quantity).trim()) ?? []
   if (sign === undefined || whole + part === '' || whole.length + part.length > MAX_DIGITS) return quantity

@@ -16,18 +16,40 @@ export type Rule = (path: Path, value: unknown, parent: Json) => readonly Violat
 
 /** Compiles a table to a function of an object and the path at which that object is. */
 export function ruleTable(table: Readonly<Record<string, Rule>>): (object: unknown, at?: Path) => Violation[] {
-  const rules = Object.entries(table).map(([path, rule]) => ({ steps: path.replaceAll('[]', '.[]').split('.'), rule }))
+  const rows = Object.entries(table).map(([path, rule]) => ({ steps: path.replaceAll('[]', '.[]').split('.'), rule }))
   return (object, at = []) => {
-    const found: Violation[] = []
-    const visit = (value: unknown, parent: Json, path: Path, steps: readonly string[], rule: Rule): void => {
-      const step = steps[path.length - at.length]
-      if (step === undefined) for (const violation of rule(path, value, parent)) found.push(violation)
-      else if (step !== '[]' && isRecord(value)) visit(value[step], value, [...path, step], steps, rule)
-      else if (step === '[]' && Array.isArray(value))
-        for (const [index, element] of value.entries()) visit(element, parent, [...path, index], steps, rule)
+    const walk: Walk = { path: [...at], found: [] }
+    for (const row of rows) applyRule(walk, row, 0, object, {})
+    return walk.found
+  }
+}
+
+interface TableRow {
+  readonly steps: readonly string[]
+  readonly rule: Rule
+}
+
+interface Walk {
+  /** The current position. It is copied only where a rule runs, because most rows end at an absent parent. */
+  readonly path: (string | number)[]
+  readonly found: Violation[]
+}
+
+function applyRule(walk: Walk, row: TableRow, depth: number, value: unknown, parent: Json): void {
+  const { path, found } = walk
+  const step = row.steps[depth]
+  if (step === undefined) {
+    for (const violation of row.rule(path.slice(), value, parent)) found.push(violation)
+  } else if (step !== '[]' && isRecord(value)) {
+    path.push(step)
+    applyRule(walk, row, depth + 1, value[step], value)
+    path.pop()
+  } else if (step === '[]' && Array.isArray(value)) {
+    for (let index = 0; index < value.length; index++) {
+      path.push(index)
+      applyRule(walk, row, depth + 1, value[index], parent)
+      path.pop()
     }
-    for (const { steps, rule } of rules) visit(object, {}, at, steps, rule)
-    return found
   }
 }
 

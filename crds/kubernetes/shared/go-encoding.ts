@@ -29,6 +29,9 @@ interface Fields {
   readonly required: readonly Field[]
 }
 
+/** A value that is never changed. */
+const ANY: Shape = {}
+
 const compiled = new WeakMap<Kind, Fields>()
 
 /** The decoded form, which still distinguishes empty from absent lists and maps. Copy-on-write. */
@@ -66,7 +69,7 @@ function fieldOf(schema: z.ZodType, name = ''): Field {
 function shapeOf(schema: z.ZodType): Shape {
   // `describe` copies a schema, but the copies share one definition.
   if (schema.def === Quantity.def) return { isQuantity: true }
-  if (schema.def === StringMap.def) return { elements: {} }
+  if (schema.def === StringMap.def) return { elements: ANY }
   const { type, element, valueType } = schema.def as { type: string; element?: z.ZodType; valueType?: z.ZodType }
   switch (type) {
     case 'object':
@@ -92,12 +95,18 @@ function formOf(value: unknown, shape: Shape, isWritten: boolean): unknown {
   if (Array.isArray(value)) return shape.elements ? listForm(value, shape.elements, isWritten) : value
   if (!isRecord(value)) return value
   if (shape.fields) return structForm(value, shape.fields, isWritten)
-  return shape.elements ? mapForm(value, shape.elements, isWritten) : value
+  return shape.elements && shape.elements !== ANY ? mapForm(value, shape.elements, isWritten) : value
 }
 
 function listForm(list: unknown[], elements: Shape, isWritten: boolean): unknown[] {
-  const result = list.map((element) => formOf(element, elements, isWritten))
-  return result.every((element, at) => element === list[at]) ? list : result
+  let result = list
+  for (let at = 0; at < list.length; at++) {
+    const formed = formOf(list[at], elements, isWritten)
+    if (formed === list[at]) continue
+    if (result === list) result = [...list]
+    result[at] = formed
+  }
+  return result
 }
 
 function mapForm(map: Record<string, unknown>, elements: Shape, isWritten: boolean): Record<string, unknown> {
@@ -153,6 +162,7 @@ const OMITTED_WHEN_ZERO = new Set([
 ])
 
 function isOmitted(value: unknown, field: Field, isWritten: boolean): boolean {
+  if (value && typeof value !== 'object') return false
   const { name } = field
   if (field.isRequired || (isWritten && field.hasDefault) || typeof value !== typeof (field.zero ?? {})) return false
   if (value === '') return !PRESERVED_WHEN_EMPTY.has(name)

@@ -54,13 +54,20 @@ export function checkSubdomain(name: string): string | undefined {
 const LABEL_VALUE_RULE =
   "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')"
 
+function isLabelPart(text: string): boolean {
+  return text.length <= MAX_PART && LABEL_PART.test(text)
+}
+
 export function checkLabelValue(value: string): string[] {
-  if (value === '') return []
+  if (value === '' || isLabelPart(value)) return []
   return rules(value.length > MAX_PART && TOO_LONG, !LABEL_PART.test(value) && LABEL_VALUE_RULE)
 }
 
 /** Validates a label key, annotation key or finalizer, and returns the errors. */
 export function checkQualifiedName(key: string): string[] {
+  const slash = key.indexOf('/')
+  const hasValidPrefix = slash < 0 || checkSubdomain(key.slice(0, slash)) === undefined
+  if (hasValidPrefix && isLabelPart(key.slice(slash + 1))) return []
   const parts = key.split('/')
   if (parts.length > 2) return [QUALIFIED_NAME_RULE]
   const [prefix, name = ''] = parts.length === 2 ? parts : [undefined, key]
