@@ -2,6 +2,7 @@
  * Limits on request bodies. The server adds defaults and managedFields, and patches accumulate, so a stored object can
  * exceed the limits for a new one. Writes to an existing object therefore get limits derived from its stored form.
  */
+import type { IncomingHttpHeaders } from 'node:http'
 import { countValues, MAX_VALUES } from '../../lib/encoding/json-scan.ts'
 
 export interface BodyLimits {
@@ -30,6 +31,11 @@ const SMALL_BYTES = 2_048
 /** Whether the server renders this JSON as block YAML on request. Larger documents stay JSON, which is valid YAML. */
 export function rendersAsYaml(json: string): boolean {
   return json.length <= DEFAULT_LIMITS.yamlBytes && countValues(json) <= MAX_YAML_VALUES
+}
+
+/** Whether a request's body cannot exceed the default limits. Only JSON is known not to expand when it is decoded. */
+export function isSmallJson(headers: IncomingHttpHeaders): boolean {
+  return /^[\w/+-]+json$/.test(headers['content-type'] ?? '') && Number(headers['content-length']) < MAX_VALUES
 }
 
 /** The limits for an update or patch of the object whose current JSON is `stored`. */

@@ -4,6 +4,7 @@ import type { Kind } from '../../crds/kind/kind.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import { CHECK_REVERT } from '../../lib/history/api.ts'
 import { isTrue } from '../../lib/http/query.ts'
+import { memoize } from '../../lib/util/memoize.ts'
 import type { Propagation } from '../registry/deletion.ts'
 import type { Filter } from '../registry/entry.ts'
 import {
@@ -266,9 +267,13 @@ const UNKNOWN = 'unknown'
 
 /** The default field manager: the User-Agent up to its first slash. */
 export function managerOfUserAgent(userAgent: string | undefined): string {
-  const name = (userAgent ?? '').split('/', 1)[0]?.replace(UNPRINTABLE, '') ?? ''
-  return (name.length <= MAX_MANAGER_LENGTH ? name : [...name].slice(0, MAX_MANAGER_LENGTH).join('')) || UNKNOWN
+  return parseUserAgent(userAgent ?? '')
 }
+
+const parseUserAgent = memoize((userAgent): string => {
+  const name = userAgent.split('/', 1)[0]?.replace(UNPRINTABLE, '') ?? ''
+  return (name.length <= MAX_MANAGER_LENGTH ? name : [...name].slice(0, MAX_MANAGER_LENGTH).join('')) || UNKNOWN
+})
 
 /** Throws 422 for a name that is too long or not printable. */
 export function checkManager(manager: string, options: OptionsKind): string {

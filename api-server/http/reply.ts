@@ -10,6 +10,7 @@ import { createGzip } from 'node:zlib'
 import type { FastifyReply } from 'fastify'
 import { drained } from '../../lib/async/drained.ts'
 import { parseJson, toJson } from '../../lib/encoding/json.ts'
+import { memoize } from '../../lib/util/memoize.ts'
 import { badRequest, formatErrorValue, type Status, StatusError } from '../registry/errors.ts'
 import type { IncludeObject } from '../registry/table.ts'
 import { rendersAsYaml } from './body-limits.ts'
@@ -223,7 +224,10 @@ const SERVED = ['application/json', YAML_TYPE, '*/*', 'application/*']
 
 /** Selects the client's most preferred supported media range. A request for protobuf gets JSON. */
 function choose(accept: string | undefined): NegotiatedFormat | undefined {
-  if (accept === undefined || accept === '') return DEFAULT_FORMAT
+  return accept ? parseAccept(accept) : DEFAULT_FORMAT
+}
+
+const parseAccept = memoize((accept): NegotiatedFormat | undefined => {
   for (const { type, parameters } of mediaRanges(accept)) {
     if (!SERVED.includes(type)) continue
     const as = parameters.find((parameter) => parameter.startsWith('as='))?.slice(3)
@@ -232,7 +236,7 @@ function choose(accept: string | undefined): NegotiatedFormat | undefined {
     if (form && !parameters.includes('v=v1beta1')) return { type, parameters, form }
   }
   return accept.includes('protobuf') ? DEFAULT_FORMAT : undefined
-}
+})
 
 interface MediaRange {
   readonly type: string

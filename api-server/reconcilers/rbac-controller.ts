@@ -26,7 +26,7 @@ import { BUILT_IN_BINDINGS, BUILT_IN_ROLES, updatedBinding, updatedRole } from '
 import { Grants } from '../auth/rbac/grants.ts'
 import { aggregatedRules, type BindingObject, isAggregated, type RoleObject } from '../auth/rbac/policy.ts'
 import type { UnitWithSources } from '../auth/unit-sources.ts'
-import { type Entry, objectOf } from '../registry/entry.ts'
+import { type Entry, objectOf, parseShared } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import type { Feed } from '../registry/feed.ts'
 import type { KindCache } from '../registry/kind-cache.ts'
@@ -161,7 +161,7 @@ function liveSources(feed: Feed): MachineSources {
     remove,
   })
   follow(feed.cache(Pod), {
-    put: (entry) => sources.putPod(entry.key, objectOf(entry) as PodWithSources),
+    put: (entry) => sources.putPod(entry.key, parseShared(entry) as PodWithSources),
     remove,
   })
   follow(feed.cache(VolumeBackup), {

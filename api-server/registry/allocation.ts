@@ -66,9 +66,11 @@ export async function allocate(
 export async function releaseAllocations(
   registry: RegistryReader,
   place: ObjectLocation,
-  object: ApiObject,
+  entry: Entry,
 ): Promise<Transaction> {
-  const change = await planClaimChanges(registry, place, place.kind.allocator?.claims(object) ?? [], [])
+  const { allocator } = place.kind
+  if (allocator === undefined) return EMPTY_TRANSACTION
+  const change = await planClaimChanges(registry, place, allocator.claims(objectOf(entry)), [])
   return 'taken' in change ? EMPTY_TRANSACTION : change
 }
 

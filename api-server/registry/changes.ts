@@ -37,6 +37,11 @@ export function transformFormat(
   }
 }
 
+const HEADS: Readonly<Record<ChangeType, Buffer>> = {
+  ADDED: Buffer.from('{"type":"ADDED","object":'),
+  MODIFIED: Buffer.from('{"type":"MODIFIED","object":'),
+  DELETED: Buffer.from('{"type":"DELETED","object":'),
+}
 const TAIL = Buffer.from('}\n')
 
 export class Change {
@@ -44,8 +49,6 @@ export class Change {
   /** Undefined if this change deleted the object. */
   readonly entry: Entry | undefined
   readonly previous: Entry | undefined
-  /** Cached only during delivery, so that the ring buffer does not keep a copy per format. */
-  #lines: Map<string, Buffer> | undefined
 
   constructor(version: bigint, entry: Entry | undefined, previous: Entry | undefined) {
     this.version = version
@@ -72,20 +75,28 @@ export class Change {
 
   #encodeWatchEvent(type: ChangeType, format: Format): Buffer | undefined {
     const key = `${type} ${format.name}`
-    const known = this.#lines?.get(key)
+    const lines = getRenderedLines(this)
+    const known = lines.get(key)
     if (known !== undefined) return known
     const entry = type === 'DELETED' ? this.previous && finalState(this.previous, this.version) : this.entry
     if (entry === undefined) return undefined
     const line = eventLine(type, entry, format)
-    if (this.#lines === undefined) {
-      this.#lines = new Map()
-      setImmediate(() => {
-        this.#lines = undefined
-      })
-    }
-    this.#lines.set(key, line)
+    lines.set(key, line)
     return line
   }
+}
+
+/** Kept only for the current event loop iteration, so that the ring buffer does not keep a copy per format. */
+const renderedLines = new Map<Change, Map<string, Buffer>>()
+
+function getRenderedLines(change: Change): Map<string, Buffer> {
+  let lines = renderedLines.get(change)
+  if (lines === undefined) {
+    if (renderedLines.size === 0) setImmediate(() => renderedLines.clear())
+    lines = new Map()
+    renderedLines.set(change, lines)
+  }
+  return lines
 }
 
 function storedSize(entry: Entry | undefined): number {
@@ -100,7 +111,7 @@ function finalState({ bytes }: Entry, version: bigint): RenderedObject {
 }
 
 export function eventLine(type: ChangeType, entry: RenderedObject, format: Format): Buffer {
-  return Buffer.concat([Buffer.from(`{"type":"${type}","object":`), format.render(entry), TAIL])
+  return Buffer.concat([HEADS[type], format.render(entry), TAIL])
 }
 
 interface Watcher {

@@ -10,6 +10,7 @@
  */
 
 import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
+import { cloneJson } from '../../lib/encoding/clone-json.ts'
 import { parseJson, toJson } from '../../lib/encoding/json.ts'
 import { compileJsonPath } from './json-path.ts'
 import { type FieldSelector, type LabelSelector, matchesLabels, selectablePaths } from './selectors.ts'
@@ -52,6 +53,14 @@ export function objectOf(entry: Pick<RenderedObject, 'bytes'>): ApiObject {
   return parseJson(textWithoutManagedFields(entry.bytes)) as ApiObject
 }
 
+let lastShared: { readonly bytes: Buffer; readonly object: ApiObject } | undefined
+
+/** Like `objectOf`, but the watchers of one change share the result, so it must not be modified. */
+export function parseShared({ bytes }: Pick<RenderedObject, 'bytes'>): Readonly<ApiObject> {
+  if (lastShared?.bytes !== bytes) lastShared = { bytes, object: objectOf({ bytes }) }
+  return lastShared.object
+}
+
 export function managedFieldsOf(entry: Entry): unknown[] | undefined {
   return extractManagedFields(entry.bytes)
 }
@@ -64,10 +73,10 @@ export function withManagedFieldsFrom(entry: Entry, object: ApiObject): ApiObjec
 
 /**
  * Parses the object, and its managedFields only on access, which few updates need. Until then the property is not
- * enumerable, so copies of the metadata omit it.
+ * enumerable, so copies of the metadata omit it. If the caller has `parsed` the entry already, that is copied instead.
  */
-export function parseWithLazyManagedFields(entry: Entry): ApiObject {
-  const object = objectOf(entry)
+export function parseWithLazyManagedFields(entry: Entry, parsed?: ApiObject): ApiObject {
+  const object = parsed ? cloneJson(parsed) : objectOf(entry)
   const show = (value: unknown) =>
     Object.defineProperty(object.metadata, 'managedFields', {
       value,
@@ -93,7 +102,7 @@ export type EntryFactory = (key: string, bytes: Buffer, version: bigint, storedA
 export function createEntryFactory(kind: Kind): EntryFactory {
   const readers = selectablePaths(kind).map((path) => fieldReader(kind, path))
   const select = (entry: RenderedObject): Selectable => {
-    const object = objectOf(entry)
+    const object = parseShared(entry)
     return { labels: object.metadata.labels, fields: readers.map((read) => read(object)) }
   }
   return (key, bytes, version, storedAs, stamp) => new CachedEntry(key, bytes, version, storedAs, stamp, select)

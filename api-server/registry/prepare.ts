@@ -57,7 +57,7 @@ const IDENTITY_FIELDS = ['name', 'generateName', 'namespace', 'uid', 'resourceVe
 function alignMetadata(input: unknown, namespace: string | undefined, name: string | undefined): Metadata {
   if (input !== undefined && input !== null && (typeof input !== 'object' || Array.isArray(input)))
     throw new DecodeError('metadata must be an object')
-  const metadata = { ...(input as Metadata | null | undefined) } as Metadata
+  const metadata = { namespace, ...(input as Metadata | null | undefined) } as Metadata
   for (const field of IDENTITY_FIELDS)
     if (typeof (metadata[field] ?? '') !== 'string') throw new DecodeError(`metadata.${field} must be a string`)
   if (name !== undefined && (metadata.name ?? name) !== name)
@@ -66,8 +66,9 @@ function alignMetadata(input: unknown, namespace: string | undefined, name: stri
   if (namespace !== undefined && (metadata.namespace || namespace) !== namespace)
     throw badRequest('the namespace of the provided object does not match the namespace sent on the request')
   if (name !== undefined) metadata.name = name
-  delete metadata.namespace
-  return namespace === undefined ? metadata : { namespace, ...metadata }
+  if (namespace === undefined) delete metadata.namespace
+  else metadata.namespace = namespace
+  return metadata
 }
 
 /** Drops nulls, and converts values of built-in kinds to their canonical form. */
@@ -189,8 +190,8 @@ function isSameExcept(one: object, other: object, ignored: readonly string[]): b
 
 /** Drops null and empty fields, selfLink and managedFields. */
 function clean(metadata: Metadata): void {
-  for (const [field, value] of Object.entries(metadata))
-    if (value === null || value === '') delete metadata[field as keyof Metadata]
+  for (const field of Object.keys(metadata) as (keyof Metadata)[])
+    if (metadata[field] === null || metadata[field] === '') delete metadata[field]
   for (const field of ['labels', 'annotations', 'finalizers', 'ownerReferences'] as const) {
     const value = metadata[field]
     if (value !== undefined && typeof value === 'object' && Object.keys(value).length === 0) delete metadata[field]

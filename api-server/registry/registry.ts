@@ -204,7 +204,7 @@ export class Registry {
     const entry = cached.storedAs === undefined ? cached : await this.conversion.entry(kind, cached)
     const current = objectOf(entry)
     options.guard?.(current)
-    const changed = change(parseWithLazyManagedFields(entry))
+    const changed = change(parseWithLazyManagedFields(entry, current))
     const expected = changed.metadata.resourceVersion
     if (expected && expected !== String(entry.version)) throw conflict(kind, name)
     const submittedFields = takeManagedFields(changed.metadata)
@@ -310,7 +310,7 @@ export class Registry {
   async #finish(place: ObjectLocation, entry: Entry, recording: Recording, dryRun = false): Promise<boolean> {
     if (dryRun) return true
     const key = storeKey(place.kind, place.namespace, place.name)
-    const extra = await releaseAllocations(this, place, objectOf(entry))
+    const extra = await releaseAllocations(this, place, entry)
     const compare = [{ key, modified: entry.version }, ...extra.compare]
     return (await this.#txn(compare, [{ do: 'delete', key }, ...extra.operations], recording)) !== null
   }

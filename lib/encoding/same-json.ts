@@ -2,10 +2,24 @@
 export function sameJson(a: unknown, b: unknown): boolean {
   if (a === b) return true
   if (a === null || b === null || typeof a !== 'object' || typeof b !== 'object') return false
-  if (Array.isArray(a)) return Array.isArray(b) && a.length === b.length && a.every((item, at) => sameJson(item, b[at]))
-  if (Array.isArray(b)) return false
-  const [left, right] = [a as Record<string, unknown>, b as Record<string, unknown>]
-  for (const key in left) if (!sameJson(left[key], Object.hasOwn(right, key) ? right[key] : undefined)) return false
-  for (const key in right) if (right[key] !== undefined && !Object.hasOwn(left, key)) return false
+  if (Array.isArray(a)) return Array.isArray(b) && sameElements(a, b)
+  return !Array.isArray(b) && sameMembers(a as Record<string, unknown>, b as Record<string, unknown>)
+}
+
+function sameElements(left: readonly unknown[], right: readonly unknown[]): boolean {
+  if (left.length !== right.length) return false
+  for (let at = 0; at < left.length; at++) if (!sameJson(left[at], right[at])) return false
   return true
+}
+
+function sameMembers(left: Record<string, unknown>, right: Record<string, unknown>): boolean {
+  let unmatched = 0
+  for (const key in right) if (right[key] !== undefined) unmatched++
+  for (const key in left) {
+    const value = left[key]
+    if (value === undefined) continue
+    if (!Object.hasOwn(right, key) || !sameJson(value, right[key])) return false
+    unmatched--
+  }
+  return unmatched === 0
 }

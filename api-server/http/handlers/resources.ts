@@ -7,7 +7,7 @@ import { admitConnect } from '../../admission/unstored-requests.ts'
 import { definitionTerminating, methodNotAllowed } from '../../registry/errors.ts'
 import { namespaceLocation } from '../../registry/namespaces.ts'
 import type { UserEventRecorder } from '../../user-events/index.ts'
-import { limitsFor } from '../body-limits.ts'
+import { isSmallJson, limitsFor } from '../body-limits.ts'
 import { authorOf, type Call, type ResourceDeps } from '../call.ts'
 import { warningHeaders } from '../reply.ts'
 import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
@@ -108,7 +108,7 @@ function planResource(
   const { kind, namespace, name } = target
   if (kind.isTerminating && verb === 'create') throw definitionTerminating()
   if (!allows(target, verb)) throw methodNotAllowed(unsupportedVerbMessage(target, verb))
-  if (name !== undefined && (verb === 'update' || verb === 'patch'))
+  if (name !== undefined && (verb === 'update' || verb === 'patch') && !isSmallJson(raw.headers))
     request.limits = limitsFor(registry.find({ kind, namespace, name })?.bytes)
   return { target, query, verb, guard }
 }
