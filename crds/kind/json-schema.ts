@@ -27,7 +27,9 @@ interface SchemaSource {
 
 /** The schemas of all top-level fields except apiVersion, kind and metadata, and the names of the required ones. */
 export function fieldSchemas(kind: SchemaSource): { properties: Record<string, JsonSchema>; required: string[] } {
-  const { required = [], ...schema } = kind.structure?.openApi ?? structuralSchema(kind.schema)
+  // Does not fill the cache, because the OpenAPI documents would keep the schemas of all kinds in memory.
+  const { required = [], ...schema } =
+    kind.structure?.openApi ?? schemas.get(kind.schema) ?? structuralSchema(kind.schema)
   const properties = { ...schema.properties }
   for (const envelope of ['apiVersion', 'kind', 'metadata']) delete properties[envelope]
   for (const [name, description] of Object.entries(COMMON_FIELDS)) {

@@ -4,7 +4,7 @@
  * lists are atomic, as in Kubernetes.
  */
 
-import { fieldSchemas, type JsonSchema, structuralSchema } from '../../../crds/kind/json-schema.ts'
+import { fieldSchemas, type JsonSchema, schemaOf } from '../../../crds/kind/json-schema.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { ObjectMeta } from '../../../crds/kind/metadata.ts'
 import { isRecord } from '../../../crds/kind/record.ts'
@@ -109,7 +109,7 @@ function compileKind(kind: Kind): MapType {
 
 function metadataType(): MapType {
   const fields = new Map<string, Field>()
-  for (const [name, schema] of Object.entries(structuralSchema(ObjectMeta).properties ?? {}))
+  for (const [name, schema] of Object.entries(schemaOf({ schema: ObjectMeta }).properties ?? {}))
     fields.set(name, { type: typeOf(schema), mark: IGNORED.has(name) ? 'ignored' : undefined })
   return { is: 'map', fields, elements: undefined }
 }
