@@ -227,8 +227,8 @@ const asBuffer = (bytes: Uint8Array): Buffer =>
   Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
 interface Encoding {
-  /** Bytes to store: no resourceVersion, metadata first. */
-  encode(object: ApiObject): Buffer
+  /** Bytes to store: no resourceVersion, metadata first. An object without managedFields gets those of `base`. */
+  encode(object: ApiObject, base?: RenderedObject): Buffer
   /** Bytes to serve: the stored bytes with the resourceVersion, if any, spliced in. */
   render(stored: Uint8Array, version: bigint | undefined): Buffer
 }
@@ -237,7 +237,10 @@ export function createEncoding(kind: Kind): Encoding {
   const storedHead = header(kind.storedAs, kind.kind)
   const head = header(kind.apiVersion, kind.kind)
   return {
-    encode: (object) => Buffer.from(storedHead + encodeRest(object)),
+    encode: (object, base) => {
+      const inherited = base && !object.metadata.managedFields ? managedFieldsText(base.bytes) : ''
+      return Buffer.from(storedHead + inherited + encodeRest(object))
+    },
     render: (stored, version) => {
       const rest = stored.subarray(headLength(stored))
       const splice = version === undefined ? head : `${head}"resourceVersion":"${version}",`
@@ -300,8 +303,11 @@ function encodeRest(object: ApiObject): string {
 const VERSION = Buffer.from('"resourceVersion":"')
 const QUOTE = 0x22
 const MANAGED = '"managedFields":[{'
-/** The first occurrence ends the list, because entries contain no arrays and their strings are escaped. */
-const END = Buffer.from('}],"name":')
+/**
+ * The first occurrence ends the list, because entries contain no arrays and their strings are escaped. The search is fast
+ * because the first byte is rare.
+ */
+const END = Buffer.from('],"name":')
 
 /** The byte range of managedFields in a rendered object, including the key and the trailing comma. */
 function managedFieldsRange(bytes: Buffer): readonly [from: number, to: number] | undefined {
@@ -310,7 +316,12 @@ function managedFieldsRange(bytes: Buffer): readonly [from: number, to: number] 
   const from = bytes[first + 1] === VERSION[1] ? bytes.indexOf(QUOTE, first + VERSION.length) + 2 : first
   if (bytes.toString('latin1', from, from + MANAGED.length) !== MANAGED) return undefined
   const end = bytes.indexOf(END, from)
-  return end < 0 ? undefined : [from, end + 3]
+  return end < 0 ? undefined : [from, end + 2]
+}
+
+function managedFieldsText(bytes: Buffer): string {
+  const part = managedFieldsRange(bytes)
+  return part === undefined ? '' : bytes.toString('utf8', part[0], part[1])
 }
 
 /** The JSON of a rendered object, without its managedFields. */

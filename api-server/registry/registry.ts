@@ -294,7 +294,7 @@ export class Registry {
     const { encode, render } = apiVersion
       ? createEncoding({ ...kind, apiVersion, storedAs: apiVersion })
       : this.feed.cache(kind).encoding
-    const stored = encode(withManagedFieldsFrom(entry, marked ?? objectOf(entry)))
+    const stored = encode(marked ?? objectOf(entry), entry)
     if (!marked) return this.#confirmNoOp(place, entry, { warnings: [], name, bytes: render(stored, entry.version) })
     const version = dryRun ? entry.version : await this.#committer(place, stored, entry.version, recording)()
     return version === null ? undefined : { warnings: [], name, bytes: render(stored, version) }

@@ -21,8 +21,10 @@ const SUFFIXES: Readonly<Record<string, number>> = {
 /** Returns NaN for an invalid quantity. */
 export function quantityNumber(quantity: unknown): number {
   const [, number, suffix = ''] = /^([+-]?[\d.]+(?:[eE][+-]?\d+)?)([A-Za-z]*)$/.exec(String(quantity)) ?? []
+  const amount = Number(number) * (SUFFIXES[suffix] ?? (suffix === '' ? 1 : Number.NaN))
+  if (Number.isInteger(amount) && amount > 0 && amount < 1e15) return amount
   // Avoids floating-point results such as 100.00000000000001 for 0.1 × 1e3, which would be rounded up.
-  return Number((Number(number) * (SUFFIXES[suffix] ?? (suffix === '' ? 1 : Number.NaN))).toPrecision(15))
+  return Number(amount.toPrecision(15))
 }
 
 /**

@@ -1,6 +1,7 @@
 /** Compares two versions of an object field by field, for its history, for Events and to verify a revert. Pure. */
 import type { Change } from '../../crds/kind/kind.ts'
 import { isRecord } from '../../crds/kind/record.ts'
+import { sameJson } from '../encoding/same-json.ts'
 
 export interface FieldDifference {
   /** `spec.template.spec.containers[0].image` */
@@ -33,6 +34,8 @@ export function diffFields({ before, after }: Pick<Change, 'before' | 'after'>):
 /** Lists of different lengths are reported as one change, because their elements cannot be paired. */
 function compare(field: string, before: unknown, after: unknown, found: FieldDifference[]): void {
   if (before === after || IGNORED_FIELDS.has(field)) return
+  // Most writes change only one of the two, and this test builds no paths.
+  if ((field === 'spec' || field === 'metadata') && sameJson(before, after)) return
   if (Array.isArray(before) && Array.isArray(after) && before.length === after.length)
     for (const [at, value] of before.entries()) compare(`${field}[${at}]`, value, after[at], found)
   else if (isOptionalMap(before) && isOptionalMap(after) && !isEmptyMapAddedOrRemoved({ field, before, after }))

@@ -50,8 +50,9 @@ function checkEphemeral(ephemeral: Json | undefined, path: Path): Violation[] {
 }
 
 function checkFiles(source: Json | undefined, path: Path): Violation[] {
+  if (source === undefined) return []
   return [
-    ...checkMode([...path, 'defaultMode'], source?.defaultMode),
+    ...checkMode([...path, 'defaultMode'], source.defaultMode),
     ...recordsAt(source, 'items').flatMap((item, at) => [
       ...(item.key === '' ? [required(...path, 'items', at, 'key')] : []),
       ...checkFilePath([...path, 'items', at, 'path'], String(item.path)),

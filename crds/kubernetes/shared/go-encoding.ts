@@ -7,7 +7,7 @@ import type * as z from 'zod'
 import type { ApiObject, Kind } from '../../kind/kind.ts'
 import { Quantity, StringMap } from '../../kind/metadata.ts'
 import { canonicalQuantity } from '../../kind/quantity.ts'
-import { isRecord } from '../../kind/record.ts'
+import { isRecord, ownField } from '../../kind/record.ts'
 
 interface Shape {
   readonly fields?: Fields | undefined
@@ -201,8 +201,10 @@ function restoreZeros(sent: unknown, stored: unknown): void {
   if (Array.isArray(sent) && Array.isArray(stored))
     for (const [at, element] of sent.entries()) restoreZeros(element, stored[at])
   if (!isRecord(sent) || !isRecord(stored)) return
-  for (const field of Object.keys(sent)) {
-    const [inner, before] = [sent[field], Object.hasOwn(stored, field) ? stored[field] : undefined]
+  for (const field in sent) {
+    const inner = sent[field]
+    if (typeof inner !== 'object') continue
+    const before = ownField(stored, field)
     const zeroField = NEVER_ABSENT.get(field)
     if (zeroField && isRecord(inner) && isRecord(before) && isZero(inner[zeroField]) && isZero(before[zeroField])) {
       if (before[zeroField] === undefined) delete inner[zeroField]
