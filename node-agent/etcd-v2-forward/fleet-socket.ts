@@ -13,7 +13,7 @@ import { listenOnSocket } from '../../lib/os/unix-socket.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createRelayServer, isBelow, type RelayedApi, type Upstream } from './forward.ts'
 import { send } from './relay.ts'
-import { readServerSettings, watchServerSettings } from './server-settings.ts'
+import { readServerSettings, watchFile } from './server-settings.ts'
 
 interface FleetSocketOptions extends Upstream {
   readonly path: string
@@ -22,8 +22,9 @@ interface FleetSocketOptions extends Upstream {
 }
 
 const USER = 'core'
-/** A cloud-config may create the user after the agent has started. */
-const RESYNC_MS = 2_000
+const PASSWD = '/etc/passwd'
+const RESYNC_MS = 10_000
+const RETRY_MS = 2_000
 
 const sendError = (response: ServerResponse, code: number, message: string): void =>
   send(response, code, 'application/json', JSON.stringify({ error: { code, message } }))
@@ -41,7 +42,9 @@ export function fleetSocket(options: FleetSocketOptions): Runnable {
   const start = async (signal: AbortSignal): Promise<void> => {
     const loop = createLoop()
     const { server, close } = createRelayServer(FLEET_V1, { ...options, allowedHosts: 'any' })
-    watchServerSettings(serverSettings, loop.wake, signal)
+    watchFile(serverSettings, loop.wake, signal)
+    // A cloud-config may create the user after the agent has started.
+    watchFile(PASSWD, loop.wake, signal)
     const sync = async (): Promise<Result> => {
       const { FLOTILLA_FLEET_LISTEN: serverListen = '' } = await readServerSettings(serverSettings)
       const isWanted = !serverListen.includes(`/${basename(path)}`)
@@ -54,13 +57,13 @@ export function fleetSocket(options: FleetSocketOptions): Runnable {
     }
     const warnOnce = createWarnOnce(log)
     const onError = (error: unknown): void => warnOnce(`cannot serve fleetctl on ${path}; retrying`, error)
-    await loop.run({ sync, resyncMs: RESYNC_MS, retry: { delayMs: RESYNC_MS, onError } }, signal)
+    await loop.run({ sync, resyncMs: RESYNC_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
     await close()
   }
   return { name: 'fleet socket', start }
 }
 
 async function uidOf(name: string): Promise<number | undefined> {
-  const entry = (await readFile('/etc/passwd', 'utf8')).split('\n').find((line) => line.startsWith(`${name}:`))
+  const entry = (await readFile(PASSWD, 'utf8')).split('\n').find((line) => line.startsWith(`${name}:`))
   return entry === undefined ? undefined : Number(entry.split(':')[2])
 }

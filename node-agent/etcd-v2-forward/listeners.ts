@@ -17,7 +17,7 @@ import {
   isReservedByServer,
   overlaps,
   readServerSettings,
-  watchServerSettings,
+  watchFile,
 } from './server-settings.ts'
 
 export interface LegacySettings extends Upstream, Pick<ForwardOptions, 'allowedHosts'> {
@@ -67,7 +67,7 @@ function etcdV2Listeners(options: LegacyOptions): Runnable {
     const loop = createLoop()
     const guard = machine && createBridgeGuard(machine, signal)
     const listeners = createListenerSet(options)
-    watchServerSettings(serverSettings, loop.wake, signal)
+    watchFile(serverSettings, loop.wake, signal)
     const following = machine && followAddresses(loop.wake, signal)
     /** Resolves with whether all addresses are served. */
     const updateListeners = async (): Promise<boolean> => {

@@ -19,8 +19,8 @@ export async function readServerSettings(file: string | undefined): Promise<Serv
   return file === undefined ? {} : (parseEnv(await readFile(file, 'utf8').catch(() => '')) as ServerSettings)
 }
 
-/** The installer writes the file before it starts the server, so `onChange` comes in time to free an address. */
-export function watchServerSettings(file: string | undefined, onChange: () => void, signal: AbortSignal): void {
+/** The installer writes the settings before it starts the server, so `onChange` comes in time to free an address. */
+export function watchFile(file: string | undefined, onChange: () => void, signal: AbortSignal): void {
   if (file === undefined) return
   try {
     watch(dirname(file), { signal }, (_, name) => name === basename(file) && onChange()).on('error', onChange)

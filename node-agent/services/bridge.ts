@@ -1,4 +1,5 @@
 /** Configures the pod bridge so that local pods reach each other, and themselves, through Services. */
+import { readdir } from 'node:fs/promises'
 import { run, runOrThrow } from '../../lib/os/command.ts'
 import { ensureBridgeFilter } from '../network/bridge-filter.ts'
 import { type Elements, SELF } from '../network/listing.ts'
@@ -6,6 +7,8 @@ import { BRIDGE } from '../network/names.ts'
 
 /** A restarted pod may keep its address but get a new bridge port. */
 const RESYNC_MS = 10_000
+/** Listing the ports runs a program, so it is rarer while the machine has the same links. */
+const UNCHANGED_RESYNC_MS = 60_000
 
 export interface Bridge {
   /** Enables hairpin mode and bridge filtering if a local pod is an endpoint. Rejects if the kernel cannot. */
@@ -14,6 +17,7 @@ export interface Bridge {
 
 export function createBridge(nowMs: () => number): Bridge {
   let checkedAtMs = Number.NEGATIVE_INFINITY
+  let listed: { readonly links: string; readonly atMs: number } | undefined
   return {
     ensureHairpin: async (before, after) => {
       const own = after.get(SELF)
@@ -21,7 +25,12 @@ export function createBridge(nowMs: () => number): Bridge {
       const isNew = [...own.keys()].some((key) => !before.get(SELF)?.has(key))
       if (!isNew && nowMs() - checkedAtMs < RESYNC_MS) return
       checkedAtMs = nowMs()
-      await enableHairpin()
+      const links = (await readdir('/proc/sys/net/ipv4/conf')).join()
+      if (isNew || links !== listed?.links || checkedAtMs - listed.atMs >= UNCHANGED_RESYNC_MS) {
+        listed = undefined
+        await enableHairpin()
+        listed = { links, atMs: checkedAtMs }
+      }
       await ensureBridgeFilter()
     },
   }
