@@ -128,7 +128,7 @@ interface ControlDeps extends Pick<TrustDeps, 'members'> {
 /** The operations that pause the local member, for a CA rotation and for maintenance. */
 function controlMember(
   { options, data }: MemberContext,
-  { child, member, pki, certificates }: Started,
+  { child, member, pki, certificates, socket }: Started,
   { members, withoutLocalMember }: ControlDeps,
   stopSignal: AbortSignal,
 ): { readonly servers: RotationParticipants; readonly local: LocalMember } {
@@ -140,7 +140,8 @@ function controlMember(
       await waitForLeader({ child, member, data, tls, log }, stopSignal)
     })
   const servers = createMemberCaRotation({ pki, name: member.name, members, restart })
-  const { readSize, defragment } = createMemberAdmin(member.clientUrl, tls)
+  const localTls = socket ? certificates.clientVia(socket.url) : tls
+  const { readSize, defragment } = createMemberAdmin(member.clientUrl, localTls)
   const local: LocalMember = {
     name: member.name,
     directory: data.path,

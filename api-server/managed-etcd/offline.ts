@@ -15,7 +15,7 @@ import { etcdArguments, killOrphanedEtcd, superviseEtcd } from './supervisor.ts'
 
 /**
  * Serves a copy of a stopped member's data as a single-member cluster, for reading. Leaves the member untouched. A
- * member that was lagging lacks the latest writes.
+ * member that was lagging or that crashed can lack the latest writes.
  */
 export async function startMemberCopy(
   options: Pick<ManagedEtcdOptions, 'dataDir' | 'binary' | 'startTimeoutMs' | 'log'>,

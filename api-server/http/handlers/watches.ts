@@ -6,6 +6,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { type Duplex, Writable } from 'node:stream'
+import { crc32 } from 'node:zlib'
 import { type WebSocket, WebSocketServer } from 'ws'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { drained } from '../../../lib/async/drained.ts'
@@ -107,6 +108,7 @@ function frameOf(lines: readonly Buffer[]): Frame {
 const MAX_WAITING_BYTES = 8 * 1024 * 1024
 const PIECE_BYTES = 128 * 1024
 const BOOKMARK_EVERY_MS = 10_000
+const MIN_BOOKMARK_DELAY_MS = 2_000
 
 interface WatchStreamOptions {
   readonly bookmarks: boolean
@@ -132,7 +134,8 @@ class WatchStream {
   readonly #out: WatchOutput
   readonly #options: WatchStreamOptions
   readonly #streams: WatchStreams
-  readonly #timers: NodeJS.Timeout[] = []
+  readonly #timeout: NodeJS.Timeout
+  #bookmarkTimer: NodeJS.Timeout | undefined
   #lines: Buffer[] = []
   #waitingBytes = 0
   #onClose: () => void = () => {}
@@ -144,9 +147,8 @@ class WatchStream {
     this.#options = options
     this.#streams = streams
     out.on('close', () => this.#release())
-    this.#timers.push(setTimeout(() => this.end(), options.timeoutMs))
-    const everyMs = Math.max(BOOKMARK_EVERY_MS, options.bookmarkMs ?? 0)
-    if (options.bookmarks) this.#timers.push(setInterval(() => this.bookmark(), everyMs))
+    this.#timeout = setTimeout(() => this.end(), options.timeoutMs)
+    if (options.bookmarks) this.#scheduleBookmark(crc32(out.socket?.remoteAddress ?? ''))
   }
 
   get closed(): boolean {
@@ -225,8 +227,20 @@ class WatchStream {
     this.#out.end(Buffer.concat(rest))
   }
 
+  /** A host's watches share a phase, so that their bookmarks wake the server and the client once. Other hosts have others. */
+  #scheduleBookmark(phaseMs: number): void {
+    const everyMs = Math.max(BOOKMARK_EVERY_MS, this.#options.bookmarkMs ?? 0)
+    const earliestMs = performance.now() + MIN_BOOKMARK_DELAY_MS
+    const delayMs = MIN_BOOKMARK_DELAY_MS + everyMs - ((earliestMs + phaseMs) % everyMs)
+    this.#bookmarkTimer = setTimeout(() => {
+      this.bookmark()
+      this.#scheduleBookmark(phaseMs)
+    }, delayMs)
+  }
+
   #release(): void {
-    for (const timer of this.#timers) clearTimeout(timer)
+    clearTimeout(this.#timeout)
+    clearTimeout(this.#bookmarkTimer)
     this.#lines = []
     const run = this.#onClose
     this.#onClose = () => {}

@@ -53,6 +53,9 @@ export class ElectionMonitor {
 
   end(call: PendingCall): void {
     this.#pending.delete(call)
+    if (this.#pending.size > 0) return
+    clearInterval(this.#timer)
+    this.#timer = undefined
   }
 
   /** Takes the term from any response of this cluster. */
@@ -74,11 +77,8 @@ export class ElectionMonitor {
 
   #tick(): void {
     const [oldest] = this.#pending
-    if (oldest === undefined) {
-      clearInterval(this.#timer)
-      this.#timer = undefined
-    } else if (performance.now() - oldest.startedMs >= STALLED_MS)
-      for (const member of this.#deps.members()) if (!this.#polling.has(member)) void this.#poll(member)
+    if (oldest === undefined || performance.now() - oldest.startedMs < STALLED_MS) return
+    for (const member of this.#deps.members()) if (!this.#polling.has(member)) void this.#poll(member)
   }
 
   async #poll(member: Endpoint): Promise<void> {

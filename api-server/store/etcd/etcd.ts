@@ -63,7 +63,6 @@ interface Parts {
   readonly hub: WatchHub
   readonly live: SharedWatch
   readonly compaction: Compaction
-  readonly stopIdentityWatch: () => void
   readonly now: () => number
 }
 
@@ -114,15 +113,16 @@ function assemble(options: EtcdOptions, endpoints: Endpoints, layout: Layout, me
   })
   const onHead = compaction.noteHead.bind(compaction)
   const live = startLiveWatch({ endpoints, layout, revisions, firstRevision, hub, log, onHead }, head)
-  const stopIdentityWatch = watchIdentity({ endpoints, layout, metadata, hub, revision })
-  return { endpoints, layout, metadata, hub, live, compaction, stopIdentityWatch, now }
+  return { endpoints, layout, metadata, hub, live, compaction, now }
 }
 
-function createStore({ endpoints, layout, metadata, hub, live, compaction, stopIdentityWatch, now }: Parts): EtcdStore {
+function createStore({ endpoints, layout, metadata, hub, live, compaction, now }: Parts): EtcdStore {
   const { revisions, clusterName, firstRevision } = metadata
   const span = () => ({ compacted: compaction.compacted, revision: live.revision })
   const reads = new EtcdReads({ endpoints, layout, revisions, span })
   const writes = new Transactions({ endpoints, layout, revisions, firstRevision, live, now })
+  const progress = { revision: () => live.revision, confirmedRevision: () => writes.confirmedRevision }
+  const stopIdentityWatch = watchIdentity({ endpoints, layout, metadata, hub, ...progress })
   const replays = { endpoints, layout, revisions, hub, live, span, replayQueue: limiter(MAX_CONNECTING_REPLAYS) }
   let closing: Promise<void> | undefined
 

@@ -169,6 +169,8 @@ export interface IdentityDeps {
   readonly hub: Pick<WatchHub, 'close'>
   /** The newest revision delivered to watchers. */
   readonly revision: () => Revision
+  /** Advances with each write that came back on the watch, which proves as much as a poll. */
+  readonly confirmedRevision: () => Revision
 }
 
 const IDENTITY_POLL_MS = 3_000
@@ -179,8 +181,11 @@ const IDENTITY_POLL_MS = 3_000
  */
 export function watchIdentity(deps: IdentityDeps): () => void {
   let isChecking = false
+  let confirmed = deps.confirmedRevision()
   const timer = setInterval(async () => {
-    if (isChecking) return
+    const previous = confirmed
+    confirmed = deps.confirmedRevision()
+    if (isChecking || confirmed > previous) return
     isChecking = true
     if (!(await isSameStore(deps))) deps.hub.close(storeReplacedError())
     isChecking = false

@@ -50,6 +50,8 @@ export class Transactions {
   readonly #deps: TxnDeps
   readonly #writer = randomBytes(6).toString('hex')
   #count = 0
+  /** The newest revision that this server wrote and then received from its watch. */
+  confirmedRevision: Revision = 0n
 
   constructor(deps: TxnDeps) {
     this.#deps = deps
@@ -57,8 +59,11 @@ export class Transactions {
 
   async txn(transaction: Transaction, { signal }: CallOptions = {}): Promise<TransactionResult> {
     signal?.throwIfAborted()
+    const known = this.#deps.live.revision
     const result = await this.#perform(transaction, signal)
-    await this.#delivered(result.revision, signal)
+    const isDelivered = await this.#delivered(result.revision, signal)
+    if (isDelivered && result.ok && result.revision > known && alwaysWrites(transaction))
+      this.confirmedRevision = result.revision
     return result
   }
 

@@ -108,6 +108,27 @@ test('history is compacted by policy, and current keys remain', async () => {
   }, options)
 })
 
+test('a compaction that would drop little history waits for five minutes after the last one', async () => {
+  let nowMs = 1_000_000
+  const options = { now: () => nowMs }
+  await withStore(async (store) => {
+    const revisions: bigint[] = []
+    for (const value of ['0', '1']) {
+      nowMs += 60_000
+      revisions.push(await write(store, put('/a', value)))
+    }
+    const [first = 0n] = revisions
+    for (const elapsedMs of [3_540_000, 60_000]) {
+      nowMs += elapsedMs
+      await store.compactByPolicy()
+    }
+    assert.is(text((await store.get('/a', { at: first })).kv), '0')
+    nowMs += 240_000
+    await store.compactByPolicy()
+    assert.instance(await failure(store.get('/a', { at: first })), CompactedError)
+  }, options)
+})
+
 test('a full etcd rejects writes with the next step, while reads and watches continue', async () => {
   await using etcd = await startEtcd({ args: ['--quota-backend-bytes', String(2 * 1024 * 1024)] })
   const options = { endpoints: [etcd.url], tls: {} }
