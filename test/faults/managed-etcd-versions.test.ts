@@ -42,7 +42,8 @@ test('an etcd upgrade can be rolled back until the last member is upgraded, then
 
   const upgraded = await Promise.all([first, second].map((each) => restartFromDataDir(each.dataDir, NEW)))
   const isUpgraded = async () => (await readDatabaseSummary({ path: join(dataDir, 'etcd') })).clusterVersion === '3.5'
-  await until(isUpgraded, { what: 'cluster version 3.5', timeoutMs: 20_000 })
+  // A running member commits its database file every 30 s.
+  await until(isUpgraded, { what: 'cluster version 3.5', timeoutMs: 50_000 })
   await Promise.all(upgraded.map((server) => server.stop()))
   assert.match(
     await failedStart(dataDir, OLD),
