@@ -42,13 +42,14 @@ export function createMutationCache<T extends ApiObject>(
   /** The uid of each deleted object, by key. */
   const deleted = new Map<string, string | undefined>()
   const index = createParentIndex(parentOf)
-  /** Watch events are ordered, so an object up to this version that the informer lacks has been deleted. */
-  let observedVersion = -1n
+  /** Watch events are ordered, so an object up to this one's version that the informer lacks has been deleted. */
+  let lastObserved: Readonly<T> | undefined
   const latest = (key: string): Readonly<T> | undefined => {
     const cached = cache.get(key)
     const own = written.get(key)
     if (own === undefined) return cached
-    const isNewer = versionOf(own.object) > (cached ? versionOf(cached) : observedVersion)
+    const observed = cached ?? lastObserved
+    const isNewer = versionOf(own.object) > (observed ? versionOf(observed) : -1n)
     if (isNewer && clock.monotonicMs() < own.untilMs) return own.object
     written.delete(key)
     index.put(key, cached)
@@ -81,7 +82,7 @@ export function createMutationCache<T extends ApiObject>(
     changed: (key) => {
       const cached = cache.get(key)
       if (cached === undefined) written.delete(key)
-      else observedVersion = versionOf(cached)
+      else lastObserved = cached
       index.put(key, get(key))
     },
     reset: () => {

@@ -132,12 +132,12 @@ export function equalsIgnoringNulls(one: unknown, other: unknown): boolean {
       one.length === other.length &&
       one.every((inside, at) => equalsIgnoringNulls(inside, other[at]))
     )
-  const members = (value: object) => Object.entries(value).filter(([, inside]) => (inside ?? undefined) !== undefined)
-  const [left, right] = [members(one), new Map(members(other))]
-  return (
-    left.length === right.size &&
-    left.every(([key, inside]) => right.has(key) && equalsIgnoringNulls(inside, right.get(key)))
-  )
+  const left = one as Record<string, unknown>
+  const right = other as Record<string, unknown>
+  for (const key in left)
+    if (!equalsIgnoringNulls(left[key], Object.hasOwn(right, key) ? right[key] : undefined)) return false
+  for (const key in right) if (!Object.hasOwn(left, key) && (right[key] ?? undefined) !== undefined) return false
+  return true
 }
 
 /** Returns undefined unless the text is a JSON object or array. */
