@@ -70,6 +70,11 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
   const warnings = { events: options.events, objectOf: services.get }
   const controller = createController({ name: 'endpoint-slices', reconcile, log, clock, workers: WORKERS, warnings })
   const onUnit = (name: string): void => onTarget(UNIT + name, units.get(name))
+  const onPod = (key: string): void => {
+    const pod = pods.get(key)
+    // A pod without an address is no endpoint.
+    onTarget(key, pod?.status?.podIP ? pod : undefined)
+  }
   const onTarget = (key: string, target: Readonly<Pod | Unit> | undefined): void => {
     const { namespace = UNITS_NAMESPACE, labels = {} } = target?.metadata ?? {}
     for (const service of members.setTarget(key, target && { namespace, labels })) controller.enqueue(service)
@@ -82,13 +87,13 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
   }
   const onMachine = (machine: string): void => {
     for (const { metadata } of units.inGroup(holderOf, machine)) onUnit(metadata.name)
-    for (const pod of pods.inGroup(machineOfPod, machine)) onTarget(keyOf(pod), pod)
+    for (const pod of pods.inGroup(machineOfPod, machine)) onPod(keyOf(pod))
   }
   const addresses = createMachineAddresses(subnets, onMachine)
   const isolationChanges = { ...distinctChanges(machines, isOutOfRotation), list: () => [] }
   const following = followAll([
     { source: services, onChange: onService },
-    { source: pods, onChange: (key) => onTarget(key, pods.get(key)) },
+    { source: pods, onChange: onPod },
     { source: units, onChange: onUnit },
     { source: isolationChanges, onChange: onMachine },
     { source: slices, onChange: onSliceOf(slices, sliceCache.slices, controller.enqueue) },

@@ -67,6 +67,12 @@ export function endpointsMatch({ metadata, subsets = [] }: Readonly<Endpoints>, 
   )
 }
 
+/** Whether the Endpoints list an address as ready that no longer is. */
+export function hasLostAddress(stored: Readonly<Endpoints> | undefined, backends: readonly Backend[]): boolean {
+  const ready = new Set(backends.flatMap(({ endpoint }) => (endpoint.conditions?.ready ? endpoint.addresses : [])))
+  return (stored?.subsets ?? []).some(({ addresses = [] }) => addresses.some(({ ip }) => !ready.has(ip)))
+}
+
 const SKIP = 'endpointslice.kubernetes.io/skip-mirror'
 const LEADER = 'control-plane.alpha.kubernetes.io/leader'
 

@@ -10,7 +10,7 @@ import { controllerUid } from '../../lib/workloads/owner-references.ts'
 import type { MutationCache } from '../mutation-cache.ts'
 import type { Backend } from './backends.ts'
 import { maxBatchDelayMs } from './batching.ts'
-import { buildEndpoints, endpointsMatch, isMirrored, mirrorEndpoints } from './legacy-endpoints.ts'
+import { buildEndpoints, endpointsMatch, hasLostAddress, isMirrored, mirrorEndpoints } from './legacy-endpoints.ts'
 import { type Action, type Group, groupEndpoints, plan } from './plan.ts'
 import { type WriterOptions, writeEndpoints, writeSlice } from './writer.ts'
 
@@ -59,17 +59,23 @@ export function createServiceReconciler(options: ServiceReconcilerOptions): Reco
       forEachConcurrently(actions, AT_ONCE, (one) => writeSlice({ client, sliceCache: slices, signal }, owner, one))
     const slicesManagedBy = (by: string) =>
       slices.childrenOf(key).filter(({ metadata }) => metadata.labels?.[MANAGED_BY] === by)
-    if (isSelecting) {
+    const syncSelected = async (service: Readonly<Service>): Promise<void> => {
       const backends = backendsOf(service)
       const actions = planSlices(service, FROM_SELECTOR, groupEndpoints(backends))
-      const maxDelayMs = actions.length > 0 ? maxBatchDelayMs(service, slicesManagedBy(FROM_SELECTOR), backends) : 0
-      if (batching.postpone(key, maxDelayMs)) return DONE
+      const replacesMirror = slicesManagedBy(FROM_ENDPOINTS).length > 0
+      const canWait = actions.length > 0 && !replacesMirror && !hasLostAddress(classic, backends)
+      const maxDelayMs = canWait ? maxBatchDelayMs(service, slicesManagedBy(FROM_SELECTOR), backends) : 0
+      if (batching.postpone(key, maxDelayMs)) return
       await write(service, actions)
-      const content = buildEndpoints(service, backends)
+      // Pods that have changed during that write would otherwise cost a second write of the Endpoints.
+      const mayHaveChanged = actions.length > 0 && getService(key) === service
+      const content = buildEndpoints(service, mayHaveChanged ? backendsOf(service) : backends)
       const isOwn = classic !== undefined && controllerUid(classic) === service.metadata.uid
       if (!(isOwn && endpointsMatch(classic, content)))
         legacyEndpoints.recordWrite(await writeEndpoints({ client, signal }, service, classic, content))
-    } else batching.forget(key)
+    }
+    if (isSelecting) await syncSelected(service)
+    else batching.forget(key)
     const isMirror = service !== undefined && !isSelecting && classic !== undefined && isMirrored(classic)
     if (isMirror) await write(classic, planSlices(classic, FROM_ENDPOINTS, mirrorEndpoints(classic)))
     else if (service && slicesManagedBy(FROM_ENDPOINTS).length > 0)

@@ -1,7 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { BATCH_MS, FIRST_ENDPOINT_BATCH_MS, maxBatchDelayMs } from '../../../../controllers/endpoint-slices/batching.ts'
-import type { EndpointSlice, Service } from '../../../../crds/kubernetes/index.ts'
+import { hasLostAddress } from '../../../../controllers/endpoint-slices/legacy-endpoints.ts'
+import type { EndpointSlice, Endpoints, Service } from '../../../../crds/kubernetes/index.ts'
 
 const test = suite('batching of endpoint updates')
 
@@ -52,6 +53,12 @@ test('the loss of an address on an isolated machine cannot wait', () => {
 
 test('the second ready address cannot wait, because it may replace the first', () => {
   assert.is(delayMs([READY], [READY, endpoint(3, true)]), 0)
+})
+
+test('the loss of an address that only the Endpoints list is detected', () => {
+  const stored = { subsets: [{ addresses: [{ ip: '10.244.1.2' }] }] } as Endpoints
+  assert.not.ok(hasLostAddress(stored, [{ endpoint: READY, ports: [] }]))
+  assert.ok(hasLostAddress(stored, [{ endpoint: endpoint(2, false), ports: [] }]))
 })
 
 test.run()
