@@ -19,7 +19,7 @@ import { environment, findInPath } from './binary.ts'
 import { CLIENT_NAME, type EtcdFiles, PEER_USER } from './certificates.ts'
 import type { MemberFile } from './member.ts'
 import type { ClientSocket } from './socket.ts'
-import { batchOptions, RAFT_TIMING } from './tuning.ts'
+import { batchOptions, GO_SETTINGS, RAFT_TIMING, SNAPSHOT_COUNT } from './tuning.ts'
 
 interface ChildOptions {
   readonly binary: string
@@ -163,8 +163,9 @@ async function runOnce(options: ChildOptions, state: State, signal: AbortSignal)
   const setpriv = findInPath('setpriv')
   const argv = [...(setpriv ? [setpriv, '--pdeathsig', 'KILL', '--'] : []), binary, ...options.arguments]
   const [program = binary, ...args] = argv
+  const env = { ...GO_SETTINGS, ...environment() }
   // A separate session shields etcd from Ctrl-C, so that the server can close its store before etcd stops.
-  const child = spawn(program, args, { cwd, stdio: ['ignore', 'ignore', 'pipe'], detached: true, env: environment() })
+  const child = spawn(program, args, { cwd, stdio: ['ignore', 'ignore', 'pipe'], detached: true, env })
   const closed = once(child, 'close') as Promise<[number | null, NodeJS.Signals | null]>
   closed.catch(() => undefined)
   state.child = child
@@ -279,9 +280,6 @@ export interface EtcdCommand {
 
 /** Fits the stored form of the largest API object (3 MiB). etcd warns about higher values. */
 const MAX_REQUEST_BYTES = 10 * 1024 ** 2
-
-/** etcd keeps its raft log in memory until the next snapshot. Before 3.6, the default is 100,000 entries. */
-export const SNAPSHOT_COUNT = 10_000
 
 /** The initial cluster. etcd uses it only while its data directory is empty. */
 export type Bootstrap =

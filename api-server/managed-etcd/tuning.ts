@@ -1,4 +1,4 @@
-/** The etcd options that determine how often a member writes and sends. */
+/** The etcd options that determine how often a member writes and sends, and how much memory it uses. */
 import { DEFAULT_QUOTA_BYTES } from '../store/etcd/etcd.ts'
 import { minorOf } from './binary.ts'
 
@@ -7,6 +7,15 @@ import { minorOf } from './binary.ts'
  * etcd's defaults (100 and 1,000 ms) have the same minimum and the same mean failover time, with 80% more heartbeats.
  */
 export const RAFT_TIMING = { 'heartbeat-interval': '180', 'election-timeout': '1080' }
+
+/**
+ * etcd keeps in memory the raft entries since its last snapshot, and 5,000 before it for slow followers. A snapshot is
+ * cheap, because it holds only the membership. Before 3.6, the default is 100,000 entries.
+ */
+export const SNAPSHOT_COUNT = 1_000
+
+/** Lets the heap grow by half between collections. Unlike GOMEMLIMIT, a ratio suits a database of any size. */
+export const GO_SETTINGS = { GOGC: '50' }
 
 /**
  * The write-ahead log makes a write durable, so the database file may lag. With etcd's default of 100 ms, each lease

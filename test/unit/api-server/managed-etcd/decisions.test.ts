@@ -158,7 +158,7 @@ test('etcd opens no plaintext port and requires more than a certificate from the
 })
 
 test('etcd truncates its raft log every 10,000 entries, whatever its version', () => {
-  assert.ok(etcdArguments({ ...COMMAND, bootstrap: { state: 'new', peers: [] } }).includes('--snapshot-count=10000'))
+  assert.ok(etcdArguments({ ...COMMAND, bootstrap: { state: 'new', peers: [] } }).includes('--snapshot-count=1000'))
 })
 
 const versionOutput = (version: string) => `etcd Version: ${version}\nGit SHA: 1a2b\nGo Version: go1.19.8\n`
