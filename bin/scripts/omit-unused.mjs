@@ -6,6 +6,10 @@ const DBUS_EXPORTS = [
   `export { Variant } from './lib/variant.js'`,
 ].join('\n')
 
+const METRICS_EXPORTS = ['Counter', 'Gauge', 'Histogram', 'Registry']
+  .map((name) => `export { default as ${name} } from './lib/${name.toLowerCase()}.js'`)
+  .join('\n')
+
 const omitted = (feature) => `() => { throw new Error('${feature} are not bundled; see omit-unused.mjs') }`
 
 /**
@@ -20,6 +24,8 @@ const REPLACED = [
   [/client-node\/dist\/gen\/index\.js$/, `export * from './configuration.js'; export * from './servers.js'`],
   // Only the wire layer is used, not the proxies and their XML parser.
   [/dbus-next\/index\.js$/, DBUS_EXPORTS],
+  // The default metrics, which load OpenTelemetry, are not used.
+  [/prom-client\/index\.js$/, METRICS_EXPORTS],
   // No route has a Fastify schema, and nothing calls `inject`.
   [/@fastify\/(?:ajv|fast-json-stringify)-compiler\/index\.js$/, `module.exports = () => ${omitted('route schemas')}`],
   [/light-my-request\/index\.js$/, `module.exports = ${omitted('injected requests')}`],
@@ -31,7 +37,7 @@ const UNDICI_EXTRAS = /^\.\/lib\/(?:web|mock|cache|interceptor)\//
 /** Replaces each of those modules, so their other exports are undefined. The index instantiates `CacheStorage`. */
 const UNDICI_STUB = [
   'exports.CacheStorage = class {}',
-  `exports.fetch = (...args) => require('./lib/web/fetch').fetch(...args)`,
+  `exports.fetch = async (...args) => (await import('./lib/web/fetch')).default.fetch(...args)`,
 ].join('\n')
 
 function omitUndiciExtras({ onResolve, onLoad }) {
