@@ -7,7 +7,7 @@ import { getHeapSpaceStatistics } from 'node:v8'
 import { hasUserFlag, setDefaultFlag } from './v8-flags.ts'
 
 const MIB = 1024 ** 2
-/** The objects that survive startup would otherwise grow the young generation of a process that then stays idle. */
+/** Time allowed for loading modules, filling caches and opening watches. */
 const STARTUP_MS = 5_000
 /** The shortest period over which the load is measured. */
 const LOAD_PERIOD_MS = 500
@@ -18,20 +18,25 @@ const BUSY_GROWTH_PERCENT = 60
 /** The most garbage that the higher percentage may allow. A large heap has enough room with the lower one. */
 const BUSY_GROWTH_BYTES = 48 * MIB
 
-export interface HeapState {
-  readonly isBusy: boolean
+interface HeapSize {
   readonly usedBytes: number
   /** The capacity of one of the young generation's two halves. */
   readonly semiSpaceBytes: number
 }
 
-export interface HeapGrowth {
+interface HeapState extends HeapSize {
+  readonly isBusy: boolean
+}
+
+interface HeapGrowth {
   /** By which V8 multiplies the young generation's size when many objects survive. */
   readonly youngFactor: number
   /** How far the old generation may grow before the next collection. */
   readonly oldPercent: number
 }
 
+/** Most objects survive startup, so collections free little, and a young generation that grew for them would be wasted. */
+const STARTUP_GROWTH: HeapGrowth = { youngFactor: 1, oldPercent: BUSY_GROWTH_PERCENT }
 const IDLE_GROWTH: HeapGrowth = { youngFactor: 1, oldPercent: GROWTH_PERCENT }
 
 export function planHeapGrowth({ isBusy, usedBytes, semiSpaceBytes }: HeapState, maxSemiSpaceMiB: number): HeapGrowth {
@@ -48,23 +53,28 @@ export function planHeapGrowth({ isBusy, usedBytes, semiSpaceBytes }: HeapState,
  * Adjusts the growth factors after each collection. By default, V8 13 lets the young generation reach 128 MiB, and the
  * old generation four times its live size.
  */
-export function limitHeapGrowth(maxSemiSpaceMiB: number): void {
+export function limitHeapGrowth(maxSemiSpaceMiB: number, startupMs = STARTUP_MS): void {
   const isSizedByUser = hasUserFlag('max-semi-space-size')
   const isBusy = createLoadMeter()
   const apply = ({ youngFactor, oldPercent }: HeapGrowth): void => {
     if (!isSizedByUser) setDefaultFlag('semi-space-growth-factor', youngFactor)
     setDefaultFlag('heap-growing-percent', oldPercent)
   }
-  apply(IDLE_GROWTH)
-  const observer = new PerformanceObserver(() => apply(planHeapGrowth(observeHeap(isBusy()), maxSemiSpaceMiB)))
-  setTimeout(() => observer.observe({ type: 'gc' }), STARTUP_MS).unref()
+  apply(STARTUP_GROWTH)
+  const observer = new PerformanceObserver(() => {
+    const state = { isBusy: isBusy(), ...measureHeap() }
+    apply(planHeapGrowth(state, maxSemiSpaceMiB))
+  })
+  setTimeout(() => {
+    apply(IDLE_GROWTH)
+    observer.observe({ type: 'gc' })
+  }, startupMs).unref()
 }
 
-function observeHeap(isBusy: boolean): HeapState {
+export function measureHeap(): HeapSize {
   const spaces = getHeapSpaceStatistics()
   const young = spaces.find((space) => space.space_name === 'new_space')
   return {
-    isBusy,
     usedBytes: spaces.reduce((sum, space) => sum + space.space_used_size, 0),
     semiSpaceBytes: young ? young.space_used_size + young.space_available_size : 0,
   }

@@ -1,4 +1,4 @@
-/** The V8 settings of each kind of process. */
+/** The V8 settings of each kind of process; see docs/design/memory.md. */
 import { limitHeapGrowth } from './heap.ts'
 import { setDefaultFlag } from './v8-flags.ts'
 
@@ -15,7 +15,7 @@ export function isDaemon(command: string): command is Daemon {
 }
 
 export function tuneV8(command: string): void {
-  if (command !== 'dns') preloadBuiltins()
+  if (command !== 'dns' && process.features.cached_builtins) preloadBuiltins()
   skipWasmOptimization()
   if (!isDaemon(command)) return
   limitHeapGrowth(MAX_SEMI_SPACE_MIB[command])
@@ -25,8 +25,8 @@ export function tuneV8(command: string): void {
 }
 
 /**
- * Call this before changing a flag. Node.js ships its built-in modules precompiled, but V8 rejects that code once any
- * flag differs, and compiling them takes three times as long.
+ * Call this before changing a flag. Most builds of Node.js have precompiled built-in modules, but V8 rejects that code
+ * once any flag differs, and compiling them takes three times as long.
  */
 function preloadBuiltins(): void {
   for (const name of COMMON_BUILTINS) process.getBuiltinModule(name)
@@ -42,9 +42,10 @@ function skipWasmOptimization(): void {
 }
 
 /**
- * Optimizes only code that stays hot. V8 11, that of Node.js 20, has no middle tier, and spends more time optimizing for a
- * burst of a few hundred requests than that saves.
+ * Optimizes only code that stays hot. By default, V8 spends more time optimizing for a burst of requests than that
+ * saves. The flag differs in V8 11, that of Node.js 20.
  */
 function delayOptimization(): void {
   if (process.versions.v8.startsWith('11.')) setDefaultFlag('interrupt-budget', 1_000_000)
+  else setDefaultFlag('invocation-count-for-turbofan', 20_000)
 }

@@ -19,6 +19,20 @@ test('garbage is collected long before it reaches four times the live size', asy
   assert.ok(Number.parseFloat(stdout) < 2.5, stdout + stderr)
 })
 
+async function measureSemiSpace(...flags: readonly string[]): Promise<number> {
+  const program = await buildTestProgram(join(import.meta.dirname, 'young-churn.ts'))
+  const { stdout } = await runProcess([process.execPath, ...flags, program], { timeoutMs: WORK_LIMIT_MS })
+  return Number(stdout)
+}
+
+test('V8 stops growing the young generation at the limit', async () => {
+  assert.is(await measureSemiSpace(), 8)
+})
+
+test("the user's size of the young generation replaces the limit", async () => {
+  assert.is(await measureSemiSpace('--max_semi_space_size=16'), 16)
+})
+
 test('the heap growth factor is raised only for a busy process with a small heap', () => {
   const busy = (mebibytes: number) => planHeapGrowth({ ...BUSY, usedBytes: mebibytes * MIB }, 8).oldPercent
   assert.equal([40, 100, 400].map(busy), [60, 48, 30])
