@@ -48,7 +48,7 @@ export interface Endpoint {
    * Each watch has its own connection, so that unread or large responses do not block other calls. `close` closes the
    * stream and the connection. etcd sends at most `windowBytes` ahead of the reader.
    */
-  watch(windowBytes: number): { readonly stream: ClientDuplexStream<object, WatchResponse>; close(): void }
+  watch(windowBytes?: number): { readonly stream: ClientDuplexStream<object, WatchResponse>; close(): void }
   close(): void
 }
 
@@ -73,6 +73,8 @@ const CHANNEL = {
   // Proxy environment variables are meant for external traffic.
   'grpc.enable_http_proxy': 0,
 }
+
+const HTTP2_DEFAULT_WINDOW_BYTES = 65_535
 
 /** Makes a member without a leader fail calls and watches immediately instead of blocking them. */
 function requireLeader(): Metadata {
@@ -139,7 +141,7 @@ export function createEndpoint(url: string, tls: EtcdTls): Endpoint {
       return client.getChannel().getConnectivityState(false) === connectivityState.READY
     },
     call: (method, request, limits) => unary(client, method, request, limits),
-    watch(windowBytes) {
+    watch(windowBytes = HTTP2_DEFAULT_WINDOW_BYTES) {
       const { path, requestSerialize, responseDeserialize } = methodOf('Watch.Watch')
       const own = new Client(address, trusted, { ...channel, 'grpc-node.flow_control_window': windowBytes })
       const answerOf = responseDeserialize as (bytes: Buffer) => WatchResponse

@@ -40,10 +40,11 @@ export interface Position {
   readonly from?: bigint
 }
 
-/** Every write waits for its event, so this window limits the writes that complete per event loop iteration. */
+/**
+ * Every write waits for its event, so this window limits the writes that complete per event loop iteration. Replays
+ * keep the small default, because hundreds may be open.
+ */
 const LIVE_WINDOW_BYTES = 1024 * 1024
-/** HTTP/2's default, because hundreds of replays may be open. */
-const REPLAY_WINDOW_BYTES = 65_535
 
 const RETRY_MS = 100
 /** Each attempt costs a TLS handshake, so during an outage the watch waits this long for another call to succeed. */
@@ -138,7 +139,7 @@ async function* readStream(
   from: bigint,
   { start, onStarted, signal }: Attempt,
 ): AsyncGenerator<readonly EtcdEvent[], void, undefined> {
-  const { stream, close } = endpoint.watch(replayQueue === undefined ? LIVE_WINDOW_BYTES : REPLAY_WINDOW_BYTES)
+  const { stream, close } = endpoint.watch(replayQueue === undefined ? LIVE_WINDOW_BYTES : undefined)
   const end = (error: Error) => stream.destroy(error)
   const cancel = () => end(new EndpointChangedError())
   const beginTimeout = setTimeout(() => {
