@@ -19,7 +19,8 @@ import {
 import { selectablePaths } from './selectors.ts'
 import { projectBytes, ViewEntry } from './view-entry.ts'
 
-const MAX_RING_BYTES = 16 * 1024 * 1024
+/** Per kind. A watch that resumes from an older version reads the store's history. */
+const MAX_RING_BYTES = 4 * 1024 * 1024
 const MAX_RING_CHANGES = 10_000
 
 export class KindCache {

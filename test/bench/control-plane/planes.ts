@@ -10,7 +10,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { bundle } from '../flotilla/bundle.ts'
 import { readCpuSeconds, residentMB } from '../flotilla/proc.ts'
-import { nodeFlags, startBenchFleet } from '../flotilla/running.ts'
+import { nodeFlags, readMallocSettings, startBenchFleet } from '../flotilla/running.ts'
 import type { Target } from '../load/connection.ts'
 import { startKubeApiserver } from '../peers/kube-apiserver.ts'
 
@@ -84,8 +84,13 @@ export async function startPlane(name: PlaneName): Promise<Plane> {
 }
 
 /** An unexpected exit is reported at once, because the benchmark would otherwise wait for its timeout. */
-async function startPart(add: AddPart, name: string, command: readonly string[]): Promise<void> {
-  const running = await startProcess(command)
+async function startPart(
+  add: AddPart,
+  name: string,
+  command: readonly string[],
+  env: Record<string, string> = {},
+): Promise<void> {
+  const running = await startProcess(command, { env })
   let isStopping = false
   void running.exited.then(({ code, signal }) => {
     if (!isStopping) console.error(`${name} exited with ${code ?? signal}:\n${running.lines.slice(-20).join('\n')}`)
@@ -105,7 +110,8 @@ async function startOurs(store: 'embedded' | 'etcd', add: AddPart): Promise<Targ
   if (store === 'etcd') add('etcd', Number(readFileSync(join(server.dataDir, 'etcd.pid'), 'utf8')))
   add('API server', server.pid, server[Symbol.asyncDispose], server.lines)
   const files = [`--kubeconfig=${join(server.dataDir, 'controllers.kubeconfig')}`, `--data-dir=${server.dataDir}`]
-  await startPart(add, 'controllers', [process.execPath, ...nodeFlags(), bundle(), 'controllers', ...shared, ...files])
+  const command = [process.execPath, ...nodeFlags(), bundle(), 'controllers', ...shared, ...files]
+  await startPart(add, 'controllers', command, readMallocSettings('controllers'))
   return server.api
 }
 

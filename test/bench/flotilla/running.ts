@@ -1,4 +1,5 @@
 /** Starts Flotilla as a user does, and reads its ready line and kubeconfig. */
+import { readFileSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parse } from 'yaml'
@@ -41,7 +42,7 @@ export async function startBenchFleet(args: readonly string[], dataDir = tempDir
     '--legacy-listen',
     '127.0.0.1:0',
   ]
-  const running = await startProcess(command)
+  const running = await startProcess(command, { env: args[0] === 'server' ? readMallocSettings('server') : {} })
   started.add(running)
   try {
     const ready = await running.waitForLine(/^ready: kubeconfig (.+)$/, { timeoutMs: READY_TIMEOUT_MS })
@@ -60,6 +61,13 @@ export async function startBenchFleet(args: readonly string[], dataDir = tempDir
 export async function stopAll(): Promise<void> {
   await Promise.allSettled([...started].map(stop))
   await Promise.allSettled([...openFixtures].map((fixture) => fixture[Symbol.asyncDispose]()))
+}
+
+/** The allocator's environment variables in the installed service. */
+export function readMallocSettings(service: 'server' | 'controllers'): Record<string, string> {
+  const unit = readFileSync(join(import.meta.dirname, `../../../manifests/install/flotilla-${service}.service`), 'utf8')
+  const settings = [...unit.matchAll(/\b(MALLOC_\w+)=(\d+)/g)]
+  return Object.fromEntries(settings.map(([, name, value]) => [name, value]))
 }
 
 /** For profiles: FLOTILLA_BENCH_NODE_FLAGS="--cpu-prof --cpu-prof-dir=…". */
