@@ -1,11 +1,11 @@
 /** The API server of `up`, and its consoles. */
 import { dirname } from 'node:path'
 import { type ApiServer, startApiServer } from '../../api-server/main.ts'
-import type { ManagedEtcd } from '../../api-server/managed-etcd/index.ts'
 import { readHostNetworks } from '../../lib/os/host-networks.ts'
 import { serveLinks } from '../console/server/link-socket.ts'
 import { startConsole } from '../console/server/loopback.ts'
 import { createFileSource } from '../console/server/upstream.ts'
+import type { ManagedEtcd } from '../daemons/local-etcd.ts'
 import { resolveOidcFlags } from '../daemons/oidc-flags.ts'
 import { etcdV2Settings, fleetListen, legacyListen, resolveAuditFlags } from '../daemons/server-flags.ts'
 import { certificateNamesOf, openSharedConsole } from '../daemons/shared-console.ts'

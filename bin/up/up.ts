@@ -3,15 +3,12 @@
  * failed start.
  */
 
-import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ApiServer } from '../../api-server/main.ts'
-import type { ManagedEtcd } from '../../api-server/managed-etcd/index.ts'
-import { storeDirectory } from '../../api-server/store/embedded/directories.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { createLog, openDataDir, stopSignal } from '../daemons/daemon.ts'
-import { startManagedEtcdFromFlags } from '../daemons/etcd-flags.ts'
 import { explainStartFailure } from '../daemons/full-disk.ts'
+import { type ManagedEtcd, startLocalEtcd } from '../daemons/local-etcd.ts'
 import { machineNameOfHost } from '../daemons/machine-name.ts'
 import { type Lab, type Machine as LabMachine, missingForLab, openLab } from '../lab/index.ts'
 import { openSigner } from '../os/host/bundle.ts'
@@ -107,14 +104,8 @@ async function startServerAndMachines(running: Running, lab: Lab | undefined, co
   return server
 }
 
-/** A single member on free loopback ports, because no other server joins it. */
 async function startEtcd({ flags, teardown, log, signal }: Running): Promise<ManagedEtcd | undefined> {
-  const { dataDir, store } = flags
-  if (existsSync(storeDirectory(dataDir)))
-    throw new Error(`${dataDir} holds a fleet on the embedded store: omit --store etcd, or use another --data-dir`)
-  const listen = '127.0.0.1:0'
-  const addresses = { listen, etcdListenClient: listen, etcdListenPeer: listen }
-  const etcd = await startManagedEtcdFromFlags({ dataDir, store, clusterInit: true, ...addresses }, log, signal)
+  const etcd = await startLocalEtcd(flags.dataDir, log, signal)
   if (etcd) teardown.add('etcd', () => etcd.stop())
   return etcd
 }
