@@ -79,6 +79,8 @@ export interface ControllersOptions {
 
 /** Connection pool size for `client`, equal to the scheduler's write concurrency. */
 export const CONTROLLER_CONNECTIONS = 32
+/** Enough to keep up with the workload controllers and the scheduler. */
+const EVENT_SENDERS = 8
 
 /** Resolves after `signal` aborts, all controllers have stopped and the leader lease is released. */
 export function runControllers(options: ControllersOptions & { readonly signal: AbortSignal }): Promise<void> {
@@ -110,7 +112,14 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     ingressClasses: informer(IngressClass),
   }
   const load = createLoadMeter(systemClock)
-  const events = createRecorder({ client, component: 'flotilla-controllers', host: identity, log, load })
+  const events = createRecorder({
+    client,
+    component: 'flotilla-controllers',
+    host: identity,
+    log,
+    load,
+    senders: EVENT_SENDERS,
+  })
   const fieldSelector = `metadata.name=${CONTROLLERS_LEASE}`
   const leaderLease = createInformer({ client, kind: Lease, namespace: EVENT_NAMESPACE, fieldSelector, log })
   const election: Election = createElection({

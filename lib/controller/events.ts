@@ -48,6 +48,8 @@ export interface RecorderOptions {
   readonly host?: string
   readonly log: Logger
   readonly clock?: Clock
+  /** Events sent concurrently. Defaults to 4. */
+  readonly senders?: number
   /** Enables combining Events while the API server is busy. */
   readonly load?: ServerLoad
 }
@@ -129,7 +131,7 @@ export function createRecorder(options: RecorderOptions): EventRecorder {
       return dropped
     },
     start: async (signal) => {
-      await Promise.all(Array.from({ length: SENDERS }, () => send(signal)))
+      await Promise.all(Array.from({ length: options.senders ?? SENDERS }, () => send(signal)))
     },
   }
 }

@@ -4,6 +4,7 @@
  */
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
+import { type Limiter, limiter } from '../../../lib/async/limiter.ts'
 import { ApiError, isNamespaceTerminating } from '../../../lib/client/api-error.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import { type Batching, createBatching } from '../../../lib/controller/batching.ts'
@@ -81,10 +82,13 @@ export interface Plan<Status> {
   readonly requeueAfterMs?: number | undefined
 }
 
-const WORKERS = 4
+/** The server commits concurrent writes together, and most reconciles have only one or two. */
+const WORKERS = 12
 const CONCURRENT_WRITES = 16
+/** Of all workers. More would only wait for a connection, ahead of the other controllers' requests. */
+const TOTAL_CONCURRENT_WRITES = 64
 /** Writes per reconcile. The rest follow in the next one, so that a large workload does not starve the others. */
-const MAX_WRITES = 256
+const MAX_WRITES = 80
 const MAX_STATUS_DELAY_MS = 3_000
 
 export function createWorkloadController<Owner extends ApiObject, Owned extends Record<keyof Owned, ApiObject>>(
@@ -99,6 +103,7 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
     ...trackDependents(kind, owners, ownership, clock),
   }))
   const batching = createBatching(options.load, clock, (key) => controller.enqueue(key))
+  const limit = limiter(TOTAL_CONCURRENT_WRITES)
   const reconcile: Reconcile = async ({ name: key }, { signal }) => {
     const owner = cache.get(key)
     if (owner === undefined) for (const { forget } of [batching, ...trackers]) forget(key)
@@ -117,7 +122,7 @@ export function createWorkloadController<Owner extends ApiObject, Owned extends 
     const plan: Plan<Owner['status']> =
       prerequisites.length > 0 ? { writes: prerequisites } : workload.plan(owner, context)
     if (plan.writes.length > 0) {
-      const outcome = await applyWrites(plan, writer.updateStatus)
+      const outcome = await applyWrites(plan, limit, writer.updateStatus)
       return outcome === 'applied' ? { requeueAfterMs: 0 } : DONE
     }
     await writer.updateStatus(plan)
@@ -156,13 +161,14 @@ type StatusUpdate<Status> = Pick<Plan<Status>, 'status' | 'isStatusIntermediate'
 
 async function applyWrites<Status>(
   plan: Plan<Status>,
+  limit: Limiter,
   updateStatus: (update: StatusUpdate<Status>) => Promise<void>,
 ): Promise<'applied' | 'namespace terminating'> {
   const { writes, statusFirst, statusOnFailure } = plan
   if (statusFirst) await updateStatus(plan)
   const batch = writes.slice(0, MAX_WRITES)
   const errors: unknown[] = []
-  await forEachConcurrently(batch, CONCURRENT_WRITES, (write) => write().catch((error) => void errors.push(error)))
+  await forEachConcurrently(batch, CONCURRENT_WRITES, (write) => limit(write).catch((error) => void errors.push(error)))
   const failures = errors.filter((error) => !isStaleWrite(error))
   const failure = failures.find((error) => !isNamespaceTerminating(error)) ?? failures[0]
   // Conflicts in a batch that made progress are resolved by the next reconcile.
