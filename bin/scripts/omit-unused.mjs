@@ -37,7 +37,7 @@ const UNDICI_EXTRAS = /^\.\/lib\/(?:web|mock|cache|interceptor)\//
 /** Replaces each of those modules, so their other exports are undefined. The index instantiates `CacheStorage`. */
 const UNDICI_STUB = [
   'exports.CacheStorage = class {}',
-  `exports.fetch = async (...args) => (await import('./lib/web/fetch')).default.fetch(...args)`,
+  `exports.fetch = async (...args) => (await import('undici/lib/web/fetch/index.js')).default.fetch(...args)`,
 ].join('\n')
 
 function omitUndiciExtras({ onResolve, onLoad }) {
