@@ -88,16 +88,22 @@ function commandEnvironment(kubeconfig: string) {
   return { ...UNSET, KUBECONFIG: kubeconfig, NO_COLOR: '1' }
 }
 
+export interface FlotillaOptions {
+  readonly kubeconfig: string
+  readonly input?: string
+  readonly timeoutMs?: number
+  readonly cwd?: string
+  /** Added to this process's environment. */
+  readonly env?: Readonly<Record<string, string | undefined>>
+}
+
 /** Runs one `flotilla` command to completion, with the kubeconfig in its environment. */
 export function flotilla(
   args: readonly string[],
-  {
-    kubeconfig,
-    input = '',
-    timeoutMs = COMMAND_TIMEOUT_MS,
-  }: { readonly kubeconfig: string; readonly input?: string; readonly timeoutMs?: number },
+  { kubeconfig, input = '', timeoutMs = COMMAND_TIMEOUT_MS, cwd, env }: FlotillaOptions,
 ): Promise<Finished> {
-  const options = { env: commandEnvironment(kubeconfig), stdin: input, timeoutMs }
+  const environment = { ...commandEnvironment(kubeconfig), ...env }
+  const options = { env: environment, stdin: input, timeoutMs, ...(cwd && { cwd }) }
   return runProcess([...PROGRAM, ...args], options)
 }
 

@@ -6,7 +6,7 @@ import { type Callback, suite, type Test } from 'uvu'
 const ROOT = resolve(import.meta.dirname, '../..')
 const CACHED_KUBECTL_1_20 = join(ROOT, 'node_modules/.cache/kubectl-1.20/usr/bin/kubectl')
 
-/** The programs that `.ci/install --release` takes from conda-forge. */
+/** The programs that `.ci/install` fetches because Debian 12 lacks them. */
 const INSTALLED_PROGRAMS = join(ROOT, 'node_modules/.cache/programs/bin')
 
 /** Requirements that may be unmet in CI. Any other unmet requirement fails the tests that need it. */
@@ -63,6 +63,23 @@ export function newKubectl(): string | undefined {
   return found !== undefined && kubectlMinor(found) >= 32 ? found : undefined
 }
 
+const COMPOSE_COMMANDS = [['docker', 'compose'], ['docker-compose']]
+
+function isSupportedCompose([program = '', ...args]: readonly string[]): boolean {
+  const { stdout } = spawnSync(program, [...args, 'version'], {
+    encoding: 'utf8',
+    timeout: PROBE_TIMEOUT_MS,
+    killSignal: 'SIGKILL',
+  })
+  // Version 1 prints "docker-compose version".
+  return (stdout ?? '').startsWith('Docker Compose version')
+}
+
+/** The command that runs Compose 2 or newer. */
+export function composeCommand(): readonly string[] | undefined {
+  return COMPOSE_COMMANDS.find(isSupportedCompose)
+}
+
 function systemdInstalled(): boolean {
   return executable('/usr/lib/systemd/systemd') || executable('/lib/systemd/systemd')
 }
@@ -114,6 +131,7 @@ const PROBES = {
     holds: () => hasCommands(DOCKER),
     lacking: `needs ${DOCKER.join(', ')}`,
   },
+  compose: { holds: () => composeCommand() !== undefined, lacking: 'Docker Compose 2 or newer is not installed' },
   prometheus: { holds: command('prometheus'), lacking: 'prometheus is not installed' },
   alertmanager: { holds: command('prometheus-alertmanager'), lacking: 'prometheus-alertmanager is not installed' },
   ntfy: { holds: command('ntfy'), lacking: 'ntfy is not installed' },

@@ -25,13 +25,16 @@ export interface DockerdOptions {
   readonly options?: readonly string[]
   /** Directory for images and containers. */
   readonly dataRoot?: string
+  /** Creates docker0, which pods do not use. */
+  readonly defaultBridge?: boolean
 }
 
 /** A name for the image that every test engine has: Debian's busybox, with `sh`, `httpd` and `nc`. */
 export const BUSYBOX = 'busybox:1'
 
 /** Starts the engine in namespaces that outlive it, as on a real machine. */
-export async function startDockerd({ network = 'own', options = [], dataRoot }: DockerdOptions = {}): Promise<Dockerd> {
+export async function startDockerd(settings: DockerdOptions = {}): Promise<Dockerd> {
+  const { network = 'own', options = [], dataRoot, defaultBridge = false } = settings
   const dir = tempDir()
   const socket = join(dir, 'docker.sock')
   const unshared = network === 'own' ? ['--net', '--mount'] : ['--mount']
@@ -39,9 +42,10 @@ export async function startDockerd({ network = 'own', options = [], dataRoot }: 
   const holder = await startProcess(['unshare', ...unshared, '--', 'sh', '-c', stay])
   await holder.waitForLine(/^ready$/)
   const places = ['--data-root', dataRoot ?? join(dir, 'data'), '--exec-root', join(dir, 'run')]
+  const bridge = defaultBridge ? [] : ['--bridge', 'none']
   const argv = [
     ...['nsenter', `--target=${holder.pid}`, ...unshared, '--', commandPath('dockerd') ?? 'dockerd'],
-    ...['--host', `unix://${socket}`, '--bridge', 'none', '--pidfile', join(dir, 'pid'), ...places, ...options],
+    ...['--host', `unix://${socket}`, ...bridge, '--pidfile', join(dir, 'pid'), ...places, ...options],
   ]
   const engine = await openEngine(socket)
   let dockerd: RunningProcess | undefined
