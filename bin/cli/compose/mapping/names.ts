@@ -1,0 +1,53 @@
+/** The names and labels of a Compose project's objects. Pure. */
+import { createHash } from 'node:crypto'
+import { checkLabelValue } from '../../../../crds/kubernetes/shared/names.ts'
+
+export const MANAGED_BY_LABEL = 'app.kubernetes.io/managed-by'
+export const MANAGED_BY = 'flotilla-compose'
+export const PROJECT_LABEL = 'flotilla.dev/compose-project'
+/** On the pods and objects of one service. Its value is the service's name as the file spells it. */
+export const SERVICE_LABEL = 'app.kubernetes.io/name'
+
+export type Labels = Readonly<Record<string, string>>
+
+const MAX_LABEL_LENGTH = 63
+/** Leaves room for the suffixes of revisions, pods and the service's other objects. */
+const MAX_WORKLOAD_NAME_LENGTH = 45
+const DIGEST_LENGTH = 6
+
+/** Converts any text to a DNS label. One that is too long ends in a digest, so that it stays unique. */
+export function toObjectName(text: string, maxLength = MAX_LABEL_LENGTH): string {
+  const label = (text.toLowerCase().match(/[a-z0-9]+/g) ?? []).join('-')
+  if (label !== '' && label.length <= maxLength) return label
+  const digest = createHash('sha256').update(text).digest('hex').slice(0, DIGEST_LENGTH)
+  return `${label.slice(0, maxLength - DIGEST_LENGTH - 1) || 'x'}-${digest}`
+}
+
+export function namespaceName(projectName: string): string {
+  return toObjectName(projectName)
+}
+
+/** The name of a service's workload and of its headless Service, which must start with a letter. */
+export function workloadName(serviceName: string): string {
+  const startsWithLetter = /^[a-z]/.test(toObjectName(serviceName))
+  return toObjectName(startsWithLetter ? serviceName : `service-${serviceName}`, MAX_WORKLOAD_NAME_LENGTH)
+}
+
+/** The labels of every object of the project. */
+export function projectLabels(projectName: string): Labels {
+  return { [MANAGED_BY_LABEL]: MANAGED_BY, [PROJECT_LABEL]: toLabelValue(projectName) }
+}
+
+/** Selects the pods of a service, and labels its objects. */
+export function serviceLabels(projectName: string, serviceName: string): Labels {
+  return { ...projectLabels(projectName), [SERVICE_LABEL]: toLabelValue(serviceName) }
+}
+
+function toLabelValue(name: string): string {
+  return checkLabelValue(name).length === 0 ? name : toObjectName(name)
+}
+
+/** Whether `path` is `directory` or below it. Both are absolute and normalized. */
+export function isWithin(path: string, directory: string): boolean {
+  return path === directory || path.startsWith(directory.endsWith('/') ? directory : `${directory}/`)
+}

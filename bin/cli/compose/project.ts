@@ -1,0 +1,204 @@
+/** Loads a Compose project by running `docker compose config`, which needs no Docker daemon. */
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { homedir } from 'node:os'
+import { basename, dirname, join, relative, resolve } from 'node:path'
+import { parse } from 'yaml'
+import { decodeText } from '../../../lib/encoding/text-encoding.ts'
+import { run } from '../../../lib/os/command.ts'
+import { describeFileError } from '../terminal/failure.ts'
+import { isWithin } from './mapping/names.ts'
+import { type ComposeCommand, findCompose } from './program.ts'
+import { ComposeConfig, type ComposeProject } from './schema.ts'
+
+export type { ComposeProject, ComposeService } from './schema.ts'
+
+export interface LoadOptions {
+  /** Later files override earlier ones. */
+  readonly files: readonly string[]
+  readonly projectName?: string | undefined
+  readonly profiles?: readonly string[] | undefined
+  readonly envFiles?: readonly string[] | undefined
+}
+
+const DEFAULT_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
+/** In Compose's order of preference. */
+const OVERRIDE_FILES = [
+  'compose.override.yml',
+  'compose.override.yaml',
+  'docker-compose.override.yml',
+  'docker-compose.override.yaml',
+]
+/** `include` may fetch a Git repository. */
+const CONFIG_TIMEOUT_MS = 120_000
+const MAX_CONFIG_BYTES = 32 * 2 ** 20
+const CREDENTIAL_NAME = /PASS|PWD.|.PWD|SECRET|TOKEN|KEY|CREDENTIAL/i
+const UNSET_VARIABLE = /^The "([^"]+)" variable is not set/
+
+/** Checks only the top-level keys, so that Compose reports the syntax errors of its files. */
+export function isComposeFile(text: string): boolean {
+  const content = text.replace(/^\uFEFF/, '')
+  if (content.trimStart().startsWith('{')) return isComposeJson(content)
+  const hasKey = (pattern: RegExp): boolean => content.split('\n').some((line) => pattern.test(line))
+  return hasKey(/^["']?(?:services|include)["']? ?:/) && !hasKey(/^["']?(?:apiVersion|kind)["']? ?:/)
+}
+
+function isComposeJson(text: string): boolean {
+  try {
+    const keys = Object.keys(JSON.parse(text))
+    return keys.includes('services') && !keys.includes('kind')
+  } catch {
+    return false
+  }
+}
+
+/** Rejects with Compose's message if the project is invalid, or if a required variable or file is missing. */
+export async function loadProject(options: LoadOptions, signal: AbortSignal): Promise<ComposeProject> {
+  const given = options.files.map((file) => resolve(file))
+  const override = findOverride(given)
+  const files = override === undefined ? given : [...given, override]
+  const directory = dirname(files[0] ?? '')
+  const sourceText = (await Promise.all(files.map(readSource))).join('\n')
+
+  const compose = await findCompose(signal)
+  const envFlags = (options.envFiles ?? []).flatMap((file) => ['--env-file', resolve(file)])
+  const command: ComposeCommand = [
+    ...compose,
+    ...files.flatMap((file) => ['-f', file]),
+    ...(options.projectName === undefined ? [] : ['-p', options.projectName]),
+    ...(options.profiles ?? []).flatMap((profile) => ['--profile', profile]),
+    ...envFlags,
+  ]
+  const { config, messages } = await runConfig([...command, 'config'], signal)
+  const { name, services, volumes, networks, secrets, configs, ...otherKeys } = config
+  if (Object.keys(services).length === 0)
+    throw new Error(`${options.files.join(', ')} has no active service; if its services have profiles, use --profile`)
+
+  const fileVariables = [...Object.values(secrets), ...Object.values(configs)].flatMap((file) => file.environment ?? [])
+  const credentialNames = findCredentialNames(sourceText)
+  const variableCommand: ComposeCommand = [...compose, '--project-directory', directory, ...envFlags]
+  const [variables, relativeSources] = await Promise.all([
+    readVariables(variableCommand, [...fileVariables, ...credentialNames], signal),
+    findRelativeSources(command, config, directory, signal),
+  ])
+  const credentials = credentialNames.flatMap((variable) => variables.get(variable) ?? [])
+  return {
+    name,
+    directory,
+    files,
+    command,
+    services,
+    volumes,
+    networks,
+    secrets,
+    configs,
+    otherKeys,
+    variables,
+    // A value that the files also spell out, such as "postgres", cannot be told from ordinary text.
+    credentials: credentials.filter((value) => !sourceText.includes(value)),
+    relativeSources,
+    unsetVariables: messages.flatMap((message) => UNSET_VARIABLE.exec(message)?.[1] ?? []).toSorted(),
+    warnings: messages.filter((message) => !UNSET_VARIABLE.test(message)).map((message) => `Compose: ${message}`),
+    notes: override === undefined ? [] : [`also reading ${relative('', override)}, as "docker compose up" does`],
+  }
+}
+
+/** Compose reads an override file only when it finds the main file by itself, which `-f` prevents. */
+function findOverride([file, ...others]: readonly string[]): string | undefined {
+  if (file === undefined || others.length > 0 || !DEFAULT_FILES.includes(basename(file))) return undefined
+  return OVERRIDE_FILES.map((name) => join(dirname(file), name)).find((path) => existsSync(path))
+}
+
+async function readSource(file: string): Promise<string> {
+  try {
+    return decodeText(await readFile(file))
+  } catch (cause) {
+    throw new Error(`cannot read the Compose file ${file}: ${describeFileError(cause)}`, { cause })
+  }
+}
+
+async function runConfig(
+  [program, ...args]: ComposeCommand,
+  signal: AbortSignal,
+  input = '',
+): Promise<{ readonly config: ComposeConfig; readonly messages: readonly string[] }> {
+  const { code, stdout, stderr } = await run(program, args, {
+    env: process.env,
+    cwd: process.cwd(),
+    timeoutMs: CONFIG_TIMEOUT_MS,
+    maxOutputBytes: MAX_CONFIG_BYTES,
+    what: 'docker compose config',
+    input,
+    signal,
+  })
+  const messages = [...new Set(stderr.split('\n').map(parseLogLine))].filter((message) => message !== '')
+  if (code !== 0) throw new Error(`Compose cannot load the project: ${messages.join('; ') || `exit status ${code}`}`)
+
+  // The JSON format drops the x- keys of services. Compose doubles every $, so that its output is valid input.
+  const document: unknown = parse(stdout.replaceAll('$$', '$'), { logLevel: 'error', prettyErrors: false })
+  const { data: config, error } = ComposeConfig.safeParse(document)
+  if (config !== undefined) return { config, messages }
+  const paths = error.issues.map(({ path }) => path.join('.')).join(', ')
+  throw new Error(`Compose printed ${paths} in an unknown form; check those keys, or upgrade Compose`)
+}
+
+/** Without a terminal, Compose logs `time="…" level=warning msg="…"`. */
+function parseLogLine(line: string): string {
+  const start = line.indexOf(' msg="')
+  if (!line.startsWith('time=') || start < 0) return line.trim()
+  const quoted = line.slice(start + ' msg='.length, line.lastIndexOf('"') + 1)
+  try {
+    return String(JSON.parse(quoted)).trim()
+  } catch {
+    return quoted
+  }
+}
+
+function findCredentialNames(sourceText: string): string[] {
+  const references = sourceText.replaceAll('$$', '').matchAll(/\$\{?(\w+)/g)
+  return [...new Set([...references].map(([, name = '']) => name))].filter((name) => CREDENTIAL_NAME.test(name))
+}
+
+/** `config` omits these values, so Compose resolves a second project, whose only service inherits the variables. */
+async function readVariables(
+  command: ComposeCommand,
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<Map<string, string>> {
+  if (names.length === 0) return new Map()
+  const input = JSON.stringify({ services: { reader: { image: 'none', environment: [...new Set(names)] } } })
+  const { config } = await runConfig([...command, '-p', 'variables', '-f', '-', 'config'], signal, input)
+  const entries = Object.entries(config.services.reader?.environment ?? {})
+  return new Map(entries.flatMap(([name, value]) => (value === null ? [] : [[name, value] as const])))
+}
+
+/** `config` makes all paths absolute, but `../shared` is part of the project, and `/srv/shared` belongs to a machine. */
+async function findRelativeSources(
+  command: ComposeCommand,
+  config: ComposeConfig,
+  directory: string,
+  signal: AbortSignal,
+): Promise<Set<string>> {
+  const sources = listBindSources(config)
+  const inside = sources.filter((source) => isWithin(source, directory))
+  if (inside.length === sources.length) return new Set(inside)
+  const unresolved = await runConfig([...command, 'config', '--no-path-resolution'], signal).catch(() => {
+    // Early versions lack the flag. The paths then count as the machine's, which causes a warning.
+    signal.throwIfAborted()
+    return undefined
+  })
+  const written = listBindSources(unresolved?.config).filter((source) => !source.startsWith('/'))
+  const resolved = written.map((source) =>
+    source.startsWith('~') ? join(homedir(), source.slice(1)) : resolve(directory, source),
+  )
+  return new Set([...inside, ...resolved])
+}
+
+function listBindSources(config: ComposeConfig | undefined): string[] {
+  const mounts = Object.values(config?.services ?? {}).flatMap((service) => service.volumes ?? [])
+  return mounts.flatMap(({ type, source }) => (type === 'bind' && source !== undefined ? resolveDots(source) : []))
+}
+
+function resolveDots(source: string): string {
+  return source.startsWith('/') ? resolve(source) : source
+}
