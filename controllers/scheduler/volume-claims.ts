@@ -1,7 +1,7 @@
 /** Translates a pod's PersistentVolumeClaims into placement constraints. */
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { ephemeralClaimName, isOwnedByPod, volumeClaimName } from '../../crds/kubernetes/pod/sources.ts'
-import { heldBy } from '../../crds/machine/volume-directories.ts'
+import { heldBy, SAME_MACHINE_AS } from '../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import {
   candidatesFor,
@@ -45,8 +45,24 @@ export function buildClaimConstraints(pod: Readonly<Pod>, { claims, volumes }: S
     if (isEphemeralClaim(pod, claimName) && !isOwnedByPod(claim, pod))
       return { name, problem: 'was not created for this pod' }
     const isExclusive = claim.spec.accessModes?.includes('ReadWriteOncePod') === true
-    return { name, ...(isExclusive && { isExclusive }), ...buildVolumeConstraint(claim, volumes) }
+    const own = buildVolumeConstraint(claim, volumes)
+    const neighbor = own.volume || own.problem ? undefined : findNeighborVolume(claim, { claims, volumes })
+    return { name, ...(isExclusive && { isExclusive }), ...own, ...(neighbor && { volume: affinityOf(neighbor) }) }
   })
+}
+
+/** The volume beside which an unbound claim must be provisioned, because a later pod will mount both. */
+function findNeighborVolume(
+  { metadata }: Readonly<PersistentVolumeClaim>,
+  { claims, volumes }: Storage,
+): Readonly<PersistentVolume> | undefined {
+  for (const name of metadata.annotations?.[SAME_MACHINE_AS]?.split(',') ?? []) {
+    const neighbor = claims.get(`${metadata.namespace}/${name.trim()}`)
+    const volume = neighbor?.spec.volumeName ? volumes.get(neighbor.spec.volumeName) : undefined
+    const isBound = volume !== undefined && volume.spec.claimRef?.uid === neighbor?.metadata.uid
+    if (isBound && volume.spec.nodeAffinity?.required) return volume
+  }
+  return undefined
 }
 
 function buildVolumeConstraint(
