@@ -45,7 +45,9 @@ import { createExclusive } from './units/exclusive.ts'
 import { type UnitsOptions, unitsRunnable } from './units/index.ts'
 import { type MachineUpdates, machineUpdates } from './update/index.ts'
 import type { UpdateState } from './update/status.ts'
+import { createUploads } from './volume-transfers/import/uploads.ts'
 import { createVolumeReceiver } from './volume-transfers/index.ts'
+import { createVolumeStreams } from './volume-transfers/streams.ts'
 
 interface AgentOptions {
   readonly client: ApiClient
@@ -98,6 +100,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const events = createRecorder({ client, component: 'flotilla-agent', podSource: 'kubelet', host: name, log })
   const load = createMachineStats({ machineName: name, driver, pods: () => manager.pods, dataDir })
   const traffic = new Traffic(dataDir)
+  const uploads = createUploads()
   const serving = {
     driver,
     load,
@@ -106,6 +109,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     access: createDelegatedAccess(client, name),
     dockerSocket: options.dockerSocket,
     dataDir,
+    upgrades: createVolumeStreams(options, uploads),
     log,
     onAction: (actionEvent: ActionEvent) => recordManualAction(actionEvent, events, log),
     signal: stopping.signal,
@@ -126,7 +130,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const unitDeps = { events, exclusive, staticUnits: own.units, isInRotation: services.isInRotation }
   const units = await createUnitsRunnable(asMember, manager, register, unitDeps)
   const policies = createPolicies({ ...options, machineName: name, network })
-  const transfers = createVolumeReceiver({ ...options, machineName: name })
+  const transfers = createVolumeReceiver({ ...options, machineName: name, uploads })
   const pods = createPodsRunnable(asMember, manager, register, {
     events,
     network,

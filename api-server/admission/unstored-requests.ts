@@ -45,6 +45,8 @@ const CONNECT_SUBRESOURCES: ReadonlyMap<string, string> = new Map([
   ['proxy', 'Proxy'],
   ['action', 'Action'],
   ['images', 'Images'],
+  ['import', 'Import'],
+  ['export', 'Export'],
 ])
 
 /** Call after authorization, before a request is forwarded to an agent or a pod. Throws if it is rejected. */

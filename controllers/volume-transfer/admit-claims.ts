@@ -1,7 +1,7 @@
 /** Collects the transfers that switch together, and checks whether they can succeed. Pure. */
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { directoryMachine, directoryState, usedBytes } from '../../crds/machine/volume-directories.ts'
-import { type TransferStatus, transferOperation } from '../../crds/machine/volume-transfer.ts'
+import { bringsOwnData, type TransferStatus, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { findMemberFailure, findRefusal } from './failures.ts'
 import {
   boundVolume,
@@ -53,6 +53,7 @@ export function admitClaim(transfer: Transfer, observed: Observed): Step {
 /** The part of the first status that differs between the members of a group. */
 export function buildFirstStatus(transfer: Transfer, observed: Observed): TransferStatus {
   const { claimName, backupName, revertTransferName } = transfer.spec
+  if (transfer.spec.import) return { phase: 'Copying', totalBytes: transfer.spec.import.sizeBytes }
   if (backupName) {
     const { totalBytes, setID } = observed.getBackup(backupName)?.status ?? {}
     return { phase: 'Copying', totalBytes, setID }
@@ -103,10 +104,10 @@ function findClaimRefusal(transfer: Transfer, observed: Observed): string | unde
   const claim = observed.getClaim(transfer.spec.claimName)
   if (claim?.metadata.deletionTimestamp) return 'the claim is being deleted'
   if (claim && controllerOf(claim.metadata)?.kind === 'Pod') return 'the claim is ephemeral: it is deleted with its pod'
-  const operation = transferOperation(transfer)
-  if (operation === 'Restore') return undefined
+  if (bringsOwnData(transfer)) return undefined
   if (claim === undefined) return 'the claim does not exist'
-  return operation === 'Move' ? findSourceRefusal(transfer, observed) : findKeptVolumeRefusal(transfer, observed)
+  const isMove = transferOperation(transfer) === 'Move'
+  return isMove ? findSourceRefusal(transfer, observed) : findKeptVolumeRefusal(transfer, observed)
 }
 
 function findSourceRefusal({ metadata, spec }: Transfer, observed: Observed): string | undefined {

@@ -13,7 +13,7 @@ import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import type { ControllerDeps } from '../../lib/controller/controller.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
-import { directoryFor } from '../persistent-volumes/plan.ts'
+import { DEFAULT_CLASS, directoryFor } from '../persistent-volumes/plan.ts'
 import { boundVolume, hasReadyMachine, type Observed, type Transfer, targetVolumeName } from './observed.ts'
 import type { Step } from './steps.ts'
 
@@ -22,6 +22,10 @@ export interface Context extends Pick<ControllerDeps, 'events'> {
   readonly observed: Observed
   readonly call: { readonly namespace: string; readonly signal: AbortSignal }
 }
+
+type ClaimTemplate = Partial<NonNullable<NonNullable<VolumeBackup['status']>['claim']>>
+
+const GIB = 2 ** 30
 
 export async function apply(step: Step, context: Context): Promise<unknown> {
   const { client, call } = context
@@ -64,7 +68,7 @@ async function writeStatus(transfer: Transfer, change: TransferStatus, context: 
 }
 
 /**
- * A move respects disruption budgets. A restore or revert must not wait for a lost machine: a pod that still runs there
+ * A move respects disruption budgets. The other transfers must not wait for a lost machine: a pod that still runs there
  * can write only to the replaced volume.
  */
 async function stopPod(pod: Readonly<Pod>, leader: Transfer, context: Context): Promise<void> {
@@ -86,12 +90,9 @@ async function stopPod(pod: Readonly<Pod>, leader: Transfer, context: Context): 
 /** The claim names its future volume, so that it does not get an empty one. */
 async function createClaim(transfer: Transfer, leader: Transfer, context: Context): Promise<void> {
   const { client, call } = context
-  const { claimName: name = '', backupName = '' } = transfer.spec
-  const backup = await client.get(VolumeBackup, backupName, call).catch(ignoreApiError(404))
-  const template = backup?.status?.claim
-  const { storage = '1Gi', accessModes = ['ReadWriteOnce'], storageClassName, labels = {} } = template ?? {}
-  // Annotations tell Helm and other tools that the claim is theirs, which a copy is not.
-  const annotations = backup?.spec.source.name === name ? template?.annotations : undefined
+  const { claimName: name = '' } = transfer.spec
+  const template = await (transfer.spec.import ? buildImportTemplate : readBackupTemplate)(transfer, context)
+  const { storage = '1Gi', accessModes = ['ReadWriteOnce'], storageClassName, labels = {}, annotations } = template
   const draft = {
     metadata: { name, labels, ...(annotations && { annotations }) },
     spec: { accessModes, storageClassName, resources: { requests: { storage } }, volumeName: newVolumeName(transfer) },
@@ -100,6 +101,22 @@ async function createClaim(transfer: Transfer, leader: Transfer, context: Contex
     if (!isApiError(error, 400, 403, 422)) throw error
     await writeStatus(leader, { phase: 'Failed', message: error.message }, context)
   })
+}
+
+async function readBackupTemplate({ spec }: Transfer, { client, call }: Context): Promise<ClaimTemplate> {
+  const backup = await client.get(VolumeBackup, spec.backupName ?? '', call).catch(ignoreApiError(404))
+  const { annotations, ...template } = backup?.status?.claim ?? {}
+  // Annotations tell Helm and other tools that the claim is theirs, which a copy is not.
+  return annotations && backup?.spec.source.name === spec.claimName ? { ...template, annotations } : template
+}
+
+/** The binder gives no class to a claim that names its volume, and the class cannot be set later. */
+async function buildImportTemplate({ spec, status }: Transfer, { client, call }: Context): Promise<ClaimTemplate> {
+  const { items: classes } = await client.list(StorageClass, call)
+  const defaultClass = classes.find(({ metadata }) => metadata.annotations?.[DEFAULT_CLASS] === 'true')
+  const gibibytes = Math.max(1, Math.ceil((2 * (status?.progress?.bytes ?? 0)) / GIB))
+  const storage = String(spec.import?.storage ?? `${gibibytes}Gi`)
+  return { storage, ...(defaultClass && { storageClassName: defaultClass.metadata.name }) }
 }
 
 /** The volume is held until all claims of the group have been rebound. */

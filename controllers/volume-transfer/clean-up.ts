@@ -31,7 +31,7 @@ export function cleanUp(transfer: Transfer, observed: Observed): Step | undefine
   )
 }
 
-/** A claim that a failed restore has created names a volume that will never exist. */
+/** A claim that a failed restore or import has created names a volume that will never exist. */
 function deleteUnfilledClaim(transfer: Transfer, observed: Observed): Step | undefined {
   const claim = observed.getClaim(transfer.spec.claimName)
   const volumeName = newVolumeName(transfer)

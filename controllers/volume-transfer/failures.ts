@@ -1,6 +1,6 @@
 /** The reasons to refuse or fail a transfer that claims and Units have in common. Pure. */
 import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
-import { isFinished, TRANSFER_VERSION, transferOperation } from '../../crds/machine/volume-transfer.ts'
+import { isFinished, REQUIRED_VERSIONS, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import {
   findMemberUids,
   findReverted,
@@ -65,8 +65,10 @@ function findRevertRefusal(transfer: Transfer, reverted: Transfer | undefined): 
 export function findMachineFailure(transfer: Transfer, observed: Observed): string | undefined {
   const { machineName, sourceMachine, progress } = transfer.status ?? {}
   const operation = transferOperation(transfer)
-  if (progress && operation !== 'Restore' && (progress.version ?? 0) < TRANSFER_VERSION)
-    return `the agent on ${machineName} is too old to check the data; upgrade Flotilla there, then try again`
+  if (progress && (progress.version ?? 0) < REQUIRED_VERSIONS[operation]) {
+    const ability = operation === 'Import' ? 'import files' : 'check the data'
+    return `the agent on ${machineName} is too old to ${ability}; upgrade Flotilla there, then try again`
+  }
   if (progress?.error) return `${machineName}: ${progress.error}`
   const lost = [machineName, sourceMachine].find((name) => name && !hasReadyMachine(name, observed))
   if (lost) return `machine ${lost} is not ready`

@@ -135,6 +135,7 @@ function observe(namespace: string, sources: Sources, signal: AbortSignal): Cont
     machines: machines.list(),
     getBackup: () => undefined,
     getClaim: (name = '') => claims.get(`${namespace}/${name}`),
+    listClaims: () => claims.inGroup(namespaceOf, namespace),
     getVolume: (name = '') => volumes.get(name),
     getUnit: (name = '') => units.get(name),
     listClaimPods: (name = '') => pods.inGroup(claimKeysOf, `${namespace}/${name}`),

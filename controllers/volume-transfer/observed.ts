@@ -23,6 +23,7 @@ export interface Observed {
   /** Has only the backups of transfers that await admission. */
   readonly getBackup: (name: string | undefined) => Readonly<VolumeBackup> | undefined
   readonly getClaim: (name: string | undefined) => Readonly<PersistentVolumeClaim> | undefined
+  readonly listClaims: () => readonly Readonly<PersistentVolumeClaim>[]
   readonly getVolume: (name: string | undefined) => Volume | undefined
   readonly getUnit: (name: string | undefined) => Readonly<Unit> | undefined
   readonly listClaimPods: (claimName: string | undefined) => readonly Readonly<Pod>[]

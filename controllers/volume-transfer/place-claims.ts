@@ -1,5 +1,5 @@
 /** Finds a machine on which an application can run with all of its volumes after a group of transfers. Pure. */
-import type { Pod } from '../../crds/kubernetes/index.ts'
+import type { PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { isFinished, transferOperation } from '../../crds/machine/volume-transfer.ts'
@@ -67,6 +67,7 @@ export function placeClaims(members: Members, observed: Observed): Placement {
     ...staying.map((name) => claimMachine(name, observed)),
     ...homes,
     ...findSetMachines(members[0], observed),
+    ...findImportMachines(members[0], observed),
   ]
   return chooseMachine({ requested, excluded: isMove ? home : undefined, preferred, check }, observed)
 }
@@ -93,6 +94,22 @@ function findSetMachines({ spec }: Transfer, observed: Observed): (string | unde
   return [
     ...originals.map((name) => claimMachine(name, observed)),
     ...restores.map(({ status }) => status?.machineName),
+  ]
+}
+
+/**
+ * Where the other data of the namespace is or is going, most recent first. Claims are often imported before their
+ * workloads exist, and a pod that mounts two of them needs both on its machine.
+ */
+function findImportMachines({ spec }: Transfer, observed: Observed): (string | undefined)[] {
+  if (spec.import === undefined) return []
+  const running = observed.transfers.filter((other) => other.spec.import && !isFinished(other))
+  const createdMs = ({ metadata }: Readonly<PersistentVolumeClaim>): number =>
+    Date.parse(metadata.creationTimestamp ?? '')
+  const claims = observed.listClaims().toSorted((a, b) => createdMs(b) - createdMs(a))
+  return [
+    ...running.map(({ status }) => status?.machineName),
+    ...claims.map(({ metadata }) => claimMachine(metadata.name, observed)),
   ]
 }
 

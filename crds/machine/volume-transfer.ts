@@ -1,16 +1,19 @@
-/** VolumeTransfer: one move, restore or revert of a claim's data or a Unit's state. */
+/** VolumeTransfer: one move, restore or revert of a claim's data or a Unit's state, or one import into a claim. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { type BackupSource, UNIT_BACKUP_NAMESPACE } from '../backup/volume-backup.ts'
 import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
+import { Quantity } from '../kind/metadata.ts'
 
 const text = (description: string) => z.string().min(1).optional().describe(description)
 const list = (description: string) => z.array(z.string()).optional().describe(description)
 const AGENT_PHASES = ['Copying', 'Finishing', 'Switching'] as const
 
-/** From this `progress.version` on, an agent compares its copies, moves Units and reverts transfers. */
-export const TRANSFER_VERSION = 2
+/** The `progress.version` that the agents of this release report. */
+export const TRANSFER_VERSION = 3
+/** The first `progress.version` that supports each operation. From 2 on, an agent compares its copies. */
+export const REQUIRED_VERSIONS = { Restore: 0, Move: 2, Revert: 2, Import: 3 } as const
 /** How long a move keeps its source. */
 export const SOURCE_RETENTION_MS = 86_400_000
 /** Volume annotation: the time at which the source of a move is deleted. */
@@ -18,12 +21,26 @@ export const KEEP_UNTIL = 'flotilla.dev/keep-until'
 /** Volume annotation: the reclaim policy that a replaced volume gets back in a revert. */
 export const PREVIOUS_RECLAIM_POLICY = 'flotilla.dev/previous-reclaim-policy'
 
+const ImportSettings = z.strictObject({
+  compression: z.enum(['Gzip']).optional().describe('Compression of the archive. If unset, it has none.'),
+  sizeBytes: z.int().min(0).optional().describe('Estimated size of the upload, if it is known.'),
+  entries: z.int().min(1).optional().describe('Number of members that the archive must have, if it is known.'),
+  owner: z
+    .string()
+    .regex(/^\d{1,10}:\d{1,10}$/)
+    .optional()
+    .describe('UID:GID that replaces the owner of every file.'),
+  allowLive: z.boolean().optional().describe('If true, a database that was not shut down cleanly is accepted.'),
+  storage: Quantity.optional().describe('Size of a new claim. Defaults to twice the data, and at least 1Gi.'),
+})
+
 const Spec = z.strictObject({
-  claimName: text('PersistentVolumeClaim that receives the data. A restore creates it if it does not exist.'),
+  claimName: text('PersistentVolumeClaim that receives the data. A restore or import creates a missing one.'),
   unitName: text(`Unit whose state directories receive it, instead of a claim. Only in ${UNIT_BACKUP_NAMESPACE}.`),
   backupName: text('VolumeBackup in this namespace to restore. If unset, the current data is moved.'),
   machineName: text('Machine that receives the data. Defaults to one that can run the application.'),
   revertTransferName: text('Finished transfer whose replaced data is put back, instead of a backup.'),
+  import: ImportSettings.optional().describe('If set, a client uploads a tar archive, instead of a backup.'),
   allowPartial: z.boolean().optional().describe('If true, a restore of a damaged backup keeps what is readable.'),
   group: z
     .strictObject({
@@ -78,7 +95,7 @@ export const VolumeTransfer = defineKind({
   plural: 'volumetransfers',
   scope: 'Namespaced',
   status: true,
-  description: 'Moves a volume to another machine, restores a backup, or reverts either. Deleting it cancels it.',
+  description: 'Moves a volume, restores a backup, imports files, or reverts one of these. Deleting it cancels it.',
   selectableFields: ['status.machineName'],
   fields: { spec: Spec, status: Status.optional() },
   columns: [
@@ -93,15 +110,18 @@ export const VolumeTransfer = defineKind({
 })
 export type VolumeTransfer = ObjectOf<typeof VolumeTransfer>
 export type TransferStatus = z.infer<typeof Status>
+export type ImportSettings = z.infer<typeof ImportSettings>
 export type TransferProgress = z.infer<typeof Progress>
 
 /** The subresource from which the receiving machine reads the source volume, and its protocol. */
 export const TRANSFER_STREAM = { subresource: 'data', protocol: 'rsync' } as const
+/** The subresource to which a client uploads the archive of an import. */
+export const IMPORT_SUBRESOURCE = 'import'
 
 function checkTransfer(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const fixedPart = ({ spec }: ApiObject) => ({ ...(spec as object), discardReplaced: undefined })
-  const { claimName, unitName, backupName, revertTransferName, machineName, allowPartial, group } =
-    object.spec as z.infer<typeof Spec>
+  const spec = object.spec as z.infer<typeof Spec>
+  const { claimName, unitName, backupName, revertTransferName, machineName, allowPartial, group } = spec
   const invalid = (message: string): Violation[] => [{ path: ['spec'], message }]
   if (previous && !isDeepStrictEqual(fixedPart(previous), fixedPart(object)))
     return invalid('only discardReplaced can be changed')
@@ -111,16 +131,25 @@ function checkTransfer(object: ApiObject, previous: ApiObject | undefined): Viol
   if (unitName && backupName && machineName) return invalid('a Unit is restored on its own machine; omit machineName')
   if (revertTransferName && (backupName || machineName))
     return invalid('revertTransferName cannot be combined with backupName or machineName')
+  if (spec.import && (unitName || backupName || revertTransferName))
+    return invalid('import cannot be combined with unitName, backupName or revertTransferName')
   if (allowPartial && !backupName) return invalid('allowPartial requires a backupName')
   if (group && !group.claimNames.includes(claimName ?? '')) return invalid('group.claimNames must include claimName')
   return []
 }
 
-type OperationFields = Pick<VolumeTransfer['spec'], 'backupName' | 'revertTransferName'>
+type OperationFields = Pick<VolumeTransfer['spec'], 'backupName' | 'revertTransferName' | 'import'>
+export type TransferOperation = 'Move' | 'Restore' | 'Revert' | 'Import'
 
-export function transferOperation({ spec }: { readonly spec: OperationFields }): 'Move' | 'Restore' | 'Revert' {
+export function transferOperation({ spec }: { readonly spec: OperationFields }): TransferOperation {
+  if (spec.import) return 'Import'
   if (spec.backupName) return 'Restore'
   return spec.revertTransferName ? 'Revert' : 'Move'
+}
+
+/** Whether the data comes from outside the fleet's volumes, so that the claim need not exist or have a volume. */
+export function bringsOwnData({ spec }: Readonly<VolumeTransfer>): boolean {
+  return spec.backupName !== undefined || spec.import !== undefined
 }
 
 /** The claim or Unit that receives the data. */

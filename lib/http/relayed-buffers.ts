@@ -16,13 +16,16 @@ let uncollectedBytes = 0
 
 /** Call this when the stream is piped, because it starts the flow of data. */
 export function collectRelayedBuffers(stream: Readable): void {
-  stream.on('data', (chunk: Buffer) => {
-    uncollectedBytes += chunk.length
-    if (uncollectedBytes < COLLECT_EVERY_BYTES) return
-    uncollectedBytes = 0
-    collect ??= exposeCollector()
-    collect({ type: 'minor' })
-  })
+  stream.on('data', (chunk: Buffer) => countRelayedBytes(chunk.length))
+}
+
+/** For code that relays the chunks itself. */
+export function countRelayedBytes(bytes: number): void {
+  uncollectedBytes += bytes
+  if (uncollectedBytes < COLLECT_EVERY_BYTES) return
+  uncollectedBytes = 0
+  collect ??= exposeCollector()
+  collect({ type: 'minor' })
 }
 
 function exposeCollector(): Collect {

@@ -49,7 +49,7 @@ spec:
         status: {}
       schema:
         openAPIV3Schema:
-          description: Moves a volume to another machine, restores a backup, or reverts either. Deleting it cancels it.
+          description: Moves a volume, restores a backup, imports files, or reverts one of these. Deleting it cancels it.
           type: object
           required:
             - spec
@@ -65,7 +65,7 @@ spec:
               type: object
               properties:
                 claimName:
-                  description: PersistentVolumeClaim that receives the data. A restore creates it if it does not exist.
+                  description: PersistentVolumeClaim that receives the data. A restore or import creates a missing one.
                   type: string
                   minLength: 1
                 unitName:
@@ -84,6 +84,35 @@ spec:
                   description: Finished transfer whose replaced data is put back, instead of a backup.
                   type: string
                   minLength: 1
+                import:
+                  description: If set, a client uploads a tar archive, instead of a backup.
+                  type: object
+                  properties:
+                    compression:
+                      description: Compression of the archive. If unset, it has none.
+                      type: string
+                      enum:
+                        - Gzip
+                    sizeBytes:
+                      description: Estimated size of the upload, if it is known.
+                      type: integer
+                      minimum: 0
+                      format: int64
+                    entries:
+                      description: Number of members that the archive must have, if it is known.
+                      type: integer
+                      minimum: 1
+                      format: int64
+                    owner:
+                      description: UID:GID that replaces the owner of every file.
+                      type: string
+                      pattern: ^\d{1,10}:\d{1,10}$
+                    allowLive:
+                      description: If true, a database that was not shut down cleanly is accepted.
+                      type: boolean
+                    storage:
+                      description: Size of a new claim. Defaults to twice the data, and at least 1Gi.
+                      x-kubernetes-int-or-string: true
                 allowPartial:
                   description: If true, a restore of a damaged backup keeps what is readable.
                   type: boolean

@@ -1,7 +1,7 @@
 /** Uploads a volume while its application runs, so that the pause has to cover only the files that change meanwhile. */
 import type { Job, Member } from './job.ts'
 import { runPass } from './pass.ts'
-import { syncFileSystems, TICK_MS, touchChanged } from './walk.ts'
+import { syncForFirstPass, touchChanged } from './walk.ts'
 
 export interface FirstPass {
   readonly snapshotID: string
@@ -21,11 +21,7 @@ export async function runFirstPass(
 ): Promise<FirstPass> {
   const { directories } = member.target
   const runOnce = async (): Promise<FirstPass> => {
-    // Some file systems store whole seconds.
-    const startMs = Math.floor((Date.now() - TICK_MS) / 1_000) * 1_000 - 1
-    // A write through mmap updates the timestamps only if the page was clean. After this sync, a file that changes
-    // therefore has a newer ctime, but further writes may not advance it.
-    await syncFileSystems(directories, job.signal)
+    const startMs = await syncForFirstPass(directories, job.signal)
     await onStart?.(startMs)
     try {
       const { snapshotID } = await runPass(job, member, { kind: 'FirstPass', step: 'copying' })

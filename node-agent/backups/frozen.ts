@@ -50,7 +50,7 @@ export async function saveFrozen(original: Job, surveys: ReadonlyMap<Member, Sur
 }
 
 /** A container that restarts or a directory that moves at the wrong moment spoils only one attempt. */
-function retryOnce<T>(save: (isRetry: boolean) => Promise<T>): Promise<T> {
+export function retryOnce<T>(save: (isRetry: boolean) => Promise<T>): Promise<T> {
   return retry((attempt) => save(attempt > 1), {
     attempts: 2,
     isRetryable: (error) => error instanceof OutsideWriteError || error instanceof MismatchError,

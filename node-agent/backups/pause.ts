@@ -2,9 +2,11 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { DEFAULT_MAX_PAUSE_SECONDS } from '../../crds/backup/backup-policy.ts'
+import { limiter } from '../../lib/async/limiter.ts'
 import { pauseProbes } from '../pods/probes/pauses.ts'
 import { freeze, isFrozen } from './freezer.ts'
 import { formatSnapshotTime, type Job } from './job.ts'
+import type { Target } from './target.ts'
 import { findChange, TICK_MS } from './walk.ts'
 
 export class PauseLimitError extends Error {
@@ -19,12 +21,24 @@ export class PauseLimitError extends Error {
 }
 
 export class OutsideWriteError extends Error {
+  readonly path: string
   constructor(path: string) {
     super(
       `${JSON.stringify(path)} was changed during the pause by a process outside the workload; stop that process, or set "freeze: false" in the BackupPolicy`,
     )
+    this.path = path
   }
 }
+
+/** A backup or an export. */
+interface PausedJob extends Pick<Job, 'host' | 'signal'> {
+  readonly members: readonly {
+    readonly target: Pick<Target, 'directories' | 'findWriters'>
+    readonly policy: { readonly maxPauseSeconds?: number | undefined }
+  }[]
+}
+
+type PausedWork = (begin: () => Promise<void>, signal: AbortSignal) => Promise<void>
 
 export interface Pause {
   readonly snapshotTime: string
@@ -44,15 +58,19 @@ interface Frozen {
 /** A shorter pause would notice a busy outside writer only sometimes, and its backups would fail at random. */
 const MIN_PAUSE_MS = 250
 
+/** Pauses share the record of frozen cgroups, and one must not thaw an application that another still copies. */
+const serializePauses = limiter(1)
+
 export function frozenRecord(dataDir: string): string {
   return join(dataDir, 'agent', 'frozen-cgroups')
 }
 
 /** The pause lasts from the first call of `begin` until `work` settles. `signal` aborts at the pause limit. */
-export async function withPause(
-  job: Job,
-  work: (begin: () => Promise<void>, signal: AbortSignal) => Promise<void>,
-): Promise<Pause> {
+export function withPause(job: PausedJob, work: PausedWork): Promise<Pause> {
+  return serializePauses(() => runPause(job, work))
+}
+
+async function runPause(job: PausedJob, work: PausedWork): Promise<Pause> {
   job.signal.throwIfAborted()
   const stop = new AbortController()
   const cancel = (): void => stop.abort(job.signal.reason)
@@ -80,7 +98,7 @@ export async function withPause(
   }
 }
 
-async function freezeWriters({ members, host }: Job, onLimit: (error: Error) => void): Promise<Frozen> {
+async function freezeWriters({ members, host }: PausedJob, onLimit: (error: Error) => void): Promise<Frozen> {
   const writers = await Promise.all(members.map(({ target }) => target.findWriters()))
   // A cgroup that an operator has frozen must stay frozen.
   const files = [...new Set(writers.flatMap(({ freezerFiles }) => freezerFiles))].filter((file) => !isFrozen(file))

@@ -39,6 +39,12 @@ export interface Writers {
   readonly maxPauseMs: number
 }
 
+interface BoundClaim {
+  readonly namespace: string
+  readonly claimName: string
+  readonly volumeName: string
+}
+
 export type DumpSettings = NonNullable<BackupPolicy['spec']['dump']>
 
 export interface Target {
@@ -53,7 +59,7 @@ export interface Target {
   dump(settings: DumpSettings, output: Writable, signal: AbortSignal): Promise<void>
 }
 
-const REPLACED = 'the volume is being moved or restored; back it up afterward'
+const REPLACED = 'the volume is being moved, restored or imported; try again afterward'
 const CGROUPS = '/sys/fs/cgroup'
 const DOCKER_TIMEOUT_MS = 20_000
 const MAX_ERROR_CHARS = 500
@@ -61,14 +67,20 @@ const MAX_ERROR_CHARS = 500
 const FAIL_ON_SIGNAL = ['sh', '-c', 'trap "exit 143" HUP INT TERM; "$@"; exit', 'dump']
 
 export function findTarget(backup: Readonly<VolumeBackup>, host: Host, signal: AbortSignal): Promise<Target> {
-  return (backup.spec.source.kind === 'Unit' ? unitTarget : claimTarget)(backup, host, signal)
+  const { metadata, spec, status } = backup
+  if (spec.source.kind === 'Unit') return unitTarget(backup, host, signal)
+  const claim = {
+    namespace: metadata.namespace ?? '',
+    claimName: spec.source.name,
+    volumeName: status?.volumeName ?? '',
+  }
+  return findClaimTarget(claim, host, signal)
 }
 
-async function claimTarget({ metadata, spec, status }: VolumeBackup, host: Host, signal: AbortSignal): Promise<Target> {
-  const { namespace = '' } = metadata
-  const { name } = spec.source
+export async function findClaimTarget(claim: BoundClaim, host: Host, signal: AbortSignal): Promise<Target> {
+  const { namespace, claimName: name, volumeName } = claim
   const readVolume = async (): Promise<PersistentVolume> => {
-    const current = await host.client.get(PersistentVolume, status?.volumeName ?? '', { signal })
+    const current = await host.client.get(PersistentVolume, volumeName, { signal })
     const owner = current.spec.claimRef
     const isReplaced = heldBy(current) || current.metadata.annotations?.[REPLACED_BY]
     if (owner?.namespace !== namespace || owner.name !== name || isReplaced) throw new Error(REPLACED)

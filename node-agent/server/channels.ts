@@ -5,6 +5,7 @@
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type { WebSocket } from 'ws'
+import { errorMessage } from '../../lib/util/errors.ts'
 
 export const EXEC_PROTOCOL = 'v5.channel.k8s.io'
 
@@ -80,6 +81,23 @@ export function failureStatus(message: string): Buffer {
 
 function failure(what: object): Buffer {
   return Buffer.from(JSON.stringify({ metadata: {}, status: 'Failure', ...what }))
+}
+
+/** Keeps the connection alive during `work`, sends its outcome as the Status, and closes. Settles like `work`. */
+export async function runSession<T>(socket: WebSocket, work: () => Promise<T>): Promise<T> {
+  const stopPings = startKeepalive(socket)
+  socket.on('error', () => socket.terminate())
+  let status = exitStatus(0)
+  try {
+    return await work()
+  } catch (error) {
+    status = failureStatus(errorMessage(error))
+    throw error
+  } finally {
+    await send(socket, frame(CHANNEL.status, status)).catch(() => {}) // the client has disconnected
+    stopPings()
+    socket.close(CLOSE_NORMAL)
+  }
 }
 
 /** Closes the socket after two unanswered pings, since a client that loses power sends no close frame. */

@@ -17,7 +17,7 @@ import { MOVE_SOURCE_PATH } from '../../lib/agent-api/move-source.ts'
 import { type LoadSeries, STATS_HISTORY } from '../../lib/agent-api/stats-history.ts'
 import { MONITORING_PATHS, STATS_SUMMARY } from '../../lib/agent-api/stats-summary.ts'
 import { TUNNEL_PATH } from '../../lib/agent-api/tunnel.ts'
-import { withoutQuery } from '../../lib/http/query.ts'
+import { splitUrl, withoutQuery } from '../../lib/http/query.ts'
 import { closeOnCertificateExpiry, isPeerCertificateExpired, listenError } from '../../lib/http/serve.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
@@ -63,6 +63,8 @@ interface ServeOptions extends ServeSettings {
   readonly access?: DelegatedAccess
   /** Without it, no volume can be moved from this machine. */
   readonly dataDir?: string
+  /** The handlers of further upgrade requests, by path. Each settles when its session ends. */
+  readonly upgrades?: ReadonlyMap<string, UpgradeHandler>
   /** Default: /run/docker.sock. */
   readonly dockerSocket?: string | undefined
   /** Called after a manual action on a unit. */
@@ -70,6 +72,8 @@ interface ServeOptions extends ServeSettings {
   readonly log: Logger
   readonly signal: AbortSignal
 }
+
+export type UpgradeHandler = (request: IncomingMessage, socket: Duplex, head: Buffer) => Promise<void>
 
 export interface AgentEndpoint {
   readonly host: string
@@ -208,6 +212,7 @@ async function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, e
   const { driver, containers, log, pods, dataDir } = endpoint
   const isTunnel = request.url?.startsWith(`${TUNNEL_PATH}?`)
   const [sessions, limit] = isTunnel ? [endpoint.tunnels, MAX_TUNNELS] : [endpoint.sessions, MAX_SESSIONS]
+  const handler = endpoint.upgrades?.get(splitUrl(request.url ?? '/').path)
   socket.on('error', () => socket.destroy())
   sessions.open += 1
   try {
@@ -218,6 +223,7 @@ async function upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, e
       )
     else if (sessions.open > limit) refuseUpgrade(socket, ...tooMany(limit))
     else if (isTunnel) await acceptTunnel(request, socket, head, pods?.() ?? [], () => ownAddress(endpoint))
+    else if (handler) await handler(request, socket, head)
     else if (dataDir && request.url?.startsWith(`${MOVE_SOURCE_PATH}?`))
       await serveMoveSource(request, socket, { dataDir, driver })
     else {

@@ -39,6 +39,8 @@ export async function receiveUnit(work: Work): Promise<TransferProgress> {
     case 'Revert':
       if ((await listReverted(work)).length > 0) return {}
       throw new Error('the replaced state is missing; restore a backup instead')
+    case 'Import':
+      throw new Error('files can be imported only into a claim')
   }
 }
 

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { newVolumeName, type TransferProgress } from '../../crds/machine/volume-transfer.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
+import { receiveImport } from './import/receive.ts'
 import { copyVolume } from './move.ts'
 import { restoreBackup } from './restore.ts'
 import type { ReceiverOptions, Work } from './work.ts'
@@ -24,14 +25,16 @@ export function stagedData(work: Work): string {
   return join(root, newVolumeName(work.transfer), 'data')
 }
 
-/** Fills `stagedData` from a backup or another machine, and flushes it to disk. */
+/** Fills `stagedData` from a backup, an upload or another machine, and flushes it to disk. */
 export async function fillStaging(work: Work): Promise<TransferProgress> {
   const data = stagedData(work)
   const staging = dirname(data)
   const isFinal = work.transfer.status?.phase === 'Finishing'
   const progress: TransferProgress = {}
   await mkdir(staging, { recursive: true, mode: 0o700 })
-  if (work.transfer.spec.backupName) {
+  if (work.transfer.spec.import) {
+    Object.assign(progress, await receiveImport(staging, data, work))
+  } else if (work.transfer.spec.backupName) {
     progress.note = await restoreBackup(staging, data, work)
   } else {
     await copyVolume(data, isFinal, work)

@@ -6,12 +6,14 @@ import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { TerminalError } from '../../lib/controller/controller.ts'
 import type { UnitDriver } from '../units/driver.ts'
+import type { Uploads } from './import/uploads.ts'
 
 export interface ReceiverOptions {
   readonly client: ApiClient
   readonly machineName: string
   readonly dataDir: string
   readonly driver: Pick<UnitDriver, 'start' | 'stop' | 'restart' | 'observe'>
+  readonly uploads: Uploads
   readonly log: Logger
 }
 

@@ -11,6 +11,7 @@ import { tempDir } from './temp-dir.ts'
 import { until } from './until.ts'
 
 export interface UnitMachine {
+  readonly dataDir: string
   /** Stops the agent, its endpoint and its services. A second call waits for the first. */
   stop(): Promise<void>
 }
@@ -39,5 +40,5 @@ export async function startUnitMachine(server: TestServer, name: string): Promis
     await client.close()
   }
   let stopped: Promise<void> | undefined
-  return { stop: () => (stopped ??= stop()) }
+  return { dataDir, stop: () => (stopped ??= stop()) }
 }

@@ -105,6 +105,8 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(WRITE, FLOTILLA, 'units'),
     rule(WRITE, FLOTILLA, 'volumebackups'),
     rule(WRITE, FLOTILLA, 'volumetransfers'),
+    rule(['create'], FLOTILLA, 'volumetransfers/import'),
+    rule(['create'], '', 'persistentvolumeclaims/export'),
     rule(WRITE, FLOTILLA, 'restoretests'),
     rule(['patch', 'update'], FLOTILLA, 'units/scale'),
     rule(['create', 'get'], FLOTILLA, 'units/action', 'units/exec'),

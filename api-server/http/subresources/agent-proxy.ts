@@ -1,7 +1,7 @@
 /**
  * Proxies to a machine's agent over mTLS: `units/NAME/{log,status-text,exec,action}`,
- * `machines/NAME/{log,exec,images}`, `volumetransfers/NAME/data`, `ingresses/NAME/log` and
- * `pods/NAME/{log,exec,attach,portforward}`.
+ * `machines/NAME/{log,exec,images}`, `volumetransfers/NAME/{data,import}`, `persistentvolumeclaims/NAME/export`,
+ * `ingresses/NAME/log` and `pods/NAME/{log,exec,attach,portforward}`.
  * Bytes are copied without parsing, so the sockets provide backpressure and half-close.
  */
 import type { IncomingMessage } from 'node:http'
@@ -11,15 +11,16 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { TLSSocket } from 'node:tls'
 import type { FastifyReply } from 'fastify'
-import { Machine, Pod, Unit } from '../../../crds/index.ts'
+import { Machine, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import type { Machine as MachineObject } from '../../../crds/machine/machine.ts'
-import { TRANSFER_STREAM, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { IMPORT_SUBRESOURCE, TRANSFER_STREAM, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit as UnitObject } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { MOVE_SOURCE_PATH, sourceQuery } from '../../../lib/agent-api/move-source.ts'
 import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery } from '../../../lib/agent-api/tunnel.ts'
+import { EXPORT_SUBRESOURCE } from '../../../lib/agent-api/volume-streams.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { readResponseBody, readTruncatedText } from '../../../lib/http/response-body.ts'
@@ -39,6 +40,7 @@ import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
 import { sendLogOverSocket } from './log-socket.ts'
 import { agentTooOld, resolveMoveSource } from './move-source.ts'
 import { containerPath } from './pod-streams.ts'
+import { resolveVolumeStream } from './volume-streams.ts'
 
 const CONNECT_TIMEOUT_MS = 5_000
 const TCP_KEEP_ALIVE_MS = 30_000
@@ -90,7 +92,8 @@ const STREAMS = new Map<Kind, ReadonlyMap<string, string>>([
   [Ingress, streams({ log: 'GET' })],
   [Unit, streams({ log: 'GET', exec: 'GET', 'status-text': 'GET', action: 'POST' })],
   [Pod, streams({ log: 'GET', exec: UPGRADE, attach: UPGRADE, portforward: UPGRADE })],
-  [VolumeTransfer, streams({ [TRANSFER_STREAM.subresource]: UPGRADE })],
+  [VolumeTransfer, streams({ [TRANSFER_STREAM.subresource]: UPGRADE, [IMPORT_SUBRESOURCE]: UPGRADE })],
+  [PersistentVolumeClaim, streams({ [EXPORT_SUBRESOURCE]: UPGRADE })],
 ])
 
 /** A Map, so that a subresource such as `constructor` does not match a prototype property. */
@@ -189,6 +192,15 @@ export function createAgentProxy(
       const headers = Object.fromEntries(
         Object.entries(request.headers).filter(([name]) => isUpgradeHeader(name)),
       ) as Record<string, string>
+      const stream = resolveVolumeStream(registry, target, query)
+      if (stream) {
+        const { machine, path } = stream
+        const outgoing = dial({ machine, path, method: 'GET', headers }, stream.query)
+        return upgrade(outgoing, socket, head).catch((error: unknown) => {
+          const message = `the agent on ${machine} is too old to ${target.subresource} files; run "flotilla upgrade"`
+          throw isUnknownPath(error) ? badRequest(message) : error
+        })
+      }
       if (target.kind === VolumeTransfer) {
         const { machine, request: source } = resolveMoveSource(registry, target, query)
         const outgoing = dial({ machine, path: MOVE_SOURCE_PATH, method: 'GET', headers }, sourceQuery(source))
@@ -214,7 +226,7 @@ function isUpgradeHeader(name: string): boolean {
 function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchParams): AgentTarget {
   const { kind, namespace, name = '', subresource = '' } = target
   if (kind === Machine) return { machine: name, path: `/${subresource}`, headers: {} }
-  if (kind === VolumeTransfer) throw badRequest('Upgrade request required')
+  if (kind === VolumeTransfer || kind === PersistentVolumeClaim) throw badRequest('Upgrade request required')
   if (kind === Ingress) {
     const { uid } = objectOf(registry.get({ kind, namespace, name })).metadata
     return { machine: query.get('machine') ?? '', path: `/ingresses/${uid}/log`, headers: {} }

@@ -34,6 +34,13 @@ export function parseSource(word: string, namespace: string): BackupSource {
   throw new Error(`"${word}" is not a volume; use pvc/NAME or unit/NAME, as "flotilla volume list" prints them`)
 }
 
+/** For the commands that do not support Units. `participle` completes "can be …". */
+export function parseClaim(word: string, namespace: string, participle: string): BackupSource {
+  const reference = word.includes('/') ? parseReference(word, namespace) : undefined
+  if (reference?.type === CLAIMS) return sourceFor(reference)
+  throw new Error(`"${word}" is not a claim; use pvc/NAME, because only the data of claims can be ${participle}`)
+}
+
 export async function list<T>({ api, signal }: Session, type: ResourceType, namespace?: string): Promise<T[]> {
   return (await listObjects(api, type, { namespace, signal })).items as T[]
 }

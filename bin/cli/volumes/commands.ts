@@ -2,6 +2,7 @@
 import { type Command, Option } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
+import { addArchiveCommands } from './archive-commands.ts'
 import { addCheckCommand } from './check-command.ts'
 import { addTransferCommands } from './transfer-commands.ts'
 
@@ -29,7 +30,7 @@ function addCommand(volume: Command, name: string, description: string, examples
 export function addVolumeCommands(program: Command, io: Io = processIo): void {
   const volume = program
     .command('volume')
-    .description('back up, restore and move the data of claims and units')
+    .description('back up, restore, move, import and export the data of claims and units')
     .enablePositionalOptions()
   const backups = () => import('./backups.ts')
   const json = () => new Option('-o, --output <format>', 'output format').choices(['json'])
@@ -55,6 +56,7 @@ export function addVolumeCommands(program: Command, io: Io = processIo): void {
       runClient(io, options, async (session) => (await backups()).backUp(session, word, options)),
     )
   addTransferCommands(volume, io)
+  addArchiveCommands(volume, io)
   addCheckCommand(volume, io)
   addScheduleCommand(volume, io)
   addRepositoryCommands(volume, io)

@@ -120,10 +120,10 @@ async function selectBackups(session: Session, source: BackupSource, options: Re
 }
 
 /** Resolves with the namespace's age in milliseconds, which is infinite if the caller may not read it. */
-async function ensureNamespace({ api, out, signal }: Session, name: string): Promise<number> {
+export async function ensureNamespace({ api, out, signal }: Session, name: string): Promise<number> {
   try {
     const { metadata } = await readObject(api, NAMESPACES, name, { signal })
-    if (metadata.deletionTimestamp) throw new Error(`namespace ${name} is being deleted; restore when it is gone`)
+    if (metadata.deletionTimestamp) throw new Error(`namespace ${name} is being deleted; try again when it is gone`)
     return Math.max(0, Date.now() - Date.parse(metadata.creationTimestamp ?? ''))
   } catch (error) {
     if (isApiError(error, 403)) return Number.POSITIVE_INFINITY

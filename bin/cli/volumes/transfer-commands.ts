@@ -36,14 +36,16 @@ export function addTransferCommands(volume: Command, io: Io): void {
     .option('--allow-partial', 'if the backup is damaged, restore the files that can be read')
     .option('--dry-run', 'only print the backups that would be restored')
     .action((word, options) => runClient(io, options, (session) => runRestore(session, word, options)))
-  add('revert', 'switch back to the data that the last restore or move has replaced', [
+  add('revert', 'switch back to the data that the last restore, import or move has replaced', [
     'flotilla volume revert pvc/data-db-0',
   ])
     .argument('<volume>', 'pvc/NAME or unit/NAME')
     .action((word, options) =>
       runClient(io, options, async (session) => (await replacedData()).revert(session, word, options)),
     )
-  add('discard', 'delete the data that restores and moves have replaced', ['flotilla volume discard pvc/data-db-0'])
+  add('discard', 'delete the data that restores, imports and moves have replaced', [
+    'flotilla volume discard pvc/data-db-0',
+  ])
     .argument('<volume>', 'pvc/NAME or unit/NAME')
     .action((word, options) =>
       runClient(io, options, async (session) => (await replacedData()).discard(session, word, options)),

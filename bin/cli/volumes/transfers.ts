@@ -24,13 +24,13 @@ export type Print = (line: string) => unknown
 export interface TransferRequest {
   /** The claim or Unit that receives the data. */
   readonly target: BackupSource
-  readonly spec: Pick<Spec, 'backupName' | 'revertTransferName' | 'machineName' | 'allowPartial'>
+  readonly spec: Pick<Spec, 'backupName' | 'revertTransferName' | 'machineName' | 'allowPartial' | 'import'>
 }
 
 const POLL_MS = 250
 const BYTES_EVERY_MS = 4_000
 const NO_CONTROLLER_AFTER_MS = 5_000
-const PAST_TENSE = { Move: 'moved', Restore: 'restored', Revert: 'reverted' } as const
+const PAST_TENSE = { Move: 'moved', Restore: 'restored', Revert: 'reverted', Import: 'imported' } as const
 const STEPS: Steps = {
   Stopping: 'stopping the pods that use it',
   Finishing: 'completing the copy',
@@ -60,7 +60,7 @@ export async function runTransfers(
 
   const started: VolumeTransfer[] = []
   for (const [index, request] of requests.entries())
-    started.push(running[index] ?? (await create(session, request, group)))
+    started.push(running[index] ?? (await createTransfer(session, request, group)))
   const finished = await Promise.all(started.map((transfer) => follow(session, transfer)))
   return finished.every(({ status }) => status?.phase === 'Succeeded') ? finished : undefined
 }
@@ -75,13 +75,14 @@ export function affects(target: BackupSource, { metadata, spec, status }: Volume
 function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferRequest): boolean {
   const fields = ['backupName', 'revertTransferName', 'machineName', 'allowPartial'] as const
   const hasSameTarget = sourceKey(transferTarget(transfer)) === sourceKey(target)
-  return hasSameTarget && fields.every((field) => transfer.spec[field] === spec[field])
+  const hasSameOperation = transferOperation(transfer) === transferOperation({ spec })
+  return hasSameTarget && hasSameOperation && fields.every((field) => transfer.spec[field] === spec[field])
 }
 
-async function create(
+export async function createTransfer(
   { api, signal }: Session,
   { target, spec }: TransferRequest,
-  group: Spec['group'],
+  group?: Spec['group'],
 ): Promise<VolumeTransfer> {
   const metadata = { generateName: `${transferOperation({ spec }).toLowerCase()}-${backupNamePrefix(target)}` }
   const subject = target.kind === 'Unit' ? { unitName: target.name } : { claimName: target.name }
@@ -93,18 +94,37 @@ async function create(
 }
 
 /** Prints the progress and the result, and resolves with the finished transfer. */
-async function follow(session: Session, created: VolumeTransfer): Promise<VolumeTransfer> {
-  const printProgress = createTransferPrinter(session.out.line)
-  let transfer = created
-  while (!isFinished(transfer)) {
-    await printProgress(transfer)
-    transfer = await poll(session, transfer)
-  }
+export async function follow(
+  session: Session,
+  started: VolumeTransfer,
+  printProgress: TransferPrinter = createTransferPrinter(session.out.line),
+): Promise<VolumeTransfer> {
+  const transfer = await pollUntil(session, started, printProgress).catch((error: unknown) => {
+    const { name, namespace } = started.metadata
+    if (session.signal.aborted)
+      session.out.note(`the transfer continues; to cancel it: kubectl delete volumetransfer ${name} -n ${namespace}`)
+    throw error
+  })
   await printProgress(transfer)
   const { phase, message } = transfer.status ?? {}
   const done = PAST_TENSE[transferOperation(transfer)]
   if (phase === 'Failed')
     session.out.note(printable(`error: ${sourceKey(transferTarget(transfer))} was not ${done}: ${message}`))
+  return transfer
+}
+
+/** Prints the progress until the transfer has finished or `isReached` is true, and resolves with that version. */
+export async function pollUntil(
+  session: Session,
+  started: VolumeTransfer,
+  printProgress: TransferPrinter,
+  isReached: (transfer: VolumeTransfer) => boolean = () => false,
+): Promise<VolumeTransfer> {
+  let transfer = started
+  while (!isFinished(transfer) && !isReached(transfer)) {
+    await printProgress(transfer)
+    transfer = await poll(session, transfer)
+  }
   return transfer
 }
 
@@ -128,10 +148,9 @@ export function createTransferPrinter(print: Print): TransferPrinter {
 }
 
 /** Resolves with the same version while the server is unavailable. */
-async function poll({ api, out, signal }: Session, transfer: VolumeTransfer): Promise<VolumeTransfer> {
+async function poll({ api, signal }: Session, transfer: VolumeTransfer): Promise<VolumeTransfer> {
   const { name, namespace } = transfer.metadata
-  if (!(await sleep(systemClock, POLL_MS, signal)))
-    out.note(`the transfer continues; to cancel it: kubectl delete volumetransfer ${name} -n ${namespace}`)
+  await sleep(systemClock, POLL_MS, signal)
   signal.throwIfAborted()
   const latest = await readObjectIfExists(api, TRANSFERS, name, { namespace, signal }).catch((error: unknown) => {
     if (signal.aborted || !isTransientError(error)) throw error

@@ -21,7 +21,7 @@ export interface Scratch {
 }
 
 export interface Demand {
-  readonly scratch: Scratch
+  readonly scratch: Pick<Scratch, 'path' | 'device'>
   readonly bytes: number
   readonly inodes: number
 }
@@ -42,6 +42,9 @@ const NEGLIGIBLE_SHARE = 0.01
 const BYTES_PER_ENTRY = 2_048
 const SPACE_POLL_MS = 250
 
+/** The names of the scratch directories of running backups and exports. */
+const namesInUse = new Set<string>()
+
 /** Calls `work` with a scratch directory for each directory. Its signal aborts if a disk runs low meanwhile. */
 export async function withScratch<T>(
   { directories, entries, dataDir, signal }: Options,
@@ -53,9 +56,13 @@ export async function withScratch<T>(
   signal.addEventListener('abort', cancel)
   const scratches: Scratch[] = []
   const timers: NodeJS.Timeout[] = []
+  const names: string[] = []
   try {
     for (const directory of directories) {
-      const scratch = await createScratch(directory, dataDir)
+      const name = `.flotilla-backup-${randomUUID()}`
+      names.push(name)
+      namesInUse.add(name)
+      const scratch = await createScratch(name, directory, dataDir)
       scratches.push(scratch)
       await checkRoom([{ scratch, bytes: entries * BYTES_PER_ENTRY, inodes: entries }])
       const used = scratch.cloning === 'anonymous' ? [scratch.path, directory] : [scratch.path]
@@ -65,17 +72,19 @@ export async function withScratch<T>(
   } finally {
     signal.removeEventListener('abort', cancel)
     for (const timer of timers) clearInterval(timer)
+    for (const name of names) namesInUse.delete(name)
     await Promise.all(scratches.flatMap(({ openFiles }) => openFiles).map((file) => file.close()))
     await removeScratch(dataDir).catch(() => {}) // must not replace the result; the next backup tries again
   }
 }
 
-/** Also removes what a crash has left. No backup may be running. */
+/** Removes the scratch directories that are not in use, including those that a crash has left. */
 export async function removeScratch(dataDir: string): Promise<void> {
   const root = scratchRoot(dataDir)
   for (const name of await listIfExists(root)) {
+    if (namesInUse.has(name)) continue
     const entry = join(root, name)
-    const elsewhere = await readlink(entry).catch(ignoreErrno('EINVAL'))
+    const elsewhere = await readlink(entry).catch(ignoreErrno('EINVAL', 'ENOENT'))
     for (const path of elsewhere ? [elsewhere, entry] : [entry])
       await runOrThrow('rm', ['-rf', '--one-file-system', path], { timeoutMs: WALK_TIMEOUT_MS })
   }
@@ -105,8 +114,8 @@ function findShortfall(needed: number, free: number, reserved: number): number {
   return needed <= free * NEGLIGIBLE_SHARE ? 0 : Math.max(0, needed + reserved - free)
 }
 
-/** The application keeps writing during the upload, and each block that it overwrites in a cloned file takes space. */
-async function watchSpace(path: string, onLow: (error: Error) => void): Promise<NodeJS.Timeout> {
+/** Returns the interval to clear. Even a clone takes space, for each block that the application overwrites. */
+export async function watchSpace(path: string, onLow: (error: Error) => void): Promise<NodeJS.Timeout> {
   const { bavail, blocks, bsize } = await statfs(path)
   const floorBytes = 0.8 * Math.min(bavail * bsize, reserve(blocks * bsize, RESERVE.bytes))
   return setInterval(async () => {
@@ -121,14 +130,13 @@ function scratchRoot(dataDir: string): string {
 }
 
 /** Prefers the volume's file system, which may be able to clone. Never inside the volume, which its user controls. */
-async function createScratch(source: string, dataDir: string): Promise<Scratch> {
+async function createScratch(name: string, source: string, dataDir: string): Promise<Scratch> {
   const root = scratchRoot(dataDir)
   await mkdir(root, { recursive: true, mode: 0o700 })
   const { dev } = await stat(source)
   const parent = await stat(dirname(source))
   const isParentPrivate = parent.uid === 0 && (parent.mode & 0o022) === 0
   const isBeside = dev !== (await stat(root)).dev && dev === parent.dev && isParentPrivate
-  const name = `.flotilla-backup-${randomUUID()}`
   const path = join(isBeside ? dirname(source) : root, name)
   if (isBeside) await symlink(path, join(root, name))
   await mkdir(path, { mode: 0o700 })

@@ -20,10 +20,15 @@ export class MismatchError extends Error {}
 
 /** Unless xattr is named, cp ignores extended attributes that it cannot set. */
 const CP = 'cp --no-dereference --preserve=all,xattr'
+const ignoreSymlinks = (path: string): string =>
+  `mount -n --bind ${path} ${path} && mount -n -o remount,bind,nosymfollow ${path} || exit`
 /** A changing directory can list a name twice, and cp would then write through a symbolic link that it has copied. */
-const COPY_ATTRIBUTES = `mount -n --bind "$0" "$0" && mount -n -o remount,bind,nosymfollow "$0" || exit
-  ${CP} --recursive --one-file-system --attributes-only -T . "$0" 2>"$SCRATCH/errors" ||
+const copyTree = (flag: string): string => `${ignoreSymlinks('"$0"')}
+  ${CP} --recursive --one-file-system ${flag} -T . "$0" 2>"$SCRATCH/errors" ||
     ! grep -m 1 -E ': (No space left on device|Operation not supported)$' "$SCRATCH/errors" >&2`
+const COPY_ATTRIBUTES = copyTree('--attributes-only')
+/** The application could replace a directory with a symbolic link meanwhile, and cp would then read the host's files. */
+const COPY_CONTENT = `${ignoreSymlinks('"$PWD"')}; cd "$PWD" || exit; ${copyTree('--reflink=auto')}`
 const TAR = `tar --numeric-owner --xattrs --xattrs-include='*' --file "$SCRATCH/structure.tar"`
 /** Each takes a process and a file descriptor, so only the largest files get one. */
 const ANONYMOUS_CLONES = { minBytes: 8 * 1024 * 1024, maxCount: 256 }
@@ -61,7 +66,7 @@ export class Stage {
 
   /** Before the pause. */
   async createPlaceholders(signal: AbortSignal): Promise<void> {
-    for (const name of ['placeholders', 'copies', 'tree']) await mkdir(this.#path(name))
+    await this.#createDirectories()
     if (!this.#hasBaseline) return await writeFile(this.#path('baseline'), '')
     const root = this.#path('placeholders')
     await this.#forEach('baseline', 'f', signal, async ({ path, size }) => {
@@ -71,6 +76,13 @@ export class Stage {
     })
     // cp also fails for entries that change meanwhile, whose placeholders are not used. `complete` checks the others.
     await this.#shell('unshare --mount --propagation slave sh -c "$@"', signal, [COPY_ATTRIBUTES, root])
+  }
+
+  /** Instead of `createPlaceholders`, for a tree that has the content of the unchanged files too. */
+  async copyBaseline(signal: AbortSignal): Promise<void> {
+    await this.#createDirectories()
+    const args = [COPY_CONTENT, this.#path('placeholders')]
+    await this.#shell('unshare --mount --propagation slave sh -c "$@"', signal, args)
   }
 
   /** During the pause. Returns the room that the copies need. */
@@ -127,6 +139,10 @@ export class Stage {
       list | attributes | comm -z -3 "$SCRATCH/expected" - | sed -zn 1p | cut -z -d ' ' -f 6- | tr -d '\\0'`
     const difference = (await this.#shell(script, signal)).slice(0, MAX_ERROR_CHARS)
     if (difference) throw new MismatchError(`it differs from ${this.source}: ${JSON.stringify(difference)}`)
+  }
+
+  async #createDirectories(): Promise<void> {
+    for (const name of ['placeholders', 'copies', 'tree']) await mkdir(this.#path(name))
   }
 
   async #cloneAnonymously(signal: AbortSignal): Promise<void> {

@@ -6,7 +6,11 @@ import { plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import type { Storage } from '../../../../controllers/scheduler/volume-claims.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
-import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../../../crds/machine/volume-directories.ts'
+import {
+  DIRECTORY_PROVISIONER,
+  PROVISIONER_ANNOTATION,
+  SAME_MACHINE_AS,
+} from '../../../../crds/machine/volume-directories.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('scheduler: claims')
@@ -54,6 +58,23 @@ test('a pod that is placed already keeps its volume', () =>
 
 test('a pod with two claims needs two volumes on one machine', () =>
   assert.equal(place([pod('a', ['x', 'y'])], ['m1', 'm3', 'm3']), ['m3']))
+
+test('a new claim is provisioned beside the first claim in its annotation that has a volume', () => {
+  const annotations = { [PROVISIONER_ANNOTATION]: DIRECTORY_PROVISIONER, [SAME_MACHINE_AS]: 'absent,new,imported' }
+  const matchFields = [{ key: 'metadata.name', operator: 'In', values: ['m3'] }]
+  const nodeAffinity = { required: { nodeSelectorTerms: [{ matchFields }] } }
+  const claims = new Map<string, object>([
+    ['default/new', { metadata: { namespace: 'default', uid: 'new', annotations }, spec: {} }],
+    ['default/imported', { metadata: { namespace: 'default', uid: 'imported' }, spec: { volumeName: 'v' } }],
+  ])
+  const volume = { metadata: { name: 'v' }, spec: { nodeAffinity, claimRef: { uid: 'imported' } } }
+  const storage = { claims, volumes: { get: () => volume, list: () => [] } } as unknown as Storage
+  const actions = plan({ units: asUnits([pod('a', ['new'])], storage), machines, assumed: new Map() })
+  assert.equal(
+    actions.flatMap((action) => (action.do === 'bind' ? action.machine : [])),
+    ['m3'],
+  )
+})
 
 test('an existing volume is preferred to a new directory', () =>
   assert.equal(place([pod('a', ['a'])], ['m3'], DIRECTORY_PROVISIONER), ['m3']))

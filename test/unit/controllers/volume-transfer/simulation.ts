@@ -197,6 +197,7 @@ export class Simulation {
       machines: this.list(Machine),
       getBackup: (name) => this.get(VolumeBackup, name),
       getClaim: (name) => this.get(PersistentVolumeClaim, name),
+      listClaims: () => this.list(PersistentVolumeClaim),
       getVolume: (name) => this.get(PersistentVolume, name),
       getUnit: (name) => this.get(Unit, name),
       listClaimPods: (name = '') => this.list(Pod).filter((pod) => claimNames(pod).includes(name)),

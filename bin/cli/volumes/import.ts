@@ -1,0 +1,185 @@
+/** `flotilla volume import`. Until its upload is complete, the transfer depends on this command. */
+import { Readable } from 'node:stream'
+import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { quantityNumber } from '../../../crds/kind/quantity.ts'
+import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
+import {
+  IMPORT_SUBRESOURCE,
+  type ImportSettings,
+  isFinished,
+  REQUIRED_VERSIONS,
+  type VolumeTransfer,
+} from '../../../crds/machine/volume-transfer.ts'
+import { childController } from '../../../lib/async/abort.ts'
+import { retry } from '../../../lib/async/retry.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { attach } from '../../../lib/client/exec.ts'
+import { CLAIMS, collectionPath, objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import { countRelayedBytes } from '../../../lib/http/relayed-buffers.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { readObjectIfExists } from '../client/objects.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+import { type ArchiveSource, openSource } from './archives/source.ts'
+import { list, parseClaim } from './backups.ts'
+import { noteReplacedData } from './replaced-data.ts'
+import { ensureNamespace } from './restore.ts'
+import { createTransfer, createTransferPrinter, follow, pollUntil, type TransferPrinter } from './transfers.ts'
+
+export interface ImportOptions {
+  readonly namespace?: string
+  readonly from: string
+  readonly machine?: string
+  readonly size?: string
+  readonly owner?: string
+  readonly allowLive?: boolean
+}
+
+const SERVER_TOO_OLD = 'the server is too old to import volumes; run "flotilla upgrade"'
+const CONTROLLERS_TOO_OLD = 'the controllers are too old to import volumes; run "flotilla upgrade" on all servers'
+/** The server's cache and the agent can lag behind the status that this command has read. */
+const CONNECT_RETRY = { attempts: 40, delayMs: 250 }
+const CANCEL_TIMEOUT_MS = 5_000
+const MAX_ID = 2 ** 32 - 2
+
+export async function importVolume(outer: Session, word: string, options: ImportOptions): Promise<number> {
+  const claim = parseClaim(word, options.namespace ?? outer.api.namespace, 'imported')
+  checkArguments(claim, options)
+  // Closes the source, which would otherwise keep the process alive.
+  const closing = childController(outer.signal)
+  const session: Session = { ...outer, signal: closing.signal }
+  try {
+    const source = await openSource(session, options.from, options.allowLive ?? false)
+    const settings: ImportSettings = { ...source.settings, owner: options.owner, storage: options.size }
+    const created = await createImport(session, claim, settings, options.machine)
+    const printProgress = createTransferPrinter(session.out.line)
+    const uploaded = await upload(session, created, source, printProgress).catch(async (error: unknown) => {
+      await cancel(session, created)
+      if (isApiError(error) || (outer.signal.aborted && !outer.out.isBroken)) throw error
+      session.out.note(printable(`error: ${sourceKey(claim)} was not imported: ${errorMessage(error)}`))
+    })
+    const finished = uploaded && (await follow(session, uploaded, printProgress))
+    if (finished?.status?.phase !== 'Succeeded') return 1
+    noteReplacedData(session, [finished])
+    return 0
+  } finally {
+    closing.abort()
+  }
+}
+
+function checkArguments({ name }: BackupSource, { size, owner }: ImportOptions): void {
+  if (checkSubdomain(name))
+    throw new Error(`"${name}" is not a valid name for a claim; use lowercase letters, digits, and "-" in place of "_"`)
+  if (size !== undefined && !(quantityNumber(size) >= 1))
+    throw new Error(`"${size}" is not a valid size; use a value such as 10Gi`)
+  const ids = owner?.split(':')
+  if (ids && !(ids.length === 2 && ids.every((id) => /^\d{1,10}$/.test(id) && Number(id) <= MAX_ID)))
+    throw new Error(`"${owner}" is not a valid owner; use the numbers UID:GID, such as 999:999`)
+}
+
+/** Creates the namespace if it is missing, but only after the server has shown that it knows imports. */
+async function createImport(
+  session: Session,
+  target: BackupSource,
+  settings: ImportSettings,
+  machineName: string | undefined,
+): Promise<VolumeTransfer> {
+  if ((await list(session, TRANSFERS, target.namespace).catch(ignoreApiError(404))) === undefined)
+    throw new Error(SERVER_TOO_OLD)
+  const create = async (): Promise<VolumeTransfer> => {
+    await checkClaim(session, target, settings)
+    return await createTransfer(session, { target, spec: { import: settings, machineName } })
+  }
+  try {
+    return await create()
+  } catch (error) {
+    if (isApiError(error, 400, 422) && error.message.includes('unknown field')) throw new Error(SERVER_TOO_OLD)
+    if (!isApiError(error, 404)) throw error
+  }
+  await ensureNamespace(session, target.namespace)
+  return await create()
+}
+
+/** The controller creates a missing claim after the upload, which is too late to learn of a quota or a policy. */
+async function checkClaim(session: Session, claim: BackupSource, { storage }: ImportSettings): Promise<void> {
+  const { api, out, signal } = session
+  const { name, namespace } = claim
+  if (await readObjectIfExists(api, CLAIMS, name, { namespace, signal })) {
+    if (storage !== undefined) out.note(`warning: ${sourceKey(claim)} exists, so --size has no effect`)
+    return
+  }
+  const spec = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: storage ?? '1Gi' } } }
+  const body = { apiVersion: 'v1', kind: CLAIMS.kind, metadata: { name }, spec }
+  const dryRun = { body, query: { dryRun: 'All' }, signal }
+  await api.request('POST', collectionPath(CLAIMS, namespace), dryRun).catch(ignoreApiError(404, 409))
+}
+
+/**
+ * Resolves with the latest version of the transfer once its status decides the outcome: the whole archive was sent, or
+ * the fleet has failed. Rejects if this side has failed, and the agent then never takes the archive for complete.
+ */
+async function upload(
+  session: Session,
+  created: VolumeTransfer,
+  source: ArchiveSource,
+  printProgress: TransferPrinter,
+): Promise<VolumeTransfer> {
+  const ready = await pollUntil(session, created, printProgress, isReadyForUpload)
+  if (ready.status?.phase === 'Failed') return ready
+  // Older controllers take the transfer for a move.
+  if (ready.status?.sourceMachine || isFinished(ready)) throw new Error(CONTROLLERS_TOO_OLD)
+
+  const stop = childController(session.signal)
+  const sending = send({ ...session, signal: stop.signal }, ready, source)
+  let latest = ready
+  const watching = pollUntil({ ...session, signal: stop.signal }, ready, (transfer) => {
+    latest = transfer
+    return printProgress(transfer)
+  })
+  try {
+    return (await Promise.race([sending, watching])) ?? latest
+  } finally {
+    stop.abort()
+  }
+}
+
+function isReadyForUpload({ status }: VolumeTransfer): boolean {
+  return status?.sourceMachine !== undefined || (status?.progress?.version ?? 0) >= REQUIRED_VERSIONS.Import
+}
+
+async function send({ api, signal }: Session, transfer: VolumeTransfer, source: ArchiveSource): Promise<undefined> {
+  const { name, namespace } = transfer.metadata
+  const path = `${objectPath(TRANSFERS, name, namespace)}/${IMPORT_SUBRESOURCE}`
+  const socket = await retry(() => api.openSocket(path, signal), {
+    ...CONNECT_RETRY,
+    isRetryable: (error) => isApiError(error, 409, 503),
+    signal,
+  })
+  const failure = childController(signal)
+  let isComplete = false
+  async function* readSource(): AsyncGenerator<Buffer> {
+    try {
+      for await (const chunk of source.read()) {
+        countRelayedBytes(chunk.length)
+        yield chunk
+      }
+      isComplete = true
+    } catch (error) {
+      failure.abort(error)
+      throw error
+    }
+  }
+  const ignore = async (): Promise<void> => {}
+  const streams = { stdin: Readable.from(readSource()), stdout: ignore, stderr: ignore }
+  // The transfer reports the errors of the agent and a lost connection.
+  await attach(socket, streams, failure.signal).catch(ignore)
+  if (!isComplete) failure.signal.throwIfAborted()
+  return undefined
+}
+
+/** If the server is unreachable, the agent fails the transfer, because its upload is missing. */
+async function cancel({ api }: Session, { metadata }: VolumeTransfer): Promise<void> {
+  const path = objectPath(TRANSFERS, metadata.name, metadata.namespace)
+  await withDeadline(undefined, CANCEL_TIMEOUT_MS, (signal) => api.request('DELETE', path, { signal })).catch(() => {})
+}

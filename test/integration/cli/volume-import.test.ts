@@ -1,0 +1,137 @@
+// deadline: 120 s
+/** `flotilla volume import` and `export`, through the server, the controllers and an agent without pods. */
+import { createReadStream, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { PassThrough, type Readable } from 'node:stream'
+import * as assert from 'uvu/assert'
+import { PersistentVolume, PersistentVolumeClaim, VolumeTransfer } from '../../../crds/index.ts'
+import { type CommandResult, runCommand, startCommand } from '../../support/cli.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { claimWorkloads } from '../../support/lab/claim-workloads.ts'
+import { createOddFiles, describeFiles, shell } from '../../support/odd-files.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+
+const test = suiteOf('importing and exporting volumes', { needs: ['root', 'attr'] })
+let fleet: ControlPlane
+let volumes: string
+let original: string
+
+test.before(async () => {
+  fleet = await startControlPlane()
+  volumes = join((await fleet.startMachine('m1')).dataDir, 'agent', 'volumes')
+  original = await createOddFiles(tempDir())
+})
+test.after(() => fleet?.[Symbol.asyncDispose]())
+
+function attempt(command: string, options: { stdin?: Readable; kubeconfig?: string } = {}): Promise<CommandResult> {
+  return runCommand(command.split(' '), { kubeconfig: fleet.kubeconfig, ...options })
+}
+
+async function run(command: string, options: Parameters<typeof attempt>[1] = {}): Promise<string> {
+  const { code, stdout, stderr } = await attempt(command, options)
+  assert.is(code, 0, stdout + stderr)
+  return stdout
+}
+
+async function assertFails(command: string, message: RegExp, options: Parameters<typeof attempt>[1] = {}) {
+  const { code, stderr } = await attempt(command, options)
+  assert.match(stderr, message)
+  assert.is(code, 1)
+}
+
+async function locate(namespace: string, claim: string): Promise<string> {
+  return join(volumes, (await claimWorkloads(fleet.admin, namespace).locate(claim)).volumeName)
+}
+
+test('files survive an import into a new namespace, an export and another import', async () => {
+  const expected = await describeFiles(original)
+  const output = await run(`volume import pvc/data -n shop --from ${original} -m m1`)
+  assert.match(output, /namespace\/shop created[\s\S]*imported: .*owner 999:70000 and mode 700/)
+  assert.is(await describeFiles(await locate('shop', 'data')), expected)
+
+  const exports = tempDir()
+  await run(`volume export pvc/shop/data --to ${exports}/copy`)
+  assert.is(await describeFiles(join(exports, 'copy')), expected)
+  await run(`volume export pvc/shop/data --to ${exports}/copy.tgz`)
+  await run('volume import pvc/shop/second --from - -m m1', { stdin: createReadStream(join(exports, 'copy.tgz')) })
+  assert.is(await describeFiles(await locate('shop', 'second')), expected)
+
+  for (const name of ['copy', 'copy.tgz'])
+    await assertFails(`volume export pvc/shop/data --to ${exports}/${name}`, /already exists/)
+  assert.equal(readdirSync(exports).sort(), ['copy', 'copy.tgz'])
+})
+
+test('a failed or interrupted import changes nothing, and a successful one can be reverted', async () => {
+  const files = tempDir()
+  await shell(files, 'echo new >f; head -c 1M /dev/zero >g; tar -cf whole.tar f g; head -c 1024 whole.tar >cut.tar')
+  await run(`volume import pvc/undo/data --from ${original} -m m1`)
+  const before = await locate('undo', 'data')
+  await assertFails(`volume import pvc/undo/data --from ${files}/cut.tar`, /not imported: m1: the archive is truncated/)
+
+  const stdin = new PassThrough()
+  stdin.write(readFileSync(join(files, 'whole.tar')))
+  const stalled = startCommand('volume import pvc/undo/data --from -'.split(' '), { ...fleet, stdin })
+  const staging = join(volumes, '.transfers')
+  const isStaged = () => readdirSync(staging).some((name) => existsSync(join(staging, name, 'upload', 'g')))
+  await until(isStaged, { what: 'the upload' })
+  assert.is((await stalled.interrupt()).code, 130)
+  await until(() => readdirSync(staging).length === 0, { what: 'the removal of the staged files' })
+  assert.is(await locate('undo', 'data'), before)
+
+  const output = await run(`volume import pvc/undo/data --from ${files}/whole.tar --owner 70:71`)
+  assert.match(output, /owner 70:71 and mode 777; warning: the archive lacks its root directory/)
+  assert.is(await shell(await locate('undo', 'data'), 'cat f; stat -c %u:%g f'), 'new\n70:71\n')
+  await run('volume revert pvc/undo/data')
+  assert.is(await locate('undo', 'data'), before)
+})
+
+test('a directory that changes after it was checked is not imported', async () => {
+  const source = tempDir()
+  writeFileSync(join(source, 'log'), 'first')
+  await fleet.stopControllers()
+  const command = startCommand(`volume import pvc/busy --from ${source} -m m1`.split(' '), fleet)
+  const listTransfers = async () => (await fleet.admin.list(VolumeTransfer, { namespace: 'default' })).items
+  await until(async () => (await listTransfers()).length > 0, { what: 'the transfer' })
+  writeFileSync(join(source, 'log'), 'second')
+  fleet.startControllers()
+  const { code, stderr } = await command.ended
+  assert.match(stderr, /not imported: ".*\/log" changed while it was read/)
+  assert.is(code, 1)
+  await until(async () => (await listTransfers()).length === 0, { what: 'the transfer is canceled' })
+  assert.equal((await fleet.admin.list(PersistentVolumeClaim, { namespace: 'default' })).items, [])
+})
+
+test('an editor reaches only the claims of its namespace, a viewer none, and the audit log has both', async () => {
+  await run(`volume import pvc/theirs/data --from ${original} -m m1`)
+  await run(`volume import pvc/ours/data --from ${original} -m m1`)
+  const [editor, viewer] = [join(tempDir(), 'editor'), join(tempDir(), 'viewer')]
+  writeFileSync(editor, await run('user create erin --role edit --namespace ours'))
+  writeFileSync(viewer, await run('user create vera --role view --namespace ours'))
+  const exports = tempDir()
+
+  await run(`volume export pvc/ours/data --to ${exports}/own.tar`, { kubeconfig: editor })
+  await run(`volume import pvc/ours/copy --from ${exports}/own.tar -m m1`, { kubeconfig: editor })
+  await assertFails(`volume export pvc/ours/data --to ${exports}/viewer`, /Forbidden.*export/, { kubeconfig: viewer })
+  await assertFails(`volume import pvc/ours/data --from ${original}`, /Forbidden/, { kubeconfig: viewer })
+  await assertFails(`volume export pvc/theirs/data --to ${exports}/other`, /Forbidden/, { kubeconfig: editor })
+  await assertFails(`volume import pvc/theirs/data --from ${original}`, /Forbidden/, { kubeconfig: editor })
+
+  const { volumeName } = await claimWorkloads(fleet.admin, 'theirs').locate('data')
+  const { accessModes, capacity } = (await fleet.admin.get(PersistentVolume, volumeName)).spec
+  const spec = { accessModes, resources: { requests: capacity }, volumeName }
+  await fleet.admin.create(PersistentVolumeClaim, { metadata: { name: 'alias' }, spec }, { namespace: 'ours' })
+  await assertFails(`volume export pvc/ours/alias --to ${exports}/alias.tar`, /has no data/, { kubeconfig: editor })
+  assert.equal(readdirSync(exports), ['own.tar'])
+
+  const isAudited = (...words: string[]): boolean =>
+    readFileSync(join(fleet.dataDir, 'audit.log'), 'utf8')
+      .split('\n')
+      .some((line) => words.every((word) => line.includes(word)))
+  const hasAll = () =>
+    isAudited('erin', 'export', '101') && isAudited('erin', 'import', '101') && isAudited('vera', 'export')
+  await until(hasAll, { what: 'the audit records' })
+})
+
+test.run()
