@@ -3,6 +3,7 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { AUTHORITIES_ANNOTATION } from '../crds/access/ca-rotation.ts'
+import { AGENT_FEATURES } from '../crds/machine/agent-features.ts'
 import type { Machine } from '../crds/machine/machine.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import type { ApiClient } from '../lib/client/client.ts'
@@ -353,6 +354,7 @@ function createMachineFactsReader(
     return {
       facts,
       agentVersion: packageFile.version,
+      agentFeatures: AGENT_FEATURES,
       driver: driver.kind,
       driverError: manager.driverError,
       network: manager.network,

@@ -5,6 +5,7 @@
 import { schemaOf } from '../../crds/kind/json-schema.ts'
 import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
 import { ObjectMeta } from '../../crds/kind/metadata.ts'
+import { RUN_AS_USER } from '../../crds/kubernetes/docker-annotations.ts'
 import { findUndecodable } from '../../crds/kubernetes/rules/decodable.ts'
 import { dropNulls } from '../../crds/kubernetes/shared/built-in.ts'
 import { keepStoredZeros, toDecodedForm } from '../../crds/kubernetes/shared/go-encoding.ts'
@@ -161,6 +162,9 @@ function metadataAfterStatusWrite(kind: Kind, current: Metadata, sent: Metadata)
     if (value !== undefined && !sameJson(value, {})) metadata[field] = value
     else if (metadata[field] !== undefined) delete metadata[field]
   }
+  const isUserChanged = metadata.annotations?.[RUN_AS_USER] !== current.annotations?.[RUN_AS_USER]
+  // Admission has checked the pod's user, and a write to the status is not validated.
+  if (kind.kind === 'Pod' && isUserChanged) return { ...current }
   return metadata
 }
 

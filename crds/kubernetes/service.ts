@@ -4,6 +4,7 @@ import type { ApiObject, ObjectOf, Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
 import { isRecord, recordAt, recordsAt } from '../kind/record.ts'
 import { type AddressField, checkSpecialAddresses } from '../subnet/endpoint-address.ts'
+import { checkServiceAliases } from './rules/docker-annotations.ts'
 import { checkServiceFields } from './rules/network.ts'
 import { hasNodePorts, SERVICE_ALLOCATOR } from './service-allocation.ts'
 import { defineBuiltIn, setDefaults } from './shared/built-in.ts'
@@ -121,7 +122,7 @@ export const Service = defineBuiltIn({
   ],
   applyDefaults: completeService,
   check: checkService,
-  ratcheted: checkServiceFields,
+  ratcheted: (service) => [...checkServiceFields(service), ...checkServiceAliases(service)],
   allocator: SERVICE_ALLOCATOR,
 })
 export type Service = ObjectOf<typeof Service>

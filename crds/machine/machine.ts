@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
 import { defineKind, type ObjectOf } from '../kind/kind.ts'
 import { Conditions, Quantity, Taint } from '../kind/metadata.ts'
+import { AgentFeatures } from './agent-features.ts'
 import { checkDrainRequest, DrainRequest, DrainStatus, dropCanceledRequest } from './drain-fields.ts'
 import { MachineSockets } from './listening-sockets.ts'
 import { PortConflicts } from './port-conflicts.ts'
@@ -156,6 +157,7 @@ export const Machine = defineKind({
         kernelVersion: z.string().optional().describe('Kernel release.'),
         architecture: z.string().optional().describe('CPU architecture.'),
         agentVersion: z.string().optional().describe('Version of the Flotilla agent.'),
+        agentFeatures: AgentFeatures.optional().describe('Features that the agent supports and older ones ignore.'),
         systemdVersion: z.string().optional().describe('Version of systemd.'),
         unitDriver: z.string().optional().describe('Driver that runs units on the machine: system, user or process.'),
         agent: z

@@ -301,6 +301,21 @@ spec:
                 agentVersion:
                   description: Version of the Flotilla agent.
                   type: string
+                agentFeatures:
+                  description: Features that the agent supports and older ones ignore.
+                  type: object
+                  properties:
+                    version:
+                      type: string
+                      description: Version of the agent that reported them. They are outdated unless it is agentVersion.
+                    names:
+                      type: array
+                      items:
+                        type: string
+                      description: Names of the features.
+                  required:
+                    - version
+                    - names
                 systemdVersion:
                   description: Version of systemd.
                   type: string

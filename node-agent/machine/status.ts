@@ -52,6 +52,7 @@ type Status = NonNullable<Machine['status']>
 export interface MachineFacts {
   readonly facts: Facts
   readonly agentVersion: string
+  readonly agentFeatures?: readonly string[]
   readonly driver: UnitDriver['kind']
   /** Why the service manager is unreachable. */
   readonly driverError: string | undefined
@@ -93,6 +94,7 @@ export function statusChange(
     ...seen.facts,
     ...(seen.docker && { allocatable: allocatable(before, seen.facts, seen.docker) }),
     agentVersion: seen.agentVersion,
+    ...(seen.agentFeatures && { agentFeatures: { version: seen.agentVersion, names: [...seen.agentFeatures] } }),
     unitDriver: seen.driver,
     ...(seen.endpoint === undefined ? {} : { agent: seen.endpoint }),
     ...(isRequested && seen.authorities ? { authorities: [...seen.authorities] } : {}),

@@ -57,6 +57,12 @@ const API_SERVICE = {
   },
 }
 
+/** Supported fields that are newer than Debian's types, by message. */
+const NEWER_FIELDS: Readonly<Record<string, string>> = {
+  'v1.Lifecycle': '3:stopSignal:string!',
+  'v1.PodSpec': '41:hostnameOverride:string!',
+}
+
 interface GoField {
   /** Empty for an embedded struct. */
   readonly name: string
@@ -127,7 +133,8 @@ const tables: Record<string, Record<string, string>> = { ...API_SERVICE }
 for (const type of pending) {
   const fields = type.fieldsArray.toSorted((a, b) => a.id - b.id).map((field) => describeField(type, field))
   const { name } = packageOf(type)
-  tables[name] = { ...tables[name], [type.name]: fields.join(' ') }
+  const newer = NEWER_FIELDS[`${name}.${type.name}`] ?? []
+  tables[name] = { ...tables[name], [type.name]: fields.concat(newer).join(' ') }
 }
 const sorted = <T>(table: Record<string, T>) => Object.entries(table).sort(([a], [b]) => (a < b ? -1 : 1))
 const ordered = Object.fromEntries(sorted(tables).map(([name, table]) => [name, Object.fromEntries(sorted(table))]))

@@ -2,6 +2,7 @@
  * The checks that the restricted Pod Security Standard adds to the baseline. Kubernetes exempts pods with
  * `os.name: windows` from three of them. Every machine here runs Linux, so there is no such exemption.
  */
+import { RUN_AS_USER } from '../../../crds/kubernetes/docker-annotations.ts'
 import { BASELINE, unconfinedSeccomp } from './baseline.ts'
 import { addedCapabilities, type Check, mustNotSet, named, offenders, plural, quoted, sortedSet } from './check.ts'
 
@@ -64,6 +65,13 @@ const nonRootUser: Check = (subject) =>
     'runAsUser=0',
   )
 
+/** The agent refuses other names under `runAsNonRoot`, because an image can give any name the ID 0. */
+const nonRootAnnotation: Check = ({ annotations }) => {
+  const [user = ''] = annotations[RUN_AS_USER]?.split(':') ?? []
+  if (user !== 'root' && !/^0+$/.test(user)) return undefined
+  return { reason: 'runAsUser=0', detail: `pod must not set annotation ${RUN_AS_USER} to "${user}"` }
+}
+
 const seccomp: Check = (subject) => {
   const explicit = unconfinedSeccomp(subject)
   if (explicit) return explicit
@@ -80,6 +88,7 @@ const ADDED: readonly { readonly check: Check; readonly since: number; readonly 
   { check: volumeTypes, since: 0, replaces: BASELINE.hostPathVolumes },
   { check: nonRoot, since: 0 },
   { check: nonRootUser, since: 23 },
+  { check: nonRootAnnotation, since: 0 },
   { check: seccomp, since: 19, replaces: BASELINE.seccomp },
 ]
 

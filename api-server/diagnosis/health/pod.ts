@@ -2,6 +2,7 @@
 
 import { claimNames } from '../../../controllers/scheduler/volume-claims.ts'
 import { ConfigMap, Machine, NetworkPolicy, PersistentVolumeClaim, type Pod, Secret } from '../../../crds/index.ts'
+import { healthCheckOverrides } from '../../../crds/kubernetes/docker-annotations.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { DEFAULT_SERVICE_RANGE } from '../../../crds/subnet/service-range.ts'
 import { isRestartingProbeFailure } from '../../../lib/diagnosis/message-compat.ts'
@@ -223,8 +224,23 @@ async function checkProbes(
   const isStarting = !view.isOlderThan(state?.running?.startedAt, readinessGraceMs(readinessProbe, startupProbe))
   if (isStarting || !view.isOlderThan(since, readinessGraceMs(readinessProbe))) return PROGRESSING
   const probe = await view.findLatestWarning(pod, ({ reason }) => reason === 'Unhealthy')
+  if (await isInStartPeriod(pod, state?.running?.startedAt, view)) return PROGRESSING
   const message = `${containerLabel(pod, name)} is not ready: ${probe ?? 'its probes do not succeed'}`
   return failed(pod, 'NotReady', message, { ...logDetails(pod, name), since })
+}
+
+/** Events expire after this long, so their absence no longer proves anything. */
+const MAX_START_PERIOD_MS = 3_600_000
+
+/** Only the agent knows the timing of an image's health check, and it reports no failure until the start period is over. */
+async function isInStartPeriod(pod: Readonly<Pod>, startedAt: string | null | undefined, view: View): Promise<boolean> {
+  if (healthCheckOverrides(pod) === undefined || view.isOlderThan(startedAt, MAX_START_PERIOD_MS)) return false
+  const isOfThisRun = (time: string | null | undefined) => Date.parse(time ?? '') >= Date.parse(startedAt ?? '')
+  const failure = await view.findLatestWarning(
+    pod,
+    ({ reason, lastTimestamp }) => reason === 'Unhealthy' && isOfThisRun(lastTimestamp),
+  )
+  return failure === undefined
 }
 
 /** An init container may run a long migration, so it is a failure only after the start timeout. */

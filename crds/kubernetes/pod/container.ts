@@ -83,7 +83,7 @@ const LIFECYCLE_HANDLERS = ['exec', 'httpGet', 'sleep', 'tcpSocket']
 const Lifecycle = z.strictObject({
   postStart: LifecycleHandler.optional().describe('Hook that runs immediately after the container starts.'),
   preStop: LifecycleHandler.optional().describe('Hook that runs before the container receives its stop signal.'),
-  stopSignal: z.string().optional(),
+  stopSignal: z.string().optional().describe("Signal that stops the container. Defaults to the image's STOPSIGNAL."),
 })
 
 const KeySelector = atomic(

@@ -2,9 +2,10 @@
 import type { Path, Violation } from '../../kind/kind.ts'
 import { type Json, recordAt, recordsAt } from '../../kind/record.ts'
 import { checkLabelKey } from '../label-rules.ts'
+import { checkPodAnnotations } from '../rules/docker-annotations.ts'
 import { distinct, ipAddress, ruleTable } from '../rules/table.ts'
 import { checkSubdomain, dnsLabel } from '../shared/names.ts'
-import { checkOptional, required, violationIf } from '../shared/violations.ts'
+import { checkOptional, forbidden, required, violationIf } from '../shared/violations.ts'
 import { checkAppArmorAnnotations } from './apparmor.ts'
 import { checkContainerFields } from './container-rules.ts'
 import { checkPlacement } from './placement-rules.ts'
@@ -17,6 +18,7 @@ export function checkPodFields(pod: Json): Violation[] {
   const spec = recordAt(pod, 'spec') ?? {}
   return [
     ...checkAppArmorAnnotations(pod),
+    ...checkPodAnnotations(pod),
     ...recordsAt(spec, 'volumes').flatMap((volume, at) => checkVolume(volume, ['spec', 'volumes', at])),
     ...CONTAINER_LISTS.flatMap((list) =>
       recordsAt(spec, list).flatMap((container, at) => checkContainerFields(container, ['spec', list, at], spec)),
@@ -25,6 +27,7 @@ export function checkPodFields(pod: Json): Violation[] {
     ...checkDuplicates(spec, ['spec']),
     ...checkPodSecurity(spec),
     ...checkNames(spec),
+    ...checkHostnameOverride(spec),
     ...checkDns(spec),
   ]
 }
@@ -47,6 +50,20 @@ function checkNames(spec: Json): Violation[] {
       checkLabelKey(['spec', 'schedulingGates', at], name),
     ),
   ]
+}
+
+/** The kernel's limit. */
+const MAX_HOSTNAME_LENGTH = 64
+
+function checkHostnameOverride(spec: Json): Violation[] {
+  const { hostnameOverride } = spec
+  if (typeof hostnameOverride !== 'string') return []
+  const path = ['spec', 'hostnameOverride']
+  const conflicts = ['setHostnameAsFQDN', 'hostNetwork'].filter((field) => spec[field] === true)
+  const violations = conflicts.map((field) => forbidden(path, `may not be specified when ${field} is true`))
+  if (hostnameOverride.length > MAX_HOSTNAME_LENGTH)
+    violations.push({ path, message: `may not be more than ${MAX_HOSTNAME_LENGTH} bytes`, reason: 'FieldValueTooLong' })
+  return [...violations, ...violationIf(path, checkSubdomain(hostnameOverride))]
 }
 
 const MAX_NAMESERVERS = 3

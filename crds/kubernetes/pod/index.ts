@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject, ObjectOf, Subresource, Verb, Violation } from '../../kind/kind.ts'
 import { isRecord, type Json, recordAt, recordsAt } from '../../kind/record.ts'
 import { UNIT_PODS } from '../../unit/unit-pod.ts'
+import { checkRunAsUserUpdate } from '../rules/docker-annotations.ts'
 import { defineBuiltIn } from '../shared/built-in.ts'
 import { admitServiceAccount, preserveServiceAccount } from './account.ts'
 import { applyAppArmorAnnotations, checkAppArmorUpdate } from './apparmor.ts'
@@ -103,7 +104,8 @@ function completePod(object: ApiObject, previous: ApiObject | undefined): void {
 
 function checkPod(object: ApiObject, previous: ApiObject | undefined, by?: string): Violation[] {
   const spec = recordAt(object, 'spec') ?? {}
-  return [...checkPodSpec(spec), ...checkChange(object, previous, by)]
+  const userChange = previous ? checkRunAsUserUpdate(object, previous) : []
+  return [...checkPodSpec(spec), ...userChange, ...checkChange(object, previous, by)]
 }
 
 function checkChange(object: ApiObject, previous: ApiObject | undefined, by: string | undefined): Violation[] {

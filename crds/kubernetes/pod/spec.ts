@@ -124,6 +124,10 @@ const network = {
   hostIPC: z.boolean().optional(),
   hostUsers: z.boolean().optional(),
   hostname: z.string().optional(),
+  hostnameOverride: z
+    .string()
+    .optional()
+    .describe('Host name that the containers see, which may contain dots. It does not affect DNS records.'),
   subdomain: z.string().optional(),
   setHostnameAsFQDN: z.boolean().optional(),
   hostAliases: keyedList(HostAlias, 'ip').optional(),

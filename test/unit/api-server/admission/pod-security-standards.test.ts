@@ -160,4 +160,13 @@ test('a stored invalid enforce label fails closed, and warn follows enforce unle
   assert.equal(parsed({ enforce: 'baseline', warn: 'privileged' }), ['baseline:latest', open, open])
 })
 
+test('the restricted standard rejects root in the annotation that names the user', () => {
+  const asUser = (user: string): Changes => ({ annotations: { 'flotilla.dev/run-as-user': user } })
+  for (const user of ['root', '0', '00:1000', 'root:users']) {
+    assert.match(failures('restricted', asUser(user)).join(), /^runAsUser=0 \(pod must not set annotation/)
+    assert.equal(failures('baseline', asUser(user)), [])
+  }
+  assert.equal(failures('restricted', asUser('1000:0')), [])
+})
+
 test.run()

@@ -2,9 +2,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { IMAGE_HEALTH_CHECK } from '../../../../crds/kubernetes/docker-annotations.ts'
 import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER } from '../../../../crds/machine/volume-directories.ts'
 import { manifest } from '../../../support/workload-objects.ts'
 import {
+  ago,
   assessFirst,
   CRASHING,
   type HealthCase,
@@ -50,6 +52,13 @@ const policy = (egress?: object[], podSelector = {}) =>
 const OWN_DNS = extend(pod(CRASHING), { dnsPolicy: 'None', dnsConfig: { nameservers: ['192.0.2.53'] } })
 const UDP_53 = { ports: [{ port: 53, protocol: 'UDP' }] }
 
+const imageChecked = (seconds: number) =>
+  pod(running(seconds), { seconds, metadata: { annotations: { [IMAGE_HEALTH_CHECK]: '{}' } } })
+function unhealthy(secondsAgo: number): ApiObject {
+  const event = { type: 'Warning', reason: 'Unhealthy', message: 'no answer', lastTimestamp: ago(secondsAgo) }
+  return { ...stored(manifest('v1', 'Event', 'e', {}), {}), ...event, involvedObject: { uid: 'Pod/p' } } as ApiObject
+}
+
 // biome-ignore format: a table
 const CASES: readonly HealthCase[] = [
   ['a waiting init container', 'progressing', [withInit(running(35))], /init container first has been running.*log\?container=first.*logs p -n default -c first/s],
@@ -60,6 +69,9 @@ const CASES: readonly HealthCase[] = [
   ['a sidecar within its startup probe', 'progressing', [withInit({ ...running(20), started: false }, { ...SIDECAR, startupProbe: {} })], /sidecar container first .*startup probe/],
   ['a sidecar that never starts', 'NotReady', [withInit({ ...running(200), started: false }, { ...SIDECAR, startupProbe: {} })], /sidecar container first is not ready/],
   ['an unready sidecar of a ready container', 'NotReady', [withInit(running(200), SIDECAR, { ...running(200), ready: true })], /sidecar container first is not ready/],
+  ["a container within its image's start period", 'progressing', [imageChecked(200), unhealthy(300)]],
+  ["a container that fails its image's health check", 'NotReady', [imageChecked(200), unhealthy(10)], /not ready: no answer/],
+  ['a container that has been unready for longer than Events last', 'NotReady', [imageChecked(4_000)]],
   ['a crashing sidecar', 'CrashLoopBackOff', [withInit(CRASHING, SIDECAR, { ...running(200), ready: true })], /sidecar container first exited/],
   ['a failed pod whose sidecar was killed', 'Error', [extend(withInit(exited(137), SIDECAR, exited(3)), {}, { phase: 'Failed' })], /container app exited with code 3\n/],
   ['a policy that denies all egress', 'CrashLoopBackOff', [pod(CRASHING), policy()], /restarts\); NetworkPolicy wall denies all its outgoing traffic/],

@@ -1,0 +1,28 @@
+/** Features that an older agent would ignore without an error, so that clients must check for them first. */
+import * as z from 'zod'
+
+/** The annotations of crds/kubernetes/docker-annotations.ts, and `hostnameOverride`. */
+export const DOCKER_ANNOTATIONS = 'DockerAnnotations'
+
+/** The features of this release's agent. */
+export const AGENT_FEATURES: readonly string[] = [DOCKER_ANNOTATIONS]
+
+export const AgentFeatures = z.strictObject({
+  version: z.string().describe('Version of the agent that reported them. They are outdated unless it is agentVersion.'),
+  names: z.array(z.string()).describe('Names of the features.'),
+})
+
+interface Reporter {
+  readonly status?:
+    | {
+        readonly agentVersion?: string | undefined
+        readonly agentFeatures?: z.output<typeof AgentFeatures> | undefined
+      }
+    | undefined
+}
+
+/** After a rollback, the older agent leaves the list in the Machine's status, but reports another version. */
+export function hasAgentFeature({ status }: Reporter, name: string): boolean {
+  const features = status?.agentFeatures
+  return features !== undefined && features.version === status?.agentVersion && features.names.includes(name)
+}
