@@ -1,7 +1,7 @@
 /** Looks up names in the machine's own DNS records. Pure. */
 import type { Answer } from 'dns-packet'
 import { addressText, parseAddress } from '../../crds/subnet/ipv4-range.ts'
-import { CLUSTER_DOMAIN, type DnsRecord, MACHINES_DOMAIN, type Records } from './records.ts'
+import { CLUSTER_DOMAIN, type DnsRecord, MACHINES_DOMAIN, qualifiedName, type Records } from './records.ts'
 
 /** Short, because endpoints change often. */
 const TTL_S = 5
@@ -28,14 +28,41 @@ export interface LookupResult {
 /** Zones that are never forwarded. The third is the reverse zone of Service addresses. */
 const DOMAINS = [CLUSTER_DOMAIN, MACHINES_DOMAIN, '96.10.in-addr.arpa']
 const POD = new RegExp(`^(\\d+)-(\\d+)-(\\d+)-(\\d+)\\.[^.]+\\.pod\\.${CLUSTER_DOMAIN.replace('.', '\\.')}$`)
+const SERVICES_SUFFIX = `.svc.${CLUSTER_DOMAIN}`
 /** ExternalName Services can form a loop. */
 const MAX_HOPS = 8
 
 export function buildZone(records: Records): DnsZone {
   const parents = new Set<string>(DOMAINS)
-  for (const name of records.keys())
-    for (let at = name.indexOf('.'); at >= 0; at = name.indexOf('.', at + 1)) parents.add(name.slice(at + 1))
+  for (const [name, [first]] of records) {
+    const start = first?.type === 'SRV' ? 0 : namespaceOffset(name)
+    for (let at = name.indexOf('.', start); at >= 0; at = name.indexOf('.', at + 1)) parents.add(name.slice(at + 1))
+  }
   return { records, parents }
+}
+
+/**
+ * The position of the dot before the namespace in the name of a Service, endpoint or alias; otherwise 0. The parents of
+ * an alias must not exist: musl ends its search at a name without addresses, so the alias `api.example.com` would hide
+ * `example.com` from the namespace's pods.
+ */
+function namespaceOffset(name: string): number {
+  if (!name.endsWith(SERVICES_SUFFIX)) return 0
+  return Math.max(0, name.lastIndexOf('.', name.length - SERVICES_SUFFIX.length - 1))
+}
+
+/** Resolves a name of the namespace that was queried without a search domain. Undefined if it has no such name. */
+export function lookUpInNamespace(
+  names: DnsZone,
+  namespace: string,
+  query: { readonly name: string; readonly type: string },
+  rotation = 0,
+): LookupResult | undefined {
+  const qualified = qualifiedName(query.name, namespace)
+  const found = names.records.has(qualified) ? lookUp(names, qualified, query.type, rotation) : undefined
+  if (found === undefined) return undefined
+  const answers = found.answers.map((answer) => (answer.name === qualified ? { ...answer, name: query.name } : answer))
+  return { ...found, answers }
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Builds the DNS records of Services, endpoints and machines, following the Kubernetes DNS specification. Pure. */
 import type { Answer, SrvAnswer, StringAnswer, TxtAnswer } from 'dns-packet'
+import { checkServiceAlias, listAnnotation, SERVICE_ALIASES } from '../../crds/kubernetes/docker-annotations.ts'
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import { parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import { slicesByService } from '../services/endpoints.ts'
@@ -38,12 +39,47 @@ export function buildDnsRecords({ services, slices, machines, dnsAddress }: DnsR
   const slicesOf = slicesByService(slices)
   for (const service of services) {
     const { name, namespace } = service.metadata
-    addService(add, service, `${name}.${namespace}.svc.${CLUSTER_DOMAIN}`, slicesOf.get(`${namespace}/${name}`) ?? [])
+    addService(add, service, qualifiedName(name, namespace), slicesOf.get(`${namespace}/${name}`) ?? [])
   }
+  addAliases(add, services, records)
   return new Map([...records].map(([name, all]) => [name, [...all.values()]]))
 }
 
+export function qualifiedName(name: string, namespace = ''): string {
+  return `${name}.${namespace}.svc.${CLUSTER_DOMAIN}`
+}
+
 type Add = (name: string, record: DnsRecord) => void
+
+/**
+ * An alias has the addresses of all Services that list it, as in Docker. It never changes the name of a Service or of an
+ * endpoint. A CNAME record cannot share its name, so it counts only if it is alone.
+ */
+function addAliases(
+  add: Add,
+  services: DnsRecordSources['services'],
+  records: ReadonlyMap<string, ReadonlyMap<string, DnsRecord>>,
+): void {
+  const aliases = new Map<string, DnsRecord[]>()
+  for (const service of services) {
+    const { name, namespace } = service.metadata
+    for (const alias of listAnnotation(service, SERVICE_ALIASES)) {
+      // An older server may have stored any value.
+      if (checkServiceAlias(alias) !== undefined) continue
+      const aliasName = qualifiedName(alias.toLowerCase(), namespace)
+      const own = records.get(qualifiedName(name, namespace))?.values() ?? []
+      aliases.set(aliasName, [...(aliases.get(aliasName) ?? []), ...own])
+    }
+  }
+  // A headless Service without endpoints has no records.
+  for (const { metadata } of aliases.size > 0 ? services : [])
+    aliases.delete(qualifiedName(metadata.name, metadata.namespace))
+  for (const [aliasName, candidates] of aliases) {
+    if (records.has(aliasName)) continue
+    const addresses = candidates.filter(({ type }) => type === 'A')
+    for (const record of addresses.length > 0 ? addresses : candidates.slice(0, 1)) add(aliasName, record)
+  }
+}
 
 function addAddress(add: Add, name: string, address: string): void {
   add(name, { type: 'A', data: address })

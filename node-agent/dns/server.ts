@@ -21,9 +21,10 @@ import { systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { ensureDnsAddress } from './address.ts'
+import { followClientNamespaces } from './client-namespaces.ts'
 import { framed } from './exchange.ts'
 import { createForwarder, type Forwarder } from './forward.ts'
-import { buildZone, type DnsZone, type LookupResult, lookUp, RCODE } from './lookup.ts'
+import { buildZone, type DnsZone, type LookupResult, lookUp, lookUpInNamespace, RCODE } from './lookup.ts'
 import { type Query, readQuery, type Transport, writeReply } from './message.ts'
 import type { DnsState } from './name-servers.ts'
 import type { Records } from './records.ts'
@@ -67,6 +68,8 @@ export async function serveDns(
   let listening: AbortController | undefined
   const loop = createLoop()
   const onState = createStateWriter(dataDir, log)
+  const clientNamespaces = new Map<string, string>()
+  const followingClients = followClientNamespaces(dataDir, clientNamespaces, signal)
   const following = followFiles(dataDir, signal, (zone, next) => {
     names = zone ?? names
     if (next === address) return
@@ -77,7 +80,7 @@ export async function serveDns(
   const sync = async (): Promise<Result> => {
     if (address === undefined) return DONE
     const forwarder = createForwarder({ resolvConf, ownAddress: address, onState, log })
-    const resolve = createResolver(() => names, forwarder)
+    const resolve = createResolver(() => names, clientNamespaces, forwarder)
     listening = childController(signal)
     try {
       await listen(address, resolve, forwarder.prepare, listening.signal)
@@ -89,7 +92,7 @@ export async function serveDns(
   const warnOnce = createWarnOnce(log)
   const onError = (error: unknown): void => warnOnce('the DNS server cannot listen; retrying', error)
   await loop.run({ sync, resyncMs: RETRY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
-  await following
+  await Promise.all([following, followingClients])
 }
 
 function createStateWriter(dataDir: string, log: Logger): (state: DnsState | undefined) => void {
@@ -144,7 +147,7 @@ async function listen(
   const udp = createSocket('udp4', (packet, { address, port }) => {
     // Send errors are ignored, and no reply is sent after the socket has closed.
     const reply = (answer: Buffer) => isOpen && udp.send(answer, port, address, () => undefined)
-    const answer = resolve(packet, 'udp')
+    const answer = resolve(packet, 'udp', address)
     if (answer instanceof Promise) void answer.then(reply)
     else if (answer !== undefined) reply(answer)
   })
@@ -171,7 +174,7 @@ async function serveTcpClient(client: Socket, resolve: Resolve): Promise<void> {
     text = Buffer.concat([text, chunk])
     while (text.length >= LENGTH_BYTES && text.length >= LENGTH_BYTES + text.readUInt16BE(0)) {
       const end = LENGTH_BYTES + text.readUInt16BE(0)
-      const answer = await resolve(text.subarray(LENGTH_BYTES, end), 'tcp')
+      const answer = await resolve(text.subarray(LENGTH_BYTES, end), 'tcp', client.remoteAddress ?? '')
       if (answer) client.write(framed(answer))
       text = text.subarray(end)
     }
@@ -180,19 +183,26 @@ async function serveTcpClient(client: Socket, resolve: Resolve): Promise<void> {
 }
 
 /** Local names are answered synchronously. Undefined means that no response is sent. */
-type Resolve = (packet: Buffer, transport: Transport) => Buffer | Promise<Buffer> | undefined
+type Resolve = (packet: Buffer, transport: Transport, clientAddress: string) => Buffer | Promise<Buffer> | undefined
 
 const ROTATION_RANGE = 2 ** 32
 
 /** Answers DNS queries from local records or by forwarding them. */
-function createResolver(names: () => DnsZone, forwarder: Forwarder): Resolve {
-  return (packet, transport) => {
+function createResolver(
+  names: () => DnsZone,
+  clientNamespaces: ReadonlyMap<string, string>,
+  forwarder: Forwarder,
+): Resolve {
+  return (packet, transport, clientAddress) => {
     const query = readQuery(packet, transport)
     if (query === undefined) return undefined
     const { rcode, name, type } = query
     if (rcode !== RCODE.NOERROR) return writeReply(query, { rcode, answers: [] })
     if (forwarder.isProbe(name)) return writeReply(query, { rcode: RCODE.NXDOMAIN, answers: [] })
-    const found = lookUp(names(), name, type, randomInt(ROTATION_RANGE))
+    const rotation = randomInt(ROTATION_RANGE)
+    const namespace = clientNamespaces.get(clientAddress)
+    const inNamespace = namespace === undefined ? undefined : lookUpInNamespace(names(), namespace, query, rotation)
+    const found = inNamespace ?? lookUp(names(), name, type, rotation)
     if (found === undefined) return forward(query, packet, transport, forwarder)
     if (found.next === undefined) return writeReply(query, found)
     return resolveExternalCname(found, found.next, query, forwarder)

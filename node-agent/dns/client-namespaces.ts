@@ -1,0 +1,52 @@
+/**
+ * The namespaces of the local pods that resolve names without a search domain, by their address. The agent writes one
+ * file for each such pod before its first container starts, and the DNS server follows them.
+ */
+import { mkdirSync, rmSync, watch, writeFileSync } from 'node:fs'
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
+import { listIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
+
+/** A fallback for missed file system events. */
+const READ_EVERY_MS = 600_000
+
+function clientsDirectory(dataDir: string): string {
+  return join(dataDir, 'agent', 'names-clients')
+}
+
+/** Call it for every pod that gets an address. Without a namespace, it removes the entry of the previous holder. */
+export function setClientNamespace(dataDir: string, address: string, namespace: string | undefined): void {
+  const file = join(clientsDirectory(dataDir), address)
+  if (namespace === undefined) {
+    rmSync(file, { force: true })
+    return
+  }
+  mkdirSync(clientsDirectory(dataDir), { recursive: true, mode: 0o700 })
+  writeFileSync(file, namespace)
+}
+
+/** Keeps `namespaces` up to date until `signal` fires. A change reads only the file that it concerns. */
+export async function followClientNamespaces(
+  dataDir: string,
+  namespaces: Map<string, string>,
+  signal: AbortSignal,
+): Promise<void> {
+  const directory = clientsDirectory(dataDir)
+  const read = (address: string): void => {
+    const namespace = readTextOrEmpty(join(directory, address))
+    if (namespace === '') namespaces.delete(address)
+    else namespaces.set(address, namespace)
+  }
+  const loop = createLoop()
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  const watcher = watch(directory, (_, address) => (address ? read(address) : loop.wake()))
+  watcher.on('error', loop.wake)
+  const sync = async (): Promise<Result> => {
+    for (const address of new Set([...namespaces.keys(), ...(await listIfExists(directory))])) read(address)
+    return DONE
+  }
+  await loop.run({ sync, resyncMs: READ_EVERY_MS }, signal)
+  watcher.close()
+}
