@@ -6,6 +6,8 @@ import { LABEL } from './engine.ts'
 import { hostPortsOf } from './host-ports.ts'
 import { OOM_GROUP_LABEL } from './oom.ts'
 import { hashOf, type PodContainer } from './plan.ts'
+import { healthCheckLabels, type ImageHealthCheck } from './probes/health-check.ts'
+import { annotatedUser } from './run-as-user.ts'
 import { kernelHostname } from './sandbox/dns-config.ts'
 import { cgroupSettings, containerOomScoreAdj, type MachineMemory, sandboxOomScoreAdj } from './sandbox/resources.ts'
 import { securityOptions } from './sandbox/security.ts'
@@ -119,10 +121,11 @@ export interface ContainerRequest {
   readonly contents: Contents
   /** Empty for root. */
   readonly imageUser: string
+  readonly healthCheck?: ImageHealthCheck | undefined
 }
 
 export function containerOptions(
-  { pod, container, attempt, sandboxId, targetId, contents, imageUser }: ContainerRequest,
+  { pod, container, attempt, sandboxId, targetId, contents, imageUser, healthCheck }: ContainerRequest,
   { memory, runtime, openFiles, hasOomPolicy }: HostSettings & RuntimeDefaults,
 ): ContainerCreateOptions {
   const { image = '', command, args, workingDir, tty, stdin, stdinOnce } = container
@@ -139,6 +142,7 @@ export function containerOptions(
       [LABEL.sandbox]: sandboxId,
       [LABEL.hash]: hashOf(container),
       [OOM_GROUP_LABEL]: 'true',
+      ...healthCheckLabels(pod, healthCheck),
     },
     Env: [...contents.environment],
     ...(command && command.length > 0 && { Entrypoint: expand(command) }),
@@ -191,16 +195,15 @@ export function execSizeLimit(): (text: string) => string {
   }
 }
 
-/** Keeps the image's user if only `runAsGroup` is set. */
-function userOf(
-  { spec }: Readonly<Pod>,
-  { securityContext: own }: PodContainer,
-  imageUser: string,
-): Pick<ContainerCreateOptions, 'User'> {
-  const user = own?.runAsUser ?? spec.securityContext?.runAsUser
-  const group = own?.runAsGroup ?? spec.securityContext?.runAsGroup
-  if (user === undefined && group === undefined) return {}
-  return { User: group === undefined ? `${user}` : `${user ?? (imageUser.split(':')[0] || 0)}:${group}` }
+/** Keeps the annotation's or the image's user if only `runAsGroup` is set. */
+function userOf(pod: Readonly<Pod>, container: PodContainer, imageUser: string): Pick<ContainerCreateOptions, 'User'> {
+  const { securityContext: own } = container
+  const user = own?.runAsUser ?? pod.spec.securityContext?.runAsUser
+  const group = own?.runAsGroup ?? pod.spec.securityContext?.runAsGroup
+  const annotated = annotatedUser(pod, container)
+  if (user === undefined && group === undefined) return annotated === undefined ? {} : { User: annotated }
+  const defaultUser = (annotated ?? imageUser).split(':')[0] || 0
+  return { User: group === undefined ? `${user}` : `${user ?? defaultUser}:${group}` }
 }
 
 function hostConfigOf(pod: Readonly<Pod>, container: PodContainer, sandboxId: string, contents: Contents): HostConfig {

@@ -36,19 +36,24 @@ export interface ContentsOptions extends SandboxesOptions {
 
 const SERVICES_MS = 10_000
 
+export interface ResolvedContents extends Contents {
+  /** Call it once the image is present, before the container's first start. Rejects with a ContainerError. */
+  readonly fillVolumes: (imageId: string) => Promise<void>
+}
+
 export interface PodContents {
   readonly sandboxes: Sandboxes
   /** Watches exactly the objects that these pods reference, and refreshes their volumes. */
   sync(pods: readonly Readonly<Pod>[]): void
   /** Rejects with a ContainerError, which is worth retrying once a referenced object changes. */
-  resolve(pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox): Promise<Contents>
+  resolve(pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox): Promise<ResolvedContents>
   /** The credentials to try for the image, in order. Records an Event if a pull secret does not exist. */
   loginsFor(pod: Readonly<Pod>, image: string): Promise<readonly RegistryLogin[]>
   forget(uid: string): Promise<void>
 }
 
 export function createPodContents(options: ContentsOptions): PodContents {
-  const { client, engine, dataDir, address, onChange, log, signal } = options
+  const { client, engine, dataDir, address, events, onChange, log, signal } = options
   const objects = watchPodObjects({ client, onChange, log, signal })
   const tokens = createAccountTokens(client, signal)
   const volumes = createVolumes(engine, dataDir, options.claimed)
@@ -81,7 +86,9 @@ export function createPodContents(options: ContentsOptions): PodContents {
           apiAddress,
           services,
         })
-        return { environment, mounts: await volumes.mounts({ container, environment, sources, sandbox }) }
+        const mounts = await volumes.mounts({ container, environment, sources, sandbox })
+        const fillVolumes = (imageId: string) => volumes.fill({ pod, container, mounts, imageId, events })
+        return { environment, mounts: mounts.map(({ settings }) => settings), fillVolumes }
       } catch (error) {
         if (!(error instanceof ContainerError)) throw error
         const hasChanged = () => objects.versionOf(pod) !== version || error.hasChanged?.() === true

@@ -20,6 +20,7 @@ import {
   NOT_STARTED,
   watchContainerEvents,
 } from './engine-listing.ts'
+import { type ImageHealthCheck, type ImageHealthConfig, parseImageHealthCheck } from './probes/health-check.ts'
 import { SANDBOX_IMAGE, sandboxImage } from './sandbox-image.ts'
 
 export { type EngineContainer, LABEL }
@@ -36,6 +37,9 @@ export interface CommandResult {
 export interface ImageInfo {
   readonly id: string
   readonly user: string
+  readonly healthCheck?: ImageHealthCheck | undefined
+  /** Its `VOLUME` paths. */
+  readonly volumes?: readonly string[]
 }
 
 export interface RegistryLogin {
@@ -281,7 +285,8 @@ async function kill(exec: Dockerode.Exec): Promise<void> {
 async function inspectImage(docker: Dockerode, reference: string): Promise<ImageInfo | undefined> {
   try {
     const { Id, Config } = await docker.getImage(reference).inspect()
-    return { id: Id, user: Config.User ?? '' }
+    const volumes = Object.keys(Config.Volumes ?? {})
+    return { id: Id, user: Config.User ?? '', healthCheck: parseImageHealthCheck(Config as ImageHealthConfig), volumes }
   } catch (error) {
     if (isStatus(error, 404)) return undefined
     throw error

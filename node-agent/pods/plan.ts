@@ -24,6 +24,10 @@ export function containersOf({
   return [...initContainers, ...containers, ...ephemeralContainers]
 }
 
+export function isEphemeral({ spec }: Readonly<Pod>, { name }: PodContainer): boolean {
+  return spec.ephemeralContainers?.some((container) => container.name === name) ?? false
+}
+
 /** The probe results of a running container. */
 export interface Health {
   /** Its startup probe has succeeded, or there is none. */

@@ -7,7 +7,7 @@ import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type IsInRotation, waitForDeparture } from '../services/departures.ts'
-import type { Contents } from './container-options.ts'
+import type { ResolvedContents } from './contents.ts'
 import {
   type Engine,
   type EngineContainer,
@@ -17,11 +17,13 @@ import {
 } from './engine.ts'
 import { requestedRun } from './history.ts'
 import type { Hooks } from './hooks.ts'
+import { describeUnmountedVolumes } from './image-volumes.ts'
 import { ensureImage } from './images.ts'
 import type { PodNetwork } from './network/index.ts'
 import { attemptOf, hasExited, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
 import { BACKOFF_RESET_MS, containersOf, MIN_GRACE_SECONDS, type PodContainer, type Start, type Step } from './plan.ts'
 import type { Records } from './records.ts'
+import { refuseRoot } from './run-as-user.ts'
 import type { Sandboxes } from './sandbox/index.ts'
 import { ContainerError, nextBackoffMs, type StartFailure, toStartFailure } from './start-failure.ts'
 import type { StatusInputs } from './status.ts'
@@ -78,7 +80,7 @@ export interface StepDependencies {
   readonly enforcePolicies: (pod: Readonly<Pod>, address: string) => Promise<void>
   /** Limits the number of sandboxes that are created concurrently. */
   readonly limitSandboxCreation: <T>(make: () => Promise<T>) => Promise<T>
-  readonly contents: (pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox) => Promise<Contents>
+  readonly contents: (pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox) => Promise<ResolvedContents>
   readonly logins: (pod: Readonly<Pod>, image: string) => Promise<readonly RegistryLogin[]>
   readonly onPulled: (id: string) => void
   readonly sandboxes: Sandboxes
@@ -277,7 +279,7 @@ async function createContainer(
 ): Promise<string> {
   const { engine, onEvent, signal } = tools
   const { name, image = '' } = container
-  const { environment, mounts } = await tools.contents(pod, container, sandbox)
+  const { environment, mounts, fillVolumes } = await tools.contents(pod, container, sandbox)
   const contents = {
     environment,
     mounts: [
@@ -290,10 +292,16 @@ async function createContainer(
     onPulled: tools.onPulled,
     recordEvent: (reason: string, message: string) => onEvent(pod, 'Normal', reason, message),
   }
-  const { user } = await ensureImage(engine, container, await tools.logins(pod, image), callbacks, signal)
-  refuseRoot(pod, container, user)
+  const imageInfo = await ensureImage(engine, container, await tools.logins(pod, image), callbacks, signal)
+  const { user: imageUser, healthCheck, volumes = [] } = imageInfo
+  refuseRoot(pod, container, imageUser)
+  if (attempt === 0) {
+    await fillVolumes(imageInfo.id)
+    const warning = describeUnmountedVolumes(pod, container, volumes)
+    if (warning) onEvent(pod, 'Warning', 'UnmountedImageVolume', warning)
+  }
   const targetId = targetOf(container, subject)
-  const request = { pod, container, attempt, sandboxId: sandbox.id, targetId, contents, imageUser: user }
+  const request = { pod, container, attempt, sandboxId: sandbox.id, targetId, contents, imageUser, healthCheck }
   const id = await engine.create(await tools.sandboxes.containerOptions(request))
   onEvent(pod, 'Normal', 'Created', `Created container: ${name}`)
   return id
@@ -312,16 +320,6 @@ function recordBackoff(name: string, last: EngineContainer | undefined, { backof
   if (last === undefined || !hasExited(last)) return
   const lastedMs = Date.parse(last.finishedAt ?? '') - Date.parse(last.startedAt ?? '')
   backoffsMs.set(name, nextBackoffMs(lastedMs >= BACKOFF_RESET_MS ? undefined : backoffsMs.get(name)))
-}
-
-export function refuseRoot(pod: Readonly<Pod>, { securityContext: own }: PodContainer, imageUser: string): void {
-  const mustNotBeRoot = own?.runAsNonRoot ?? pod.spec.securityContext?.runAsNonRoot
-  if (mustNotBeRoot !== true) return
-  const user = own?.runAsUser ?? pod.spec.securityContext?.runAsUser ?? imageUser.split(':')[0]
-  const why = (text: string) => new ContainerError('CreateContainerConfigError', text)
-  if (Number(user) === 0 || user === 'root') throw why('container has runAsNonRoot and image will run as root')
-  if (typeof user === 'string' && !/^\d+$/.test(user))
-    throw why(`container has runAsNonRoot and image has non-numeric user (${user}), cannot verify user is non-root`)
 }
 
 function addressOf(

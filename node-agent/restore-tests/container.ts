@@ -9,7 +9,7 @@ import { type ContentsOptions, createPodContents } from '../pods/contents.ts'
 import { call, type Engine, LABEL, openEngine } from '../pods/engine.ts'
 import { ensureImage } from '../pods/images.ts'
 import { hasExited } from '../pods/observed-pod.ts'
-import { refuseRoot } from '../pods/steps.ts'
+import { refuseRoot } from '../pods/run-as-user.ts'
 import type { ClaimedVolumes } from '../pods/volumes/claimed.ts'
 import { createVolumes } from '../pods/volumes/index.ts'
 import type { CommandOutcome, Copies, Scratch } from './scratch.ts'
@@ -65,7 +65,8 @@ export async function startContainer(request: ContainerRequest, host: ContainerH
   const sandboxId = await start(await sandboxes.sandboxOptions(pod, 0, async () => `${LOOPBACK}/8`))
   const sandbox = await engine.inspect(sandboxId)
   if (sandbox === undefined) throw new Error('the sandbox of the test was removed; run the test again')
-  const { environment, mounts } = await podContents.resolve(pod, container, sandbox)
+  const { environment, mounts, fillVolumes } = await podContents.resolve(pod, container, sandbox)
+  await fillVolumes(image.id)
   const contents = { environment, mounts: [...mounts, ...sandboxes.dns.mounts(pod, container)] }
   await sandboxes.dns.write(pod, sandbox)
   return start(
@@ -111,7 +112,7 @@ function claimCopies(copies: Copies): ClaimedVolumes {
     acquire: async (_pod, claimName) => {
       const [copy] = copies.get(claimName) ?? []
       if (copy === undefined) throw new Error(`the backup does not include the claim ${claimName}`)
-      return { path: copy.restored, supportsFsGroup: true }
+      return { path: copy.restored, supportsFsGroup: true, origin: 'transferred' }
     },
   }
 }

@@ -1,7 +1,8 @@
 // deadline: 120 s
 /** What the agent sets up for a pod in place of Docker: its interface and its host ports. */
 import * as assert from 'uvu/assert'
-import { Event, Pod } from '../../crds/index.ts'
+import { Event, Pod, Service } from '../../crds/index.ts'
+import { DOCKER_DNS, SERVICE_ALIASES } from '../../crds/kubernetes/docker-annotations.ts'
 import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
 import { type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { buildHostMountedPod, findNodeBinary } from '../support/pods/host-mounted-pod.ts'
@@ -45,13 +46,13 @@ const request = (machine: string, target: string, prefix = '') =>
 const answers = (machine: string, target: string, expected: string | undefined, prefix = '') =>
   until(async () => assert.is(await request(machine, target, prefix), expected) ?? true, { what: target, ...WAIT })
 
-async function create(name: string, hostPort: number) {
+async function create(name: string, hostPort: number, hostIP?: string, metadata: object = {}) {
   const spec = buildHostMountedPod([node, '-e', SERVER], 'm1')
-  const ports = ['TCP', 'UDP'].map((protocol) => ({ containerPort: 80, hostPort, protocol }))
+  const ports = ['TCP', 'UDP'].map((protocol) => ({ containerPort: 80, hostPort, hostIP, protocol }))
   const containers = spec.containers.map((container) => ({ ...container, ports }))
   await fleet.product.admin.create(
     Pod,
-    { metadata: { name }, spec: { ...spec, containers } as Pod['spec'] },
+    { metadata: { name, ...metadata }, spec: { ...spec, containers } as Pod['spec'] },
     IN_DEFAULT,
   )
 }
@@ -86,6 +87,23 @@ test('a host port serves other machines, loopback, IPv6 and its own pod, also wi
   await answers('m1', 'tcp ::1 8053', gateway)
   await fleet.product.admin.delete(Pod, 'published', IN_DEFAULT)
   await answers('m2', `tcp ${m1} 8053`, 'ECONNREFUSED')
+})
+
+test("a port on 127.0.0.1 stays private, and a headless Service's alias resolves at Docker's resolver", async () => {
+  const [m1] = addresses
+  const labels = { app: 'private' }
+  const metadata = { name: 'private', annotations: { [SERVICE_ALIASES]: 'Private_Alias' } }
+  const spec = { clusterIP: 'None', selector: labels, publishNotReadyAddresses: true }
+  await fleet.product.admin.create(Service, { metadata, spec } as unknown as Service, IN_DEFAULT)
+  await create('private', 8_056, '127.0.0.1', { labels, annotations: { [DOCKER_DNS]: 'true' } })
+  const { podIP, gateway, enter } = await running('private')
+  const query =
+    'dns.setServers(["127.0.0.11"]); dns.resolve4("private_alias", (_, found) => console.log(String(found)))'
+  const isResolved = async () => (await on('m1', `${enter} ${node} -e '${query}'`)) === podIP
+  await until(isResolved, { what: 'the alias resolves', ...WAIT })
+  await answers('m1', 'tcp 127.0.0.1 8056', gateway)
+  for (const machine of ['m1', 'm2'])
+    for (const address of [m1, gateway]) assert.is(await request(machine, `tcp ${address} 8056`), 'ECONNREFUSED')
 })
 
 test('a pod waits for a host port that a process of the machine has', async () => {

@@ -101,15 +101,21 @@ export async function setMtu(sandbox: Sandbox, mtu: number): Promise<void> {
 
 /** Runs `ip` commands in the sandbox's network namespace, and then in the machine's. */
 async function configureLink(sandbox: Sandbox, inside: readonly string[], outside: readonly string[]): Promise<void> {
+  const input = `${inside.join('\n')}\n`
+  const { code, stderr } = await withNetworkNamespace(sandbox, (namespace) =>
+    run('sh', ['-c', BOTH_ENDS, 'sh', namespace, outside.join('\n')], { ...OPTIONS, input }),
+  )
+  if (code !== 0) throw new Error(`cannot connect the pod to ${BRIDGE}: ${stderr.trim()}`)
+}
+
+/** Calls `use` with a path of the sandbox's network namespace that child processes can open. */
+export async function withNetworkNamespace<T>(sandbox: Sandbox, use: (path: string) => Promise<T>): Promise<T> {
   const namespace = openSync(`/proc/${sandbox.pid}/ns/net`, 'r')
   try {
-    // Checked after opening it: if the PID had been reused, these commands would replace the machine's default route.
+    // Checked after opening it: if the PID had been reused, the caller would reconfigure the machine's own network.
     if (!readTextOrEmpty(`/proc/${sandbox.pid}/cgroup`).includes(sandbox.id))
       throw new Error('the pod sandbox has exited')
-    const input = `${inside.join('\n')}\n`
-    const args = ['-c', BOTH_ENDS, 'sh', `/proc/${process.pid}/fd/${namespace}`, outside.join('\n')]
-    const { code, stderr } = await run('sh', args, { ...OPTIONS, input })
-    if (code !== 0) throw new Error(`cannot connect the pod to ${BRIDGE}: ${stderr.trim()}`)
+    return await use(`/proc/${process.pid}/fd/${namespace}`)
   } finally {
     closeSync(namespace)
   }

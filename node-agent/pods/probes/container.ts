@@ -15,6 +15,8 @@ export interface ContainerProbesOptions {
   readonly pod: Readonly<Pod>
   readonly target: Target
   readonly startedAt: string | undefined
+  /** Present if the readiness probe starts as a Docker health check does. */
+  readonly startupMs?: number | undefined
   readonly runProbe: (settings: Settings) => Promise<Outcome | undefined>
   readonly onFailure: (message: string) => void
   readonly onChange: () => void
@@ -27,9 +29,11 @@ export interface ContainerProbes {
 
 /** The startup probe goes first; the others begin when it has succeeded. */
 export function startContainerProbes(options: ContainerProbesOptions): ContainerProbes {
-  const { target, onChange } = options
+  const { target, startupMs, onChange } = options
   const { container } = target
   const { started: wasStarted = false, ready: wasReady = false } = previousStatus(options) ?? {}
+  const startedAtMs = Date.parse(options.startedAt ?? '') || Date.now()
+  const startup = startupMs === undefined || wasReady ? undefined : { startedAtMs, durationMs: startupMs }
   const probesByKind = new Map<Kind, Probe>()
   const begin = (kind: Kind): void => {
     const settings = container[PROBES[kind]]
@@ -37,6 +41,7 @@ export function startContainerProbes(options: ContainerProbesOptions): Container
     const begun = startProbe({
       ...settings,
       firstDelayMs: firstDelayMs(settings, options.startedAt, wasReady),
+      startup: kind === 'readiness' ? startup : undefined,
       isFinalResult: (isSuccess) => kind === 'startup' || (kind === 'liveness' && !isSuccess),
       runProbe: () => options.runProbe(settings),
       onFailure: (message) => options.onFailure(`${PROBE_LABELS[kind]} probe failed: ${message}`),

@@ -1,4 +1,5 @@
 /** Manages the probes of all running containers. */
+import { IMAGE_HEALTH_CHECK } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { type Engine, type EngineContainer, LABEL } from '../engine.ts'
@@ -6,6 +7,7 @@ import { isRunning, type ObservedPod } from '../observed-pod.ts'
 import type { Health, PodContainer } from '../plan.ts'
 import { type ContainerProbes, PROBES, startContainerProbes } from './container.ts'
 import { runHandler } from './handler.ts'
+import { findHealthCheck } from './health-check.ts'
 import { unlessPaused } from './pauses.ts'
 
 interface ProbesOptions {
@@ -49,9 +51,9 @@ export function createProbes(options: ProbesOptions): Probes {
     sync: (pod, observed, isStarting) => {
       const before = pods.get(uidOf(pod))
       const now = new Map<string, ContainerProbes>()
-      for (const [container, { id, startedAt }] of probedContainers(pod, observed))
+      for (const [container, running] of probedContainers(pod, observed))
         if (!isStarting(container.name))
-          now.set(id, before?.get(id) ?? start(pod, container, { id, startedAt }, observed, options))
+          now.set(running.id, before?.get(running.id) ?? start(pod, container, running, observed, options))
       for (const [id, probes] of before ?? []) if (!now.has(id)) probes.stop()
       if (now.size > 0) pods.set(uidOf(pod), now)
       else pods.delete(uidOf(pod))
@@ -62,26 +64,31 @@ export function createProbes(options: ProbesOptions): Probes {
   }
 }
 
-function probedContainers({ spec }: Readonly<Pod>, { containers }: ObservedPod): [PodContainer, EngineContainer][] {
+function probedContainers(pod: Readonly<Pod>, { containers }: ObservedPod): [PodContainer, EngineContainer][] {
+  const { spec, metadata } = pod
+  const mayHaveHealthCheck = metadata.annotations?.[IMAGE_HEALTH_CHECK] !== undefined
   return [...(spec.initContainers ?? []), ...spec.containers].flatMap((container) => {
     const [newest] = containers.get(container.name) ?? []
-    const hasProbes = Object.values(PROBES).some((field) => container[field] !== undefined)
+    const hasProbes = mayHaveHealthCheck || Object.values(PROBES).some((field) => container[field] !== undefined)
     return hasProbes && newest !== undefined && isRunning(newest) ? [[container, newest]] : []
   })
 }
 
 function start(
   pod: Readonly<Pod>,
-  container: PodContainer,
-  { id, startedAt }: Pick<EngineContainer, 'id' | 'startedAt'>,
+  declared: PodContainer,
+  { id, startedAt, labels }: EngineContainer,
   { sandboxes }: ObservedPod,
   { engine, address, onEvent, onChange, signal }: ProbesOptions,
 ): ContainerProbes {
+  const healthCheck = findHealthCheck(pod, declared, labels)
+  const container = healthCheck ? { ...declared, readinessProbe: healthCheck.probe } : declared
   const target = { id, container, address: pod.spec.hostNetwork ? address() : (sandboxes[0]?.address ?? '') }
   return startContainerProbes({
     pod,
     target,
     startedAt,
+    startupMs: healthCheck?.startupMs,
     onChange,
     runProbe: (settings) =>
       unlessPaused(id, () => runHandler(settings, target, engine, (settings.timeoutSeconds ?? 1) * 1_000, signal)),

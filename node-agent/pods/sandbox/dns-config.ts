@@ -94,13 +94,15 @@ function withinSearchLimits(domains: readonly string[]): string[] {
 }
 
 function shortHostname({ metadata, spec }: Readonly<Pod>): string {
+  if (spec.hostnameOverride) return spec.hostnameOverride
   return trimEnd((spec.hostname || metadata.name).slice(0, MAX_LABEL_LENGTH), '.-')
 }
 
-/** Undefined for a pod without a subdomain. */
+/** Undefined for a pod without a subdomain, or with `hostnameOverride`. */
 function fqdnOf(pod: Readonly<Pod>): string | undefined {
-  const { subdomain } = pod.spec
-  return subdomain ? `${shortHostname(pod)}.${subdomain}.${pod.metadata.namespace}.svc.${CLUSTER_DOMAIN}` : undefined
+  const { subdomain, hostnameOverride } = pod.spec
+  if (!subdomain || hostnameOverride) return undefined
+  return `${shortHostname(pod)}.${subdomain}.${pod.metadata.namespace}.svc.${CLUSTER_DOMAIN}`
 }
 
 /** Throws a ContainerError if `setHostnameAsFQDN` asks for a name that the kernel cannot hold. */

@@ -5,9 +5,12 @@ import { hostname } from 'node:os'
 import { join, posix } from 'node:path'
 import type { ContainerInspectInfo, MountSettings } from 'dockerode'
 import type { Logger } from 'pino'
+import { wantsDockerDns } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
 import { isStaticUid, uidOf } from '../../bound-objects.ts'
+import { setClientNamespace } from '../../dns/client-namespaces.ts'
 import { formatResolvConf, parseResolvConf } from '../../dns/resolv-conf.ts'
 import type { MachineNetwork } from '../../network/index.ts'
 import { DEFAULT_DOCKER_NETWORK } from '../container-options.ts'
@@ -16,6 +19,7 @@ import type { PodContainer } from '../plan.ts'
 import { podDirectory } from '../volumes/pod-directories.ts'
 import { type DnsWarning, hostNetworkHostsFile, kernelHostname, podHostsFile, podResolvConf } from './dns-config.ts'
 import type { DockerQueries } from './docker-queries.ts'
+import { DOCKER_RESOLVER, redirectDockerResolver } from './docker-resolver.ts'
 
 interface DnsFilesOptions {
   readonly docker: DockerQueries
@@ -34,7 +38,6 @@ export interface DnsFiles {
   migrate(pods: readonly Readonly<Pod>[]): void
 }
 
-const DOCKER_RESOLVER = '127.0.0.11'
 const RESOLVED_UPSTREAMS = '/run/systemd/resolve/resolv.conf'
 /** A container can grow its resolv.conf without limit. */
 const MAX_READ_BYTES = 8_192
@@ -62,6 +65,7 @@ export function createDnsFiles(options: DnsFilesOptions): DnsFiles {
       const isWritten = () => readTextOrEmpty(file('sandbox')) === sandbox.id
       if (isWritten()) return
       const inspected = sandbox.labels[LABEL.address] ? undefined : await options.docker.inspect(sandbox.id)
+      if (sandbox.labels[LABEL.address]) await setUpDockerDns(pod, sandbox, options)
       if (isWritten()) return
       mkdirSync(directoryOf(pod), { recursive: true })
       writeFileSync(file('resolv.conf'), resolvConfOf(pod, inspected, options))
@@ -71,6 +75,19 @@ export function createDnsFiles(options: DnsFilesOptions): DnsFiles {
     },
     migrate: createMigration(options),
   }
+}
+
+/** The pod starts even if the redirection fails, because most programs use the name server in resolv.conf. */
+async function setUpDockerDns(pod: Readonly<Pod>, sandbox: EngineContainer, options: DnsFilesOptions): Promise<void> {
+  const { dataDir, network, onWarning } = options
+  if (sandbox.address === undefined) return
+  const isWanted = wantsDockerDns(pod)
+  setClientNamespace(dataDir, sandbox.address, isWanted ? pod.metadata.namespace : undefined)
+  if (!isWanted) return
+  await redirectDockerResolver(sandbox, network.services().dnsAddress).catch((error: unknown) => {
+    const message = `DNS does not answer at ${DOCKER_RESOLVER} in this pod: ${errorMessage(error)}`
+    onWarning(pod, { reason: 'DNSConfigForming', message })
+  })
 }
 
 /** Containers may run as any user, whatever the agent's umask. */

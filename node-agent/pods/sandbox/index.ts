@@ -14,6 +14,7 @@ import type { MachineNetwork } from '../../network/index.ts'
 import { type ContainerRequest, containerOptions, sandboxOptions } from '../container-options.ts'
 import type { Engine } from '../engine.ts'
 import { hasIpv6 } from '../network/port-listeners.ts'
+import { annotatedUser } from '../run-as-user.ts'
 import { ContainerError } from '../start-failure.ts'
 import { createDnsFiles, type DnsFiles } from './dns-files.ts'
 import { type DockerQueries, dockerQueries, isLegacySandbox } from './docker-queries.ts'
@@ -65,7 +66,8 @@ export function createSandboxes(options: SandboxesOptions): Sandboxes {
     },
     async containerOptions(request) {
       const { pod, container, attempt, imageUser, sandboxId } = request
-      const refusal = await containerRefusal(pod, container, imageUser, docker.features)
+      const defaultUser = annotatedUser(pod, container) ?? imageUser
+      const refusal = await containerRefusal(pod, container, defaultUser, docker.features)
       // A container that an older agent ran keeps restarting for as long as its sandbox lasts.
       if (refusal && !(attempt > 0 && isLegacySandbox((await docker.inspect(sandboxId)).Config.Labels))) refuse(refusal)
       const runtime = pod.spec.runtimeClassName ? (await docker.inspect(sandboxId)).HostConfig.Runtime : undefined

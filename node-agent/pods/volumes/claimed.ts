@@ -32,10 +32,17 @@ interface Options extends DirectoriesOptions {
 
 type AcquiredVolume = Directory | { readonly nfs: NfsExport }
 
+/**
+ * `provisioned`: the agent created the directory, empty. `transferred`: it was moved, restored or imported.
+ * `external`: the directory belongs to the user.
+ */
+export type VolumeOrigin = 'provisioned' | 'transferred' | 'external'
+
 interface Directory {
   readonly path: string
   /** False for hostPath volumes, as in Kubernetes. */
   readonly supportsFsGroup: boolean
+  readonly origin: VolumeOrigin
 }
 
 export interface ClaimedVolumes {
@@ -94,10 +101,16 @@ export function watchClaimedVolumes(options: Options): ClaimedVolumes {
       if (volumeMode === 'Block') throw new Error(`volume ${volumeName} has volumeMode Block, which is not supported`)
       if (nfs) return { nfs: { ...nfs, mountOptions } }
       const path = await pathOf(volume, isFirstUse(volume, pod, name), directories, options)
-      return { path, supportsFsGroup: volume.spec.hostPath === undefined }
+      return { path, supportsFsGroup: volume.spec.hostPath === undefined, origin: findOrigin(volume, claim) }
     },
     release: exclusive.release,
   }
+}
+
+/** A volume is named after the claim that it was provisioned for, or after the transfer that created it. */
+function findOrigin(volume: Volume, claim: Claim): VolumeOrigin {
+  if (directoryMachine(volume) === undefined) return 'external'
+  return volume.metadata.name === `pvc-${claim.metadata.uid}` ? 'provisioned' : 'transferred'
 }
 
 async function pathOf(volume: Volume, isNew: boolean, directories: Directories, options: Options): Promise<string> {

@@ -37,6 +37,7 @@ import { withDeadline } from '../../../lib/time/deadline.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { directoryBytes } from '../pressure/usage.ts'
 import { ContainerError } from '../start-failure.ts'
+import { fillStateDirectory } from './fill.ts'
 import { ensureHostPath, statIfExists } from './host-path.ts'
 import { createVolumeRecords, type VolumeRecord, type VolumeRecords } from './records.ts'
 
@@ -214,6 +215,7 @@ function checkVolume(
     }
     const path = join(rootOf(options), name)
     if (isToBeRemoved(volume)) {
+      await rm(fillStateDirectory(path), { recursive: true, force: true })
       await rm(path, { recursive: true, force: true })
       await rm(join(claimsOf(options), name), { force: true })
       await records.forget(name)

@@ -4,6 +4,7 @@
  */
 import type { MountSettings } from 'dockerode'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
+import { hasDockerAnnotation } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { type Engine, LABEL } from '../engine.ts'
@@ -12,8 +13,10 @@ import { isInMemory, type PodVolume } from '../plan.ts'
 export function memoryMount(pod: Readonly<Pod>, volume: PodVolume, target: string): MountSettings {
   const group = pod.spec.securityContext?.fsGroup
   const bytes = Math.ceil(quantityNumber(volume.emptyDir?.sizeLimit ?? 0))
+  // Docker's tmpfs is sticky, and some programs refuse a world-writable temporary directory that is not.
+  const mode = hasDockerAnnotation(pod) ? '1777' : '0777'
   const options = [
-    group === undefined ? 'mode=0777' : `mode=2777,gid=${group}`,
+    group === undefined ? `mode=${mode}` : `mode=2777,gid=${group}`,
     ...(bytes > 0 ? [`size=${bytes}`] : []),
   ]
   return {

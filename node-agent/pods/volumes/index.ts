@@ -4,16 +4,16 @@
  */
 import { rm } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
-import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { type Limiter, limiter } from '../../../lib/async/limiter.ts'
+import { keyedLimiter } from '../../../lib/async/limiter.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { uidOf } from '../../bound-objects.ts'
 import type { Engine } from '../engine.ts'
 import { ContainerError } from '../start-failure.ts'
 import type { ClaimedVolumes } from './claimed.ts'
 import type { FileSources } from './files.ts'
-import { type MountsRequest, prepareMounts } from './mounts.ts'
+import { cleanUpFills, type FillRequest, fillFromImage } from './fill-from-image.ts'
+import { type MountsRequest, prepareMounts, type VolumeMount } from './mounts.ts'
 import { podDirectory } from './pod-directories.ts'
 import { unstageSubPaths } from './sub-path.ts'
 import { findVolumeType, VOLUME_TYPES } from './types/index.ts'
@@ -22,7 +22,9 @@ export interface Volumes {
   /** Reports all pods on this machine. Those that have finished release their claims and subPath mounts. */
   sync(pods: readonly Readonly<Pod>[]): void
   /** Prepares the container's mounts. Rejects with a ContainerError if a volume cannot be mounted. */
-  mounts(request: MountsRequest): Promise<MountSettings[]>
+  mounts(request: MountsRequest): Promise<VolumeMount[]>
+  /** Fills the empty volumes that the pod asks for. Rejects with a ContainerError. */
+  fill(request: FillRequest): Promise<void>
   /** Updates the files of the volumes that have been set up. */
   refresh(sources: FileSources): Promise<void>
   /** Removes everything that is left of a pod's volumes, except persistent data. */
@@ -31,7 +33,7 @@ export interface Volumes {
 
 export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedVolumes): Volumes {
   const host = { engine, dataDir, claimed }
-  const serialize = createPodQueues()
+  const serialize = keyedLimiter()
   const released = new Set<string>()
   let current: readonly Readonly<Pod>[] = []
   // A subPathExpr may depend on labels and annotations, so a change of them is worth a retry.
@@ -60,6 +62,7 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
         throw new ContainerError(error.reason, error.message, () => error.hasChanged?.() === true || isRelabeled(pod))
       }
     },
+    fill: (request) => serialize(uidOf(request.pod), () => fillFromImage(request, host)),
     refresh: (sources) =>
       serialize(uidOf(sources.downwardApi.pod), async () => {
         const { pod } = sources.downwardApi
@@ -71,23 +74,9 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
         claimed.release(uid)
         released.delete(uid)
         await unstageSubPaths(uid)
+        await cleanUpFills(uid, host)
         for (const type of VOLUME_TYPES) await type.tearDown?.(uid, host)
         await rm(podDirectory(dataDir, uid), { recursive: true, force: true })
       }),
-  }
-}
-
-function createPodQueues() {
-  const queues = new Map<string, { readonly take: Limiter; waiting: number }>()
-  return async <T>(uid: string, work: () => Promise<T>): Promise<T> => {
-    const queue = queues.get(uid) ?? { take: limiter(1), waiting: 0 }
-    queues.set(uid, queue)
-    queue.waiting += 1
-    try {
-      return await queue.take(work)
-    } finally {
-      queue.waiting -= 1
-      if (queue.waiting === 0) queues.delete(uid)
-    }
   }
 }

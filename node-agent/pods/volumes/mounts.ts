@@ -7,10 +7,11 @@ import type { Engine, Sandbox } from '../engine.ts'
 import type { PodContainer, PodVolume } from '../plan.ts'
 import { ContainerError } from '../start-failure.ts'
 import type { FileSources } from './files.ts'
+import { settleFills } from './fill.ts'
 import { type Mount, nestedIn, subPathOf, targetOf } from './mount-paths.ts'
 import { stageSubPath } from './sub-path.ts'
 import { findVolumeType } from './types/index.ts'
-import type { VolumeContext, VolumeHost, VolumeType } from './types/volume-type.ts'
+import type { VolumeContext, VolumeHost, VolumeRoot, VolumeType } from './types/volume-type.ts'
 
 export interface MountsRequest {
   readonly container: PodContainer
@@ -20,10 +21,19 @@ export interface MountsRequest {
   readonly sandbox: Sandbox
 }
 
+export interface VolumeMount {
+  readonly settings: MountSettings
+  readonly volumeName: string
+  /** Undefined for a Docker volume. */
+  readonly root: VolumeRoot | undefined
+  readonly subPath: string
+}
+
 interface PreparedMount {
   readonly mount: Mount
   readonly type: VolumeType
   readonly context: VolumeContext
+  readonly root?: VolumeRoot
   readonly subPath: string
   /** The path to bind-mount, or the settings of a Docker volume. */
   readonly source: string | MountSettings
@@ -34,7 +44,7 @@ const PROPAGATION = { HostToContainer: 'rslave', Bidirectional: 'rshared' } as c
 const VERSION_MS = 30_000
 
 /** Rejects with a ContainerError if a volume cannot be mounted. */
-export async function prepareMounts(request: MountsRequest, host: VolumeHost): Promise<MountSettings[]> {
+export async function prepareMounts(request: MountsRequest, host: VolumeHost): Promise<VolumeMount[]> {
   const { container } = request
   if (container.volumeDevices?.length) throw new ContainerError('FailedMount', 'volumeDevices are not supported yet')
   const mounts = container.volumeMounts ?? []
@@ -42,7 +52,10 @@ export async function prepareMounts(request: MountsRequest, host: VolumeHost): P
   const all: PreparedMount[] = []
   for (const [index, mount] of mounts.entries()) all.push(await prepare(mount, index, request, host))
   for (const outer of all) await createMountPoints(outer, all, request).catch(setUpFailed(outer.context.volume))
-  return all.map(settingsOf)
+  return all.map((prepared) => {
+    const { mount, root, subPath } = prepared
+    return { settings: settingsOf(prepared), volumeName: mount.name, root, subPath }
+  })
 }
 
 async function prepare(mount: Mount, index: number, request: MountsRequest, host: VolumeHost): Promise<PreparedMount> {
@@ -56,15 +69,16 @@ async function prepare(mount: Mount, index: number, request: MountsRequest, host
   const dockerMount = subPath === '' ? type.dockerMount?.(pod, volume, targetOf(mount)) : undefined
   if (dockerMount) return { mount, type, context, subPath, source: dockerMount, isDirectory: true }
   const root = await type.setUp(context).catch(setUpFailed(volume))
+  if (root.origin === 'provisioned') await settleFills(root.path).catch(setUpFailed(volume))
   const resolve = async () => {
-    if (subPath === '') return root
+    if (subPath === '') return root.path
     const name = `${container.name}.${index}`
-    if (type.prepareSubPath) return type.prepareSubPath({ root, subPath, name }, context)
-    return stageSubPath({ uid: uidOf(pod), name, volume: root, subPath, sandboxPid: sandbox.pid })
+    if (type.prepareSubPath) return type.prepareSubPath({ root: root.path, subPath, name }, context)
+    return stageSubPath({ uid: uidOf(pod), name, volume: root.path, subPath, sandboxPid: sandbox.pid })
   }
   const what = `failed to prepare subPath for volumeMount "${mount.name}" of container "${container.name}"`
   const source = await resolve().catch(failWith('CreateContainerConfigError', what))
-  return { mount, type, context, subPath, source, isDirectory: (await stat(source)).isDirectory() }
+  return { mount, type, context, root, subPath, source, isDirectory: (await stat(source)).isDirectory() }
 }
 
 function setUpFailed({ name }: PodVolume): (error: Error) => never {

@@ -7,6 +7,6 @@ export const hostPathVolume: VolumeType = {
   async setUp({ volume }) {
     const { path = '', type = '' } = volume.hostPath ?? {}
     await ensureHostPath({ path, type })
-    return realpath(path)
+    return { path: await realpath(path) }
   },
 }

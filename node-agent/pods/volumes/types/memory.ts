@@ -5,7 +5,7 @@ import type { VolumeType } from './volume-type.ts'
 
 export const memoryVolume: VolumeType = {
   matches: isInMemory,
-  setUp: ({ engine, pod, volume }) => memoryPath(engine, pod, volume),
+  setUp: async ({ engine, pod, volume }) => ({ path: await memoryPath(engine, pod, volume) }),
   dockerMount: memoryMount,
   tearDown: (uid, { engine }) => removeMemoryVolumes(engine, uid),
 }

@@ -5,6 +5,7 @@ import type { VolumeType } from './volume-type.ts'
 export const nfsVolume: VolumeType = {
   matches: ({ nfs }) => Boolean(nfs),
   isReadOnly: ({ nfs }) => nfs?.readOnly === true,
-  setUp: ({ pod, volume: { name, nfs = { server: '', path: '' } }, sandboxPid }) =>
-    mountNfs(nfs, { uid: uidOf(pod), volumeName: name, sandboxPid }),
+  setUp: async ({ pod, volume: { name, nfs = { server: '', path: '' } }, sandboxPid }) => ({
+    path: await mountNfs(nfs, { uid: uidOf(pod), volumeName: name, sandboxPid }),
+  }),
 }

@@ -19,16 +19,19 @@ export const claimVolume: VolumeType = {
     if (volume.ephemeral && claim && !isOwnedByPod(claim, pod))
       throw new Error(`persistentvolumeclaim "${claimName}" was not created for this pod`)
     const acquired = await claimed.acquire(pod, claimName, claim)
-    if ('nfs' in acquired) return mountNfs(acquired.nfs, { uid: uidOf(pod), volumeName: volume.name, sandboxPid })
+    if ('nfs' in acquired) {
+      const path = await mountNfs(acquired.nfs, { uid: uidOf(pod), volumeName: volume.name, sandboxPid })
+      return { path, origin: 'external' }
+    }
     const { path, supportsFsGroup } = acquired
     const readOnly = volume.persistentVolumeClaim?.readOnly
     const { fsGroup, fsGroupChangePolicy } = pod.spec.securityContext ?? {}
-    if (fsGroup === undefined || !supportsFsGroup || readOnly || hasMounted(pod, volume.name)) return path
+    if (fsGroup === undefined || !supportsFsGroup || readOnly || hasMounted(pod, volume.name)) return acquired
     const marker = join(podDirectory(dataDir, uidOf(pod)), 'fs-group', volume.name)
-    if (await statIfExists(marker)) return path
+    if (await statIfExists(marker)) return acquired
     await applyFsGroup(path, fsGroup, fsGroupChangePolicy)
     await mkdir(dirname(marker), { recursive: true })
     await writeFile(marker, '')
-    return path
+    return acquired
   },
 }

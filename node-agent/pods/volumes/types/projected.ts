@@ -15,7 +15,7 @@ export const projectedVolume: VolumeType = {
   async setUp(context) {
     const directory = await resolveDirectory(context)
     await writeFiles(directory, context)
-    return directory
+    return { path: directory }
   },
   async prepareSubPath({ root, subPath, name }, { pod, volume, sources }) {
     return copySubPath(

@@ -3,7 +3,7 @@ import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Engine } from '../../engine.ts'
 import type { PodVolume } from '../../plan.ts'
-import type { ClaimedVolumes } from '../claimed.ts'
+import type { ClaimedVolumes, VolumeOrigin } from '../claimed.ts'
 import type { FileSources } from '../files.ts'
 
 export interface VolumeHost {
@@ -23,8 +23,14 @@ export interface MountContext extends VolumeContext {
   readonly sandboxPid: number
 }
 
+export interface VolumeRoot {
+  readonly path: string
+  /** Only a provisioned volume is filled from an image. */
+  readonly origin?: VolumeOrigin
+}
+
 export interface SubPathRequest {
-  /** The result of `setUp`. */
+  /** The path from `setUp`. */
   readonly root: string
   readonly subPath: string
   /** Unique within the pod. */
@@ -41,8 +47,8 @@ export interface MountPointsRequest {
 
 export interface VolumeType {
   matches(volume: PodVolume): boolean
-  /** Returns the path of the whole volume. Must be idempotent: it runs for every mount at every container start. */
-  setUp(context: MountContext): Promise<string>
+  /** Returns the whole volume. Must be idempotent: it runs for every mount at every container start. */
+  setUp(context: MountContext): Promise<VolumeRoot>
   /** True overrides the mount's own `readOnly`. */
   isReadOnly?(volume: PodVolume): boolean
   /** Mounts the whole volume as a Docker volume, in place of `setUp` and a bind mount. */
