@@ -9,6 +9,7 @@ import { BUSYBOX } from '../support/pods/dockerd.ts'
 import { startWeb } from '../support/pods/web-deployment.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
+import { INSTALLED_FLAGS } from './flotilla/bundle.ts'
 import { activeSince, agentPid } from './flotilla/machines.ts'
 import { dockerOf } from './flotilla/pods.ts'
 import { type BenchFleet, startBenchFleet } from './flotilla/running.ts'
@@ -45,7 +46,7 @@ export const failover: Benchmark = {
 }
 
 async function round(collect: Collector): Promise<void> {
-  await using flotilla = await startBenchFleet(['up', '--machines', String(MACHINES.length)])
+  await using flotilla = await startBenchFleet(['up', '--machines', String(MACHINES.length), ...INSTALLED_FLAGS])
   const admin = connect({ kubeconfigPath: join(flotilla.dataDir, 'kubeconfig') })
   try {
     await loseMachine(collect, flotilla, admin)

@@ -8,6 +8,9 @@ import { join } from 'node:path'
 const ROOT = join(import.meta.dirname, '../../..')
 const CACHE = join(ROOT, 'node_modules/.cache')
 
+/** Gives `flotilla up` the store, the processes and the log level of an installed server. */
+export const INSTALLED_FLAGS = ['--store=etcd', '--controllers=separate', '--log-level=info'] as const
+
 let copied: string | undefined
 
 /** Path of the program to measure. FLOTILLA_BENCH_DIST selects another build directory. */
