@@ -63,7 +63,7 @@ export interface ReconcilerOptions {
     MachineNetwork,
     'localRange' | 'isRangePending' | 'subscribe' | 'services' | 'isServiceRangeKnown'
   > &
-    Partial<Pick<MachineNetwork, 'dockerSettled'>>
+    Partial<Pick<MachineNetwork, 'dockerSettled' | 'isDockerSettled'>>
   readonly services: Pick<MachineServices, 'inNamespace'> &
     Partial<Pick<MachineServices, 'forwardHostPorts' | 'isInRotation'>>
   /** If absent, NetworkPolicies are not enforced. */
@@ -143,7 +143,9 @@ async function whilePodsExist(options: ReconcilerOptions, signal: AbortSignal): 
   await relaying
 }
 
-function reportFailure(error: unknown, { log, onEngine }: ReconcilerOptions): void {
+function reportFailure(error: unknown, { log, network, onEngine }: ReconcilerOptions): void {
+  // The agent's own restart of Docker is not a fault.
+  if (error instanceof EngineUnavailableError && network.isDockerSettled?.() === false) return
   if (error instanceof EngineUnavailableError || error instanceof DeadlineError) {
     log.warn({ err: error }, 'Docker is unavailable or slow; leaving pods unchanged')
     onEngine?.({ isUsed: true, error: error.message })

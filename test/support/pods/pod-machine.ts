@@ -38,6 +38,8 @@ export interface PodMachineOptions extends DockerdOptions {
   /** The socket that the pod runtime uses instead of Docker's own. */
   readonly socketFor?: (dockerSocket: string) => Promise<string>
   readonly pressure?: PressureMonitor
+  /** Returns false while the agent may be restarting Docker. */
+  readonly isDockerSettled?: () => boolean
 }
 
 /** Operations on the pods in namespace `default`. */
@@ -100,7 +102,7 @@ export async function startPodMachine(options: PodMachineOptions = {}): Promise<
 }
 
 async function startPodAgent(server: TestServer, dockerd: Dockerd, options: PodMachineOptions): Promise<PodAgent> {
-  const { agentDir: dataDir = tempDir(), pressure } = options
+  const { agentDir: dataDir = tempDir(), pressure, isDockerSettled = () => true } = options
   const socketPath = (await options.socketFor?.(dockerd.socket)) ?? dockerd.socket
   const { client, tls } = await connectAsMachine(server, MACHINE)
   const engineStates: EngineState[] = []
@@ -124,6 +126,7 @@ async function startPodAgent(server: TestServer, dockerd: Dockerd, options: PodM
         observed = pods
       },
       ...POD_DEPENDENCIES,
+      network: { ...POD_DEPENDENCIES.network, isDockerSettled },
     })
     running = group('agent', [events, runtime]).start(stopping.signal)
   }
