@@ -118,8 +118,15 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
     'bin/up',
   ],
   'bin/flotilla.ts': ['lib', 'bin/cli/terminal', 'bin/daemons', 'bin/program.ts'],
-  // The reference pages are generated from the kinds, the metrics and the commands.
-  'bin/scripts': ['crds', 'lib', 'api-server/http/server/metrics.ts', 'bin/console/build.mjs', 'bin/program.ts'],
+  // The reference pages are generated from the kinds, the metrics, the commands and the keys of Compose files.
+  'bin/scripts': [
+    'crds',
+    'lib',
+    'api-server/http/server/metrics.ts',
+    'bin/cli/compose/mapping/keys.ts',
+    'bin/console/build.mjs',
+    'bin/program.ts',
+  ],
   // A new directory or entry point needs a rule of its own.
   bin: [],
   test: ['*'],

@@ -7,6 +7,7 @@ import { parse } from 'yaml'
 import { decodeText } from '../../../lib/encoding/text-encoding.ts'
 import { run } from '../../../lib/os/command.ts'
 import { describeFileError } from '../terminal/failure.ts'
+import { isMachineSpecific, listBindSources } from './mapping/mounts.ts'
 import { isWithin } from './mapping/names.ts'
 import { type ComposeCommand, findCompose } from './program.ts'
 import { ComposeConfig, type ComposeProject } from './schema.ts'
@@ -178,27 +179,20 @@ async function findRelativeSources(
   config: ComposeConfig,
   directory: string,
   signal: AbortSignal,
-): Promise<Set<string>> {
+): Promise<Map<string, string>> {
   const sources = listBindSources(config)
   const inside = sources.filter((source) => isWithin(source, directory))
-  if (inside.length === sources.length) return new Set(inside)
+  const relativeSources = new Map(inside.map((source) => [source, `./${relative(directory, source)}`]))
+  const mayBeRelative = (source: string): boolean => !relativeSources.has(source) && isMachineSpecific(source)
+  if (!sources.some(mayBeRelative)) return relativeSources
   const unresolved = await runConfig([...command, 'config', '--no-path-resolution'], signal).catch(() => {
     // Early versions lack the flag. The paths then count as the machine's, which causes a warning.
     signal.throwIfAborted()
     return undefined
   })
-  const written = listBindSources(unresolved?.config).filter((source) => !source.startsWith('/'))
-  const resolved = written.map((source) =>
-    source.startsWith('~') ? join(homedir(), source.slice(1)) : resolve(directory, source),
-  )
-  return new Set([...inside, ...resolved])
-}
-
-function listBindSources(config: ComposeConfig | undefined): string[] {
-  const mounts = Object.values(config?.services ?? {}).flatMap((service) => service.volumes ?? [])
-  return mounts.flatMap(({ type, source }) => (type === 'bind' && source !== undefined ? resolveDots(source) : []))
-}
-
-function resolveDots(source: string): string {
-  return source.startsWith('/') ? resolve(source) : source
+  for (const written of unresolved ? listBindSources(unresolved.config) : []) {
+    const source = written.startsWith('~') ? resolve(homedir(), `.${written.slice(1)}`) : resolve(directory, written)
+    if (!written.startsWith('/') && sources.includes(source)) relativeSources.set(source, written)
+  }
+  return relativeSources
 }

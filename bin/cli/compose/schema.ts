@@ -207,8 +207,8 @@ export interface ComposeProject {
   readonly variables: ReadonlyMap<string, string>
   /** The passwords and tokens that the files take from variables. */
   readonly credentials: readonly string[]
-  /** The absolute form of the bind mount sources that were written as `./PATH`, `../PATH` or `~/PATH`. */
-  readonly relativeSources: ReadonlySet<string>
+  /** The bind mount sources that belong to the project, by absolute path: `./PATH`, `../PATH` or `~/PATH`. */
+  readonly relativeSources: ReadonlyMap<string, string>
   /** Variables that are used without a default and are not set. */
   readonly unsetVariables: readonly string[]
   /** Compose's other warnings. */

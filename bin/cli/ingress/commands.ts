@@ -11,9 +11,11 @@ export function addIngressCommands(program: Command, io: Io = processIo): void {
 
 function addExpose(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('expose').description('publish a unit or Deployment on a host name and print its URL'),
+    program
+      .command('expose')
+      .description('publish a unit, workload or Compose service on a host name and print its URL'),
   )
-    .argument('<object>', 'unit/NAME or deployment/NAME')
+    .argument('<object>', 'unit/NAME, deployment/NAME, statefulset/NAME, or service/NAME of a Compose project')
     .requiredOption('--host <name>', 'host name to serve (repeatable)', (host, before: string[] = []) => [
       ...before,
       host,
@@ -21,7 +23,7 @@ function addExpose(program: Command, io: Io): void {
     .option('--port <port>', 'number or name of the port on which it listens (default: its only declared port)')
     .option('--path <prefix>', 'path prefix to route', '/')
     .option('--name <name>', "name of the Service and Ingress (default: derived from the object's name)")
-    .option('-n, --namespace <name>', 'namespace of the Deployment')
+    .option('-n, --namespace <name>', 'namespace of the workload, which is the project of a Compose service')
     .option('--tls-secret <name>', 'serve HTTPS with the certificate in this Secret')
     .option('--no-tls', 'serve only HTTP, even if automatic certificates are enabled')
     .option('--dry-run', 'validate the objects without changing anything')
@@ -32,6 +34,7 @@ function addExpose(program: Command, io: Io): void {
   withExamples(command, [
     'flotilla expose unit/web.service --host shop.example --port 8080',
     'flotilla expose deployment/shop -n shop --host shop.example --host www.shop.example',
+    'flotilla expose service/wordpress -n blog --host blog.example --port 80',
     'flotilla expose deployment/api --host shop.example --path /api --dry-run -o yaml',
   ])
 }

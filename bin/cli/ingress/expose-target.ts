@@ -1,4 +1,4 @@
-/** Determines how a Service selects a unit or Deployment, and what must change on the unit for that. Pure. */
+/** Determines how a Service selects a unit or workload, and what must change on the unit for that. Pure. */
 import { createHash } from 'node:crypto'
 import type { Deployment } from '../../../crds/kubernetes/index.ts'
 import { checkLabelValue } from '../../../crds/kubernetes/shared/names.ts'
@@ -6,11 +6,12 @@ import { isMirror } from '../../../crds/machine/mirror.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { INSTANCE_OF, isParent } from '../../../crds/unit/unit-set.ts'
+import { isComposeManaged, MANAGED_BY_LABEL, PROJECT_LABEL, SERVICE_LABEL } from '../compose/mapping/names.ts'
 
 type Labels = Readonly<Record<string, string>>
 
 export interface Target {
-  /** `unit/NAME` or `deployment/NAME`. */
+  /** `KIND/NAME`. A Compose service is `service/NAME`, because the kind of its workload can change. */
   readonly reference: string
   readonly namespace: string
   readonly selector: Labels
@@ -21,6 +22,11 @@ export interface Target {
   /** The Unit with the label and port that the Service needs, if it lacks them. */
   readonly changedUnit?: Unit
 }
+
+/** The fields that Deployments, StatefulSets and Jobs have in common. */
+export type Workload = Readonly<
+  Pick<Deployment, 'metadata'> & { spec: Pick<Deployment['spec'], 'selector' | 'template'> }
+>
 
 interface DeclaredPort {
   readonly name?: string | undefined
@@ -33,6 +39,7 @@ const UNIT_LABEL = 'flotilla.dev/exposed-unit'
 /** Only Services in this namespace select units. */
 export const UNIT_NAMESPACE = 'default'
 const MAX_PORT = 65_535
+const COMPOSE_SELECTOR_KEYS = [MANAGED_BY_LABEL, PROJECT_LABEL, SERVICE_LABEL]
 
 export function unitTarget(unit: Readonly<Unit>, wantedPort: string | undefined): Target {
   const { metadata, spec } = unit
@@ -58,9 +65,10 @@ export function unitTarget(unit: Readonly<Unit>, wantedPort: string | undefined)
   return { ...target, changedUnit }
 }
 
-export function deploymentTarget({ metadata, spec }: Readonly<Deployment>, wantedPort: string | undefined): Target {
-  const reference = `deployment/${metadata.name}`
-  const { matchLabels: selector = {}, matchExpressions = [] } = spec.selector
+export function workloadTarget(kind: string, { metadata, spec }: Workload, wantedPort: string | undefined): Target {
+  const isComposeService = isComposeManaged(metadata.labels)
+  const reference = `${isComposeService ? 'service' : kind}/${metadata.name}`
+  const { matchLabels = {}, matchExpressions = [] } = spec.selector
   if (matchExpressions.length > 0)
     throw new Error(`${reference} selects its pods with matchExpressions, which a Service cannot; write the Service`)
   const ports = (spec.template.spec?.containers ?? []).flatMap(({ ports: own = [] }) =>
@@ -68,6 +76,9 @@ export function deploymentTarget({ metadata, spec }: Readonly<Deployment>, wante
   )
   const labels = spec.template.metadata?.labels ?? {}
   const { namespace = 'default' } = metadata
+  // A Job's own selector changes whenever the Job is recreated.
+  const serviceLabels = Object.entries(labels).filter(([key]) => COMPOSE_SELECTOR_KEYS.includes(key))
+  const selector = isComposeService ? Object.fromEntries(serviceLabels) : matchLabels
   return { reference, namespace, selector, labels, ...choosePort(reference, ports, wantedPort) }
 }
 

@@ -3,7 +3,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { backendOfUnit } from '../../../controllers/endpoint-slices/backends.ts'
-import { Deployment, Namespace, Service } from '../../../crds/kubernetes/index.ts'
+import { Deployment, Namespace, NetworkPolicy, Service, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
@@ -52,6 +52,18 @@ test('a unit gets the port and label that its Service needs, without a restart',
   const why = await succeed('why ingress/web')
   assert.match(why, /^ingress\/web cannot serve requests\n {2}it has no address/)
   assert.match(why, /goes to service\/web port 80, which has no working endpoints\n +unit\/web.service does not run/)
+})
+
+test('a StatefulSet keeps its headless Service, and its pods are not isolated', async () => {
+  const labels = { app: 'wiki' }
+  const template = { metadata: { labels }, spec: { containers: [{ name: 'wiki', image: 'wiki' }] } }
+  const metadata = { name: 'wiki', ...inDefault }
+  await fleet.admin.create(Service, { metadata, spec: { clusterIP: 'None', selector: labels } })
+  const spec = { serviceName: 'wiki', selector: { matchLabels: labels }, template }
+  await fleet.admin.create(StatefulSet, { metadata, spec })
+  assert.match(await succeed('expose sts/wiki --host wiki.example --port 3000'), /^service\/wiki-http created\n/)
+  assert.equal((await fleet.admin.get(Service, 'wiki-http', inDefault)).spec.selector, labels)
+  assert.equal((await fleet.admin.list(NetworkPolicy, inDefault)).items, [])
 })
 
 test('a dry run changes nothing, and its output can be applied', async () => {

@@ -1,20 +1,9 @@
-/** Parses the durations that Compose prints, such as `1m30s` and `1.5s`. Pure. */
+/** Reads the optional durations of a Compose project, such as `1m30s` and `1.5s`. Pure. */
+import { durationOr } from '../../../../crds/kind/duration.ts'
 
-const UNIT_MS: Readonly<Record<string, number>> = {
-  ns: 1e-6,
-  us: 1e-3,
-  µs: 1e-3,
-  ms: 1,
-  s: 1_000,
-  m: 60_000,
-  h: 3_600_000,
-}
-
-/** Undefined if there is no text. Compose has already validated it. */
+/** Compose has validated the text, so only one with a unit below milliseconds can fail. It counts as 1 ms. */
 export function parseDurationMs(text: string | undefined): number | undefined {
-  if (text === undefined) return undefined
-  const parts = [...text.matchAll(/([\d.]+)([a-zµ]*)/g)]
-  return parts.reduce((total, [, amount, unit = '']) => total + Number(amount) * (UNIT_MS[unit] ?? 0), 0)
+  return text === undefined ? undefined : durationOr(text, 1)
 }
 
 /** Rounds up, because pods count in whole seconds. */

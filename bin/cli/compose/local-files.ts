@@ -1,0 +1,79 @@
+/** Reads the files and directories that a project mounts. Reading stops at the size that a Secret can hold. */
+import type { Stats } from 'node:fs'
+import { opendir, readFile, stat } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { ignoreErrno } from '../../../lib/util/errors.ts'
+import { describeFileError } from '../terminal/failure.ts'
+import type { LocalFile, LocalPath } from './mapping/input.ts'
+import { MAX_SECRET_BYTES } from './mapping/secrets.ts'
+import type { ComposeProject } from './schema.ts'
+
+/** Each file is an item in the pod's spec. The limit also ends a loop of symbolic links. */
+const MAX_ENTRIES = 500
+/** They only make Git keep an otherwise empty directory. */
+const PLACEHOLDERS = ['.gitkeep', '.gitignore', '.keep', '.placeholder', '.DS_Store']
+/** PostgreSQL, MySQL, MariaDB, MongoDB, Redis, LevelDB, RocksDB, Elasticsearch, SQLite, BoltDB and H2. */
+const DATABASE_FILE =
+  /^(?:PG_VERSION|ibdata1|aria_log_control|WiredTiger|MANIFEST-\d+|node\.lock)$|\.(?:rdb|aof|db|sqlite3?)$/
+const SQLITE_HEADER = 'SQLite format 3\0'
+
+/** Why a path cannot be uploaded. */
+class UnusablePath extends Error {}
+
+interface Tree {
+  readonly files: LocalFile[]
+  entries: number
+  bytes: number
+}
+
+/** By absolute path. */
+export async function readLocalPaths(project: ComposeProject): Promise<Map<string, LocalPath>> {
+  const fileSources = [...Object.values(project.secrets), ...Object.values(project.configs)]
+  const paths = new Set([...project.relativeSources.keys(), ...fileSources.flatMap(({ file }) => file ?? [])])
+  return new Map(await Promise.all([...paths].map(async (path) => [path, await readLocalPath(path)] as const)))
+}
+
+async function readLocalPath(path: string): Promise<LocalPath> {
+  // A path that cannot even be inspected is below a database's private directory.
+  let isDirectory = true
+  try {
+    const stats = await stat(path).catch(ignoreErrno('ENOENT'))
+    if (stats === undefined) return { type: 'absent' }
+    isDirectory = stats.isDirectory()
+    const tree: Tree = { files: [], entries: 0, bytes: 0 }
+    await readEntry(path, '', stats, tree)
+    const files = tree.files.toSorted((first, second) => (first.path < second.path ? -1 : 1))
+    if (isDirectory && files.every((file) => PLACEHOLDERS.includes(basename(file.path)))) return { type: 'empty' }
+    return { type: isDirectory ? 'directory' : 'file', files, databaseFile: findDatabaseFile(path, files) }
+  } catch (error) {
+    const problem = error instanceof UnusablePath ? error.message : `cannot be read (${describeFileError(error)})`
+    return { type: 'unusable', isDirectory, problem }
+  }
+}
+
+/** Follows symbolic links, because their targets would be missing in the container. */
+async function readEntry(root: string, path: string, stats: Stats, tree: Tree): Promise<void> {
+  const fullPath = join(root, path)
+  tree.entries += 1
+  if (tree.entries > MAX_ENTRIES) throw new UnusablePath(`has more than ${MAX_ENTRIES} entries, too many to upload`)
+  if (stats.isDirectory()) {
+    for await (const { name } of await opendir(fullPath))
+      await readEntry(root, join(path, name), await stat(join(fullPath, name)), tree)
+    return
+  }
+  if (!stats.isFile()) throw new UnusablePath(`${path ? 'contains' : 'is'} a socket, pipe or device`)
+  tree.bytes += stats.size
+  if (tree.bytes > MAX_SECRET_BYTES) throw new UnusablePath('is larger than 1 MiB, too large to upload')
+  // Write permission means nothing in a read-only copy. Without it, the umask of a checkout restarts no service.
+  const mode = stats.mode & 0o755
+  tree.files.push({ path, content: await readFile(fullPath), mode, ownerId: stats.uid })
+}
+
+function findDatabaseFile(root: string, files: readonly LocalFile[]): string | undefined {
+  const found = files.find(
+    ({ path, content }) =>
+      DATABASE_FILE.test(basename(path || root)) ||
+      content.toString('latin1', 0, SQLITE_HEADER.length) === SQLITE_HEADER,
+  )
+  return found && (found.path || basename(root))
+}

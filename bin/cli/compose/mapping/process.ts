@@ -1,0 +1,184 @@
+/** Maps what a container runs: its image, arguments, environment, health check and hooks. Pure. */
+import { IMAGE_HEALTH_CHECK } from '../../../../crds/kubernetes/docker-annotations.ts'
+import { configKey, environmentName } from '../../../../crds/kubernetes/shared/names.ts'
+import type { ComposeHook } from '../schema.ts'
+import { type ContainerFields, type ServiceContext, type ServicePart, sortedEntries } from './context.ts'
+import { parseDurationSeconds } from './duration.ts'
+import { buildSecret, MAX_SECRET_BYTES } from './secrets.ts'
+
+/** Docker's defaults. */
+const STOP_SECONDS = 10
+const HEALTH_DEFAULTS = { periodSeconds: 30, timeoutSeconds: 30, failureThreshold: 3 }
+/** A shorter value is more likely a switch, such as `USE_TOKEN=true`, than a password. */
+const MIN_CREDENTIAL_LENGTH = 6
+
+/** The container's variables. Commands that contain a password are added to them, to keep it out of the pod's spec. */
+type Environment = Map<string, string>
+
+export function mapProcess(context: ServiceContext): ServicePart {
+  const { service } = context
+  const variables = sortedEntries(service.environment)
+  const environment: Environment = new Map(
+    variables.flatMap(([name, value]) => (value === null ? [] : [[name, value]])),
+  )
+  const command = mapCommand(context, environment)
+  const health = mapHealthCheck(context, environment)
+  const lifecycle = mapLifecycle(context, environment)
+  const secret = mapEnvironment(context, environment)
+  return {
+    container: {
+      ...mapImage(context),
+      ...command,
+      ...(service.working_dir && { workingDir: service.working_dir }),
+      ...secret.container,
+      ...health.container,
+      ...lifecycle,
+      ...(service.tty && { tty: true }),
+      ...(service.stdin_open && { stdin: true }),
+    },
+    pod: {
+      terminationGracePeriodSeconds: parseDurationSeconds(service.stop_grace_period) ?? STOP_SECONDS,
+      // The sandbox's process then reaps orphans, and the container's process is not PID 1.
+      ...(service.init && service.pid !== 'host' && { shareProcessNamespace: true }),
+      enableServiceLinks: false,
+      automountServiceAccountToken: false,
+    },
+    podAnnotations: health.podAnnotations ?? {},
+    objects: secret.objects ?? [],
+  }
+}
+
+function mapImage({ name, service, project, images, report }: ServiceContext): ContainerFields {
+  const built = images.get(name)
+  if (built !== undefined) return { image: built, imagePullPolicy: 'IfNotPresent' }
+  const { image = `${project.name}-${name}`, pull_policy: policy = 'missing' } = service
+  const isPeriodic = /^(?:daily|weekly|refresh|every_)/.test(policy)
+  if (isPeriodic) report.warn('pull_policy', `${policy} is not supported: the image is pulled at every start`)
+  if (isPeriodic || policy === 'always') return { image, imagePullPolicy: 'Always' }
+  return { image, imagePullPolicy: policy === 'never' ? 'Never' : 'IfNotPresent' }
+}
+
+function mapCommand(context: ServiceContext, environment: Environment): ContainerFields {
+  const { entrypoint, command } = context.service
+  const clearsEntrypoint = entrypoint?.join('') === ''
+  if (clearsEntrypoint && !command?.length)
+    context.report.refuse('entrypoint', 'an empty entrypoint needs a command; add "command"')
+  const toArguments = (key: string, words: readonly string[]): string[] =>
+    words.map((word, index) => {
+      // Kubernetes expands $(NAME), and reduces $$ to $.
+      if (!containsCredential(context, word)) return word.split('$').join('$$')
+      const variable = `FLOTILLA_${key}_${index}`
+      environment.set(variable, word)
+      return `$(${variable})`
+    })
+  const args = toArguments('COMMAND', command ?? [])
+  if (clearsEntrypoint) return { command: args }
+  return {
+    ...(entrypoint && { command: toArguments('ENTRYPOINT', entrypoint) }),
+    ...(args.length > 0 && { args }),
+  }
+}
+
+function containsCredential({ project }: ServiceContext, text: string): boolean {
+  return project.credentials.some((value) => value.length >= MIN_CREDENTIAL_LENGTH && text.includes(value))
+}
+
+/** Probes and hooks expand no variables, so only a shell can take a command from the environment. */
+function runInShell(context: ServiceContext, environment: Environment, key: string, script: string): string[] {
+  if (!containsCredential(context, script)) return ['/bin/sh', '-c', script]
+  const variable = `FLOTILLA_${key.toUpperCase()}`
+  environment.set(variable, script)
+  return ['/bin/sh', '-c', `eval "$${variable}"`]
+}
+
+/** The image may have no shell, so such a command stays in the pod's spec. */
+function runDirectly(context: ServiceContext, key: string, words: readonly string[]): string[] {
+  if (words.some((word) => containsCredential(context, word)))
+    context.report.warn(
+      key,
+      "contains a password or token that everyone who may read the project's pods can see; let a shell read it from the environment, as $$NAME",
+    )
+  return [...words]
+}
+
+/** There is no liveness probe, because Docker does not restart an unhealthy container. */
+function mapHealthCheck(context: ServiceContext, environment: Environment): ServicePart {
+  const { healthcheck = {} } = context.service
+  const [form, ...words] = healthcheck.test ?? []
+  if (healthcheck.disable || form === 'NONE') return {}
+  // Docker takes zero for the default.
+  const settings = {
+    periodSeconds: parseDurationSeconds(healthcheck.interval) || undefined,
+    timeoutSeconds: parseDurationSeconds(healthcheck.timeout) || undefined,
+    failureThreshold: healthcheck.retries || undefined,
+  }
+  const startPeriodSeconds = parseDurationSeconds(healthcheck.start_period)
+  if (form === undefined)
+    return { podAnnotations: { [IMAGE_HEALTH_CHECK]: JSON.stringify({ ...settings, startPeriodSeconds }) } }
+
+  const command =
+    form === 'CMD-SHELL'
+      ? runInShell(context, environment, 'healthcheck', words.join(' '))
+      : runDirectly(context, 'healthcheck', words)
+  const readinessProbe = {
+    exec: { command },
+    periodSeconds: settings.periodSeconds ?? HEALTH_DEFAULTS.periodSeconds,
+    timeoutSeconds: settings.timeoutSeconds ?? HEALTH_DEFAULTS.timeoutSeconds,
+    failureThreshold: settings.failureThreshold ?? HEALTH_DEFAULTS.failureThreshold,
+  }
+  return {
+    container: { readinessProbe },
+    podAnnotations: { [IMAGE_HEALTH_CHECK]: JSON.stringify({ startPeriodSeconds }) },
+  }
+}
+
+function mapLifecycle(context: ServiceContext, environment: Environment): ContainerFields {
+  const { post_start: postStart = [], pre_stop: preStop = [], stop_signal: signal } = context.service
+  const lifecycle = {
+    ...(postStart.length > 0 && { postStart: mapHooks(context, environment, 'post_start', postStart) }),
+    ...(preStop.length > 0 && { preStop: mapHooks(context, environment, 'pre_stop', preStop) }),
+    ...(signal && { stopSignal: /^(?:SIG|\d)/i.test(signal) ? signal.toUpperCase() : `SIG${signal.toUpperCase()}` }),
+  }
+  return Object.keys(lifecycle).length > 0 ? { lifecycle } : {}
+}
+
+function mapHooks(
+  context: ServiceContext,
+  environment: Environment,
+  key: string,
+  hooks: readonly ComposeHook[],
+): { exec: { command: string[] } } {
+  const [first] = hooks
+  if (hooks.length === 1 && !first?.working_dir)
+    return { exec: { command: runDirectly(context, key, first?.command ?? []) } }
+  const steps = hooks.map(({ command, working_dir: directory }) => {
+    const line = (command ?? []).map(quoteForShell).join(' ')
+    return directory ? `(cd ${quoteForShell(directory)} && ${line})` : line
+  })
+  return { exec: { command: runInShell(context, environment, key, steps.join(' && ')) } }
+}
+
+export function quoteForShell(word: string): string {
+  return /^[\w./:=@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
+}
+
+function mapEnvironment(context: ServiceContext, environment: Environment): ServicePart {
+  if (environment.size === 0) return {}
+  const names = [...environment.keys()]
+  // An invalid name is often a mistyped line, which may contain the value.
+  if (names.some((name) => environmentName(name) !== undefined))
+    context.report.refuse('environment', 'a name is not printable ASCII; rename that variable')
+  const bytes = [...environment.values()].reduce((total, value) => total + Buffer.byteLength(value), 0)
+  if (bytes > MAX_SECRET_BYTES) context.report.refuse('environment', 'exceeds 1 MiB; mount large values as files')
+
+  // `envFrom` is enough unless a name, such as `Logging:Level`, cannot be the key of a Secret.
+  const areKeys = names.every((name) => configKey(name) === undefined)
+  const toKey = (name: string): string => (areKeys ? name : `variable-${names.indexOf(name)}`)
+  const contents = new Map([...environment].map(([name, value]) => [toKey(name), Buffer.from(value)]))
+  const secret = buildSecret(context, 'env', contents)
+  const secretName = secret.metadata.name
+  const container: ContainerFields = areKeys
+    ? { envFrom: [{ secretRef: { name: secretName } }] }
+    : { env: names.map((name) => ({ name, valueFrom: { secretKeyRef: { name: secretName, key: toKey(name) } } })) }
+  return { container, objects: [secret] }
+}

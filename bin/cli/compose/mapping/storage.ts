@@ -1,0 +1,210 @@
+/** Resolves each mount of a service to the storage behind it. Pure. */
+import { posix } from 'node:path'
+import type { ComposeFileReference, ComposeVolume } from '../schema.ts'
+import type { ServiceContext } from './context.ts'
+import { readVolumeExtension } from './extension.ts'
+import type { Findings } from './findings.ts'
+import type { LocalFile } from './input.ts'
+import { type ListedMount, listMounts } from './mounts.ts'
+import { toObjectName } from './names.ts'
+import { displayPath, planProjectPath } from './project-paths.ts'
+
+export interface ClaimStorage {
+  readonly type: 'claim'
+  readonly claimName: string
+  /** What the file calls it, to detect two things with one claim name. */
+  readonly origin: string
+  /** Undefined for the default. */
+  readonly size?: string | undefined
+  readonly isExternal?: boolean | undefined
+}
+
+export type Storage =
+  | ClaimStorage
+  | { readonly type: 'upload'; readonly isDirectory: boolean; readonly files: readonly LocalFile[] }
+  | { readonly type: 'secret'; readonly secretName: string; readonly key: string; readonly mode: number }
+  | { readonly type: 'host'; readonly path: string }
+  | { readonly type: 'nfs'; readonly server: string; readonly path: string }
+  | { readonly type: 'memory'; readonly bytes: number | undefined }
+  | { readonly type: 'scratch' }
+
+export interface ResolvedMount {
+  readonly storage: Storage
+  readonly target: string
+  readonly isReadOnly: boolean
+  readonly subPath?: string | undefined
+  readonly propagation?: string | undefined
+  readonly fillsFromImage?: boolean | undefined
+}
+
+const SIZE_FACTORS: Readonly<Record<string, number>> = { '': 1, k: 2 ** 10, m: 2 ** 20, g: 2 ** 30 }
+/** The options that a tmpfs of a pod has anyway. */
+const TMPFS_OPTIONS = ['', 'rw', 'exec', 'mode=1777']
+const READABLE = 0o444
+
+/** A refused mount is left out. */
+export function resolveMounts(context: ServiceContext, findings: Findings): ResolvedMount[] {
+  const { service, project, name, report } = context
+  for (const entry of service.volumes_from ?? [])
+    if (entry.startsWith('container:')) report.refuse('volumes_from', `${entry} is not a service; mount a named volume`)
+  const all = [
+    ...(service.shm_size ? [memoryMount('/dev/shm', service.shm_size)] : []),
+    ...(service.tmpfs ?? []).map((entry) => resolveTmpfs(context, entry)),
+    ...listMounts(project, name).flatMap((mount) => resolveMount(context, mount, findings) ?? []),
+    ...(service.configs ?? []).flatMap((reference) => resolveFile(context, 'config', reference, findings) ?? []),
+    ...(service.secrets ?? []).flatMap((reference) => resolveFile(context, 'secret', reference, findings) ?? []),
+    ...resolveDevices(context),
+  ]
+  const byTarget = new Map(all.map((mount) => [mount.target, mount]))
+  return [...byTarget.values()].toSorted((first, second) => (first.target < second.target ? -1 : 1))
+}
+
+export function listClaims(mounts: readonly ResolvedMount[]): ClaimStorage[] {
+  return mounts.flatMap(({ storage }) => (storage.type === 'claim' ? storage : []))
+}
+
+function resolveMount(context: ServiceContext, mount: ListedMount, findings: Findings): ResolvedMount | undefined {
+  const { type, source, target, read_only: isReadOnly = false } = mount
+  if (type === 'tmpfs') return { ...memoryMount(target, mount.tmpfs?.size), isReadOnly }
+  if (type === 'bind') return resolveBind(context, mount)
+  if (type !== 'volume') {
+    context.report.refuse(
+      'volumes',
+      `the type ${type} is not supported; use a volume, bind or tmpfs mount at ${target}`,
+    )
+    return undefined
+  }
+  const storage = source ? resolveNamedVolume(context, source, findings) : resolveAnonymousVolume(context, mount)
+  const fillsFromImage = !mount.volume?.nocopy && (storage?.type === 'claim' || storage?.type === 'scratch')
+  return storage && { storage, target, isReadOnly, subPath: mount.volume?.subpath, fillsFromImage }
+}
+
+function resolveBind(context: ServiceContext, mount: ListedMount): ResolvedMount | undefined {
+  const { source: path = '', target, read_only: isReadOnly = false } = mount
+  if (!context.project.relativeSources.has(path))
+    return { storage: { type: 'host', path }, target, isReadOnly, propagation: mount.bind?.propagation }
+  const plan = planProjectPath(context, mount, context.report)
+  if (plan === undefined) return undefined
+  if (plan.type === 'upload') {
+    const storage = { ...plan, files: keepReadable(context, path, plan.files) }
+    return { storage, target, isReadOnly: true }
+  }
+  const storage = { type: 'claim', claimName: plan.claimName, origin: displayPath(context, plan.root) } as const
+  return { storage, target, isReadOnly, subPath: posix.relative(plan.root, path) }
+}
+
+/** Uploaded files belong to root, so a user who could read them as their owner needs a wider mode. */
+function keepReadable(context: ServiceContext, path: string, files: readonly LocalFile[]): readonly LocalFile[] {
+  const isPrivate = ({ mode, ownerId }: LocalFile): boolean => ownerId !== 0 && (mode & 0o004) === 0
+  const [user = ''] = (context.service.user ?? '').split(':')
+  if (!files.some(isPrivate) || user === 'root' || user === '0') return files
+  if (user !== '') return files.map((file) => ({ ...file, mode: file.mode | ((file.mode >> 6) & 0o005) }))
+  const shown = displayPath(context, path)
+  context.report.warn('volumes', `only root can read some files of ${shown}; if the image has another user, set "user"`)
+  return files
+}
+
+/** Compose keeps an anonymous volume when it recreates the container. */
+function resolveAnonymousVolume({ project, report }: ServiceContext, { owner, target }: ListedMount): Storage {
+  const { scale, deploy } = project.services[owner] ?? {}
+  if ((scale ?? deploy?.replicas ?? 1) <= 1)
+    return { type: 'claim', claimName: toObjectName(`${owner}-${target}`), origin: `${target} of ${owner}` }
+  report.warn('volumes', `each replica's anonymous volume at ${target} is deleted with its pod`)
+  return { type: 'scratch' }
+}
+
+function resolveNamedVolume({ project }: ServiceContext, key: string, findings: Findings): Storage | undefined {
+  const volume = project.volumes[key] ?? {}
+  const { name = key, driver = 'local', driver_opts: options = {}, external: isExternal } = volume
+  const report = findings.about('volume', key)
+  if (driver !== 'local') report.refuse('driver', `${driver} is not supported; remove it to use the machine's disk`)
+  else if (Object.keys(options).length > 0) return resolveDriverOptions(volume, findings, key)
+  const ownName = name === `${project.name}_${key}` ? key : name
+  const { size } = readVolumeExtension(volume, report)
+  return { type: 'claim', claimName: toObjectName(ownName), origin: `the volume ${ownName}`, size, isExternal }
+}
+
+/** The options may contain a password, so no message repeats them. */
+function resolveDriverOptions(volume: ComposeVolume, findings: Findings, key: string): Storage | undefined {
+  const { type = '', o: optionText = '', device = '' } = volume.driver_opts ?? {}
+  const options = optionText.split(',')
+  const report = findings.about('volume', key)
+  if (type === 'tmpfs') {
+    report.warn('driver_opts', 'each pod gets its own tmpfs, and only the option "size" is applied')
+    return { type: 'memory', bytes: findSize(options) }
+  }
+  const separator = device.indexOf(':/')
+  const address = options.find((option) => option.startsWith('addr='))?.slice('addr='.length)
+  const server = address ?? device.slice(0, Math.max(0, separator))
+  if (!type.startsWith('nfs') || server === '' || separator < 0) {
+    const remedy = 'mount the file system on a machine, and use its absolute path'
+    report.refuse('driver_opts', `only bind, tmpfs, and NFS with "addr=" and ":/PATH" are supported; ${remedy}`)
+    return undefined
+  }
+  report.warn('driver_opts', 'NFS is mounted with default options, and is neither filled from the image nor backed up')
+  return { type: 'nfs', server, path: device.slice(separator + 1) }
+}
+
+function memoryMount(target: string, bytes: number | undefined): ResolvedMount {
+  return { storage: { type: 'memory', bytes }, target: posix.resolve('/', target), isReadOnly: false }
+}
+
+function resolveTmpfs({ report }: ServiceContext, entry: string): ResolvedMount {
+  const [target = '', optionText = ''] = entry.split(':')
+  const options = optionText.split(',')
+  const ignored = options.filter((option) => !TMPFS_OPTIONS.includes(option) && findSize([option]) === undefined)
+  if (ignored.length > 0)
+    report.warn('tmpfs', `${ignored.join(',')} is ignored: ${target} has mode 1777, and allows programs to run`)
+  return memoryMount(target, findSize(options))
+}
+
+function findSize(options: readonly string[]): number | undefined {
+  const [match] = options.flatMap((option) => [/^size=(\d+)([kmg]?)$/.exec(option.toLowerCase())].filter(Boolean))
+  return match ? Number(match[1]) * (SIZE_FACTORS[match[2] ?? ''] ?? 1) : undefined
+}
+
+function resolveFile(
+  context: ServiceContext,
+  kind: 'secret' | 'config',
+  reference: ComposeFileReference,
+  findings: Findings,
+): ResolvedMount | undefined {
+  const { project, localPaths } = context
+  const { source: key, uid, gid } = reference
+  const { name = key, external, file, environment, content } = project[`${kind}s`][key] ?? {}
+  const target = posix.resolve(kind === 'secret' ? '/run/secrets' : '/', reference.target ?? key)
+  const hasOtherOwner = [uid, gid].some((id) => id !== undefined && id !== '0')
+  const mode = ((reference.mode ?? READABLE) | (hasOtherOwner ? READABLE : 0)) & 0o777
+  const mountFile = (storage: Storage): ResolvedMount => ({ storage, target, isReadOnly: true })
+  const report = findings.about(kind, key)
+  if (external) return mountFile({ type: 'secret', secretName: toObjectName(name), key: name, mode })
+
+  if (file === undefined) {
+    const text = environment === undefined ? (content ?? '') : project.variables.get(environment)
+    if (text === undefined)
+      report.refuse('environment', `the variable ${environment} is not set; set it, or add it to .env`)
+    const files = [{ path: '', content: Buffer.from(text ?? ''), mode, ownerId: 0 }]
+    return mountFile({ type: 'upload', isDirectory: false, files })
+  }
+  const local = localPaths.get(file)
+  if (local === undefined || !('files' in local)) {
+    const problem = local?.type === 'unusable' ? local.problem : `does not exist or is an empty directory`
+    report.refuse('file', `${displayPath(context, file)} ${problem}; name a readable file of at most 1 MiB`)
+    return undefined
+  }
+  // Compose mounts the file itself, so a script stays executable.
+  const keepsExecutable = reference.mode === undefined
+  const files = local.files.map((entry) => ({ ...entry, mode: keepsExecutable && entry.mode & 0o100 ? 0o555 : mode }))
+  return mountFile({ type: 'upload', isDirectory: local.type === 'directory', files })
+}
+
+/** Without privileges, the device cgroup would deny access to a mounted device. */
+function resolveDevices({ service: { devices = [], privileged }, report }: ServiceContext): ResolvedMount[] {
+  if (devices.length > 0 && !privileged)
+    report.refuse('devices', 'only a privileged pod can use a device; add "privileged: true", or remove the key')
+  return devices.map((device) => {
+    const [path = '', target] = typeof device === 'string' ? device.split(':') : [device.source, device.target]
+    if (!path.startsWith('/')) report.refuse('devices', `${path} is not supported; name the device by its path`)
+    return { storage: { type: 'host', path }, target: target?.startsWith('/') ? target : path, isReadOnly: false }
+  })
+}
