@@ -16,7 +16,7 @@ import { OutsideWriteError, PauseLimitError, withPause } from './pause.ts'
 import { checkRoom, type Scratch, withScratch } from './staging/scratch.ts'
 import { Stage } from './staging/stage.ts'
 import { findClaimTarget, type Host, type Target } from './target.ts'
-import { findChange, survey, syncForFirstPass, TICK_MS, WALK_TIMEOUT_MS } from './walk.ts'
+import { findChange, survey, syncFileSystems, syncForFirstPass, TICK_MS, WALK_TIMEOUT_MS } from './walk.ts'
 
 interface Export {
   readonly request: ExportRequest
@@ -83,6 +83,8 @@ async function exportVolume(job: Export): Promise<void> {
 /** Without a pause, the result is consistent only if nothing has changed meanwhile. */
 async function sendInPlace(job: Export): Promise<void> {
   const { request, directory, note, signal } = job
+  // A write through mmap updates the timestamps only if its page was clean.
+  await syncFileSystems([directory], signal)
   const startMs = Date.now() + 1
   await delay(TICK_MS) // from now on, a write gets a ctime after `startMs`
   const hasSeenChange = await sendTree(job, directory)

@@ -38,6 +38,7 @@ import { readQuery } from '../../node-agent/dns/message.ts'
 import { expandVariables } from '../../node-agent/pods/container-options.ts'
 import { findRegistryLogins } from '../../node-agent/pods/registry-logins.ts'
 import { acceptSpdy } from '../../node-agent/server/spdy/connection.ts'
+import { ListingCheck } from '../../node-agent/volume-transfers/import/listing.ts'
 import { parseCommands } from '../../node-agent/units/process/command-line.ts'
 import { assertLinear, type Parser, type Shape } from '../support/growth.ts'
 
@@ -117,6 +118,11 @@ const PARSERS: Readonly<Record<string, Parser>> = {
   'etcd v2 paths and forms': {
     tokens: URL_TOKENS,
     parse: (text) => [parseTarget(`/${text}`), parseForm('', text, undefined)],
+  },
+  'listings of tar': {
+    prefix: 'block 1: -rw-r--r-- 0/0 1 ',
+    tokens: ['a', ' ', '"', '\\', '/', ':'],
+    parse: (text) => new ListingCheck(false).add(text),
   },
   'label selectors': { ...SELECTOR, parse: parseLabelSelector },
   'field selectors': { ...SELECTOR, prefix: 'metadata.name=', parse: (text) => parseFieldSelector(text, KIND) },

@@ -7,6 +7,7 @@ import { VolumeTransfer } from '../../../crds/index.ts'
 import { isFinished } from '../../../crds/machine/volume-transfer.ts'
 import { startKillableControllers } from '../../support/kills.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
+import { labFaults } from '../../support/lab/lab-faults.ts'
 import { createOddFiles, describeFiles, shell } from '../../support/odd-files.ts'
 import { startProcess } from '../../support/process.ts'
 import { startFlotilla } from '../../support/product.ts'
@@ -17,7 +18,7 @@ import { type BackupLab, DATA_REQUIREMENTS, SLOW, startBackupLab } from './lab.t
 
 const test = suiteOf('imports and exports', { needs: [...DATA_REQUIREMENTS, 'attr'] })
 const VOLUMES = '/var/lib/flotilla/agent/volumes'
-/** Writes the same number to two files, in an order that tar cannot read consistently while it runs. */
+/** At any instant, the last number in `first` is that in `second`, or the next. */
 const COUNTER =
   'trap "exit 0" TERM; for ((n = 1; ; n++)); do echo $n >>/data/first; echo $n >>/data/second; /usr/bin/sleep 0.01; done'
 let fleet: BackupLab
@@ -29,6 +30,11 @@ test.before(async () => {
 })
 test.after(() => fleet?.[Symbol.asyncDispose]())
 
+/** Unlike `fleet.on`, it does not depend on the agent. */
+async function onMachine(machine: string, script: string): Promise<string> {
+  return (await labFaults(fleet.product).inside(machine, script)).trim()
+}
+
 /** Starts an import whose input stalls after its first file, and waits until the agent has that file. */
 async function startStalledImport(namespace: string, machine: string) {
   const directory = tempDir()
@@ -36,7 +42,7 @@ async function startStalledImport(namespace: string, machine: string) {
   const writer = await startProcess(['sh', '-c', 'exec >pipe; cat whole.tar; exec sleep 600'], { cwd: directory })
   const args = ['volume', 'import', `pvc/${namespace}/data`, '--from', join(directory, 'pipe')]
   const command = await startFlotilla(args, fleet.product.kubeconfig)
-  await until(() => fleet.on(machine, `ls ${VOLUMES}/.transfers/*/upload/arrived`), { what: 'the upload', ...SLOW })
+  await until(() => onMachine(machine, `ls ${VOLUMES}/.transfers/*/upload/arrived`), { what: 'the upload', ...SLOW })
   return { command, writer }
 }
 
@@ -44,7 +50,7 @@ async function assertUntouched(app: Awaited<ReturnType<BackupLab['startApplicati
   const { namespace = '', uid } = app.pod.metadata
   const isOver = async () => (await fleet.admin.list(VolumeTransfer, { namespace })).items.every(isFinished)
   await until(isOver, { what: 'no transfer is stuck', ...SLOW })
-  const isClean = async () => (await fleet.on(app.machine, `ls -A ${VOLUMES}/.transfers`)) === ''
+  const isClean = async () => (await onMachine(app.machine, `ls -A ${VOLUMES}/.transfers`)) === ''
   await until(isClean, { what: 'the staged files are removed', ...SLOW })
   assert.is(await app.exec('ls /data; cat /data/f'), 'f\nold')
   assert.is((await app.readyPod('app-0')).metadata.uid, uid)
@@ -70,7 +76,7 @@ test('a killed client, a killed agent and a full disk leave the application runn
   await assertUntouched(app)
 
   const second = await startStalledImport('killed', app.machine)
-  await fleet.on(app.machine, 'systemctl kill --kill-who=main --signal=KILL flotilla-agent')
+  await labFaults(fleet.product).killAgent(app.machine)
   await second.command.waitForLine(/was not imported: .*the agent restarted during the upload/, SLOW)
   await second.writer.stop()
   assert.is((await second.command.exited).code, 1)
@@ -78,7 +84,7 @@ test('a killed client, a killed agent and a full disk leave the application runn
 
   const large = tempDir()
   await shell(large, 'mkdir source; head -c 20M /dev/zero >source/zeros; tar -C source -czf source.tgz .')
-  await fleet.on(app.machine, `mount -t tmpfs -o size=4m tmpfs ${VOLUMES}/.transfers`)
+  await onMachine(app.machine, `mount -t tmpfs -o size=4m tmpfs ${VOLUMES}/.transfers`)
   try {
     for (const source of ['source', 'source.tgz']) {
       const { code, stderr } = await fleet.attempt(`volume import pvc/killed/data --from ${large}/${source}`)
@@ -87,7 +93,7 @@ test('a killed client, a killed agent and a full disk leave the application runn
     }
     await assertUntouched(app)
   } finally {
-    await fleet.on(app.machine, `umount -l ${VOLUMES}/.transfers`)
+    await onMachine(app.machine, `umount -l ${VOLUMES}/.transfers`)
   }
 })
 
@@ -126,7 +132,7 @@ test('the export of a busy volume is from one instant, or says that it is not, a
   assert.match(failed.stderr, /was not exported: .*raise --max-pause/)
   assert.is(failed.code, 1)
   assert.equal(readdirSync(exports).sort(), ['copy', 'live.tar', 'paused.tar'])
-  assert.is(await fleet.on(app.machine, 'ls -A /var/lib/flotilla/agent/backup-staging'), '')
+  assert.is(await onMachine(app.machine, 'ls -A /var/lib/flotilla/agent/backup-staging'), '')
   const count = Number(await app.exec('tail -n 1 /data/second'))
   await until(async () => Number(await app.exec('tail -n 1 /data/second')) > count, { what: 'the thaw', ...SLOW })
 })

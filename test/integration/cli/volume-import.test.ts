@@ -4,7 +4,7 @@ import { createReadStream, existsSync, readdirSync, readFileSync, writeFileSync 
 import { join } from 'node:path'
 import { PassThrough, type Readable } from 'node:stream'
 import * as assert from 'uvu/assert'
-import { PersistentVolume, PersistentVolumeClaim, VolumeTransfer } from '../../../crds/index.ts'
+import { PersistentVolume, PersistentVolumeClaim, RoleBinding, VolumeTransfer } from '../../../crds/index.ts'
 import { type CommandResult, runCommand, startCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { claimWorkloads } from '../../support/lab/claim-workloads.ts'
@@ -43,6 +43,19 @@ async function assertFails(command: string, message: RegExp, options: Parameters
 
 async function locate(namespace: string, claim: string): Promise<string> {
   return join(volumes, (await claimWorkloads(fleet.admin, namespace).locate(claim)).volumeName)
+}
+
+/** The user may also view all namespaces. Returns the path of the kubeconfig. */
+async function createUser(name: string, role: string, namespace: string): Promise<string> {
+  const kubeconfig = join(tempDir(), 'kubeconfig')
+  writeFileSync(kubeconfig, await run(`user create ${name} --role view`))
+  const apiGroup = 'rbac.authorization.k8s.io'
+  const binding = {
+    subjects: [{ apiGroup, kind: 'User', name }],
+    roleRef: { apiGroup, kind: 'ClusterRole', name: role },
+  }
+  await fleet.admin.create(RoleBinding, { metadata: { name }, ...binding }, { namespace })
+  return kubeconfig
 }
 
 test('files survive an import into a new namespace, an export and another import', async () => {
@@ -106,9 +119,8 @@ test('a directory that changes after it was checked is not imported', async () =
 test('an editor reaches only the claims of its namespace, a viewer none, and the audit log has both', async () => {
   await run(`volume import pvc/theirs/data --from ${original} -m m1`)
   await run(`volume import pvc/ours/data --from ${original} -m m1`)
-  const [editor, viewer] = [join(tempDir(), 'editor'), join(tempDir(), 'viewer')]
-  writeFileSync(editor, await run('user create erin --role edit --namespace ours'))
-  writeFileSync(viewer, await run('user create vera --role view --namespace ours'))
+  const editor = await createUser('erin', 'edit', 'ours')
+  const viewer = await createUser('vera', 'view', 'ours')
   const exports = tempDir()
 
   await run(`volume export pvc/ours/data --to ${exports}/own.tar`, { kubeconfig: editor })
