@@ -10,6 +10,7 @@ export const SMOKE_FILES: Readonly<Record<string, readonly string[]>> = {
   api: ['auth', 'verbs'],
   cli: ['objects'],
   client: ['informer'],
+  compose: ['mapping'],
   console: ['console'],
   controllers: ['controllers'],
   'etcd-v2': ['watch'],

@@ -121,11 +121,11 @@ async function readSource(file: string): Promise<string> {
 async function runConfig(
   [program, ...args]: ComposeCommand,
   signal: AbortSignal,
-  input = '',
+  { input = '', cwd = process.cwd() } = {},
 ): Promise<{ readonly config: ComposeConfig; readonly messages: readonly string[] }> {
   const { code, stdout, stderr } = await run(program, args, {
     env: process.env,
-    cwd: process.cwd(),
+    cwd,
     timeoutMs: CONFIG_TIMEOUT_MS,
     maxOutputBytes: MAX_CONFIG_BYTES,
     what: 'docker compose config',
@@ -168,7 +168,7 @@ async function readVariables(
 ): Promise<Map<string, string>> {
   if (names.length === 0) return new Map()
   const input = JSON.stringify({ services: { reader: { image: 'none', environment: [...new Set(names)] } } })
-  const { config } = await runConfig([...command, '-p', 'variables', '-f', '-', 'config'], signal, input)
+  const { config } = await runConfig([...command, '-p', 'variables', '-f', '-', 'config'], signal, { input })
   const entries = Object.entries(config.services.reader?.environment ?? {})
   return new Map(entries.flatMap(([name, value]) => (value === null ? [] : [[name, value] as const])))
 }
@@ -185,7 +185,9 @@ async function findRelativeSources(
   const relativeSources = new Map(inside.map((source) => [source, `./${relative(directory, source)}`]))
   const mayBeRelative = (source: string): boolean => !relativeSources.has(source) && isMachineSpecific(source)
   if (!sources.some(mayBeRelative)) return relativeSources
-  const unresolved = await runConfig([...command, 'config', '--no-path-resolution'], signal).catch(() => {
+  // With this flag, Compose looks for an `env_file` in its working directory.
+  const unresolvedCommand: ComposeCommand = [...command, 'config', '--no-path-resolution']
+  const unresolved = await runConfig(unresolvedCommand, signal, { cwd: directory }).catch(() => {
     // Early versions lack the flag. The paths then count as the machine's, which causes a warning.
     signal.throwIfAborted()
     return undefined

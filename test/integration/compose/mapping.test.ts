@@ -111,7 +111,8 @@ test('a missing variable is named', async () => {
 test("a project's paths are told from a machine's, and data is recognized", async () => {
   const mounts = ['../outside:/a:ro', '/srv/media:/b', './small:/c', './large:/d', './kept:/e', './loop:/f']
   const directory = writeProject('shop', {
-    'compose.yaml': JSON.stringify({ services: { app: { image: 'app', volumes: mounts } } }),
+    'compose.yaml': JSON.stringify({ services: { app: { image: 'app', env_file: 'app.env', volumes: mounts } } }),
+    'app.env': 'A=1',
     '../outside/file': 'text',
     'small/app.data': 'SQLite format 3\0',
     'large/blob': 'x'.repeat(2 ** 20 + 1),
