@@ -17,6 +17,7 @@ import { PAUSE_POLICIES_MIGRATION } from './migrations/paused-policies.ts'
 import { allocateStoredServiceAddresses } from './migrations/service-addresses.ts'
 import { runChangeExpiry } from './reconcilers/change-expiry.ts'
 import { runEventExpiry } from './reconcilers/event-expiry.ts'
+import { runLoadedImages } from './reconcilers/loaded-images/index.ts'
 import { runQuotaStatus } from './reconcilers/quota-status.ts'
 import { startRbac } from './reconcilers/rbac-controller.ts'
 import { Feed } from './registry/feed.ts'
@@ -95,6 +96,7 @@ export async function startRegistry(
   loops.push((await startAdmission({ registry, authorizer: rbac.authorizer, webhooks }, log, stop.signal)).ended)
   loops.push(rbac.ended, custom.run(stop.signal), runEventExpiry(registry, log, stop.signal))
   loops.push(runNamespaceController(registry, log, stop.signal), runQuotaStatus(registry, log, stop.signal))
+  loops.push(runLoadedImages(registry, log, stop.signal))
   const userEvents = createUserEventRecorder(registry, log)
   registry.writeObserver = userEvents.recordChange
   loops.push(userEvents.run(stop.signal), runHistoryRetention(registry, log, stop.signal))

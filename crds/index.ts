@@ -4,6 +4,7 @@ import { BackupPolicy } from './backup/backup-policy.ts'
 import { BackupRepository } from './backup/backup-repository.ts'
 import { RestoreTest } from './backup/restore-test.ts'
 import { VolumeBackup } from './backup/volume-backup.ts'
+import { LoadedImage } from './image/loaded-image.ts'
 import type { Kind } from './kind/kind.ts'
 import {
   ADMISSION,
@@ -58,6 +59,7 @@ export const FLOTILLA_KINDS: readonly Kind[] = [
   RestoreTest,
   NotificationReceiver,
   Upgrade,
+  LoadedImage,
 ]
 export const CORE_KINDS: readonly Kind[] = [
   Namespace,
@@ -98,6 +100,7 @@ export { NodeMetrics, PodMetrics, UnitMetrics } from './machine/resource-metrics
 export {
   BackupPolicy,
   BackupRepository,
+  LoadedImage,
   Machine,
   RestoreTest,
   Subnet,

@@ -17,6 +17,8 @@ import { backupsRunnable } from './backups/index.ts'
 import { cloudConfigWatch } from './cloud-config/record.ts'
 import { openCompatUnits } from './compat-units/index.ts'
 import { type LegacySettings, legacyListeners } from './etcd-v2-forward/listeners.ts'
+import { type LoadedImages, openLoadedImages } from './images/index.ts'
+import { createImageSessions } from './images/sessions.ts'
 import { ingressRunnable } from './ingress/index.ts'
 import { Traffic } from './ingress/traffic.ts'
 import type { Renewal } from './machine/certificate.ts'
@@ -102,6 +104,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const load = createMachineStats({ machineName: name, driver, pods: () => manager.pods, dataDir })
   const traffic = new Traffic(dataDir)
   const uploads = createUploads()
+  const loadedImages = openLoadedImages({ ...options, machineName: name })
   const serving = {
     driver,
     load,
@@ -110,15 +113,15 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     access: createDelegatedAccess(client, name),
     dockerSocket: options.dockerSocket,
     dataDir,
-    upgrades: createVolumeStreams(options, uploads),
+    upgrades: new Map([...createVolumeStreams(options, uploads), ...createImageSessions(loadedImages)]),
     log,
     onAction: (actionEvent: ActionEvent) => recordManualAction(actionEvent, events, log),
     signal: stopping.signal,
     ...(renewal && { onTlsRenewal: renewal.subscribe }),
   }
   const endpoint = options.serve && (await serveAgent({ ...options.serve, ...serving }))
-  const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure)
-  const { register, updates } = await createRegistrationAndUpdates(options, manager, readMachineFacts)
+  const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure, loadedImages)
+  const { register, updates } = await createRegistrationAndUpdates(options, manager, readMachineFacts, loadedImages)
   renewal?.onCheck(register.wake)
   pressure.subscribe(register.wake)
   const network = await createNetwork(options, manager, register)
@@ -132,15 +135,8 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const units = await createUnitsRunnable(asMember, manager, register, unitDeps)
   const policies = createPolicies({ ...options, machineName: name, network })
   const transfers = createVolumeReceiver({ ...options, machineName: name, uploads })
-  const pods = createPodsRunnable(asMember, manager, register, {
-    events,
-    network,
-    services,
-    policies,
-    pressure,
-    staticPods: own.pods,
-    transfers,
-  })
+  const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
+  const pods = createPodsRunnable(asMember, manager, register, podDeps)
   const lease = { client, machineName: name, leaseDurationMs, log }
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
@@ -149,7 +145,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const beat = heartbeat({ ...lease, onRenewed, onOutcome: membership.observe })
   const onState = reportTo(manager, 'ingress', register)
   const ingress = ingressRunnable({ ...options, machineName: name, network, events, traffic, onState })
-  const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers]
+  const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers, loadedImages]
   const parts = [
     ...createAuxiliaryRunnables(options, manager),
     ...(await openCompatUnits(options, network)),
@@ -158,7 +154,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     register,
     ...(endpoint ? [load.recorder] : []),
     ...work,
-    restoreTestsRunnable({ ...options, network, services }),
+    restoreTestsRunnable({ ...options, network, services, loadedImages }),
   ]
   try {
     await group('agent', parts).start(signal)
@@ -214,7 +210,7 @@ function createPodsRunnable(
   }: AgentOptions,
   manager: SubsystemState,
   register: Registration,
-  others: Pick<PodsOptions, 'events' | 'network' | 'services' | 'policies' | 'pressure' | 'staticPods' | 'transfers'>,
+  others: Omit<PodsOptions, 'client' | 'machineName' | 'dataDir' | 'log' | 'address'>,
 ): Runnable {
   const linkLogs = driver.kind === 'system' ? createLogLinks(log) : undefined
   return podsRunnable({
@@ -285,6 +281,7 @@ async function createRegistrationAndUpdates(
   options: AgentOptions,
   manager: SubsystemState,
   readMachineFacts: () => Promise<MachineFacts>,
+  loadedImages: LoadedImages,
 ): Promise<{ readonly register: Registration; readonly updates: MachineUpdates }> {
   const { client, name, driver, dataDir, dockerSocket, renewal, serve, log } = options
   const { leaseDurationMs = DEFAULT_LEASE_DURATION_MS } = options
@@ -292,9 +289,11 @@ async function createRegistrationAndUpdates(
   const onMachine = (machine: Readonly<Machine>): void => {
     requestTrustedCAs(renewal, machine)
     updates.onMachineChange(machine)
+    loadedImages.onMachineChange(machine)
     serve?.reverseTunnels?.onMachineChange(machine)
   }
   const register = registration({ client, machineName: name, leaseDurationMs, log, readMachineFacts, onMachine })
+  loadedImages.subscribe(register.wake)
   const onState = (state: UpdateState): void => {
     manager.update = state
     register.wake()
@@ -345,6 +344,7 @@ function createMachineFactsReader(
   endpoint: AgentEndpoint | undefined,
   manager: SubsystemState,
   pressure: PressureMonitor,
+  loadedImages: LoadedImages,
 ): () => Promise<MachineFacts> {
   const cloudConfig = cloudConfigWatch(dataDir)
   return async () => {
@@ -366,6 +366,7 @@ function createMachineFactsReader(
       update: manager.update,
       listens: manager.listens,
       portConflicts: manager.portConflicts,
+      loadedImages: loadedImages.heldIds(),
       cloudConfig: await cloudConfig(),
       docker: manager.docker.isUsed ? manager.docker : idleEngineState(dockerSocket),
       authorities: renewal?.authorities,

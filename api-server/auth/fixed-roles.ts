@@ -13,6 +13,7 @@ import {
   MASTERS_GROUP,
   machineOf,
 } from '../../crds/access/identity.ts'
+import { IMAGE_ARCHIVE } from '../../crds/image/loaded-image.ts'
 import { TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
 import { MEMBERS_PATH } from '../../lib/server-api/control-plane.ts'
 
@@ -201,6 +202,8 @@ function machineRole(name: string): Role {
       },
       { verbs: ['patch'], subresources: ['status'], ...transfer },
       { verbs: ['create'], subresources: [TRANSFER_STREAM.subresource], ...transfer },
+      // Only images that a user has loaded, which every pod may run. The server chooses the ID.
+      { verbs: ['create'], groups: [FLOTILLA], resources: ['loadedimages'], subresources: [IMAGE_ARCHIVE] },
       // The network probe reads a silent peer's Lease to tell a dead machine from a blocked route.
       { verbs: ['get'], ...ownLease },
       { verbs: change, ...ownLease, names: [name] },

@@ -173,6 +173,10 @@ export const Machine = defineKind({
         portConflicts: PortConflicts.optional().describe(
           'Ports of LoadBalancer Services that a process or pod of the machine already uses.',
         ),
+        loadedImages: z
+          .array(z.string())
+          .optional()
+          .describe('IDs of the LoadedImages that the machine stores and can send to others.'),
         keyHashes: z
           .array(z.string())
           .optional()

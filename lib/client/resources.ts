@@ -142,6 +142,7 @@ export const MACHINES = clusterScoped(builtIn('flotilla.dev', 'Machine', 'machin
 export const SUBNETS = clusterScoped(builtIn('flotilla.dev', 'Subnet', 'subnets'))
 export const UPDATE_POLICIES = clusterScoped(builtIn('flotilla.dev', 'UpdatePolicy', 'updatepolicies'))
 export const UPGRADES = clusterScoped(builtIn('flotilla.dev', 'Upgrade', 'upgrades'))
+export const LOADED_IMAGES = clusterScoped(builtIn('flotilla.dev', 'LoadedImage', 'loadedimages'))
 export const NAMESPACES = clusterScoped(builtIn('', 'Namespace', 'namespaces', 'ns'))
 export const VOLUMES = clusterScoped(builtIn('', 'PersistentVolume', 'persistentvolumes', 'pv'))
 export const CLAIMS = builtIn('', 'PersistentVolumeClaim', 'persistentvolumeclaims', 'pvc')

@@ -400,6 +400,11 @@ spec:
                       - port
                       - protocol
                       - holder
+                loadedImages:
+                  description: IDs of the LoadedImages that the machine stores and can send to others.
+                  type: array
+                  items:
+                    type: string
                 keyHashes:
                   description: SHA-256 hashes of the public keys that the machine may authenticate with. Removing a hash revokes the key.
                   type: array

@@ -42,6 +42,11 @@ const SYSTEMCTL_DEADLINE_MS = 2_000
 const VERSION_CACHE_MS = 50_000
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386' }
 
+/** In the spelling of Docker and Kubernetes. */
+export function machineArchitecture(): string {
+  return ARCHITECTURES[arch()] ?? arch()
+}
+
 /** `address` overrides the detected address. */
 export async function readFacts(options: {
   readonly hasSystemd: boolean
@@ -61,7 +66,7 @@ export async function readFacts(options: {
     ...resources(availableParallelism(), totalmem()),
     ...os,
     kernelVersion: release(),
-    architecture: ARCHITECTURES[arch()] ?? arch(),
+    architecture: machineArchitecture(),
     ...(systemdVersion === undefined ? {} : { systemdVersion }),
   }
 }

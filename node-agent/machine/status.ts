@@ -76,6 +76,8 @@ export interface MachineFacts {
   readonly listens?: Status['listens']
   /** Undefined until the Services are known. */
   readonly portConflicts?: readonly PortConflict[] | undefined
+  /** The IDs of the loaded images on the machine. */
+  readonly loadedImages?: readonly string[]
   /** The agent's endpoint, if it has one. */
   readonly endpoint: { readonly address: string; readonly port: number } | undefined
   /** The trusted CAs, reported only if the Machine has the CA annotation. */
@@ -103,7 +105,8 @@ export function statusChange(
     ...(seen.network &&
       (seen.network.serviceCIDR ?? before.serviceCIDR) && { serviceCIDR: seen.network.serviceCIDR ?? (null as never) }),
     ...(seen.listens && { listens: seen.listens }),
-    ...buildPortConflicts(before, seen),
+    ...buildOptionalList('portConflicts', before, seen),
+    ...buildOptionalList('loadedImages', before, seen),
     ...(seen.cloudConfig && { cloudConfig: seen.cloudConfig }),
     ...(seen.update && { update: updateStatus(before.update, seen.update, now) }),
     ...(seen.update?.slots && { updateSlots: seen.update.slots }),
@@ -117,11 +120,16 @@ export function statusChange(
   )
 }
 
-/** The field is absent without conflicts, because older servers do not know it. */
-function buildPortConflicts(before: Status, { portConflicts }: MachineFacts): Pick<Status, 'portConflicts'> {
-  if (portConflicts === undefined) return {}
-  if (portConflicts.length > 0) return { portConflicts: [...portConflicts] }
-  return before.portConflicts ? { portConflicts: null as never } : {}
+/** The field is absent while the list is empty, because older servers do not know it. */
+function buildOptionalList(
+  field: 'portConflicts' | 'loadedImages',
+  before: Status,
+  seen: MachineFacts,
+): Partial<Status> {
+  const items = seen[field]
+  if (items === undefined) return {}
+  if (items.length > 0) return { [field]: [...items] }
+  return before[field] ? { [field]: null } : {}
 }
 
 /** The resource lists may also contain extended resources, which clients write through the Node. */

@@ -25,10 +25,14 @@ export async function findDockerDirectories({ docker }: Pick<Engine, 'docker'>):
   return { data: info.DockerRootDir, images: await imageDirectory(info, systemContainerdRoot) }
 }
 
+export function usesContainerdStore({ DriverStatus }: StorageInfo): boolean {
+  return DriverStatus?.some(([, value]) => value?.startsWith('io.containerd.snapshotter')) ?? false
+}
+
 /** The containerd image store, Docker 29's default, ignores `data-root` unless Docker runs a containerd of its own. */
 export async function imageDirectory(info: StorageInfo, systemRoot: () => Promise<string>): Promise<string> {
-  const { DockerRootDir, DriverStatus, Containerd } = info
-  if (!DriverStatus?.some(([, value]) => value?.startsWith('io.containerd.snapshotter'))) return DockerRootDir
+  const { DockerRootDir, Containerd } = info
+  if (!usesContainerdStore(info)) return DockerRootDir
   const managedRoot = join(DockerRootDir, 'containerd', 'daemon')
   if (!Containerd?.Address?.endsWith(SYSTEM_CONTAINERD.socket) && existsSync(managedRoot)) return managedRoot
   const root = await systemRoot()

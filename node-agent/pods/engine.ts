@@ -37,6 +37,7 @@ export interface CommandResult {
 export interface ImageInfo {
   readonly id: string
   readonly user: string
+  readonly architecture: string
   readonly healthCheck?: ImageHealthCheck | undefined
   /** Its `VOLUME` paths. */
   readonly volumes?: readonly string[]
@@ -284,9 +285,11 @@ async function kill(exec: Dockerode.Exec): Promise<void> {
 
 async function inspectImage(docker: Dockerode, reference: string): Promise<ImageInfo | undefined> {
   try {
-    const { Id, Config } = await docker.getImage(reference).inspect()
-    const volumes = Object.keys(Config.Volumes ?? {})
-    return { id: Id, user: Config.User ?? '', healthCheck: parseImageHealthCheck(Config as ImageHealthConfig), volumes }
+    const { Id: id, Config, Architecture: architecture } = await docker.getImage(reference).inspect()
+    // Docker reports null for an image without a run configuration.
+    const config: Partial<typeof Config> = Config ?? {}
+    const healthCheck = parseImageHealthCheck(config as ImageHealthConfig)
+    return { id, architecture, user: config.User ?? '', healthCheck, volumes: Object.keys(config.Volumes ?? {}) }
   } catch (error) {
     if (isStatus(error, 404)) return undefined
     throw error

@@ -8,6 +8,7 @@ import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import { uidOf } from '../bound-objects.ts'
+import type { LoadedImages } from '../images/index.ts'
 import { findDockerDirectories } from './docker-directories.ts'
 import type { Engine } from './engine.ts'
 import type { ImageCleaner } from './image-cleaner.ts'
@@ -38,6 +39,7 @@ interface EvictionOptions {
   readonly dataDir: string
   readonly pressure?: PressureMonitor
   readonly images: Pick<ImageCleaner, 'clean'>
+  readonly loadedImages?: Pick<LoadedImages, 'reclaim'>
   readonly pods: () => readonly Readonly<Pod>[]
   readonly observed: () => ReadonlyMap<string, ObservedPod>
   readonly evict: (eviction: Eviction) => void
@@ -192,4 +194,5 @@ async function reclaimDisk(state: EvictionState, options: EvictionOptions): Prom
   }
   state.released = released
   await images.clean(0, 0)
+  await options.loadedImages?.reclaim()
 }

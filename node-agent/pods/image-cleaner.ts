@@ -1,6 +1,6 @@
 /**
  * Image garbage collection. When the disk fills up, removes unused images that the agent pulled, least recently used
- * first. Preexisting and manually loaded images are kept, because they may not be available from any registry.
+ * first. Other images may not be available from any registry; node-agent/images collects the loaded ones.
  */
 import { mkdir, readFile, statfs } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -10,6 +10,7 @@ import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { runLoop } from '../../lib/controller/loop.ts'
 import { replaceSynced } from '../../lib/os/durable-file.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
+import type { LoadedImages } from '../images/index.ts'
 import { findDockerDirectories } from './docker-directories.ts'
 import type { Engine } from './engine.ts'
 
@@ -30,7 +31,12 @@ const CLEAN_MS = 120_000
 const HIGH_THRESHOLD = 0.85
 const LOW_THRESHOLD = 0.8
 
-export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: string, log: Logger): ImageCleaner {
+export function createImageCleaner(
+  { docker }: Pick<Engine, 'docker'>,
+  dataDir: string,
+  log: Logger,
+  loadedImages?: Pick<LoadedImages, 'isHeld'>,
+): ImageCleaner {
   const file = join(dataDir, 'agent', 'pulled-images.json')
   /** Least recently used first. */
   let pulled: Promise<string[]> | undefined
@@ -45,7 +51,8 @@ export function createImageCleaner({ docker }: Pick<Engine, 'docker'>, dataDir: 
     const ids = await known()
     if (ids.length === 0) return []
     const used = new Set((await docker.listContainers({ all: true })).map(({ ImageID }) => ImageID))
-    const [unused, inUse] = [ids.filter((id) => !used.has(id)), ids.filter((id) => used.has(id))]
+    const isNeeded = (id: string): boolean => used.has(id) || loadedImages?.isHeld(id) === true
+    const [unused, inUse] = [ids.filter((id) => !isNeeded(id)), ids.filter(isNeeded)]
     pulled = Promise.resolve([...unused, ...inUse])
     const { images } = await findDockerDirectories({ docker })
     if ((await usedFraction(images)) <= highThreshold) return []

@@ -65,7 +65,7 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
   })
   const records = await openRecords(dataDir, log)
   void informer.ready.then(loop.wake)
-  const unsubscribe = staticPods.subscribe(loop.wake)
+  const unsubscribes = [staticPods.subscribe(loop.wake), options.loadedImages?.subscribe(loop.wake)]
   const writer = createPodStatusWriter({ client, pods: bound, wake: loop.wake, log, signal })
   const claimed = watchClaimedVolumes({ ...options, onChange: loop.wake, signal })
   const mirrors = reconcileMirrors({ client, kind: Pod, machineName, informer, staticObjects: staticPods, log }, signal)
@@ -74,6 +74,6 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
     reconcile({ ...options, pods, claimed, records, writer, loop }, signal),
     mirrors,
   ])
-  unsubscribe()
+  for (const unsubscribe of unsubscribes) unsubscribe?.()
   await writer.idle()
 }

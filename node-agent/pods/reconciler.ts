@@ -20,6 +20,7 @@ import { equalsIgnoringNulls } from '../../lib/encoding/json.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { DeadlineError } from '../../lib/time/deadline.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
+import type { LoadedImages } from '../images/index.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../network-policy/index.ts'
 import type { MachineServices } from '../services/index.ts'
@@ -70,6 +71,7 @@ export interface ReconcilerOptions {
   readonly policies?: Pick<Policies, 'enforce'>
   /** Without it, pods are evicted only for exceeding their own limits. */
   readonly pressure?: PressureMonitor
+  readonly loadedImages?: LoadedImages
   readonly events: Pick<EventRecorder, 'record'>
   readonly pods: PodManager
   readonly claimed: ClaimedVolumes
@@ -158,7 +160,7 @@ async function withEngine(engine: Engine, options: ReconcilerOptions, signal: Ab
   const leaving = childController(signal)
   setMaxListeners(0, leaving.signal)
   const workers = new Map<string, PodWorkerState>()
-  const images = createImageCleaner(engine, options.dataDir, options.log)
+  const images = createImageCleaner(engine, options.dataDir, options.log, options.loadedImages)
   const tools = createTools(engine, images, options, workers, leaving.signal)
   const unsubscribes = [options.network.subscribe(loop.wake), options.pressure?.subscribe(loop.wake)]
   const following = Promise.all([
@@ -353,7 +355,7 @@ function createTools(
     sandboxes: contents.sandboxes,
     contents: contents.resolve,
     logins: contents.loginsFor,
-    onPulled: images.pulled,
+    imageSources: { onPulled: images.pulled, loadedImages: options.loadedImages },
     syncContents: contents.sync,
     releaseVolumes: contents.forget,
     evict: ({ pod, message, isPressureVictim }) => {

@@ -2,6 +2,8 @@
  * The image of the pause container, which holds a pod's network namespace. The agent builds it, so no registry is
  * needed. It contains one program of about 200 bytes that lets the kernel reap child processes and sleeps.
  */
+import { END_OF_ARCHIVE, tarHeader, tarPadding } from '../../lib/images/tar.ts'
+
 export const SANDBOX_IMAGE = 'flotilla/sandbox:1'
 
 interface Architecture {
@@ -33,7 +35,10 @@ const HEADERS_BYTES = 64 + 56
 export function sandboxImage(arch: string = process.arch): { readonly archive: Buffer; readonly changes: string[] } {
   const architecture = ARCHITECTURES[arch]
   if (architecture === undefined) throw new Error(`pods are not supported on this CPU architecture (${arch})`)
-  return { archive: createTar('pause', pauseBinary(architecture)), changes: ['ENTRYPOINT ["/pause"]'] }
+  const binary = pauseBinary(architecture)
+  const header = tarHeader('pause', binary.length, 0o755)
+  const archive = Buffer.concat([header, binary, tarPadding(binary.length), END_OF_ARCHIVE])
+  return { archive, changes: ['ENTRYPOINT ["/pause"]'] }
 }
 
 /** An ELF executable with a single segment that covers the whole file. */
@@ -58,18 +63,4 @@ export function pauseBinary({ machine, code }: Architecture): Buffer {
   header.writeBigUInt64LE(BigInt(size), 104)
   header.writeBigUInt64LE(0x1000n, 112)
   return Buffer.concat([header, text])
-}
-
-const BLOCK_BYTES = 512
-
-function createTar(name: string, content: Buffer): Buffer {
-  const header = Buffer.alloc(BLOCK_BYTES)
-  header.write(name, 0)
-  header.write('0000755\x000000000\x000000000\x00', 100)
-  header.write(`${content.length.toString(8).padStart(11, '0')}\x0000000000000\x00        0`, 124)
-  header.write('ustar\x0000', 257)
-  const sum = header.reduce((total, byte) => total + byte, 0)
-  header.write(`${sum.toString(8).padStart(6, '0')}\x00 `, 148)
-  const padding = Buffer.alloc(BLOCK_BYTES - (content.length % BLOCK_BYTES) + 2 * BLOCK_BYTES)
-  return Buffer.concat([header, content, padding])
 }

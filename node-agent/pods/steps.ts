@@ -18,7 +18,7 @@ import {
 import { requestedRun } from './history.ts'
 import type { Hooks } from './hooks.ts'
 import { describeUnmountedVolumes } from './image-volumes.ts'
-import { ensureImage } from './images.ts'
+import { ensureImage, type ImageSources } from './images.ts'
 import type { PodNetwork } from './network/index.ts'
 import { attemptOf, hasExited, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
 import { BACKOFF_RESET_MS, containersOf, MIN_GRACE_SECONDS, type PodContainer, type Start, type Step } from './plan.ts'
@@ -82,7 +82,7 @@ export interface StepDependencies {
   readonly limitSandboxCreation: <T>(make: () => Promise<T>) => Promise<T>
   readonly contents: (pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox) => Promise<ResolvedContents>
   readonly logins: (pod: Readonly<Pod>, image: string) => Promise<readonly RegistryLogin[]>
-  readonly onPulled: (id: string) => void
+  readonly imageSources: ImageSources
   readonly sandboxes: Sandboxes
   readonly hooks: Hooks
   readonly isInRotation: IsInRotation
@@ -288,10 +288,7 @@ async function createContainer(
       ...(await tools.terminationMessages.mounts(pod, container, attempt)),
     ],
   }
-  const callbacks = {
-    onPulled: tools.onPulled,
-    recordEvent: (reason: string, message: string) => onEvent(pod, 'Normal', reason, message),
-  }
+  const callbacks = { ...tools.imageSources, recordEvent: onEvent.bind(undefined, pod) }
   const imageInfo = await ensureImage(engine, container, await tools.logins(pod, image), callbacks, signal)
   const { user: imageUser, healthCheck, volumes = [] } = imageInfo
   refuseRoot(pod, container, imageUser)

@@ -7,14 +7,15 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { type ContentsOptions, createPodContents } from '../pods/contents.ts'
 import { call, type Engine, LABEL, openEngine } from '../pods/engine.ts'
-import { ensureImage } from '../pods/images.ts'
+import { ensureImage, type ImageSources } from '../pods/images.ts'
 import { hasExited } from '../pods/observed-pod.ts'
 import { refuseRoot } from '../pods/run-as-user.ts'
 import type { ClaimedVolumes } from '../pods/volumes/claimed.ts'
 import { createVolumes } from '../pods/volumes/index.ts'
 import type { CommandOutcome, Copies, Scratch } from './scratch.ts'
 
-export type ContainerHost = Pick<ContentsOptions, 'client' | 'network' | 'services' | 'allowedUnsafeSysctls' | 'log'>
+export type ContainerHost = Pick<ContentsOptions, 'client' | 'network' | 'services' | 'allowedUnsafeSysctls' | 'log'> &
+  Pick<ImageSources, 'loadedImages'>
 
 interface ContainerRequest {
   readonly engine: Engine
@@ -59,7 +60,8 @@ export async function startContainer(request: ContainerRequest, host: ContainerH
   }
 
   const logins = await podContents.loginsFor(pod, container.image ?? '')
-  const image = await ensureImage(engine, container, logins, { onPulled: ignore, recordEvent: ignore }, signal)
+  const callbacks = { loadedImages: host.loadedImages, onPulled: ignore, recordEvent: ignore }
+  const image = await ensureImage(engine, container, logins, callbacks, signal)
   refuseRoot(pod, container, image.user)
   // Docker gives no network to a sandbox that has an address, and this one is never connected to the pod network.
   const sandboxId = await start(await sandboxes.sandboxOptions(pod, 0, async () => `${LOOPBACK}/8`))

@@ -18,6 +18,7 @@ import { mergePatch } from '../../api-server/registry/patch/merge.ts'
 import { mergeType, strategicPatch } from '../../api-server/registry/patch/strategic.ts'
 import { parseFieldSelector, parseLabelSelector } from '../../api-server/registry/selectors.ts'
 import { parseSinceMs } from '../../bin/cli/journal/since.ts'
+import { isTaggedReference } from '../../crds/image/reference.ts'
 import { ConfigMap } from '../../crds/index.ts'
 import { parseDurationMs } from '../../crds/kind/duration.ts'
 import { compileGlob } from '../../crds/kind/glob.ts'
@@ -104,6 +105,7 @@ function pointerChain({ length }: string): Buffer {
 const PARSERS: Readonly<Record<string, Parser>> = {
   'simple HTTP requests': { ...HTTP, parse: (text) => createReader()(bytes(text), text, 0) },
   'lenient HTTP requests': { ...HTTP, length: 200_000, parse: (text) => new RequestReader().push(bytes(text)) },
+  'names of loaded images': { tokens: ['a', '/', ':', '.', 'library/', '@'], parse: isTaggedReference },
   'resource paths': {
     prefix: '/api/v1',
     tokens: URL_TOKENS,

@@ -94,7 +94,9 @@ function onMachine(pod: Readonly<Pod>, next: readonly string[]): Explanation {
 const REMEDIES: Readonly<Record<string, string>> = {
   ErrImagePull: 'correct the image name, or load the image: flotilla image load FILE.tar',
   ImagePullBackOff: 'correct the image name, or load the image: flotilla image load FILE.tar',
-  ErrImageNeverPull: 'load the image onto the machine: flotilla image load FILE.tar',
+  ErrImageNeverPull: 'load the image: flotilla image load FILE.tar',
+  ImageArchitectureMismatch:
+    'load a build for this machine (docker build --platform), or give the pod a nodeSelector for kubernetes.io/arch',
   CreateContainerConfigError: 'create the missing ConfigMap or Secret; the container then starts automatically',
   FailedMount:
     'create the object that the volume references, or use another type: emptyDir, hostPath, configMap, secret',

@@ -1,7 +1,7 @@
 /**
  * Proxies to a machine's agent over mTLS: `units/NAME/{log,status-text,exec,action}`,
  * `machines/NAME/{log,exec,images}`, `volumetransfers/NAME/{data,import}`, `persistentvolumeclaims/NAME/export`,
- * `ingresses/NAME/log` and `pods/NAME/{log,exec,attach,portforward}`.
+ * `loadedimages/NAME/archive`, `ingresses/NAME/log` and `pods/NAME/{log,exec,attach,portforward}`.
  * Bytes are copied without parsing, so the sockets provide backpressure and half-close.
  */
 import type { IncomingMessage } from 'node:http'
@@ -11,6 +11,7 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { TLSSocket } from 'node:tls'
 import type { FastifyReply } from 'fastify'
+import { IMAGE_ARCHIVE, LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { Machine, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
@@ -18,6 +19,7 @@ import type { Machine as MachineObject } from '../../../crds/machine/machine.ts'
 import { IMPORT_SUBRESOURCE, TRANSFER_STREAM, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit as UnitObject } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
+import { IMAGE_EXPORT_PATH } from '../../../lib/agent-api/images.ts'
 import { MOVE_SOURCE_PATH, sourceQuery } from '../../../lib/agent-api/move-source.ts'
 import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery } from '../../../lib/agent-api/tunnel.ts'
 import { EXPORT_SUBRESOURCE } from '../../../lib/agent-api/volume-streams.ts'
@@ -37,6 +39,7 @@ import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
 import { CACHE_CONTROL } from '../reply.ts'
 import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
+import { resolveImageSource } from './image-source.ts'
 import { sendLogOverSocket } from './log-socket.ts'
 import { agentTooOld, resolveMoveSource } from './move-source.ts'
 import { containerPath } from './pod-streams.ts'
@@ -92,6 +95,7 @@ const STREAMS = new Map<Kind, ReadonlyMap<string, string>>([
   [Ingress, streams({ log: 'GET' })],
   [Unit, streams({ log: 'GET', exec: 'GET', 'status-text': 'GET', action: 'POST' })],
   [Pod, streams({ log: 'GET', exec: UPGRADE, attach: UPGRADE, portforward: UPGRADE })],
+  [LoadedImage, streams({ [IMAGE_ARCHIVE]: UPGRADE })],
   [VolumeTransfer, streams({ [TRANSFER_STREAM.subresource]: UPGRADE, [IMPORT_SUBRESOURCE]: UPGRADE })],
   [PersistentVolumeClaim, streams({ [EXPORT_SUBRESOURCE]: UPGRADE })],
 ])
@@ -208,6 +212,10 @@ export function createAgentProxy(
           throw isUnknownPath(error) ? agentTooOld(machine) : error
         })
       }
+      if (target.kind === LoadedImage) {
+        const { machine, query: image } = resolveImageSource(registry, target, query)
+        return upgrade(dial({ machine, path: IMAGE_EXPORT_PATH, method: 'GET', headers }, image), socket, head)
+      }
       const route = { ...routeOf(registry, target, query), method: request.method ?? 'GET', headers }
       return upgrade(dial(route, query), socket, head)
     },
@@ -226,7 +234,8 @@ function isUpgradeHeader(name: string): boolean {
 function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchParams): AgentTarget {
   const { kind, namespace, name = '', subresource = '' } = target
   if (kind === Machine) return { machine: name, path: `/${subresource}`, headers: {} }
-  if (kind === VolumeTransfer || kind === PersistentVolumeClaim) throw badRequest('Upgrade request required')
+  if (kind === VolumeTransfer || kind === PersistentVolumeClaim || kind === LoadedImage)
+    throw badRequest('Upgrade request required')
   if (kind === Ingress) {
     const { uid } = objectOf(registry.get({ kind, namespace, name })).metadata
     return { machine: query.get('machine') ?? '', path: `/ingresses/${uid}/log`, headers: {} }

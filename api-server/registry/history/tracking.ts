@@ -10,6 +10,7 @@ const UNTRACKED_RESOURCES: ReadonlySet<string> = new Set([
   'controllerrevisions.apps',
   'events',
   'leases.coordination.k8s.io',
+  'loadedimages.flotilla.dev',
   'restoretests.flotilla.dev',
   'upgrades.flotilla.dev',
   'volumebackups.flotilla.dev',

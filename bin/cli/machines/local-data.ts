@@ -1,14 +1,16 @@
 /** Warns of the data that a drain or a removal leaves on a machine. */
 import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
+import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import type { PersistentVolume, Pod } from '../../../crds/kubernetes/index.ts'
 import { findDrainGroups } from '../../../crds/machine/drain.ts'
 import { findLocalVolumes, type LocalVolume } from '../../../crds/machine/local-volumes.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { MACHINES, PODS, type ResourceType, UNITS, VOLUMES } from '../../../lib/client/resources.ts'
+import { LOADED_IMAGES, MACHINES, PODS, type ResourceType, UNITS, VOLUMES } from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
+import { findSoleCopies } from '../../../lib/images/holders.ts'
 import { claimsOn, selectStatefulUnits } from '../../../lib/workloads/machine-data.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
@@ -69,7 +71,19 @@ export async function warnOfLocalData(session: Session, machine: string, moving?
     out.note(`copy their data before you erase ${machine} or run "apt purge flotilla" on it`)
     out.note('--move-volumes moves provisioned volumes, and the state of units that are not tied to the machine')
   }
+  await warnOfSoleImageCopies(session, machine).catch(ignoreApiError(403, 404))
   return { ...(volumes.length > 0 && { volumes }), ...(unitState.length > 0 && { unitState }) }
+}
+
+async function warnOfSoleImageCopies(session: Session, name: string): Promise<void> {
+  const machines = await select<Machine>(session, MACHINES)
+  const machine = machines.find(({ metadata }) => metadata.name === name)
+  if (machine?.status?.loadedImages === undefined) return
+  const images = findSoleCopies(machine, await select<LoadedImage>(session, LOADED_IMAGES), machines)
+  if (images.length === 0) return
+  const names = images.map(({ spec }) => spec.reference).join(', ')
+  session.out.note(`warning: ${name} stores the only available copy of these loaded images: ${names}`)
+  session.out.note('other machines copy them while it is drained and running; check with "flotilla image list"')
 }
 
 async function findVolumes(session: Session, name: string): Promise<LocalVolume[]> {

@@ -4,6 +4,7 @@
  * continue a request.
  */
 import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import {
   activeRequest,
@@ -25,7 +26,7 @@ import { machinesOfUnit } from '../../../lib/workloads/unit-state.ts'
 import { type VolumeTransfersOptions, WORKLOAD_INFORMERS } from '../../volume-transfer/index.ts'
 import { apply, REMOVED_MACHINE } from './apply.ts'
 import { plan } from './plan.ts'
-import type { Observed, ObservedEtcd } from './steps.ts'
+import type { Observed, ObservedEtcd, ObservedImages } from './steps.ts'
 
 export interface DrainRequestsOptions extends VolumeTransfersOptions {
   readonly client: ApiClient
@@ -98,6 +99,7 @@ async function observe(
     others: others.filter((other) => other !== undefined),
     transfers,
     etcd: activeRequest(machine)?.etcdMember ? await observeEtcd(client, signal) : undefined,
+    images: await observeImages(machine, options, signal),
     getClaim: (namespace, claim) => claims.get(`${namespace}/${claim}`),
     getVolume: (volume) => volumes.get(volume),
     getUnit: (unit) => units.get(unit),
@@ -110,6 +112,16 @@ async function observe(
     }),
     now: new Date(),
   }
+}
+
+async function observeImages(
+  machine: Readonly<Machine>,
+  { client, machines }: DrainRequestsOptions,
+  signal: AbortSignal,
+): Promise<ObservedImages | undefined> {
+  if (!activeRequest(machine)?.remove || machine.status?.loadedImages === undefined) return undefined
+  const { items: images } = await client.list(LoadedImage, { signal })
+  return { images, machines: machines.list() }
 }
 
 async function observeEtcd(client: ApiClient, signal: AbortSignal): Promise<ObservedEtcd | undefined> {

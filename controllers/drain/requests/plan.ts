@@ -9,6 +9,7 @@ import { activeRequest, requestStatus } from '../../../crds/machine/drain-reques
 import { isFinished } from '../../../crds/machine/volume-transfer.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
+import { canReceiveCopy, findSoleCopies } from '../../../lib/images/holders.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { checkQuorum, isLostServer, removeMember, removeUnreachableMember } from './etcd-member.ts'
 import { moveVolumes } from './move-volumes.ts'
@@ -20,6 +21,7 @@ const STEPS: readonly Step[] = [
   awaitTransfers,
   removeUnreachableMember,
   drain,
+  awaitImageCopies,
   removeMember,
   deleteMachine,
 ]
@@ -70,6 +72,17 @@ function drain(request: DrainRequest, observed: Observed): Incomplete | undefine
   const drained = findCondition(machine.status?.conditions, DRAINED)
   const isDrained = drained?.status === 'True' && drained.observedGeneration === machine.metadata.generation
   return isDrained ? undefined : progress
+}
+
+/** The API server asks the other machines to copy the images of a machine that is being removed. */
+function awaitImageCopies(_: DrainRequest, { machine, images: observed }: Observed): Incomplete | undefined {
+  if (observed === undefined || !isMachineReady(machine)) return undefined
+  const { images, machines } = observed
+  const others = machines.filter(({ metadata }) => metadata.name !== machine.metadata.name)
+  const awaited = findSoleCopies(machine, images, machines).find(
+    (image) => image.spec.copies > 0 && others.some((other) => canReceiveCopy(other, image)),
+  )
+  return awaited && { phase: 'Draining', message: `copying the image ${awaited.spec.reference} to another machine` }
 }
 
 function deleteMachine({ remove }: DrainRequest, { machine, now }: Observed): Incomplete | undefined {

@@ -1,4 +1,5 @@
 /** The input and output of the steps of a drain request. */
+import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import type { DrainRequest, DrainStatus } from '../../../crds/machine/drain-fields.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -13,6 +14,11 @@ export interface ObservedEtcd {
   readonly machines: readonly Readonly<Machine>[]
 }
 
+export interface ObservedImages {
+  readonly images: readonly Readonly<LoadedImage>[]
+  readonly machines: readonly Readonly<Machine>[]
+}
+
 export interface Observed {
   readonly machine: Readonly<Machine>
   /** The other machines whose volumes are moving. */
@@ -20,6 +26,8 @@ export interface Observed {
   readonly transfers: readonly Readonly<VolumeTransfer>[]
   /** Only for a request that names a member, and only if the servers manage etcd. */
   readonly etcd?: ObservedEtcd | undefined
+  /** Only for the removal of a machine that stores loaded images. */
+  readonly images?: ObservedImages | undefined
   readonly getClaim: (namespace: string, name: string) => Readonly<PersistentVolumeClaim> | undefined
   readonly getVolume: (name: string) => Readonly<PersistentVolume> | undefined
   readonly getUnit: (name: string) => Readonly<Unit> | undefined

@@ -109,7 +109,10 @@ function overWebSocket(socket: WebSocket, protocol: ChannelProtocol, wanted: Req
     const { channel, payload } = unframe(data)
     if (channel === CHANNEL.resize) take(payload)
     if (channel === CHANNEL.stdin && stdin?.push(payload) === false) socket.pause()
-    if (channel === CHANNEL.close && payload[0] === CHANNEL.stdin) stdin?.push(null)
+    if (channel !== CHANNEL.close || payload[0] !== CHANNEL.stdin) return
+    stdin?.push(null)
+    // An ended stream no longer calls `read`, which would leave the socket paused and without pings.
+    socket.resume()
   })
   if (protocol.sendsInitialMessage) {
     const first = wanted.stdout ? CHANNEL.stdout : wanted.stderr ? CHANNEL.stderr : CHANNEL.status

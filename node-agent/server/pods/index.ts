@@ -1,11 +1,11 @@
-/** Routes requests for container logs, exec, attach, port-forward and image loading. */
+/** Routes requests for container logs, exec, attach and port-forward. */
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type Dockerode from 'dockerode'
 import { isTrue } from '../../../lib/http/query.ts'
 import { isRefusal, LABEL, openEngine } from '../../pods/engine.ts'
-import { exitStatus, failureStatus } from '../channels.ts'
+import { failureStatus } from '../channels.ts'
 import { refuseUpgrade, sendStatus } from '../reply.ts'
 import { acceptClient, type RequestedStreams } from './client.ts'
 import { attachTo, type ContainerConfig, execIn } from './command.ts'
@@ -47,7 +47,6 @@ export function createContainerRoutes(socketPath: string | undefined): Container
       }
     },
     upgradeHandler: (url) => {
-      if (url.pathname === '/images') return (...connection) => loadImages(socketPath, ...connection)
       const [, id = '', verb] = PATH.exec(url.pathname) ?? []
       if (verb === undefined || verb === 'log') return undefined
       return async (request, socket, head) => {
@@ -118,27 +117,4 @@ async function runIn(
   if (client === undefined) return
   const ended = command ? execIn(container, command, wanted, client) : attachTo(container, config, wanted, client)
   await client.finish(await ended.catch((error: Error) => failureStatus(error.message)))
-}
-
-/**
- * Loads images from a `docker save` archive, for machines without access to a registry. Reads the archive from the
- * client's stdin and writes the image names to its stdout, one per line.
- */
-async function loadImages(
-  socketPath: string | undefined,
-  request: IncomingMessage,
-  socket: Duplex,
-  head: Buffer,
-): Promise<void> {
-  const client = await acceptClient(request, socket, head, { stdin: true, stdout: true, stderr: false, tty: false })
-  if (client?.stdin === undefined) return
-  const { load } = await openEngine(socketPath)
-  const status = await load(client.stdin, client.disconnected).then(
-    (names) => {
-      client.stdout?.write(names.map((name) => `${name}\n`).join(''))
-      return exitStatus(0)
-    },
-    (error: Error) => failureStatus(error.message),
-  )
-  await client.finish(status)
 }

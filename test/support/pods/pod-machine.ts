@@ -5,10 +5,14 @@
 
 import { Event, Pod } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
+import { type LoadedImages, openLoadedImages } from '../../../node-agent/images/index.ts'
+import { createImageSessions } from '../../../node-agent/images/sessions.ts'
+import { machineArchitecture } from '../../../node-agent/machine/facts.ts'
 import type { EngineState } from '../../../node-agent/pods/engine.ts'
 import { podsRunnable } from '../../../node-agent/pods/index.ts'
 import type { ObservedPod } from '../../../node-agent/pods/observed-pod.ts'
@@ -57,9 +61,14 @@ interface PodAgent extends AsyncDisposable {
   readonly dataDir: string
   /** Docker states that the agent has reported. */
   readonly engineStates: readonly EngineState[]
+  readonly loadedImages: LoadedImages
   startAgent(): void
   /** Stops the pod runtime. The containers and the endpoint keep running. */
   stopAgent(): Promise<void>
+}
+
+export interface ExtraMachine extends PodAgent {
+  readonly dockerd: Dockerd
 }
 
 export interface PodMachine extends PodClient, PodAgent {
@@ -68,7 +77,9 @@ export interface PodMachine extends PodClient, PodAgent {
   readonly admin: ApiClient
   readonly dockerd: Dockerd
   /** Keeps the port and, with the embedded store, the data. */
-  restartServer(): Promise<void>
+  restartServer(whileDown?: () => Promise<void>): Promise<void>
+  /** Another machine with its own Docker, for pods on the host network. The caller disposes of it. */
+  addMachine(name: string): Promise<ExtraMachine>
 }
 
 /** A container that runs a script. */
@@ -83,7 +94,7 @@ export function isReady({ status }: Pod): boolean {
 export async function startPodMachine(options: PodMachineOptions = {}): Promise<PodMachine> {
   const { store = 'memory' } = options
   const [dockerd, server] = await Promise.all([startDockerd(options), startTestServer({ store })])
-  const agent = await startPodAgent(server, dockerd, options)
+  const agent = await startPodAgent(MACHINE, server, dockerd, options)
   let restarted: TestServer | undefined
   return {
     ...createPodClient(server.admin),
@@ -91,8 +102,10 @@ export async function startPodMachine(options: PodMachineOptions = {}): Promise<
     server,
     admin: server.admin,
     dockerd,
-    restartServer: async () => {
+    addMachine: (name) => startExtraMachine(name, server, options),
+    restartServer: async (whileDown) => {
       await (restarted ?? server).close()
+      await whileDown?.()
       restarted = await startTestServer({ store, dataDir: server.dataDir, listen: new URL(server.url).host })
     },
     [Symbol.asyncDispose]: async () => {
@@ -101,23 +114,46 @@ export async function startPodMachine(options: PodMachineOptions = {}): Promise<
   }
 }
 
-async function startPodAgent(server: TestServer, dockerd: Dockerd, options: PodMachineOptions): Promise<PodAgent> {
+async function startExtraMachine(
+  name: string,
+  server: TestServer,
+  { network = 'own' }: DockerdOptions,
+): Promise<ExtraMachine> {
+  const dockerd = await startDockerd({ network, options: ['--iptables=false'] })
+  const agent = await startPodAgent(name, server, dockerd, {})
+  return {
+    ...agent,
+    dockerd,
+    [Symbol.asyncDispose]: async () => {
+      for (const part of [agent, dockerd]) await part[Symbol.asyncDispose]()
+    },
+  }
+}
+
+async function startPodAgent(
+  machineName: string,
+  server: TestServer,
+  dockerd: Dockerd,
+  options: PodMachineOptions,
+): Promise<PodAgent> {
   const { agentDir: dataDir = tempDir(), pressure, isDockerSettled = () => true } = options
   const socketPath = (await options.socketFor?.(dockerd.socket)) ?? dockerd.socket
-  const { client, tls } = await connectAsMachine(server, MACHINE)
+  const { client, tls } = await connectAsMachine(server, machineName)
   const engineStates: EngineState[] = []
   let observed: readonly ObservedPod[] = []
   let stopping: AbortController
   let running: Promise<void>
+  const loadedImages = openLoadedImages({ client, machineName, dataDir, dockerSocket: dockerd.socket, log })
   const startAgent = (): void => {
     stopping = new AbortController()
-    const events = createRecorder({ client, component: 'flotilla-agent', host: MACHINE, log })
+    const events = createRecorder({ client, component: 'flotilla-agent', host: machineName, log })
     const runtime = podsRunnable({
       client,
-      machineName: MACHINE,
+      machineName,
       dataDir,
       socketPath,
       events,
+      loadedImages,
       log,
       ...(pressure && { pressure }),
       address: () => '127.0.0.1',
@@ -142,36 +178,59 @@ async function startPodAgent(server: TestServer, dockerd: Dockerd, options: PodM
     port: 0,
     tls,
     dockerSocket: dockerd.socket,
+    upgrades: createImageSessions(loadedImages),
     driver,
-    load: createMachineStats({ machineName: MACHINE, driver, pods: () => observed, dataDir }),
+    load: createMachineStats({ machineName, driver, pods: () => observed, dataDir }),
     pods: () => observed,
     log,
     signal: closing.signal,
   })
-  await reportAgentEndpoint(server.admin, endpoint)
+  await reportAgentEndpoint(server.admin, machineName, endpoint)
+  const syncingImages = runLoadedImages(loadedImages, client, machineName, closing.signal)
   startAgent()
   return {
     dataDir,
     engineStates,
+    loadedImages,
     startAgent,
     stopAgent,
     [Symbol.asyncDispose]: async () => {
       closing.abort()
-      await Promise.all([stopAgent(), endpoint.closed])
+      await Promise.all([stopAgent(), endpoint.closed, syncingImages])
       await driver.close({ stopUnits: true })
       await client.close()
     },
   }
 }
 
+/** Also reports the images in the Machine's status, as the agent's registration would. */
+function runLoadedImages(
+  images: LoadedImages,
+  client: ApiClient,
+  machineName: string,
+  signal: AbortSignal,
+): Promise<void> {
+  const serialize = limiter(1)
+  const report = () => {
+    const body = { status: { loadedImages: images.heldIds() } }
+    return client.patch(Machine, machineName, { type: 'merge', subresource: 'status', body, signal })
+  }
+  images.subscribe(() => void serialize(report).catch((err: unknown) => log.debug({ err }, 'images not reported')))
+  return images.start(signal)
+}
+
 /** Reports the agent's endpoint and a healthy status, as the agent would. */
-async function reportAgentEndpoint(admin: ApiClient, { host, port }: AgentEndpoint): Promise<void> {
-  await admin.create(Machine, { metadata: { name: MACHINE } }).catch(() => undefined) // already exists
+async function reportAgentEndpoint(
+  admin: ApiClient,
+  machineName: string,
+  { host, port }: AgentEndpoint,
+): Promise<void> {
+  await admin.create(Machine, { metadata: { name: machineName } }).catch(() => undefined) // already exists
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', lastTransitionTime: new Date().toISOString() }
   const resources = { cpu: '2', memory: '4Gi' }
   const status = { agent: { address: host, port }, conditions: [{ ...ready, message: 'healthy' }], capacity: resources }
-  const body = { status: { ...status, allocatable: resources } }
-  await admin.patch(Machine, MACHINE, { type: 'merge', subresource: 'status', body })
+  const body = { status: { ...status, allocatable: resources, architecture: machineArchitecture() } }
+  await admin.patch(Machine, machineName, { type: 'merge', subresource: 'status', body })
 }
 
 function createPodClient(admin: ApiClient): PodClient {

@@ -105,6 +105,7 @@ test('a StatefulSet pod on a lost machine explains how to release it', () => {
 
 const WAITING: readonly (readonly [reason: string, next: RegExp])[] = [
   ['ErrImagePull', /flotilla image load/],
+  ['ImageArchitectureMismatch', /docker build --platform/],
   ['CreateContainerConfigError', /create the missing ConfigMap or Secret/],
   ['FailedMount', /create the object that the volume references/],
   ['CrashLoopBackOff', /kubectl logs .*--previous/],

@@ -1,7 +1,7 @@
 import { Command } from 'commander'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { addImageCommands } from '../../../../../bin/cli/machines/image-commands.ts'
+import { addImageCommands } from '../../../../../bin/cli/images/commands.ts'
 import { addObjectCommands } from '../../../../../bin/cli/objects/commands.ts'
 import { protectArguments } from '../../../../../bin/cli/terminal/option-values.ts'
 

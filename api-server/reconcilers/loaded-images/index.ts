@@ -1,0 +1,84 @@
+/**
+ * Reports the usage of LoadedImages, deletes the obsolete ones, and asks machines to copy those with too few holders.
+ * Every server runs this loop, because only a server can read the history of objects. It is idle without LoadedImages.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { Logger } from 'pino'
+import { LoadedImage, WANTED_IMAGES } from '../../../crds/image/loaded-image.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { DONE, type Result } from '../../../lib/controller/controller.ts'
+import type { ImageUser } from '../../../lib/images/usage.ts'
+import { objectOf } from '../../registry/entry.ts'
+import { ignoreStatus } from '../../registry/errors.ts'
+import { runReconciler } from '../../registry/reconciler.ts'
+import type { Registry } from '../../registry/registry.ts'
+import { isExpired, planCopies, planStatus } from './plan.ts'
+import { IMAGE_USER_KINDS, listHistoricalUsers, listStoredUsers } from './users.ts'
+
+const DEBOUNCE_MS = 1_000
+/** For retention periods, and for history that expires. */
+const RESYNC_MS = 15 * 60_000
+
+export async function runLoadedImages(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
+  const { feed } = registry
+  const watch = feed.cache(LoadedImage)
+  let trigger = (): void => {}
+  const deliver = (): void => {
+    if (watch.entries.size > 0) trigger()
+  }
+  const unwatchers = [Machine, ...IMAGE_USER_KINDS].map((kind) => feed.cache(kind).watchers.add({ deliver }, undefined))
+  const subscribe = (enqueue: () => void): void => {
+    trigger = enqueue
+  }
+  const reconcile = async (): Promise<Result> => {
+    await reconcileLoadedImages(registry, new Date())
+    return watch.entries.size > 0 ? { requeueAfterMs: RESYNC_MS } : DONE
+  }
+  await runReconciler({ name: 'loaded-images', log, watch, subscribe, debounceMs: DEBOUNCE_MS, reconcile }, signal)
+  for (const unwatch of unwatchers) unwatch()
+}
+
+export async function reconcileLoadedImages(registry: Registry, now: Date): Promise<void> {
+  if (registry.feed.cache(LoadedImage).entries.size > 0) await updateUsage(registry, now)
+  const machines = listAll<Machine>(registry, Machine)
+  const wanted = planCopies(listAll<LoadedImage>(registry, LoadedImage), machines)
+  for (const { metadata } of machines) {
+    const annotation = wanted.get(metadata.name)?.join() ?? ''
+    if (annotation !== (metadata.annotations?.[WANTED_IMAGES] ?? ''))
+      await annotate(registry, metadata.name, annotation)
+  }
+}
+
+async function updateUsage(registry: Registry, now: Date): Promise<void> {
+  await registry.cacheSync.ensure()
+  const historicalUsers = await listHistoricalUsers(registry)
+  const users = [...listStoredUsers(registry), ...historicalUsers]
+  const images = listAll<LoadedImage>(registry, LoadedImage)
+  for (const image of images) {
+    const { name, resourceVersion = '' } = image.metadata
+    const place = { kind: LoadedImage as Kind, namespace: undefined, name }
+    const namesImage = ({ references }: ImageUser): boolean => references.has(image.spec.reference)
+    const status = planStatus(image, images, users.filter(namesImage), now)
+    // After a conflict, the change that caused it triggers another pass.
+    if (isExpired(status, now))
+      await registry.delete(place, { preconditions: { resourceVersion } }).catch(ignoreStatus(404, 409))
+    else if (!isDeepStrictEqual(status, image.status))
+      await registry.update(place, () => ({ ...image, status }) as ApiObject, 'status').catch(ignoreStatus(404, 409))
+  }
+}
+
+async function annotate(registry: Registry, name: string, value: string): Promise<void> {
+  const change = (machine: ApiObject): ApiObject => {
+    const { [WANTED_IMAGES]: _previous, ...others } = machine.metadata.annotations ?? {}
+    const annotations = value === '' ? others : { ...others, [WANTED_IMAGES]: value }
+    return { ...machine, metadata: { ...machine.metadata, annotations } }
+  }
+  await registry
+    .update({ kind: Machine as Kind, namespace: undefined, name }, change, undefined)
+    .catch(ignoreStatus(404))
+}
+
+function listAll<T>({ feed }: Registry, kind: Kind): T[] {
+  return [...feed.cache(kind).entries.from('')].map((entry) => objectOf(entry) as T)
+}

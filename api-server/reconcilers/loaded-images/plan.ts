@@ -1,0 +1,79 @@
+/** Decides which loaded images are still needed, and which machines should copy them. Pure. */
+import {
+  currentImageStatus,
+  isObsolete,
+  type LoadedImage,
+  type LoadedImageStatus,
+} from '../../../crds/image/loaded-image.ts'
+import { isGeneratedBuild, splitReference } from '../../../crds/image/reference.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { canReceiveCopy, holdsImage, isLastingHolder } from '../../../lib/images/holders.ts'
+import { type ImageUser, nameUsers } from '../../../lib/images/usage.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+
+type Image = Readonly<LoadedImage>
+
+const HOUR_MS = 3_600_000
+/** How long a generated build is kept for a workload that was never created. */
+const NEW_BUILD_MS = 24 * HOUR_MS
+/** How long an obsolete image is kept, unless a disk is full. */
+const OBSOLETE_MS = HOUR_MS
+const MAX_LISTED_USERS = 5
+
+/** `users` are those that name the image. */
+export function planStatus(
+  image: Image,
+  all: readonly Image[],
+  users: readonly ImageUser[],
+  now: Date,
+): LoadedImageStatus {
+  const before = currentImageStatus(image)
+  const active = users.filter(({ isRevision }) => !isRevision)
+  let usage: LoadedImageStatus['usage']
+  if (users.length === 0) usage = classifyUnused(image, all, now)
+  else usage = active.length > 0 ? 'InUse' : 'Rollback'
+  return {
+    usage,
+    since: before?.usage === usage ? before.since : now.toISOString(),
+    usedBy: nameUsers(active.length > 0 ? active : users).slice(0, MAX_LISTED_USERS),
+    observedGeneration: image.metadata.generation ?? 0,
+  }
+}
+
+/** An image that the user named is an old build only if it has been used, and another tag was loaded after it. */
+function classifyUnused(image: Image, all: readonly Image[], now: Date): LoadedImageStatus['usage'] {
+  const { usage = 'New', since = now.toISOString() } = currentImageStatus(image) ?? {}
+  const isGenerated = isGeneratedBuild(image.spec.reference)
+  if (usage === 'New') return isGenerated && now.getTime() - Date.parse(since) >= NEW_BUILD_MS ? 'Obsolete' : 'New'
+  return isGenerated || all.some((other) => supersedes(other, image)) ? 'Obsolete' : 'Unused'
+}
+
+function supersedes({ spec: newer }: Image, { spec: older }: Image): boolean {
+  return (
+    splitReference(newer.reference).repository === splitReference(older.reference).repository &&
+    newer.architecture === older.architecture &&
+    Date.parse(newer.loadedAt) > Date.parse(older.loadedAt)
+  )
+}
+
+export function isExpired({ usage, since }: LoadedImageStatus, now: Date): boolean {
+  return usage === 'Obsolete' && now.getTime() - Date.parse(since) >= OBSOLETE_MS
+}
+
+/**
+ * The names of the LoadedImages that each machine should copy. All suitable machines are asked, so that one that cannot
+ * copy, such as one with an older agent, does not hold up the rest.
+ */
+export function planCopies(images: readonly Image[], machines: readonly Readonly<Machine>[]): Map<string, string[]> {
+  const wanted = new Map(machines.map(({ metadata }): [string, string[]] => [metadata.name, []]))
+  for (const image of images) {
+    const { id, copies } = image.spec
+    const holders = machines.filter((machine) => holdsImage(machine, id))
+    const hasSource = holders.some(isMachineReady)
+    if (isObsolete(image) || !hasSource || holders.filter(isLastingHolder).length >= copies) continue
+    for (const machine of machines)
+      if (!holders.includes(machine) && canReceiveCopy(machine, image))
+        wanted.get(machine.metadata.name)?.push(image.metadata.name)
+  }
+  return wanted
+}

@@ -1,0 +1,52 @@
+/** Lists the objects that name images, and their earlier revisions that `flotilla undo` can restore. */
+import { Unit } from '../../../crds/index.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
+import { APPS, CronJob, Job, Pod } from '../../../crds/kubernetes/index.ts'
+import { type ImageUser, toImageUser } from '../../../lib/images/usage.ts'
+import { type Entry, kindPrefix, objectOf } from '../../registry/entry.ts'
+import { contentKey, type Log } from '../../registry/history/records.ts'
+import type { Registry } from '../../registry/registry.ts'
+
+export const IMAGE_USER_KINDS: readonly Kind[] = [Pod, ...APPS, Job, CronJob, Unit]
+
+/** A pass parses only what has changed, because every change replaces the entry or the log. */
+const usersByEntry = new WeakMap<Entry, ImageUser>()
+const usersByLog = new WeakMap<Log, readonly ImageUser[]>()
+
+export function listStoredUsers({ feed }: Registry): ImageUser[] {
+  const entries = IMAGE_USER_KINDS.flatMap((kind) => [...feed.cache(kind).entries.from('')])
+  return entries.map((entry) => {
+    const user = usersByEntry.get(entry) ?? toImageUser(objectOf(entry))
+    usersByEntry.set(entry, user)
+    return user
+  })
+}
+
+export async function listHistoricalUsers(registry: Registry): Promise<ImageUser[]> {
+  const kindsByPrefix = IMAGE_USER_KINDS.map((kind) => ({ kind, prefix: kindPrefix(kind) }))
+  const users: ImageUser[] = []
+  for (const log of [...registry.feed.logs.values()]) {
+    const { kind } = kindsByPrefix.find(({ prefix }) => log.objectKey.startsWith(prefix)) ?? {}
+    if (kind === undefined) continue
+    const revisions = usersByLog.get(log) ?? (await readRevisions(registry, kind, log))
+    usersByLog.set(log, revisions)
+    users.push(...revisions)
+  }
+  return users
+}
+
+async function readRevisions(
+  { store, feed }: Registry,
+  kind: Kind,
+  { objectKey, revisions }: Log,
+): Promise<ImageUser[]> {
+  const cacheKey = objectKey.slice(kindPrefix(kind).length)
+  const users: ImageUser[] = []
+  for (const { revision } of revisions.filter(({ bytes }) => bytes > 0)) {
+    const { kv } = await store.get(contentKey(objectKey, revision))
+    if (kv === undefined || kv.value.length === 0) continue
+    const object = objectOf(feed.cache(kind).entry(cacheKey, kv.value, 0n))
+    users.push({ ...toImageUser(object), isRevision: true })
+  }
+  return users
+}

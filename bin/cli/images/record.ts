@@ -1,0 +1,36 @@
+/** Writes the LoadedImages of an archive. Names and IDs come from the archive, never from a machine. */
+import { createHash } from 'node:crypto'
+import type { LoadedImage, LoadedImageSpec } from '../../../crds/image/loaded-image.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { collectionPath, LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
+import type { Session } from '../client/session.ts'
+
+const MAX_SLUG_LENGTH = 48
+
+/** The same for every load of a name and architecture. */
+export function recordName({
+  reference,
+  architecture = '',
+}: Pick<LoadedImageSpec, 'reference' | 'architecture'>): string {
+  const lastPart = reference.slice(reference.lastIndexOf('/') + 1).slice(0, MAX_SLUG_LENGTH)
+  const words = lastPart.toLowerCase().match(/[a-z0-9]+/g) ?? []
+  const hash = createHash('sha256').update(`${reference} ${architecture}`).digest('hex').slice(0, 12)
+  return [...words, hash].join('-')
+}
+
+export async function writeRecord({ api, signal }: Session, spec: LoadedImageSpec, isDryRun = false): Promise<void> {
+  const name = recordName(spec)
+  const options = { signal, ...(isDryRun && { query: { dryRun: 'All' } }) }
+  const body = { apiVersion: 'flotilla.dev/v1', kind: LOADED_IMAGES.kind, metadata: { name }, spec }
+  try {
+    await api.request('POST', collectionPath(LOADED_IMAGES), { ...options, body })
+  } catch (error) {
+    if (!isApiError(error, 409)) throw error
+    const contentType = 'application/merge-patch+json'
+    await api.request('PATCH', objectPath(LOADED_IMAGES, name), { ...options, body: { spec }, contentType })
+  }
+}
+
+export function findRecord(records: readonly LoadedImage[], spec: LoadedImageSpec): LoadedImage | undefined {
+  return records.find(({ metadata }) => metadata.name === recordName(spec))
+}

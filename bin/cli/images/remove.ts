@@ -1,0 +1,57 @@
+/** `flotilla image remove` */
+import { currentImageStatus, type LoadedImage } from '../../../crds/image/loaded-image.ts'
+import { normalizeReference } from '../../../crds/image/reference.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
+import { holdsImage } from '../../../lib/images/holders.ts'
+import { type ImageUser, nameUsers } from '../../../lib/images/usage.ts'
+import { abbreviateList } from '../../../lib/util/text.ts'
+import type { Session } from '../client/session.ts'
+import { awaitMachines, listImageUsers, requireRecords } from './fleet.ts'
+
+/** Removes all of the images, or none if one is unknown or needed. */
+export async function removeImages(
+  session: Session,
+  words: readonly string[],
+  { force = false }: { readonly force?: boolean },
+): Promise<void> {
+  const { api, out, signal } = session
+  const records = await requireRecords(session)
+  const selected = new Set(words.flatMap((word) => findImages(records, word)))
+  if (!force) {
+    const users = await listImageUsers(session)
+    for (const record of selected) requireUnused(record, users)
+  }
+  for (const { metadata } of selected)
+    await api.request('DELETE', objectPath(LOADED_IMAGES, metadata.name), { signal }).catch(ignoreApiError(404))
+
+  const keptIds = new Set(records.filter((record) => !selected.has(record)).map(({ spec }) => spec.id))
+  const removedIds = [...selected].map(({ spec }) => spec.id).filter((id) => !keptIds.has(id))
+  const pending = await awaitMachines(session, (machine) => removedIds.some((id) => holdsImage(machine, id)))
+  for (const reference of new Set([...selected].map(({ spec }) => spec.reference)))
+    await out.line(`${reference} removed`)
+  for (const { metadata } of pending) out.note(`${metadata.name} has not responded; it deletes its copy when it does`)
+}
+
+/** A word is a name, or else the beginning of an ID. */
+function findImages(records: readonly LoadedImage[], word: string): LoadedImage[] {
+  const named = records.filter(({ spec }) => spec.reference === normalizeReference(word))
+  if (named.length > 0) return named
+  const digits = /^(?:sha256:)?([0-9a-f]{12,64})$/.exec(word)?.[1]
+  const identified = records.filter(({ spec }) => digits !== undefined && spec.id.startsWith(`sha256:${digits}`))
+  if (identified.length === 0) throw new Error(`no loaded image is named "${word}"; run "flotilla image list"`)
+  return identified
+}
+
+function requireUnused(record: LoadedImage, allUsers: readonly ImageUser[]): void {
+  const { reference } = record.spec
+  const users = allUsers.filter(({ references }) => references.has(reference))
+  const active = nameUsers(users.filter(({ isRevision }) => !isRevision))
+  const remedy = 'pass --force to remove it anyway, after which new pods pull it from a registry'
+  if (active.length > 0) throw new Error(`${reference} is in use by ${abbreviateList(active, 3)}; ${remedy}`)
+  // Only the server knows the history, and the other kinds.
+  const reported = currentImageStatus(record)?.usedBy ?? []
+  const needing = reported.length > 0 ? reported : nameUsers(users)
+  if (needing.length > 0)
+    throw new Error(`${reference} is needed to roll back ${abbreviateList(needing, 3)}; ${remedy}`)
+}

@@ -1,0 +1,92 @@
+/** Streams an archive through the API server to the agents. */
+import { Readable } from 'node:stream'
+import { attachImageSession, IMAGE_LOAD_PATH, RECORDED_LOAD } from '../../../lib/agent-api/images.ts'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
+import { captureOutput } from '../../../lib/client/exec.ts'
+import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
+import type { Session } from '../client/session.ts'
+import type { ArchiveFile } from './archive-file.ts'
+
+export interface Uploaded {
+  readonly machine: string
+  /** As the machine reports them. */
+  readonly names: readonly string[]
+  /** False if the load is not recorded, or the agent predates LoadedImages. */
+  readonly isTracked: boolean
+}
+
+export type UploadOutcome = Uploaded | { readonly machine: string; readonly error: unknown }
+
+interface UploadOptions {
+  readonly machines: readonly string[]
+  readonly isRecorded: boolean
+  /** Precedes the progress. */
+  readonly label: string | undefined
+}
+
+/** Each machine receives the whole archive. */
+const CONCURRENCY = 4
+const TERMINAL_PROGRESS_MS = 200
+const LOG_PROGRESS_MS = 10_000
+
+/** The outcomes are in the order of `machines`. */
+export async function uploadArchive(
+  session: Session,
+  file: ArchiveFile,
+  options: UploadOptions,
+): Promise<UploadOutcome[]> {
+  const { machines, isRecorded, label } = options
+  const sentBytes = new Map<string, number>()
+  const outcomes: UploadOutcome[] = []
+  async function* readCounted(machine: string): AsyncGenerator<Buffer> {
+    let total = 0
+    for await (const chunk of file.read()) {
+      total += chunk.length
+      if (sentBytes.has(machine)) sentBytes.set(machine, total)
+      yield chunk
+    }
+  }
+  const stopProgress = showProgress(session, () => {
+    const shares = [...sentBytes].map(([name, bytes]) => `${name} ${Math.floor((bytes / file.sizeBytes) * 100)} %`)
+    return [label, ...shares].filter(Boolean).join('  ')
+  })
+  await forEachConcurrently([...machines.entries()], CONCURRENCY, async ([index, machine]) => {
+    sentBytes.set(machine, 0)
+    outcomes[index] = await upload(session, readCounted(machine), machine, isRecorded).catch((error: unknown) => ({
+      machine,
+      error,
+    }))
+    sentBytes.delete(machine)
+  })
+  stopProgress()
+  session.signal.throwIfAborted()
+  return outcomes
+}
+
+async function upload(
+  { api, signal }: Session,
+  chunks: AsyncIterable<Buffer>,
+  machine: string,
+  isRecorded: boolean,
+): Promise<Uploaded> {
+  const query = isRecorded ? `?${RECORDED_LOAD}=true` : ''
+  const socket = await api.openSocket(objectPath(MACHINES, machine) + IMAGE_LOAD_PATH + query, signal)
+  const stdin = Readable.from(chunks, { objectMode: false })
+  try {
+    const { stdout, stderr } = await captureOutput((output) => attachImageSession(socket, { ...output, stdin }, signal))
+    return { machine, names: stdout.split('\n').filter(Boolean), isTracked: stderr === RECORDED_LOAD }
+  } finally {
+    stdin.destroy()
+  }
+}
+
+/** Updates one line on a terminal, and otherwise prints a line now and then. Returns a function that stops it. */
+function showProgress({ io: { stderr } }: Session, describe: () => string): () => void {
+  const clear = stderr.isTTY ? '\r\u001b[K' : ''
+  const print = (): void => void stderr.write(stderr.isTTY ? clear + describe() : `${describe()}\n`)
+  const timer = setInterval(print, stderr.isTTY ? TERMINAL_PROGRESS_MS : LOG_PROGRESS_MS)
+  return () => {
+    clearInterval(timer)
+    if (clear) stderr.write(clear)
+  }
+}

@@ -1,0 +1,38 @@
+/** The sessions in which an agent receives and sends image archives. */
+import type WebSocket from 'ws'
+import { childController } from '../async/abort.ts'
+import { attach, type Streams } from '../client/exec.ts'
+import { scaledTimeout } from '../time/timeouts.ts'
+
+/** Reads an archive from stdin, and writes the names of its images to stdout, one per line. */
+export const IMAGE_LOAD_PATH = '/images'
+/**
+ * A parameter of a load: the client will write the LoadedImages. An agent that honors them repeats this word on
+ * stderr, which an older one does not.
+ */
+export const RECORDED_LOAD = 'recorded'
+/** Writes the archive of the loaded image with the ID in the parameter `id` to stdout. */
+export const IMAGE_EXPORT_PATH = '/images/export'
+
+/** An agent sends a ping every 15 s while Docker is working. */
+const SILENCE_MS = 60_000
+
+/** Like `attach`, but fails if the agent stops responding. */
+export async function attachImageSession(socket: WebSocket, streams: Streams, signal: AbortSignal): Promise<number> {
+  const session = childController(signal)
+  const silenceMs = scaledTimeout(SILENCE_MS)
+  const watchdog = setTimeout(() => session.abort(new Error(`no response for ${silenceMs / 1_000} s`)), silenceMs)
+  const onActivity = (): void => void watchdog.refresh()
+  socket.on('ping', onActivity).on('message', onActivity)
+  try {
+    const exitCode = attach(socket, streams, session.signal)
+    // After `attach` has begun to read the input, so that this listener does not start its flow.
+    streams.stdin?.on('data', onActivity)
+    return await exitCode
+  } finally {
+    socket.off('ping', onActivity).off('message', onActivity)
+    streams.stdin?.off('data', onActivity)
+    clearTimeout(watchdog)
+    session.abort()
+  }
+}

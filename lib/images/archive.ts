@@ -1,0 +1,136 @@
+/** Reads the archives of `docker save` as streams. */
+import { createHash } from 'node:crypto'
+import { posix } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import * as z from 'zod'
+import { normalizeReference, shortImageId } from '../../crds/image/reference.ts'
+import { tryParseObject } from '../encoding/json.ts'
+import { END_OF_ARCHIVE, NotTarError, readTar, type TarEntry, tarHeader, tarPadding } from './tar.ts'
+
+export interface ArchivedImage {
+  /** The digest of the image's configuration. */
+  readonly id: string
+  /** Normalized. Empty for an image that was saved by ID. */
+  readonly references: readonly string[]
+  readonly architecture: string | undefined
+  readonly sizeBytes: number
+}
+
+const MANIFEST = 'manifest.json'
+const MAX_JSON_BYTES = 4 * 1024 * 1024
+const MAX_ENTRIES = 50_000
+const MAX_PATH_LENGTH = 1_024
+const FILE_MODE = 0o644
+/** The names under which Docker saves layers and configurations. */
+const BLOB_NAME = /^(?:blobs\/sha256\/[0-9a-f]{64}|[0-9a-f]{64}(?:\.json|\/layer\.tar))$/
+
+const Manifest = z.array(
+  z.object({ Config: z.string(), RepoTags: z.array(z.string()).nullish(), Layers: z.array(z.string()).nullish() }),
+)
+
+interface ArchivedFile {
+  readonly size: number
+  /** Known for files that are small enough to be a configuration. */
+  readonly digest?: string
+  readonly architecture?: string
+}
+
+interface ArchiveIndex {
+  entryCount: number
+  manifest: z.infer<typeof Manifest> | undefined
+  readonly files: Map<string, ArchivedFile>
+  /** Docker saves a repeated layer as a symbolic link. */
+  readonly links: Map<string, string>
+}
+
+/** Returns undefined unless the input is an uncompressed tar archive with Docker's manifest. Throws if it is damaged. */
+export async function listArchivedImages(chunks: AsyncIterable<Buffer>): Promise<ArchivedImage[] | undefined> {
+  const index = createIndex()
+  try {
+    for await (const entry of readTar(chunks)) await addToIndex(entry, index)
+  } catch (error) {
+    if (error instanceof NotTarError) return undefined
+    throw error
+  }
+  return index.manifest?.map(({ Config, RepoTags, Layers }) => {
+    const config = index.files.get(resolvePath(Config, index))
+    if (config?.digest === undefined) throw new Error(`the archive lacks the image configuration ${Config}`)
+    const layerSizes = (Layers ?? []).map((layer) => index.files.get(resolvePath(layer, index))?.size ?? 0)
+    return {
+      id: config.digest,
+      references: (RepoTags ?? []).map(normalizeReference),
+      architecture: config.architecture,
+      sizeBytes: layerSizes.reduce((sum, size) => sum + size, 0),
+    }
+  })
+}
+
+/**
+ * Rewrites an archive from an untrusted source, so that loading it can add only the image with this ID, and no name.
+ * Only layers and configurations pass. Docker loads nothing without the manifest, which is written last and only if the
+ * configuration has the right digest; Docker then checks the layers against that configuration.
+ */
+export async function* restrictArchive(chunks: AsyncIterable<Buffer>, id: string): AsyncGenerator<Buffer> {
+  const index = createIndex()
+  for await (const entry of readTar(chunks)) {
+    const smallContent = await addToIndex(entry, index)
+    if (entry.type !== 'file' || !BLOB_NAME.test(posix.normalize(entry.name))) continue
+    yield tarHeader(posix.normalize(entry.name), entry.size, FILE_MODE)
+    yield* smallContent ? [smallContent] : entry.content
+    yield tarPadding(entry.size)
+  }
+  const image = index.manifest?.find(({ Config }) => index.files.get(resolvePath(Config, index))?.digest === id)
+  if (image === undefined) throw new Error(`the archive does not contain the image ${shortImageId(id)}`)
+  const [config, ...layers] = [image.Config, ...(image.Layers ?? [])].map((path) => {
+    const resolved = resolvePath(path, index)
+    if (!BLOB_NAME.test(resolved) || !index.files.has(resolved))
+      throw new Error('the archive lacks a file of the image')
+    return resolved
+  })
+  const manifest = Buffer.from(JSON.stringify([{ Config: config, RepoTags: null, Layers: layers }]))
+  yield Buffer.concat([tarHeader(MANIFEST, manifest.length, FILE_MODE), manifest, tarPadding(manifest.length)])
+  yield END_OF_ARCHIVE
+}
+
+function createIndex(): ArchiveIndex {
+  return { entryCount: 0, manifest: undefined, files: new Map(), links: new Map() }
+}
+
+/** Consumes and returns the content of a small file. That of a large one is left unread. */
+async function addToIndex(entry: TarEntry, index: ArchiveIndex): Promise<Buffer | undefined> {
+  index.entryCount += 1
+  if (index.entryCount > MAX_ENTRIES) throw new Error(`the archive has more than ${MAX_ENTRIES} files`)
+  const { type, size, linkTarget } = entry
+  if (entry.name.length + linkTarget.length > MAX_PATH_LENGTH) throw new Error('a path in the archive is too long')
+  const name = posix.normalize(entry.name)
+  if (type === 'symlink') index.links.set(name, posix.join(posix.dirname(name), linkTarget))
+  if (type !== 'file') return undefined
+  index.files.set(name, { size })
+  if (size > MAX_JSON_BYTES) return undefined
+  const content = await buffer(entry.content)
+  if (name === MANIFEST) index.manifest = parseManifest(content)
+  const digest = `sha256:${createHash('sha256').update(content).digest('hex')}`
+  const architecture = readArchitecture(content)
+  index.files.set(name, { size, digest, ...(architecture && { architecture }) })
+  return content
+}
+
+function parseManifest(content: Buffer): z.infer<typeof Manifest> {
+  try {
+    return Manifest.parse(JSON.parse(content.toString()))
+  } catch (cause) {
+    throw new Error(`the archive has an invalid ${MANIFEST}`, { cause })
+  }
+}
+
+function readArchitecture(content: Buffer): string | undefined {
+  const isJson = content.toString('latin1', 0, 16).trimStart().startsWith('{')
+  const config: { architecture?: unknown } | undefined = isJson ? tryParseObject(content.toString()) : undefined
+  const architecture = config?.architecture
+  return typeof architecture === 'string' && /^\w{1,32}$/.test(architecture) ? architecture : undefined
+}
+
+function resolvePath(path: string, { links }: ArchiveIndex): string {
+  const name = posix.normalize(path)
+  return links.get(name) ?? name
+}

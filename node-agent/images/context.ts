@@ -1,0 +1,86 @@
+/** The state that the reconciler of loaded images, container starts and the agent's endpoint share. */
+import type { Logger } from 'pino'
+import { LoadedImage } from '../../crds/image/loaded-image.ts'
+import { isGeneratedBuild } from '../../crds/image/reference.ts'
+import { type Limiter, limiter } from '../../lib/async/limiter.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { fieldEquals } from '../../lib/http/query.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { type ImageInfo, openEngine } from '../pods/engine.ts'
+import { copyImage } from './copy.ts'
+import type { Inventory } from './inventory.ts'
+import { addPending, assignName, type LocalStore } from './local-store.ts'
+
+export interface ContextOptions {
+  readonly client: ApiClient
+  readonly machineName: string
+  /** Default: /run/docker.sock. */
+  readonly dockerSocket?: string | undefined
+  readonly log: Logger
+}
+
+export interface CopiedImage {
+  readonly source: string
+  readonly image: ImageInfo
+}
+
+export interface ImageContext extends ContextOptions {
+  readonly inventory: Inventory
+  /** Does not contact Docker. */
+  openStore(): Promise<LocalStore>
+  /** Serializes changes to Docker's tags and the inventory. */
+  readonly serialize: Limiter
+  /** The LoadedImages with this normalized name, one per architecture. Rejects if the server does not respond soon. */
+  lookUp(reference: string): Promise<readonly LoadedImage[]>
+  /** Copies the image and assigns its name. Concurrent calls for one image share a transfer. */
+  copy(image: Readonly<LoadedImage>): Promise<CopiedImage>
+}
+
+/** Each container start waits this long for an unresponsive server, and longer if its image is known to be loaded. */
+const LOOKUP_TIMEOUT_MS = { loaded: 5_000, other: 2_000 }
+const CONCURRENT_COPIES = 3
+
+export function createImageContext(options: ContextOptions, inventory: Inventory, signal: AbortSignal): ImageContext {
+  const { client, machineName, dockerSocket, log } = options
+  let opening: Promise<LocalStore> | undefined
+  const openStore = (): Promise<LocalStore> => {
+    opening ??= openEngine(dockerSocket).then((engine) => ({ engine, inventory }))
+    return opening
+  }
+  const serialize = limiter(1)
+  const limitCopies = limiter(CONCURRENT_COPIES)
+  const transfers = new Map<string, Promise<string>>()
+  /** Resolves with the name of the source. */
+  const transfer = async (image: Readonly<LoadedImage>): Promise<string> => {
+    const store = await openStore()
+    const { source, localId } = await copyImage(image, { client, machineName, engine: store.engine }, signal)
+    await serialize(() => addPending(store, image.spec.id, localId))
+    log.info({ image: image.spec.reference, source }, 'copied a loaded image')
+    return source
+  }
+  return {
+    client,
+    machineName,
+    log,
+    inventory,
+    openStore,
+    serialize,
+    lookUp: async (reference) => {
+      const fieldSelector = fieldEquals('spec.reference', reference)
+      const isLoaded = isGeneratedBuild(reference) || inventory.findByReference(reference) !== undefined
+      const timeoutMs = scaledTimeout(LOOKUP_TIMEOUT_MS[isLoaded ? 'loaded' : 'other'])
+      const list = (deadline: AbortSignal) => client.list(LoadedImage, { fieldSelector, signal: deadline })
+      return (await withDeadline(signal, timeoutMs, list)).items
+    },
+    copy: async (wanted) => {
+      const { id } = wanted.spec
+      const running = transfers.get(id) ?? limitCopies(() => transfer(wanted)).finally(() => transfers.delete(id))
+      transfers.set(id, running)
+      const source = await running
+      const image = await serialize(async () => assignName(await openStore(), wanted.spec))
+      if (image === undefined) throw new Error(`Docker does not have the image that ${source} sent`)
+      return { source, image }
+    },
+  }
+}

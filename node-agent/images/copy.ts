@@ -1,0 +1,106 @@
+/** Copies a loaded image from another machine, through the API server. */
+import { PassThrough, Readable } from 'node:stream'
+import { IMAGE_ARCHIVE, type LoadedImage } from '../../crds/image/loaded-image.ts'
+import { Machine } from '../../crds/machine/machine.ts'
+import { attachImageSession } from '../../lib/agent-api/images.ts'
+import { childController } from '../../lib/async/abort.ts'
+import { drained } from '../../lib/async/drained.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { LOADED_IMAGES, objectPath } from '../../lib/client/resources.ts'
+import { restrictArchive } from '../../lib/images/archive.ts'
+import { holdsImage } from '../../lib/images/holders.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import type { Engine } from '../pods/engine.ts'
+import { TRANSFER_TIMEOUT_MS } from './local-store.ts'
+
+interface CopyOptions {
+  readonly client: ApiClient
+  readonly engine: Engine
+  readonly machineName: string
+}
+
+export interface CopyResult {
+  readonly source: string
+  /** Docker's ID for the image, which has no name yet. */
+  readonly localId: string
+}
+
+/** The API server was reachable, but no machine delivered the image. */
+export class NoSourceError extends Error {}
+
+/** Tries each machine that reports the image. */
+export async function copyImage(
+  image: Readonly<LoadedImage>,
+  options: CopyOptions,
+  signal: AbortSignal,
+): Promise<CopyResult> {
+  const { client, machineName } = options
+  const { items: machines } = await client.list(Machine, { signal })
+  const holders = machines.filter(
+    (machine) => machine.metadata.name !== machineName && holdsImage(machine, image.spec.id),
+  )
+  if (holders.length === 0) throw new NoSourceError('no machine has it any more')
+  const failures: string[] = []
+  for (const source of orderSources(holders)) {
+    try {
+      const receive = (deadline: AbortSignal): Promise<string> => receiveFrom(source, image, options, deadline)
+      return { source, localId: await withDeadline(signal, TRANSFER_TIMEOUT_MS, receive) }
+    } catch (error) {
+      signal.throwIfAborted()
+      failures.push(`${source}: ${errorMessage(error)}`)
+    }
+  }
+  throw new NoSourceError(`no machine that has it could send it (${failures.join('; ')})`)
+}
+
+/** Ready machines first, and in random order to spread the load. */
+function orderSources(holders: readonly Readonly<Machine>[]): string[] {
+  const ranked = holders.map((machine) => ({
+    name: machine.metadata.name,
+    rank: (isMachineReady(machine) ? 0 : 1) + Math.random(),
+  }))
+  return ranked.toSorted((a, b) => a.rank - b.rank).map(({ name }) => name)
+}
+
+async function receiveFrom(
+  source: string,
+  { metadata, spec }: Readonly<LoadedImage>,
+  { client, engine }: CopyOptions,
+  signal: AbortSignal,
+): Promise<string> {
+  const query = new URLSearchParams({ machine: source })
+  const socket = await client.openSocket(
+    `${objectPath(LOADED_IMAGES, metadata.name)}/${IMAGE_ARCHIVE}?${query}`,
+    signal,
+  )
+  const session = childController(signal)
+  const received = new PassThrough()
+  const stdout = async (chunk: Buffer): Promise<void> => {
+    if (!received.destroyed && !received.write(chunk)) await drained(received)
+  }
+  const receiving = attachImageSession(socket, { stdout, stderr: async () => {} }, session.signal).then(
+    () => void received.end(),
+    (error: Error) => void received.destroy(error),
+  )
+  // Docker's client would report a failure of the archive as a lost connection to Docker.
+  let archiveError: unknown
+  const noteError = (error: unknown): void => {
+    archiveError ??= error
+  }
+  received.on('error', noteError)
+  const archive = Readable.from(restrictArchive(received, spec.id), { objectMode: false }).on('error', noteError)
+  try {
+    const [localId] = await engine.load(archive, signal)
+    if (localId === undefined) throw new Error('Docker loaded no image')
+    return localId
+  } catch (error) {
+    throw archiveError ?? error
+  } finally {
+    session.abort()
+    received.destroy()
+    archive.destroy()
+    await receiving
+  }
+}

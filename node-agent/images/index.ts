@@ -1,0 +1,154 @@
+/**
+ * The loaded images of this machine: receives and exports archives, provides images to containers, follows new builds
+ * and removes old ones. A machine without loaded images neither watches LoadedImages nor contacts Docker for them.
+ */
+import { EventEmitter, setMaxListeners } from 'node:events'
+import type { Readable } from 'node:stream'
+import { LoadedImage, WANTED_IMAGES } from '../../crds/image/loaded-image.ts'
+import { normalizeReference } from '../../crds/image/reference.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { childController } from '../../lib/async/abort.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
+import { createInformer } from '../../lib/client/informer.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import type { ImageInfo } from '../pods/engine.ts'
+import { type ContextOptions, createImageContext, type ImageContext } from './context.ts'
+import { openInventory } from './inventory.ts'
+import { removeReplacedBuilds, saveImage } from './local-store.ts'
+import { receiveArchive } from './receive.ts'
+import { syncImages } from './reconciler.ts'
+import { type RecordImageEvent, resolveLoadedImage } from './resolve.ts'
+
+export interface LoadedImages extends Runnable {
+  /** The IDs of the images that this machine can send to others. */
+  heldIds(): string[]
+  /** Takes Docker's ID. */
+  isHeld(localId: string): boolean
+  /** Calls `onChange` when an image or a name arrives or goes, until the returned function is called. */
+  subscribe(onChange: () => void): () => void
+  /** Returns a function that reports whether this name has since been given to another build. */
+  trackName(name: string): () => boolean
+  onMachineChange(machine: Readonly<Machine>): void
+  /** See `resolveLoadedImage`. Rejects with a ContainerError if the image is unavailable. */
+  resolve(name: string, recordEvent: RecordImageEvent): Promise<ImageInfo | undefined>
+  /** See `receiveArchive`. */
+  receive(archive: Readable, isRecorded: boolean, signal: AbortSignal): Promise<readonly string[]>
+  /** Rejects unless the image was loaded or copied to this machine. */
+  export(id: string): Promise<Readable>
+  /** Frees the disk space of all builds that no workload or rollback needs. */
+  reclaim(): Promise<void>
+}
+
+interface ReconcileState {
+  readonly loop: Loop
+  wanted: readonly string[]
+}
+
+/** Finds the images that `docker rmi` removed, and the old builds whose last container is gone. */
+const RESYNC_MS = 300_000
+const RETRY = { firstMs: 1_000, maxMs: 60_000 }
+const COPY_RETRY_MS = 30_000
+const COALESCE_MS = 20
+
+export function openLoadedImages(options: ContextOptions & { readonly dataDir: string }): LoadedImages {
+  const changes = new EventEmitter()
+  const stopping = new AbortController()
+  // Every container start listens to the signal.
+  setMaxListeners(0, stopping.signal)
+  const state: ReconcileState = { loop: createLoop(), wanted: [] }
+  const inventory = openInventory(options.dataDir, () => {
+    state.loop.wake()
+    changes.emit('change')
+  })
+  const context = createImageContext(options, inventory, stopping.signal)
+  const listHeld = () => inventory.list().filter(({ references }) => references.length > 0)
+  return {
+    name: 'loaded images',
+    start: async (signal) => {
+      signal.addEventListener('abort', () => stopping.abort(signal.reason), { once: true })
+      await reconcile(context, state, signal)
+    },
+    heldIds: () => [...new Set(listHeld().map(({ id }) => id))].toSorted(),
+    isHeld: (localId) => inventory.list().some((image) => image.localId === localId),
+    subscribe: (onChange) => {
+      changes.on('change', onChange)
+      return () => void changes.off('change', onChange)
+    },
+    trackName: (name) => {
+      const findId = (): string | undefined => inventory.findByReference(normalizeReference(name))?.id
+      const idBefore = findId()
+      return () => findId() !== idBefore
+    },
+    onMachineChange: ({ metadata }) => {
+      const annotation = metadata.annotations?.[WANTED_IMAGES] ?? ''
+      if (annotation === state.wanted.join()) return
+      state.wanted = annotation === '' ? [] : annotation.split(',')
+      state.loop.wake()
+    },
+    resolve: (name, recordEvent) => resolveLoadedImage(context, name, recordEvent),
+    receive: (archive, isRecorded, signal) => receiveArchive(context, archive, isRecorded, signal),
+    export: async (id) => {
+      const held = listHeld().find((image) => image.id === id)
+      if (held === undefined) throw new Error('it does not have the image')
+      return saveImage((await context.openStore()).engine, held.localId).catch((error: unknown) => {
+        state.loop.wake()
+        throw error
+      })
+    },
+    reclaim: async () => {
+      if (inventory.list().length === 0) return
+      // Replaced builds first, because that needs no server.
+      await context.serialize(async () => removeReplacedBuilds(await context.openStore()))
+      await syncImages(context, { wanted: [], isDiskFull: true }, stopping.signal)
+    },
+  }
+}
+
+async function reconcile(context: ImageContext, state: ReconcileState, signal: AbortSignal): Promise<void> {
+  const { client, inventory, log } = context
+  const { loop } = state
+  const startCopy = createBackgroundCopier(context, loop, signal)
+  let watch: AbortController | undefined
+  const sync = async (): Promise<Result> => {
+    if (inventory.list().length === 0 && state.wanted.length === 0) {
+      watch?.abort()
+      watch = undefined
+      return DONE
+    }
+    const missing = await syncImages(context, { wanted: state.wanted, isDiskFull: false }, signal)
+    if (missing === undefined) return AGAIN
+    missing.forEach(startCopy)
+    if (watch === undefined) {
+      watch = childController(signal)
+      const informer = createInformer({ client, kind: LoadedImage, log, onChange: loop.wake })
+      void informer.start(watch.signal)
+      void informer.ready.then(loop.wake)
+    }
+    return { requeueAfterMs: RESYNC_MS }
+  }
+  // A 404 comes from a server that predates LoadedImages.
+  const onError = (err: unknown): void =>
+    log[isApiError(err, 404) ? 'debug' : 'warn']({ err }, 'loaded images not synced')
+  await loop.run({ sync, retry: { delayMs: RETRY, onError }, coalesceMs: COALESCE_MS }, signal)
+}
+
+/** A copy does not block the loop. After a failure, the loop is woken to decide whether it is still needed. */
+function createBackgroundCopier(context: ImageContext, loop: Loop, signal: AbortSignal): (image: LoadedImage) => void {
+  const running = new Set<string>()
+  const copy = async (image: LoadedImage): Promise<void> => {
+    const { id, reference } = image.spec
+    running.add(id)
+    await context.copy(image).catch(async (err: unknown) => {
+      if (!signal.aborted) context.log.warn({ err, image: reference }, 'failed to copy a loaded image')
+      await sleep(systemClock, COPY_RETRY_MS, signal)
+    })
+    running.delete(id)
+    loop.wake()
+  }
+  return (image) => {
+    if (!running.has(image.spec.id)) void copy(image)
+  }
+}

@@ -1,0 +1,45 @@
+/** The agent's durable record of the images that it received by a load or a copy. It removes and shares no others. */
+import { mkdir } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { tryParseObject } from '../../lib/encoding/json.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
+import { readTextOrEmpty } from '../../lib/os/files.ts'
+
+export interface StoredImage {
+  /** As in a LoadedImage. */
+  readonly id: string
+  /** Docker's ID. It differs from `id` in the containerd image store, which uses the digest of a manifest. */
+  readonly localId: string
+  /** The names that stand for this image, as last read from the API server. */
+  readonly references: readonly string[]
+  /** When the image was loaded, until its LoadedImage has been seen. */
+  readonly pendingSinceMs?: number | undefined
+}
+
+export interface Inventory {
+  list(): readonly StoredImage[]
+  findById(id: string): StoredImage | undefined
+  findByReference(reference: string): StoredImage | undefined
+  /** Calls must not overlap. Writes only if the list differs. */
+  replace(images: readonly StoredImage[]): Promise<void>
+}
+
+/** A missing or damaged file counts as empty, so that all images are kept. */
+export function openInventory(dataDir: string, onChange: () => void): Inventory {
+  const file = join(dataDir, 'agent', 'loaded-images.json')
+  const stored: { images?: StoredImage[] } | undefined = tryParseObject(readTextOrEmpty(file))
+  let current: readonly StoredImage[] = stored?.images ?? []
+  return {
+    list: () => current,
+    findById: (id) => current.find((image) => image.id === id),
+    findByReference: (reference) => current.find(({ references }) => references.includes(reference)),
+    replace: async (images) => {
+      const text = JSON.stringify({ images })
+      if (text === JSON.stringify({ images: current })) return
+      await mkdir(dirname(file), { recursive: true, mode: 0o700 })
+      await writeDurable(file, text, 0o600)
+      current = images
+      onChange()
+    },
+  }
+}

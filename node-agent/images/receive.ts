@@ -1,0 +1,36 @@
+/** Loads an archive that a user sends to this machine. */
+import type { Readable } from 'node:stream'
+import { normalizeReference } from '../../crds/image/reference.ts'
+import { selectBuild } from '../../lib/images/holders.ts'
+import { machineArchitecture } from '../machine/facts.ts'
+import type { ImageContext } from './context.ts'
+import { addPending, readImageId } from './local-store.ts'
+
+/**
+ * Resolves with the names of the images, or the IDs of those without one. Unless the client will record them
+ * (`isRecorded`), a name that a LoadedImage reserves for another build fails the load, because pods would ignore it.
+ */
+export async function receiveArchive(
+  context: ImageContext,
+  archive: Readable,
+  isRecorded: boolean,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  const store = await context.openStore()
+  const names = await store.engine.load(archive, signal)
+  const conflicts: string[] = []
+  for (const name of names.filter((text) => !text.startsWith('sha256:'))) {
+    const image = await store.engine.image(name)
+    if (image === undefined) throw new Error(`Docker does not have ${name} after loading it`)
+    const builds = isRecorded ? [] : await context.lookUp(normalizeReference(name)).catch(() => [])
+    const recorded = selectBuild(builds, machineArchitecture())
+    if (!isRecorded && recorded === undefined) continue
+    const id = await readImageId(store.engine, image.id, signal)
+    await context.serialize(() => addPending(store, id, image.id))
+    if (recorded && recorded.spec.id !== id) conflicts.push(name)
+  }
+  if (conflicts.length === 0) return names
+  throw new Error(
+    `the fleet keeps another build of ${conflicts.join(', ')}; load a tar or gzip archive of "docker save" with a current version of flotilla`,
+  )
+}

@@ -1,0 +1,42 @@
+/** The sessions that carry image archives to and from this machine. */
+import { pipeline } from 'node:stream/promises'
+import { IMAGE_EXPORT_PATH, IMAGE_LOAD_PATH, RECORDED_LOAD } from '../../lib/agent-api/images.ts'
+import { splitUrl } from '../../lib/http/query.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
+import { exitStatus, failureStatus } from '../server/channels.ts'
+import { acceptClient, type CommandClient } from '../server/pods/client.ts'
+import type { UpgradeHandler } from '../server/server.ts'
+import type { LoadedImages } from './index.ts'
+
+type Session = (client: CommandClient, query: URLSearchParams) => Promise<void>
+
+/** The handlers by path. */
+export function createImageSessions(images: LoadedImages): ReadonlyMap<string, UpgradeHandler> {
+  const load: Session = async ({ stdin, stdout, stderr, disconnected }, query) => {
+    if (stdin === undefined) return
+    const names = await images.receive(stdin, query.has(RECORDED_LOAD), disconnected)
+    stderr?.write(RECORDED_LOAD)
+    stdout?.write(names.map((name) => `${name}\n`).join(''))
+  }
+  const send: Session = async ({ stdout, disconnected }, query) => {
+    if (stdout) await pipeline(await images.export(query.get('id') ?? ''), stdout, { signal: disconnected })
+  }
+  return new Map([
+    [IMAGE_LOAD_PATH, toHandler(load, { stdin: true })],
+    [IMAGE_EXPORT_PATH, toHandler(send, { stdin: false })],
+  ])
+}
+
+function toHandler(session: Session, { stdin }: { readonly stdin: boolean }): UpgradeHandler {
+  return async (request, socket, head) => {
+    const { query } = splitUrl(request.url ?? '/')
+    const streams = { stdin, stdout: true, stderr: query.has(RECORDED_LOAD), tty: false }
+    const client = await acceptClient(request, socket, head, streams)
+    if (client === undefined) return
+    const status = await session(client, query).then(
+      () => exitStatus(0),
+      (error: unknown) => failureStatus(errorMessage(error)),
+    )
+    await client.finish(status)
+  }
+}

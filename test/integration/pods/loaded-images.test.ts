@@ -1,0 +1,222 @@
+// deadline: 90 s
+/** Loaded images on two machines with their own Docker. */
+import { Readable } from 'node:stream'
+import { gzipSync } from 'node:zlib'
+import * as assert from 'uvu/assert'
+import { recordName } from '../../../bin/cli/images/record.ts'
+import { CronJob, LoadedImage, Machine, Namespace, Pod, Secret } from '../../../crds/index.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { machineArchitecture } from '../../../node-agent/machine/facts.ts'
+import { type CommandResult, runCommand } from '../../support/cli.ts'
+import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
+import { connectAsMachine } from '../../support/machine-client.ts'
+import { buildImageArchive } from '../../support/pods/image-archive.ts'
+import { type ImageRegistry, startImageRegistry } from '../../support/pods/image-registry.ts'
+import { type ExtraMachine, isReady, type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+
+moveToOwnNetwork()
+const test = suiteOf('loaded images', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
+const IN_DEFAULT = { namespace: 'default' }
+const FOREIGN = 's390x'
+let m1: PodMachine
+let m2: ExtraMachine
+let registry: ImageRegistry
+
+test.before(async () => {
+  registry = await startImageRegistry('app:right')
+  m1 = await startPodMachine({ network: 'shared', store: 'embedded' })
+  m2 = await m1.addMachine('m2')
+  const data = {
+    '.dockerconfigjson': btoa(JSON.stringify({ auths: { [registry.host]: { auth: btoa('app:right') } } })),
+  }
+  await m1.admin.create(
+    Secret,
+    { metadata: { name: 'login' }, type: 'kubernetes.io/dockerconfigjson', data },
+    IN_DEFAULT,
+  )
+})
+test.after(async () => {
+  await m2?.[Symbol.asyncDispose]()
+  await m1?.[Symbol.asyncDispose]()
+  await registry?.[Symbol.asyncDispose]()
+})
+
+const image = (...args: string[]): Promise<CommandResult> => runCommand(['image', ...args], m1.server)
+
+function load(bytes: Buffer, ...flags: string[]): Promise<CommandResult> {
+  return runCommand(['image', 'load', '-', ...flags], {
+    kubeconfig: m1.server.kubeconfig,
+    stdin: Readable.from([bytes]),
+  })
+}
+
+/** The two machines share a network namespace, so the pods do without the pod network. */
+function createPod(name: string, nodeName: string, reference: string, more: Partial<Pod['spec']> = {}): Promise<void> {
+  const containers = [{ name: 'c', image: reference }] as Pod['spec']['containers']
+  return m1.createPod(name, { nodeName, hostNetwork: true, terminationGracePeriodSeconds: 1, containers, ...more })
+}
+
+async function runningImageId(name: string): Promise<string | undefined> {
+  const { status } = await m1.waitForPod(name, isReady)
+  return /sha256:\w+/.exec(status?.containerStatuses?.[0]?.imageID ?? '')?.[0]
+}
+
+async function waitingMessage(name: string): Promise<string> {
+  const read = ({ status }: Pod): string => status?.containerStatuses?.[0]?.state?.waiting?.message ?? ''
+  return read(await m1.waitForPod(name, read))
+}
+
+async function deletePod(name: string): Promise<void> {
+  await m1.admin.delete(Pod, name, IN_DEFAULT)
+  await m1.waitForDeletion(name)
+}
+
+test('a machine copies :latest from one that has it, follows a rebuild, and removes the old build', async () => {
+  const first = buildImageArchive('web:latest', '1', { fillerBytes: 6_000_000 })
+  const second = buildImageArchive('web:latest', '2')
+  assert.equal(await load(gzipSync(first.bytes), '-m', 'm1'), {
+    code: 0,
+    stdout: 'm1: loaded web:latest\n',
+    stderr: '',
+  })
+  assert.is(await m2.dockerd.engine.image(first.id), undefined)
+  await createPod('first', 'm2', 'web')
+  assert.is(await runningImageId('first'), first.id)
+
+  assert.match((await load(second.bytes, '-m', 'm1')).stderr, 'keep the previous build of web:latest')
+  await createPod('second', 'm2', 'docker.io/library/web')
+  assert.is(await runningImageId('second'), second.id)
+  assert.is(await m1.dockerd.engine.image(first.id), undefined)
+  assert.ok(await m2.dockerd.engine.image(first.id), 'a container still uses it')
+  await deletePod('first')
+  await m2.loadedImages.reclaim()
+  assert.is(await m2.dockerd.engine.image(first.id), undefined)
+  const { items } = JSON.parse((await image('list', '-o', 'json')).stdout)
+  const { id, machines } = items.find(({ name }: { name: string }) => name === 'web:latest')
+  assert.equal({ id, machines }, { id: second.id, machines: ['m1', 'm2'] })
+})
+
+test('a privately pulled image is not shared, and a machine cannot record a name', async () => {
+  const reference = `${registry.host}/private:1`
+  await createPod('owner', 'm1', reference, { imagePullSecrets: [{ name: 'login' }] })
+  const id = (await runningImageId('owner')) ?? ''
+  await createPod('stranger', 'm2', reference)
+  assert.match(await waitingMessage('stranger'), /auth/)
+  assert.match(await m1.loadedImages.export(id).then(() => 'exported', String), 'does not have')
+  const { client } = await connectAsMachine(m1.server, 'm9')
+  const spec = { reference: 'mine:1', id, sizeBytes: 0, loadedAt: new Date().toISOString() }
+  const refusal = await client.create(LoadedImage, { metadata: { name: 'mine' }, spec }).catch((error) => error)
+  await client.close()
+  await m1.admin.delete(Machine, 'm9')
+  assert.ok(isApiError(refusal, 403))
+})
+
+test("an image in use is removed only by force, and its name is then the registry's again", async () => {
+  const reference = `${registry.host}/shadowed:1`
+  const loaded = buildImageArchive(reference, 'local')
+  const withLogin = { imagePullSecrets: [{ name: 'login' }] }
+  assert.is((await load(loaded.bytes)).stdout, `m1: loaded ${reference}\nm2: loaded ${reference}\n`)
+  await createPod('shadowing', 'm1', reference, withLogin)
+  assert.is(await runningImageId('shadowing'), loaded.id)
+  assert.match((await image('remove', reference)).stderr, 'in use by pod/default/shadowing')
+  assert.is((await image('remove', reference, '--force')).stdout, `${reference} removed\n`)
+  assert.is(await m2.dockerd.engine.image(loaded.id), undefined)
+  await createPod('pulling', 'm1', reference, withLogin)
+  assert.is.not(await runningImageId('pulling'), loaded.id)
+  assert.is(await runningImageId('shadowing'), loaded.id)
+})
+
+test('a pod reports a lost image, and starts once it is loaded again while a machine is down', async () => {
+  const { id, bytes } = buildImageArchive('lost:1', 'lost')
+  const spec = {
+    reference: 'lost:1',
+    id,
+    architecture: machineArchitecture(),
+    sizeBytes: 0,
+    loadedAt: new Date().toISOString(),
+  }
+  await m1.admin.create(LoadedImage, { metadata: { name: recordName(spec) }, spec })
+  await createPod('lost', 'm2', 'lost:1')
+  assert.match(await waitingMessage('lost'), 'docker save lost:1 | flotilla image load -')
+  await m1.admin.create(Machine, { metadata: { name: 'down' } })
+  await m1.admin.patch(Machine, 'down', {
+    type: 'merge',
+    subresource: 'status',
+    body: { status: { loadedImages: [id] } },
+  })
+  const { code, stderr } = await load(bytes)
+  await m1.admin.delete(Machine, 'down')
+  assert.equal(
+    { code, stderr },
+    { code: 0, stderr: 'down: skipped: it is down, and copies the image when it needs it\n' },
+  )
+  assert.is(await runningImageId('lost'), id)
+})
+
+test('a wrong architecture is reported by the load and by the pod, and a truncated archive changes nothing', async () => {
+  const { id, bytes } = buildImageArchive('foreign:1', 'foreign', { architecture: FOREIGN })
+  assert.match((await load(bytes)).stderr, `foreign:1 is for the architecture ${FOREIGN}, but the machines are`)
+  assert.match((await load(buildImageArchive('cut:1', 'cut').bytes.subarray(0, 3_000))).stderr, 'truncated')
+  assert.not.match((await image('list')).stdout, /foreign|cut/)
+  const spec = { reference: 'foreign:1', id, architecture: FOREIGN, sizeBytes: 0, loadedAt: new Date().toISOString() }
+  await m1.admin.create(LoadedImage, { metadata: { name: 'foreign' }, spec })
+  await createPod('foreign', 'm1', 'foreign:1')
+  assert.match(await waitingMessage('foreign'), `was loaded for the architecture ${FOREIGN}, but m1 is`)
+})
+
+test('an old tag is kept while undo can restore it, and is then given up on a full disk', async () => {
+  const builds = ['job:1', 'job:2', 'job:3'].map((name) => buildImageArchive(name, name))
+  const namespace = { namespace: 'jobs' }
+  const specFor = (reference: string) => ({
+    schedule: '@yearly',
+    jobTemplate: {
+      spec: { template: { spec: { restartPolicy: 'Never', containers: [{ name: 'c', image: reference }] } } },
+    },
+  })
+  const awaitUsages = (...expected: string[]) =>
+    until(
+      async () => {
+        const { items } = await m1.admin.list(LoadedImage)
+        const usages = builds.map(({ id }) => items.find(({ spec }) => spec.id === id)?.status?.usage)
+        assert.equal(usages, expected)
+        return true
+      },
+      { what: expected.join() },
+    )
+  const countStored = async (): Promise<number> => {
+    await m1.loadedImages.reclaim()
+    return (await Promise.all(builds.map(({ id }) => m1.dockerd.engine.image(id)))).filter(Boolean).length
+  }
+  for (const { bytes } of builds) await load(bytes, '-m', 'm1')
+  await m1.admin.create(Namespace, { metadata: { name: 'jobs' } })
+  await m1.admin.create(CronJob, { metadata: { name: 'job' }, spec: specFor('job:1') as never }, namespace)
+  await m1.admin.patch(CronJob, 'job', { ...namespace, type: 'merge', body: { spec: specFor('job:2') } })
+  await awaitUsages('Rollback', 'InUse', 'New')
+  assert.match((await image('remove', 'job:1')).stderr, 'needed to roll back cronjob/jobs/job')
+  assert.is(await countStored(), 3)
+
+  // Twenty more revisions push the first one out of the history.
+  for (let revision = 1; revision <= 20; revision++)
+    await m1.admin.patch(CronJob, 'job', {
+      ...namespace,
+      type: 'merge',
+      body: { spec: { startingDeadlineSeconds: 100 + revision } },
+    })
+  await awaitUsages('Obsolete', 'InUse', 'New')
+  assert.is(await countStored(), 2)
+  assert.is(await m1.dockerd.engine.image('job:1'), undefined)
+})
+
+test('a loaded image is provided while the API server is down', async () => {
+  const { id, bytes } = buildImageArchive('offline:latest', 'offline')
+  await load(bytes, '-m', 'm1')
+  let resolvedId: string | undefined
+  await m1.restartServer(async () => {
+    resolvedId = (await m1.loadedImages.resolve('offline', () => {}))?.id
+  })
+  assert.is(resolvedId, id)
+})
+
+test.run()
