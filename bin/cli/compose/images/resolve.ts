@@ -1,0 +1,95 @@
+/** Finds or builds each image of a project on the user's Docker. */
+import { limiter } from '../../../../lib/async/limiter.ts'
+import type { Session } from '../../client/session.ts'
+import { step } from '../../terminal/progress.ts'
+import type { ComposeProject } from '../project.ts'
+import { buildServices, findDockerProblem, inspectImage, tryPull } from './docker.ts'
+import type { LocalImage } from './local-image.ts'
+import { addOrigin } from './origin.ts'
+import { findPlanWarnings, planImage } from './plan.ts'
+import { listProjectImages, type ProjectImage } from './project-images.ts'
+
+export interface FoundImage extends ProjectImage {
+  readonly local: LocalImage
+  /** Selects `local` from an image for several platforms. */
+  readonly platform?: string
+}
+
+/** The images that the machines pull are in neither list. */
+export interface ResolvedImages {
+  /** Only the user's Docker can provide these. */
+  readonly found: readonly FoundImage[]
+  /** The user's Docker lacks these, or is not available. */
+  readonly absent: readonly ProjectImage[]
+  readonly warnings: readonly string[]
+}
+
+const CONCURRENT_INSPECTIONS = 4
+
+/** Rejects with all reasons, before the first build, if any image cannot be built. */
+export async function resolveImages(
+  session: Session,
+  project: ComposeProject,
+  noBuild: boolean,
+): Promise<ResolvedImages> {
+  const { signal } = session
+  const dockerProblem = await findDockerProblem(signal)
+  const limit = limiter(CONCURRENT_INSPECTIONS)
+  const inspect = async ({ name }: ProjectImage): Promise<LocalImage | undefined> => {
+    const local = await inspectImage(name, signal)
+    return local && (await addOrigin(local, project.name, signal))
+  }
+  const planned = await Promise.all(
+    listProjectImages(project).map(async (image) => {
+      const local = dockerProblem === undefined ? await limit(() => inspect(image)) : undefined
+      const situation = { projectName: project.name, noBuild, dockerProblem, local }
+      const plan = planImage(image, situation)
+      return { image, plan, warnings: findPlanWarnings(image, plan, situation) }
+    }),
+  )
+  const reasons = planned.flatMap(({ plan }) => (plan.source === 'none' ? plan.reason : []))
+  if (reasons.length > 0) throw new Error(reasons.join('\n'))
+
+  const found: FoundImage[] = []
+  const absent: ProjectImage[] = []
+  const unbuilt: ProjectImage[] = []
+  for (const { image, plan } of planned) {
+    if (plan.source === 'local') found.push({ ...image, local: plan.local })
+    else if (plan.source === 'fleet') absent.push(image)
+    else if (plan.source === 'build') unbuilt.push(image)
+    else if (plan.source === 'pull-or-build' && !(await pull(session, image))) unbuilt.push(image)
+    else if (image.settings.build !== undefined && !noBuild)
+      session.out.note(`${image.service} uses ${image.name} from its registry; to build it, set "pull_policy: build"`)
+  }
+  found.push(...(await build(session, project, unbuilt)))
+  return { found, absent, warnings: planned.flatMap(({ warnings }) => warnings) }
+}
+
+/** Resolves with whether the registry provided the image. */
+async function pull({ out, signal }: Session, { name, settings }: ProjectImage): Promise<boolean> {
+  const failure = await step(out, `pulling ${name}`, () => tryPull(name, settings.platform, signal))
+  if (failure !== undefined) out.note(`${name} is built instead, because it cannot be pulled: ${failure}`)
+  return failure === undefined
+}
+
+async function build(
+  { io, out, signal }: Session,
+  project: ComposeProject,
+  images: readonly ProjectImage[],
+): Promise<FoundImage[]> {
+  if (images.length === 0) return []
+  const services = images.map(({ service }) => service)
+  out.note(`building ${services.join(', ')}`)
+  await buildServices(project, services, io.stderr, signal)
+  const built: FoundImage[] = []
+  for (const image of images) {
+    const local = await inspectImage(image.name, signal)
+    if (local === undefined)
+      throw new Error(
+        `Compose built service ${image.service}, but Docker has no image ${image.name}; ` +
+          'choose a builder that loads its results, with "docker buildx use default"',
+      )
+    built.push({ ...image, local })
+  }
+  return built
+}
