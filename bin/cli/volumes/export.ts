@@ -40,14 +40,17 @@ export async function exportVolume(session: Session, word: string, options: Expo
   try {
     const bytes = await download(session, claim, socket, destination)
     const isStandardOutput = options.to === '-'
-    const summary = `${sourceKey(claim)} exported${isStandardOutput ? '' : ` to ${options.to}`}: ${formatBytes(bytes)}`
-    await (isStandardOutput ? out.note(summary) : out.line(summary))
+    const place = isStandardOutput ? 'standard output' : options.to
+    const summary = `${sourceKey(claim)} exported to ${place}: ${formatBytes(bytes)} received`
+    if (isStandardOutput) out.note(summary)
+    else await out.line(summary)
     return 0
   } catch (error) {
     await destination.cleanUp()
     // Other commands succeed if their reader exits early, but this one has then lost data.
     if (signal.aborted && !out.isBroken) throw error
-    out.note(printable(`error: ${sourceKey(claim)} was not exported: ${errorMessage(error)}`))
+    const cause = out.isBroken ? 'standard output was closed, or its disk is full' : errorMessage(error)
+    out.note(printable(`error: ${sourceKey(claim)} was not exported: ${cause}`))
     return 1
   }
 }

@@ -8,6 +8,7 @@ import {
   type ImportSettings,
   isFinished,
   REQUIRED_VERSIONS,
+  transferTarget,
   type VolumeTransfer,
 } from '../../../crds/machine/volume-transfer.ts'
 import { childController } from '../../../lib/async/abort.ts'
@@ -60,6 +61,7 @@ export async function importVolume(outer: Session, word: string, options: Import
       session.out.note(printable(`error: ${sourceKey(claim)} was not imported: ${errorMessage(error)}`))
     })
     const finished = uploaded && (await follow(session, uploaded, printProgress))
+    if (finished?.status?.phase === 'Failed') await dismissUnlessClaimExists(session, finished)
     if (finished?.status?.phase !== 'Succeeded') return 1
     noteReplacedData(session, [finished])
     return 0
@@ -89,16 +91,28 @@ async function createImport(
     throw new Error(SERVER_TOO_OLD)
   const create = async (): Promise<VolumeTransfer> => {
     await checkClaim(session, target, settings)
-    return await createTransfer(session, { target, spec: { import: settings, machineName } })
+    return await createTransfer(session, { target, spec: { import: settings, machineName } }).catch(explainOldServer)
   }
-  try {
-    return await create()
-  } catch (error) {
-    if (isApiError(error, 400, 422) && error.message.includes('unknown field')) throw new Error(SERVER_TOO_OLD)
-    if (!isApiError(error, 404)) throw error
-  }
+  const created = await create().catch(ignoreApiError(404))
+  if (created) return created
+  await probeServer(session)
   await ensureNamespace(session, target.namespace)
   return await create()
+}
+
+/** A server reports a missing namespace before an unknown field, so this dry run uses a namespace that exists. */
+async function probeServer({ api, signal }: Session): Promise<void> {
+  const spec = { claimName: 'probe', import: {} }
+  const body = { apiVersion: 'flotilla.dev/v1', kind: TRANSFERS.kind, metadata: { generateName: 'probe-' }, spec }
+  const dryRun = { body, query: { dryRun: 'All', fieldValidation: 'Strict' }, signal }
+  await api
+    .request('POST', collectionPath(TRANSFERS, 'default'), dryRun)
+    .catch(explainOldServer)
+    .catch(ignoreApiError(403))
+}
+
+function explainOldServer(error: unknown): never {
+  throw isApiError(error, 400) && error.message.includes('unknown field') ? new Error(SERVER_TOO_OLD) : error
 }
 
 /** The controller creates a missing claim after the upload, which is too late to learn of a quota or a policy. */
@@ -176,6 +190,13 @@ async function send({ api, signal }: Session, transfer: VolumeTransfer, source: 
   await attach(socket, streams, failure.signal).catch(ignore)
   if (!isComplete) failure.signal.throwIfAborted()
   return undefined
+}
+
+/** The user has seen the error. Without a claim, `flotilla status` would report a problem about nothing for a day. */
+async function dismissUnlessClaimExists(session: Session, transfer: VolumeTransfer): Promise<void> {
+  const { api, signal } = session
+  const { name, namespace } = transferTarget(transfer)
+  if (!(await readObjectIfExists(api, CLAIMS, name, { namespace, signal }))) await cancel(session, transfer)
 }
 
 /** If the server is unreachable, the agent fails the transfer, because its upload is missing. */

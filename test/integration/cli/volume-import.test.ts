@@ -100,7 +100,7 @@ test('a failed or interrupted import changes nothing, and a successful one can b
   assert.is(await locate('undo', 'data'), before)
 })
 
-test('a directory that changes after it was checked is not imported', async () => {
+test('a directory that changes after it was checked is not imported, and no failure leaves an object', async () => {
   const source = tempDir()
   writeFileSync(join(source, 'log'), 'first')
   await fleet.stopControllers()
@@ -112,7 +112,8 @@ test('a directory that changes after it was checked is not imported', async () =
   const { code, stderr } = await command.ended
   assert.match(stderr, /not imported: ".*\/log" changed while it was read/)
   assert.is(code, 1)
-  await until(async () => (await listTransfers()).length === 0, { what: 'the transfer is canceled' })
+  await assertFails(`volume import pvc/busy --from ${source} -m m9`, /machine m9 does not exist/)
+  await until(async () => (await listTransfers()).length === 0, { what: 'the transfers are removed' })
   assert.equal((await fleet.admin.list(PersistentVolumeClaim, { namespace: 'default' })).items, [])
 })
 
