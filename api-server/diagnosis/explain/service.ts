@@ -261,7 +261,7 @@ function explainBackends(snapshot: ServiceSnapshot, members: readonly Member[]):
   })
   const through = members.length - problems.length
   const pathProblems = through > 0 ? [...findNetworkProblems(snapshot.machines), ...missingRoutes(snapshot)] : []
-  const unwritten = through > 0 && listReadyEndpoints(snapshot.slices).length === 0 ? [ENDPOINTS_PENDING] : []
+  const unwritten = through > 0 && !hasReadyEndpoint(snapshot) ? [ENDPOINTS_PENDING] : []
   const found = [...problems, ...unwritten, ...pathProblems]
   const isLost = through === 0 || unwritten.length > 0
   const verdict = problems.length === 0 ? pluralize(through, 'endpoint') : `${through} of ${members.length} endpoints`
@@ -276,6 +276,12 @@ function explainBackends(snapshot: ServiceSnapshot, members: readonly Member[]):
     ],
     next: [...new Set(found.slice(0, MAX_SHOWN).map(({ next }) => next))],
   }
+}
+
+/** A headless Service without ports only provides addresses, so its slices have no ports either. */
+function hasReadyEndpoint({ service, slices }: ServiceSnapshot): boolean {
+  if (service.spec.ports?.length) return listReadyEndpoints(slices).length > 0
+  return slices.some(({ endpoints }) => endpoints?.some(({ conditions }) => conditions?.ready !== false))
 }
 
 const NOT_PROBED = 'connectivity was not tested, because that requires permission to exec on machines'
