@@ -2,9 +2,15 @@
 
 import type { ApiObject, Author, Change, Kind } from '../../crds/kind/kind.ts'
 import { isRecord } from '../../crds/kind/record.ts'
+import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
 import { diffLines } from '../../lib/encoding/line-diff.ts'
-import { type FieldDifference, isShortValue, summarizeDifferences } from '../../lib/history/field-differences.ts'
+import {
+  type FieldDifference,
+  isShortValue,
+  summarizeDifferences,
+  withoutComposeCommands,
+} from '../../lib/history/field-differences.ts'
 import type { UserAction } from './user-actions.ts'
 
 export const USER_ANNOTATION = 'flotilla.dev/user'
@@ -21,8 +27,8 @@ export async function describeChange(
 ): Promise<EventDetails> {
   if (action.reason === 'Restarted') return buildUserEvent(author, action, 'it')
   const isSecret = change.kind.kind === 'Secret' && change.kind.group === ''
-  const details = summarizeDifferences(differences, isSecret)
-  const diff = isSecret ? '' : await diffOf(change)
+  const details = summarizeDifferences(withoutComposeCommands(change.after, differences), isSecret)
+  const diff = isSecret || (change.after && isComposeObject(change.after)) ? '' : await diffOf(change)
   return buildUserEvent(author, action, `it${details && `: ${details}`}`, diff)
 }
 

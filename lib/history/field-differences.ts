@@ -1,6 +1,7 @@
 /** Compares two versions of an object field by field, for its history, for Events and to verify a revert. Pure. */
-import type { Change } from '../../crds/kind/kind.ts'
+import type { ApiObject, Change } from '../../crds/kind/kind.ts'
 import { isRecord } from '../../crds/kind/record.ts'
+import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
 import { sameJson } from '../encoding/same-json.ts'
 
 export interface FieldDifference {
@@ -8,6 +9,8 @@ export interface FieldDifference {
   readonly field: string
   readonly before: unknown
   readonly after: unknown
+  /** A summary names only the field. */
+  readonly isHidden?: boolean
 }
 
 const MAX_DETAILS = 6
@@ -53,9 +56,21 @@ const isEmptyMapAddedOrRemoved = ({ field, before, after }: FieldDifference) =>
   Object.keys(before ?? after ?? {}).length === 0
 const isEmptyValue = (value: unknown) => value === undefined || (Array.isArray(value) && value.length === 0)
 
+/** Compose substitutes variables, such as passwords, into the commands of containers and probes. */
+export function withoutComposeCommands(
+  object: ApiObject | undefined,
+  differences: readonly FieldDifference[],
+): readonly FieldDifference[] {
+  if (object === undefined || !isComposeObject(object)) return differences
+  const isCommand = ({ field }: FieldDifference): boolean => field.includes('.command') || field.includes('.args')
+  return differences.map((difference) => (isCommand(difference) ? { ...difference, isHidden: true } : difference))
+}
+
 /** One line, such as `spec.replicas 3 → 5, data.config`. */
 export function summarizeDifferences(differences: readonly FieldDifference[], hidesValues: boolean): string {
-  const changeTexts = differences.slice(0, MAX_DETAILS).map((one) => (hidesValues ? one.field : formatDifference(one)))
+  const changeTexts = differences
+    .slice(0, MAX_DETAILS)
+    .map((difference) => (hidesValues || difference.isHidden ? difference.field : formatDifference(difference)))
   const more = differences.length - changeTexts.length
   return [...changeTexts, ...(more > 0 ? [`${more} more`] : [])].join(', ')
 }

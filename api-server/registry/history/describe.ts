@@ -5,7 +5,12 @@ import { toJson } from '../../../lib/encoding/json.ts'
 import { type DiffLine, diffLines } from '../../../lib/encoding/line-diff.ts'
 import type { FieldChange, History, Revision } from '../../../lib/history/api.ts'
 import { editableContent } from '../../../lib/history/content.ts'
-import { diffFields, type FieldDifference, summarizeDifferences } from '../../../lib/history/field-differences.ts'
+import {
+  diffFields,
+  type FieldDifference,
+  summarizeDifferences,
+  withoutComposeCommands,
+} from '../../../lib/history/field-differences.ts'
 import { objectOf } from '../entry.ts'
 import type { Stamp } from './records.ts'
 import { defaultTarget, type Timeline } from './timeline.ts'
@@ -91,7 +96,7 @@ export async function describeChanges(kind: Kind, before: ApiObject, after: ApiO
     })
     linesLeft -= lines.length
   }
-  return { summary: summarizeDifferences(differences, isSecret(kind)), changes }
+  return { summary: summarizeDifferences(withoutComposeCommands(after, differences), isSecret(kind)), changes }
 }
 
 function hideValues(difference: FieldDifference): FieldDifference {

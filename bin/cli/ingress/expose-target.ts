@@ -1,4 +1,5 @@
 /** Determines how a Service selects a unit or workload, and what must change on the unit for that. Pure. */
+import { MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { createHash } from 'node:crypto'
 import type { Deployment } from '../../../crds/kubernetes/index.ts'
 import { checkLabelValue } from '../../../crds/kubernetes/shared/names.ts'
@@ -6,7 +7,7 @@ import { isMirror } from '../../../crds/machine/mirror.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { INSTANCE_OF, isParent } from '../../../crds/unit/unit-set.ts'
-import { isComposeManaged, MANAGED_BY_LABEL, PROJECT_LABEL, SERVICE_LABEL } from '../compose/mapping/names.ts'
+import { isComposeManaged, PROJECT_LABEL, SERVICE_LABEL } from '../compose/mapping/names.ts'
 
 type Labels = Readonly<Record<string, string>>
 

@@ -1,9 +1,8 @@
 /** The names and labels of a Compose project's objects. Pure. */
 import { createHash } from 'node:crypto'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import { checkLabelValue } from '../../../../crds/kubernetes/shared/names.ts'
 
-export const MANAGED_BY_LABEL = 'app.kubernetes.io/managed-by'
-export const MANAGED_BY = 'flotilla-compose'
 export const PROJECT_LABEL = 'flotilla.dev/compose-project'
 /** On the pods and objects of one service. Its value is the service's name as the file spells it. */
 export const SERVICE_LABEL = 'app.kubernetes.io/name'

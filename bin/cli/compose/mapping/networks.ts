@@ -1,9 +1,10 @@
 /** Isolates a project's networks with a pod label and a NetworkPolicy for each. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { ComposeProject, ComposeService } from '../schema.ts'
 import { objectMetadata, type ServiceContext, type ServicePart, sortedEntries } from './context.ts'
 import type { Findings } from './findings.ts'
-import { type Labels, MANAGED_BY, MANAGED_BY_LABEL, namespaceName, projectLabels, toObjectName } from './names.ts'
+import { type Labels, namespaceName, projectLabels, toObjectName } from './names.ts'
 
 const DRIVERS = ['bridge', 'overlay', 'default']
 const MODES = ['host', 'none', 'bridge', 'default']

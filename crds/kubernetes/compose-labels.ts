@@ -1,0 +1,9 @@
+/** Marks the objects that were generated from a Compose project. */
+import type { ApiObject } from '../kind/kind.ts'
+
+export const MANAGED_BY_LABEL = 'app.kubernetes.io/managed-by'
+export const MANAGED_BY = 'flotilla-compose'
+
+export function isComposeObject({ metadata }: Pick<ApiObject, 'metadata'>): boolean {
+  return metadata.labels?.[MANAGED_BY_LABEL] === MANAGED_BY
+}
