@@ -21,6 +21,8 @@ export interface ApplyOptions {
   readonly isConditional?: boolean | undefined
   /** In a dry run: fails an update whose opposite the server would reject. */
   readonly checksRevert?: boolean | undefined
+  /** Sets the fields and removes none. Needs no last-applied annotation, which is too small for a large Secret. */
+  readonly isAdditive?: boolean | undefined
   readonly signal: AbortSignal
 }
 export interface Applied {
@@ -45,7 +47,7 @@ export async function applyObject(
   const apply = (): Promise<Applied> =>
     options.serverSide
       ? applyOnServer(api, type, object, options)
-      : applyOnce(api, type, withLastApplied(object), options)
+      : applyOnce(api, type, options.isAdditive ? object : withLastApplied(object), options)
   const isRetryable = (error: unknown): boolean => {
     // Another client created, changed or deleted the object between the read and the write.
     const isRace = isApiError(error, 409) || (isApiError(error, 404) && error.reason === 'NotFound')
@@ -112,7 +114,7 @@ async function applyOnce(
 ): Promise<Applied> {
   const current = await find(api, type, wanted, options)
   if (current === undefined) return await create(api, type, wanted, options)
-  const last = lastApplied(current)
+  const last = options.isAdditive ? {} : lastApplied(current)
   const patch = threeWayPatch(last ?? {}, current, wanted)
   const warnings = last === undefined ? [NOT_APPLIED_WARNING] : []
   if (patch === undefined) return { outcome: 'unchanged', object: current, before: current, warnings }

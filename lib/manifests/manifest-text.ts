@@ -11,6 +11,8 @@ export interface Manifest {
   readonly source: string
   /** Duplicate fields. The last value wins, as with kubectl. */
   readonly duplicateFields: readonly string[]
+  /** See `ApplyOptions`. */
+  readonly isAdditive?: boolean
 }
 export interface ManifestError {
   readonly source: string

@@ -8,7 +8,6 @@ import type { Manifest, ManifestError } from '../../../lib/manifests/manifest-te
 import { describeFailure } from '../client/api.ts'
 import { isObjectFormat, renderName, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { readManifests } from './manifests.ts'
 
 export interface ApplyCommandOptions {
   readonly filename: readonly string[]
@@ -41,10 +40,11 @@ export const CONCURRENCY = 16
 /** Kinds that other objects depend on. */
 const FIRST = new Set(['Namespace', 'CustomResourceDefinition'])
 
-export async function apply(session: Session, options: ApplyCommandOptions): Promise<number> {
-  checkOptions(options)
-  const items = await readItems(session, options)
-  const types = await createTypeLookup(session, items)
+export async function apply(session: Session, items: readonly Item[], options: ApplyCommandOptions): Promise<number> {
+  const types = await createTypeLookup(
+    session,
+    items.some((item) => 'object' in item),
+  )
   const applied: ApiObject[] = []
   let failures = 0
   for (const wave of splitIntoBatches(items)) {
@@ -61,13 +61,6 @@ export async function apply(session: Session, options: ApplyCommandOptions): Pro
   }
   await printObjects(session, applied, options)
   return failures > 0 ? 1 : 0
-}
-
-/** Rejects if there is nothing to apply. */
-export async function readItems({ io }: Session, { filename, recursive }: ApplyCommandOptions): Promise<Item[]> {
-  const items = await readManifests(filename, { recursive, stdin: io.stdin })
-  if (items.length === 0) throw new Error('no objects to apply')
-  return items
 }
 
 export async function printOutcome(
@@ -90,10 +83,11 @@ export async function printObjects(
     await out.write(renderObjects(objects, output, objects.length > 1))
 }
 
+export const NEEDS_WAIT = '--timeout and --min-ready only work with --atomic or --wait'
+
 export function checkOptions(options: ApplyCommandOptions): void {
   const { output, serverSide, forceConflicts, atomic, wait } = options
-  if (!(atomic || wait) && (options.timeout ?? options.minReady) !== undefined)
-    throw new Error('--timeout and --min-ready only work with --atomic or --wait')
+  if (!(atomic || wait) && options.minReady !== undefined) throw new Error(NEEDS_WAIT)
   if ((atomic || wait) && isDryRun(options.dryRun))
     throw new Error('--dry-run cannot be combined with --atomic or --wait, which start with a dry run of their own')
   if (output !== undefined && !isObjectFormat(output))
@@ -129,8 +123,7 @@ function keyOf(item: Item): string {
 export type TypeLookup = (apiVersion: string, kind: string) => Promise<ResourceType>
 
 /** Repeats discovery for an unknown kind, because an earlier manifest may have just defined it. */
-export async function createTypeLookup({ api, signal }: Session, items: readonly Item[]): Promise<TypeLookup> {
-  const isNeeded = items.some((item) => 'object' in item)
+export async function createTypeLookup({ api, signal }: Session, isNeeded = true): Promise<TypeLookup> {
   let types = isNeeded ? await discover(api, { signal }) : []
   return async (apiVersion, kind) => {
     try {
@@ -167,6 +160,7 @@ export async function applyItem(
       serverSide,
       isConditional: options.atomic || options.wait,
       checksRevert: options.checksRevert,
+      isAdditive: item.isAdditive,
       signal,
     })
     const repeated = item.duplicateFields.map(
@@ -183,7 +177,7 @@ export async function applyItem(
   }
 }
 
-function isDryRun(value: string | boolean | undefined): boolean {
+export function isDryRun(value: string | boolean | undefined): boolean {
   if (value === undefined || value === false || value === 'none') return false
   if (value === true || value === 'server' || value === 'client') return true
   throw new Error('--dry-run must be server or none')

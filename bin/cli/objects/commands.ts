@@ -12,11 +12,11 @@ export function addObjectCommands(program: Command, io: Io = processIo): void {
 
 function addApply(program: Command, io: Io): void {
   const command = withKubeconfig(
-    program.command('apply').description('create or update objects from manifests and unit files'),
+    program.command('apply').description('create or update objects from manifests, unit files or a Compose project'),
   )
     .requiredOption('-f, --filename <path>', 'file, directory, or - for standard input (repeatable)', collect)
     .option('-R, --recursive', 'read directories recursively')
-    .option('-n, --namespace <name>', 'namespace for objects that do not specify one')
+    .option('-n, --namespace <name>', 'namespace for objects that do not specify one, or the name of a Compose project')
     .option('--dry-run [mode]', 'validate on the server without persisting anything')
     .option('--server-side', 'use server-side apply, which tracks field ownership')
     .option('--force-conflicts', 'with --server-side: take ownership of conflicting fields')
@@ -24,14 +24,16 @@ function addApply(program: Command, io: Io): void {
     .option('--wait', 'dry-run everything, apply it, and wait until it is healthy and has broken nothing else')
     .option('--atomic', 'like --wait, but revert every change otherwise; refuses changes that cannot be reverted')
     .option('--timeout <duration>', 'how long the objects may take to become healthy; 0 means no limit (default: 5m)')
-    .option('--min-ready <duration>', 'how long they must then stay healthy without a restart (default: 10s)')
+    .option(
+      '--min-ready <duration>',
+      'how long they must then stay healthy without a restart (default: 10s; 0 for Compose with --wait)',
+    )
     .option('-o, --output <format>', 'output format: yaml, json or name')
+  addComposeOptions(command)
+    .option('--no-build', 'Compose: use the images that exist instead of building them')
+    .option('--remove-orphans', 'Compose: delete the services that have left the file, but not their volumes')
     .action((options) =>
-      runClient(io, options, async (session) =>
-        options.atomic || options.wait
-          ? (await import('./atomic/apply-and-wait.ts')).applyAndWait(session, options)
-          : (await import('./apply.ts')).apply(session, options),
-      ),
+      runClient(io, options, async (session) => (await import('./dispatch.ts')).applyFiles(session, options)),
     )
   withExamples(command, [
     'flotilla apply -f web.service.yaml',
@@ -39,6 +41,9 @@ function addApply(program: Command, io: Io): void {
     'flotilla apply -R -f units/ --dry-run',
     'flotilla apply -f shop/ --atomic --timeout 2m',
     'flotilla get unit web.service -o yaml | flotilla apply -f -',
+    'flotilla apply -f compose.yaml --wait',
+    'flotilla apply -f compose.yaml -f compose.prod.yaml --env-file prod.env -n shop --atomic',
+    'flotilla apply -f compose.yaml --dry-run -o yaml',
   ])
 }
 
@@ -72,18 +77,24 @@ function addDelete(program: Command, io: Io): void {
     .option('-R, --recursive', 'read directories recursively')
     .option('-l, --selector <labels>', 'delete objects that match this label selector')
     .option('--all', 'delete all objects of the kind')
-    .option('-n, --namespace <name>', 'namespace, for namespaced kinds')
+    .option('-n, --namespace <name>', 'namespace, for namespaced kinds, or the name of a Compose project')
     .option('--wait [bool]', 'wait for the deletion; --wait=false returns immediately', 'true')
     .option('--timeout <duration>', 'how long to wait; 0 means no limit', '60s')
     .option('--ignore-not-found', 'succeed if an object does not exist')
+  addComposeOptions(command)
+    .option('--volumes', 'Compose: also delete the volumes and their data')
     .action((words, options) =>
-      runClient(io, options, async (session) => (await import('./delete.ts')).deleteObjects(session, words, options)),
+      runClient(io, options, async (session) =>
+        (await import('./dispatch.ts')).deleteSelected(session, words, options),
+      ),
     )
   withExamples(command, [
     'flotilla delete unit web.service',
     'flotilla delete unit/web.service unit/db.service --wait=false',
     'flotilla delete units -l app=web',
     'flotilla delete -f web.service.yaml',
+    'flotilla delete -f compose.yaml',
+    'flotilla delete -f compose.yaml --volumes',
   ])
 }
 
@@ -104,6 +115,12 @@ function addWatch(program: Command, io: Io): void {
     'flotilla watch unit web.service',
     'flotilla watch events --output-watch-events',
   ])
+}
+
+function addComposeOptions(command: Command): Command {
+  return command
+    .option('--profile <name>', 'Compose: enable a profile (repeatable)', collect)
+    .option('--env-file <file>', 'Compose: read variables from this file instead of .env (repeatable)', collect)
 }
 
 function addSelectionOptions(command: Command): Command {

@@ -12,12 +12,12 @@ import {
   type ResourceType,
   typeOfObject,
 } from '../../../lib/client/resources.ts'
+import type { Manifest, ManifestError } from '../../../lib/manifests/manifest-text.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { describeFailure } from '../client/api.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import type { Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
-import { readManifests } from './manifests.ts'
 
 export interface DeleteOptions {
   readonly filename?: readonly string[]
@@ -30,27 +30,44 @@ export interface DeleteOptions {
   readonly ignoreNotFound?: boolean
 }
 
+type Item = Manifest | ManifestError
+type PropagationPolicy = 'Background' | 'Foreground'
 type Outcome = { readonly target: Reference; readonly uid?: string | undefined } | { readonly failure: unknown }
 
 const CONCURRENCY = 16
 const FIRST_POLL_MS = 50
 const MAX_POLL_MS = 1_000
 
+/** `items` are the contents of `-f`, if it was given. */
 export async function deleteObjects(
   session: Session,
   words: readonly string[],
+  items: readonly Item[] | undefined,
   options: DeleteOptions,
+): Promise<number> {
+  const types = await discover(session.api, { signal: session.signal })
+  const targets = items
+    ? fromFiles(session, types, items, options)
+    : await selectTargets(session, types, words, options)
+  if (targets.length === 0) session.out.note('No resources found')
+  return await deleteTargets(session, targets, options)
+}
+
+/** Returns the exit code. With `Foreground`, the wait also covers the pods of a workload. */
+export async function deleteTargets(
+  session: Session,
+  targets: readonly Reference[],
+  options: DeleteOptions,
+  propagationPolicy: PropagationPolicy = 'Background',
 ): Promise<number> {
   const { out, signal } = session
   const timeoutMs = parseDurationMs(options.timeout)
-  const targets = await selectTargets(session, words, options)
-  if (targets.length === 0) out.note('No resources found')
   let failures = 0
   const deleting: { readonly target: Reference; readonly uid?: string | undefined }[] = []
   await mapConcurrentlyInOrder(
     targets,
     CONCURRENCY,
-    (each) => deleteOne(session, each),
+    (each) => deleteOne(session, each, propagationPolicy),
     async (outcome) => {
       if ('target' in outcome) {
         deleting.push(outcome)
@@ -62,16 +79,22 @@ export async function deleteObjects(
       }
     },
   )
-  if (options.wait !== false && options.wait !== 'false') failures += await waitForAll(session, deleting, timeoutMs)
+  if (shouldWait(options)) failures += await waitForAll(session, deleting, timeoutMs)
   return failures > 0 ? 1 : 0
 }
 
-async function selectTargets(session: Session, words: readonly string[], options: DeleteOptions): Promise<Reference[]> {
-  const { api, signal } = session
-  const types = await discover(api, { signal })
+function shouldWait({ wait }: DeleteOptions): boolean {
+  return wait !== false && wait !== 'false'
+}
+
+async function selectTargets(
+  { api, signal }: Session,
+  types: readonly ResourceType[],
+  words: readonly string[],
+  options: DeleteOptions,
+): Promise<Reference[]> {
   const namespace = options.namespace ?? api.namespace
   const within = (type: ResourceType): string | undefined => (type.namespaced ? namespace : undefined)
-  if (options.filename) return await fromFiles(session, types, options)
   if (words.length === 0)
     throw new Error('specify what to delete: KIND NAME, KIND/NAME, -f FILE, or KIND with -l or --all')
   const targets = parseTargets(types, words)
@@ -91,12 +114,12 @@ async function selectTargets(session: Session, words: readonly string[], options
 }
 
 /** Returns the objects in reverse order, because later ones often depend on earlier ones. */
-async function fromFiles(
-  { api, io }: Session,
+function fromFiles(
+  { api }: Session,
   types: readonly ResourceType[],
+  items: readonly Item[],
   options: DeleteOptions,
-): Promise<Reference[]> {
-  const items = await readManifests(options.filename ?? [], { recursive: options.recursive, stdin: io.stdin })
+): Reference[] {
   return items
     .map((item): Reference => {
       if (!('object' in item)) throw new Error(`${item.source}: ${item.error.message}`)
@@ -108,10 +131,14 @@ async function fromFiles(
     .toReversed()
 }
 
-async function deleteOne({ api, signal }: Session, target: Reference): Promise<Outcome> {
+async function deleteOne(
+  { api, signal }: Session,
+  target: Reference,
+  propagationPolicy: PropagationPolicy,
+): Promise<Outcome> {
   const path = objectPath(target.type, target.name, target.namespace)
   try {
-    const { value } = await api.request('DELETE', path, { body: { propagationPolicy: 'Background' }, signal })
+    const { value } = await api.request('DELETE', path, { body: { propagationPolicy }, signal })
     const { details, metadata } = value as { details?: { uid?: string }; metadata?: { uid?: string } }
     return { target, uid: details?.uid ?? metadata?.uid }
   } catch (failure) {

@@ -13,10 +13,18 @@ export interface ReadOptions {
   readonly stdin: Readable
 }
 
+export const STANDARD_INPUT = 'standard input'
 /** Extensions read from a directory, in addition to unit files. */
 const EXTENSIONS = new Set(['.yaml', '.yml', '.json'])
 /** Guards against reading a wrong file, such as a disk image. */
 const MAX_FILE_BYTES = 64 * 1024 * 1024
+
+/** Marks a Compose file. Its message is shown if the file is in a directory of manifests. */
+export class ComposeFileError extends Error {
+  constructor() {
+    super('this is a Compose file; pass it to -f by itself')
+  }
+}
 
 /** An invalid file becomes an entry in the result instead of a rejection. */
 export async function readManifests(
@@ -60,15 +68,28 @@ function isManifestName(name: string): boolean {
 }
 
 async function readOne(path: string, stdin: Readable): Promise<(Manifest | ManifestError)[]> {
-  const source = path === '-' ? 'standard input' : path
+  const source = path === '-' ? STANDARD_INPUT : path
   try {
     const text = decodeText(path === '-' ? await readStream(stdin) : await readBytes(path))
     if (isUnitFile(text))
       return [{ source, object: unitOfFile(path, text, await readDropIns(path)), duplicateFields: [] }]
-    return parseManifests(text, source)
+    return await parseUnlessCompose(text, source)
   } catch (error) {
     return [toManifestError(source, error)]
   }
+}
+
+/** Loads the Compose code only for a file that has no manifest. */
+async function parseUnlessCompose(text: string, source: string): Promise<(Manifest | ManifestError)[]> {
+  let items: (Manifest | ManifestError)[]
+  try {
+    items = parseManifests(text, source)
+  } catch (error) {
+    items = [toManifestError(source, error)]
+  }
+  if (items.length === 0 || items.some((item) => 'object' in item)) return items
+  const { isComposeFile } = await import('../compose/project.ts')
+  return isComposeFile(text) ? [{ source, error: new ComposeFileError() }] : items
 }
 
 /** Reads `web.service.d/*.conf` for `web.service`, as systemd does. */

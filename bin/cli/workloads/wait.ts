@@ -1,18 +1,20 @@
 /** Waits until objects are healthy and stay so, and shows their progress on standard error. */
 
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isFailedJobVerdict } from '../../../lib/client/message-compat.ts'
 import { knownType, PODS, UNITS } from '../../../lib/client/resources.ts'
 import type { Assessment, Cause } from '../../../lib/diagnosis/report.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
+import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import { describeFailure } from '../client/api.ts'
 import { assess, describeCause } from '../client/diagnosis.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
-import { type Instance, readInstances } from './instances.ts'
-import { hasPods, isSameType } from './members.ts'
+import { type Instance, ignoreUnavailable, readInstances } from './instances.ts'
+import { hasPods, isSameType, readMembers } from './members.ts'
 
 export interface WaitTarget extends Reference {
   /** For a Job that can finish and expire between two checks: how it ended. Undefined if that was not seen. */
@@ -23,6 +25,8 @@ export interface WaitTarget extends Reference {
   readonly isRegression?: boolean
   /** For a unit: a clean exit, which is otherwise healthy, is a failure. */
   readonly mustKeepRunning?: boolean
+  /** For a Job: it is also healthy while one of its pods is ready. */
+  readonly mayKeepRunning?: boolean
 }
 
 export interface JobResult {
@@ -84,7 +88,9 @@ export function deadlineAfter(timeoutMs: number): number {
 
 export async function checkHealth(session: Session, targets: readonly WaitTarget[]): Promise<Checked[]> {
   const assessments = (await assess(session, targets)).map(ignoreEarlierFailures)
-  const checked = targets.map((target, at) => withJobResult(session, target, assessments[at] as Assessment))
+  const checked = targets.map((target, at) =>
+    withJobResult(session, target, assessments[at] as Assessment).then((each) => withRunningJob(session, each)),
+  )
   return (await Promise.all(checked)).filter(
     ({ target, assessment: { cause } }) =>
       !(target.isOptional && isOwnCause(target, cause) && UNAVAILABLE.has(cause.reason)),
@@ -112,6 +118,14 @@ async function withJobResult({ signal }: Session, target: WaitTarget, assessment
     ? [`has failed: ${result.reason}`, 'its logs were deleted with it; raise ttlSecondsAfterFinished to keep them']
     : ['was deleted', 'it was not seen to complete; following a Job that expires takes the permission to watch it']
   return { target, assessment: { ...assessment, verdict, cause: { ...cause, message } } }
+}
+
+async function withRunningJob(session: Session, checked: Checked): Promise<Checked> {
+  const { target, assessment } = checked
+  if (!target.mayKeepRunning || assessment.health !== 'progressing') return checked
+  const pods = (await readMembers(session, target).catch(ignoreUnavailable)) as Pod[]
+  if (!pods.some(isPodAvailable)) return checked
+  return { target, assessment: { ...assessment, verdict: 'is running', health: 'healthy' } }
 }
 
 function isOwnCause({ type, name }: Reference, cause: Cause | undefined): cause is Cause {

@@ -145,7 +145,7 @@ export function createReverter(
 /** Stops the retries of a transient error, which is its cause. */
 class RepeatedError extends Error {}
 
-function describeResult({ change, outcome, notes }: Reverted): string {
+export function describeResult({ change, outcome, notes }: Reverted): string {
   const name = formatReference(change)
   if (outcome === 'failed') return `${name} was not reverted: ${notes.join('\n  ')}`
   return `${name} ${[outcome, ...notes].join(outcome === 'kept' ? ': ' : '; ')}`
@@ -235,8 +235,10 @@ async function remove(context: Context, change: Change, found: ApiObject): Promi
   if (reason !== undefined) return { outcome: 'kept', notes: [reason] }
   const { object, claims } = await detachClaims(session, change, found, untilMs)
   const { uid, resourceVersion } = object.metadata
+  // A deleted workload is recreated only after the pods of its replacement have stopped.
+  const isReplacement = isWorkload(change) && context.transaction.deletions.some(isWorkload)
   await session.api.request('DELETE', objectPath(change.type, change.name, change.namespace), {
-    body: { propagationPolicy: 'Background', preconditions: { uid, resourceVersion } },
+    body: { propagationPolicy: isReplacement ? 'Foreground' : 'Background', preconditions: { uid, resourceVersion } },
     signal: session.signal,
   })
   const hidden = isWorkload(change) ? [] : (context.inventories.get(change.namespace)?.hidden ?? [])

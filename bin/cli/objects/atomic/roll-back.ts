@@ -3,7 +3,6 @@
 import { knownType, STATEFUL_SETS } from '../../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { describeFailure } from '../../client/api.ts'
-import { readObjectIfExists } from '../../client/objects.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
@@ -12,6 +11,7 @@ import { isSameType } from '../../workloads/members.ts'
 import { deadlineAfter, printFailure, waitUntilHealthy } from '../../workloads/wait.ts'
 import { type Change, isCustomGroup, isDefinition } from './change.ts'
 import { isRedefined } from './definitions.ts'
+import { recreateDeleted, waitUntilGone } from './deletions.ts'
 import { changesValues, isConfiguration, type Reader } from './readers.ts'
 import type { Regressions } from './regressions.ts'
 import { createRepair } from './repair.ts'
@@ -35,7 +35,6 @@ export const CONFIGURATION_DELAY_MS = 1_000
 const MIN_TIMEOUT_MS = 120_000
 /** The previous versions have run before, so this only bridges a status that lags behind. */
 const STABLE_MS = 2_000
-const POLL_MS = 200
 const FINALIZE_MS = 30_000
 /** New objects of other kinds are deleted first. Whether an object is kept depends on whether those before it are. */
 const DELETION_ORDER = [
@@ -53,11 +52,12 @@ export async function rollBack(
   unhealthyObjects: readonly Reference[],
   timeoutMs: number,
 ): Promise<void> {
-  const { session, interrupted, changes } = transaction
+  const { session, interrupted, changes, deletions } = transaction
   const { out } = session
+  const count = changes.length + deletions.length
   const limitMs = timeoutMs === 0 ? 0 : Math.max(timeoutMs, MIN_TIMEOUT_MS)
   out.note(
-    `reverting ${changes.length === 1 ? '1 change' : `${changes.length} changes`}${interrupted.aborted ? '; press Ctrl-C again to abandon that' : ''}`,
+    `reverting ${count === 1 ? '1 change' : `${count} changes`}${interrupted.aborted ? '; press Ctrl-C again to abandon that' : ''}`,
   )
   const { results, stale } = await revertAll(transaction, baseline, unhealthyObjects, deadlineAfter(limitMs))
   const failed = results.filter(({ outcome }) => outcome === 'failed').length
@@ -114,7 +114,8 @@ async function revertAll(
   await revert(isUpdate)
   await revert(({ type }) => !DELETION_ORDER.flat().includes(type.kind))
   for (const kinds of DELETION_ORDER) await revert(({ type }) => kinds.includes(type.kind))
-  return { results: await finish(), stale }
+  const reverted = await finish()
+  return { results: [...reverted, ...(await recreateDeleted(transaction, reverted, untilMs))], stale }
 }
 
 /** Returns what has not recovered. */
@@ -145,20 +146,9 @@ async function waitForRecovery(
   if (failure) await printFailure(session, { ...failure, summary: `${problems[0]}: ${failure.summary}` })
   else if (targets.some((target) => knownType(target.type.singular)))
     out.note('the previous versions are healthy again')
+  // A corrected apply would fail on an object that is still being deleted.
   for (const change of having('deleted'))
     if (!(await waitUntilGone(session, change, untilMs)))
       problems.push(`${formatReference(change)} is still being deleted`)
   return problems
-}
-
-/** A corrected apply would fail on an object that is still being deleted. Returns false at the deadline. */
-async function waitUntilGone({ api, out, signal }: Session, change: Change, untilMs: number): Promise<boolean> {
-  const read = () => readObjectIfExists(api, change.type, change.name, { namespace: change.namespace, signal })
-  for (let checks = 0; (await retryTransient(signal, read, { untilMs }))?.metadata.deletionTimestamp; checks++) {
-    if (performance.now() >= untilMs) return false
-    if (checks === 0) out.note(`  waiting until ${formatReference(change)} is gone`)
-    await sleep(systemClock, POLL_MS, signal)
-    signal.throwIfAborted()
-  }
-  return true
 }

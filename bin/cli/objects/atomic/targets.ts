@@ -1,6 +1,7 @@
 /** Decides what an apply waits for, and what the wait cannot test. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
+import { isComposeObject } from '../../../../crds/kubernetes/compose-labels.ts'
 import { CRON_JOBS, JOBS, UNITS } from '../../../../lib/client/resources.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
 import { specOf } from '../../../../lib/history/content.ts'
@@ -24,7 +25,20 @@ export function targetOf(client: Client, change: Change): WaitTarget {
   const mustKeepRunning = before !== undefined && isSameType(type, UNITS) && isActive(asUnit(before))
   const expires = isSameType(type, JOBS) && specOf(after).ttlSecondsAfterFinished !== undefined
   const result = expires ? followJob(client, change).catch(() => undefined) : undefined
-  return { type, namespace, name, mustKeepRunning, isOptional: !isWorkload(change), result }
+  return {
+    type,
+    namespace,
+    name,
+    mustKeepRunning,
+    isOptional: !isWorkload(change),
+    mayKeepRunning: mayKeepRunning(change),
+    result,
+  }
+}
+
+/** A Compose file does not say whether a service with `restart: on-failure` is a task or a server. */
+export function mayKeepRunning({ type, after }: Change): boolean {
+  return isSameType(type, JOBS) && isComposeObject(after)
 }
 
 async function followJob({ api, signal }: Client, { namespace, name, after }: Change): Promise<JobResult | undefined> {
@@ -45,7 +59,7 @@ async function followJob({ api, signal }: Client, { namespace, name, after }: Ch
   return result
 }
 
-function resultOf(job: unknown): JobResult | undefined {
+export function resultOf(job: unknown): JobResult | undefined {
   const end = recordsAt(recordAt(job, 'status'), 'conditions').find(
     ({ type, status }) => status === 'True' && (type === 'Complete' || type === 'Failed'),
   )

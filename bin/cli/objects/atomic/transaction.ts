@@ -9,7 +9,7 @@ import { IRREVERSIBLE } from '../../../../lib/history/api.ts'
 import { deletesClaims } from '../../../../lib/history/claim-retention.ts'
 import { hasSameContent, specOf, typeKeyOf } from '../../../../lib/history/content.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
-import { formatReference } from '../../client/reference.ts'
+import { formatReference, type Reference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
 import { isTransientError } from '../../client/watch.ts'
 import type { Client } from '../../workloads/members.ts'
@@ -40,6 +40,12 @@ export interface Transaction {
   readonly changes: Change[]
   /** The objects of the changed definitions, as they were before. */
   readonly snapshots: Change[]
+  /** The deleted objects. Their `before` and `after` are both the last state. */
+  readonly deletions: Change[]
+}
+
+export function hasWritten({ changes, deletions }: Transaction): boolean {
+  return changes.length + deletions.length > 0
 }
 
 /**
@@ -106,10 +112,11 @@ const REQUIRED_BY: Readonly<Record<string, Requirement>> = {
   ServiceAccount: isNamedIn('serviceAccountName'),
 }
 
-function isUnchanged(change: Change | undefined): boolean {
+export function isUnchanged(change: Change | undefined): boolean {
   if (change?.before === undefined) return false
   const content = ({
     metadata: { resourceVersion: _version, managedFields: _fields, ...metadata },
+    status: _status,
     ...rest
   }: ApiObject) => ({
     ...rest,
@@ -119,7 +126,10 @@ function isUnchanged(change: Change | undefined): boolean {
 }
 
 /** Returns the manifests that were rejected. */
-async function dryRun(transaction: Transaction, manifests: readonly Manifest[]): Promise<Map<Manifest, ApplyOutcome>> {
+export async function dryRun(
+  transaction: Transaction,
+  manifests: readonly Manifest[],
+): Promise<Map<Manifest, ApplyOutcome>> {
   const { session, interrupted, types, options, planned, changes } = transaction
   const rejected = new Map<Manifest, ApplyOutcome>()
   const check = async (manifest: Manifest): Promise<void> => {
@@ -207,7 +217,7 @@ function sizeOf(claim: ApiObject): number {
 }
 
 /** True if the server does not say. */
-async function mayDelete({ api, signal }: Client, { type, namespace, name }: Change): Promise<boolean> {
+export async function mayDelete({ api, signal }: Client, { type, namespace, name }: Reference): Promise<boolean> {
   const resourceAttributes = { verb: 'delete', group: type.group, resource: type.plural, namespace, name }
   const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec: { resourceAttributes } }
   try {

@@ -1,0 +1,73 @@
+/** `flotilla delete -f compose.yaml`: deletes a project's objects by their label, and its volumes only on request. */
+import { CLAIMS, NAMESPACES } from '../../../lib/client/resources.ts'
+import type { Session } from '../client/session.ts'
+import { findDependents } from '../objects/atomic/cascade.ts'
+import type { Listed } from '../objects/atomic/references.ts'
+import { type DeleteOptions, deleteTargets } from '../objects/delete.ts'
+import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
+import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
+import { PROJECT_LABEL } from './mapping/names.ts'
+import { type ComposeOptions, loadSelectedProject } from './options.ts'
+import type { ComposeProject } from './schema.ts'
+
+type Options = DeleteOptions & ComposeOptions
+
+export async function deleteProject(session: Session, files: readonly string[], options: Options): Promise<number> {
+  const { out } = session
+  const project = await loadSelectedProject(session, files, options)
+  const state = await readProjectState(session, project.name)
+  const ownsNamespace = state.namespaceObject?.metadata.labels?.[PROJECT_LABEL] === state.label
+  if (!ownsNamespace && state.own.length === 0) {
+    if (options.ignoreNotFound) return 0
+    throw new Error(`the project ${project.name} is not deployed; if it was applied with -n, pass the same name`)
+  }
+  const owner = findForeignOwner(state) ?? findNamesake(project, state, options)
+  if (owner !== undefined) throw new Error(`${owner}; nothing was deleted`)
+
+  const deleteOptions = { ...options, ignoreNotFound: true }
+  const claims = state.own.filter(({ type }) => type === CLAIMS)
+  // The pods need their names, policies and Secrets until they have stopped.
+  for (const workloads of groupInStopOrder(project, state.own.filter(isServiceWorkload)))
+    if ((await deleteTargets(session, workloads, deleteOptions, 'Foreground')) !== 0) return 1
+  const rest = state.own.filter((each) => !isServiceWorkload(each) && (options.volumes || each.type !== CLAIMS))
+  if ((await deleteTargets(session, rest, deleteOptions)) !== 0) return 1
+
+  if (claims.length > 0 && !options.volumes) {
+    const names = claims.map(({ name }) => `pvc/${name}`).join(', ')
+    out.note(`kept the namespace ${state.namespace} and its volumes: ${names}`)
+    out.note('the next apply uses their data again; --volumes deletes them')
+    return 0
+  }
+  return ownsNamespace ? await deleteNamespaceIfEmpty(session, state, deleteOptions) : 0
+}
+
+/** Dependents come first, so that an application can still reach its database while it stops. Pure. */
+function groupInStopOrder(project: ComposeProject, workloads: readonly Listed[]): Listed[][] {
+  const dependencies = new Map(
+    Object.entries(project.services).map(([name, service]) => [
+      toServiceLabel(project, name),
+      Object.keys(service.depends_on ?? {}).map((dependency) => toServiceLabel(project, dependency)),
+    ]),
+  )
+  const groups: Listed[][] = []
+  let remaining = workloads
+  // Compose has rejected cycles, so every round removes a service.
+  while (remaining.length > 0) {
+    const needed = new Set(remaining.flatMap(({ object }) => dependencies.get(serviceName(object) ?? '') ?? []))
+    const isNeeded = ({ object }: Listed): boolean => needed.has(serviceName(object) ?? '')
+    groups.push(remaining.filter((each) => !isNeeded(each)))
+    remaining = remaining.filter(isNeeded)
+  }
+  return groups
+}
+
+/** The namespace may also hold external volumes, backups, or objects that the user has added. */
+async function deleteNamespaceIfEmpty(session: Session, state: ProjectState, options: Options): Promise<number> {
+  const { namespace: name, namespaceObject } = state
+  if (namespaceObject === undefined) return 0
+  const reason = await findDependents(session, namespaceObject)
+  if (reason === undefined)
+    return await deleteTargets(session, [{ type: NAMESPACES, namespace: undefined, name }], options)
+  session.out.note(`kept the namespace ${name}, because ${reason}`)
+  return 0
+}

@@ -1,0 +1,48 @@
+/** Deletes the project's superseded Secrets. Each is named after its content, so every change leaves one behind. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { recordAt } from '../../../../crds/kind/record.ts'
+import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
+import { ignoreApiError } from '../../../../lib/client/api-error.ts'
+import { objectPath, PODS, qualifiedName, REPLICA_SETS, WORKLOAD_TYPES } from '../../../../lib/client/resources.ts'
+import { listObjects } from '../../client/objects.ts'
+import { printOutcome } from '../../objects/apply.ts'
+import type { Transaction } from '../../objects/atomic/transaction.ts'
+import type { ProjectPlan } from './plan.ts'
+import { objectKey } from './state.ts'
+
+const REVISIONS = {
+  ...REPLICA_SETS,
+  kind: 'ControllerRevision',
+  plural: 'controllerrevisions',
+  singular: 'controllerrevision',
+}
+
+/**
+ * Keeps those of pods, of workloads, of the revisions that a rollback uses, and of what this apply has replaced, for
+ * `flotilla undo`. Considers only the Secrets that predate the plan, because a concurrent apply may need a newer one.
+ */
+export async function collectSecrets(transaction: Transaction, { state, manifests }: ProjectPlan): Promise<void> {
+  const { session, options, changes, deletions } = transaction
+  const { api, signal } = session
+  const { namespace } = state
+  const wanted = new Set(manifests.map(({ object }) => objectKey(object)))
+  const superseded = state.own.filter(({ object }) => object.kind === 'Secret' && !wanted.has(objectKey(object)))
+  if (superseded.length === 0) return
+
+  const lists = await Promise.all(
+    [PODS, ...WORKLOAD_TYPES, REVISIONS].map((type) => listObjects(api, type, { namespace, signal })),
+  )
+  const replaced = [...changes, ...deletions].flatMap(({ before }) => before ?? [])
+  const used = new Set([...lists.flatMap(({ items }) => items), ...replaced].flatMap(listSecretNames))
+  for (const { type, name, object } of superseded.filter((secret) => !used.has(secret.name))) {
+    const body = { preconditions: { uid: object.metadata.uid } }
+    await api.request('DELETE', objectPath(type, name, namespace), { body, signal }).catch(ignoreApiError(404, 409))
+    await printOutcome(session, { line: `${qualifiedName(type, name)} deleted`, notes: [], isFailed: false }, options)
+  }
+}
+
+function listSecretNames(object: ApiObject): readonly string[] {
+  const holder = object.kind === REVISIONS.kind ? object.data : (recordAt(object.spec, 'jobTemplate') ?? object)
+  const pod = recordAt(recordAt(holder, 'spec'), 'template') ?? holder
+  return podSources(recordAt(pod, 'spec')).secrets
+}

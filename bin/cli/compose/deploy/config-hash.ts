@@ -1,0 +1,48 @@
+/** Stamps each pod template with a hash, which tells a service's current pods from its earlier ones. Pure. */
+import { createHash } from 'node:crypto'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { recordAt } from '../../../../crds/kind/record.ts'
+import { canonicalJson } from '../../../../lib/encoding/json.ts'
+import { specOf } from '../../../../lib/history/content.ts'
+import type { MappedService } from '../mapping/result.ts'
+import { podTemplate } from './state.ts'
+
+export const CONFIG_HASH = 'flotilla.dev/compose-config-hash'
+const HASH_LENGTH = 16
+
+/**
+ * The hash also covers the dependencies with `restart: true`. Their update thus rolls the service out, even if the
+ * apply is interrupted in between, and a revert takes that back like any other change.
+ */
+export function withConfigHashes(services: readonly MappedService[]): MappedService[] {
+  const ownHashes = new Map(services.map(({ name, workload }) => [name, hashWorkload(workload)]))
+  return services.map((service) => {
+    const triggers = service.dependsOn.filter(({ restart }) => restart).map((dependency) => dependency.service)
+    const hashes = [service.name, ...triggers.toSorted()].map((name) => ownHashes.get(name))
+    return { ...service, workload: annotateTemplate(service.workload, hash(hashes)) }
+  })
+}
+
+export function readConfigHash(workload: ApiObject): string | undefined {
+  const annotations = recordAt(recordAt(podTemplate(workload), 'metadata'), 'annotations')
+  return annotations?.[CONFIG_HASH] as string | undefined
+}
+
+/** Scaling restarts no pod, but any change to a Job needs a new one. */
+function hashWorkload(workload: ApiObject): string {
+  return hash([workload.kind, workload.kind === 'Job' ? workload.spec : podTemplate(workload)])
+}
+
+function hash(value: unknown): string {
+  return createHash('sha256').update(canonicalJson(value)).digest('hex').slice(0, HASH_LENGTH)
+}
+
+function annotateTemplate(workload: ApiObject, configHash: string): ApiObject {
+  const template = podTemplate(workload)
+  const metadata = recordAt(template, 'metadata')
+  const annotations = { ...recordAt(metadata, 'annotations'), [CONFIG_HASH]: configHash }
+  return {
+    ...workload,
+    spec: { ...specOf(workload), template: { ...template, metadata: { ...metadata, annotations } } },
+  }
+}

@@ -1,0 +1,102 @@
+/** Compares a mapped project with the fleet's state: what to apply, to replace and to delete. Pure. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { type Selector, selects } from '../../../../crds/kind/label-selector.ts'
+import { recordAt } from '../../../../crds/kind/record.ts'
+import { CLAIMS } from '../../../../lib/client/resources.ts'
+import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
+import type { Listed } from '../../objects/atomic/references.ts'
+import { resultOf } from '../../objects/atomic/targets.ts'
+import type { MappedProject, MappedService, ServiceDependency } from '../mapping/result.ts'
+import { readConfigHash, withConfigHashes } from './config-hash.ts'
+import { isServiceWorkload, objectKey, type ProjectState, podLabels, serviceName } from './state.ts'
+
+export interface ServicePlan {
+  readonly name: string
+  readonly workload: Manifest
+  /** The objects that must exist before its pods do. */
+  readonly resources: readonly Manifest[]
+  readonly dependsOn: readonly ServiceDependency[]
+  /** The workloads that must be gone first: one of another kind, or a Job that runs again. */
+  readonly replaced: readonly Listed[]
+}
+
+export interface ProjectPlan {
+  readonly state: ProjectState
+  /** In order. */
+  readonly manifests: readonly Manifest[]
+  /** The Namespace, the claims and the networks' policies. */
+  readonly shared: readonly Manifest[]
+  /** Dependencies come first. */
+  readonly services: readonly ServicePlan[]
+  /** The objects to delete. Never claims or Secrets. */
+  readonly obsolete: readonly Listed[]
+  /** The workloads that keep running although their service has left the file. */
+  readonly orphans: readonly Listed[]
+}
+
+export interface PlanOptions {
+  /** The label values of all services in the files. One of an inactive profile is left alone. */
+  readonly declaredServices: ReadonlySet<string>
+  readonly removeOrphans: boolean
+}
+
+/** Others also write to a Namespace or claim, and a Secret is named after its content. */
+const ADDITIVE_KINDS = new Set(['Namespace', 'PersistentVolumeClaim', 'Secret'])
+
+export function planProject(mapped: MappedProject, state: ProjectState, options: PlanOptions): ProjectPlan {
+  const services = withConfigHashes(mapped.services).map((service) => planService(service, state))
+  const serviceManifests = services.flatMap(({ resources, workload }) => [...resources, workload])
+  const serviceKeys = new Set(serviceManifests.map(({ object }) => objectKey(object)))
+  const shared = mapped.objects
+    .filter((object) => !serviceKeys.has(objectKey(object)))
+    .map((object) => toManifest(withoutExistingClaimSpec(object, state), 'the Compose project'))
+  const manifests = [...shared, ...serviceManifests]
+
+  const wanted = new Set(manifests.map(({ object }) => objectKey(object)))
+  const replaced = services.flatMap((service) => service.replaced)
+  const unwanted = state.own.filter(
+    (each) => !wanted.has(objectKey(each.object)) && !ADDITIVE_KINDS.has(each.type.kind) && !replaced.includes(each),
+  )
+  const isOrphan = ({ object }: Listed): boolean => !options.declaredServices.has(serviceName(object) ?? '')
+  const remaining = unwanted.filter((each) => isServiceWorkload(each) && !(options.removeOrphans && isOrphan(each)))
+  const obsolete = unwanted.filter(({ object }) => !remaining.some((workload) => isNeededBy(workload.object, object)))
+  return { state, manifests, shared, services, obsolete, orphans: remaining.filter(isOrphan) }
+}
+
+function planService({ name, workload, objects, dependsOn }: MappedService, state: ProjectState): ServicePlan {
+  const source = `service ${name}`
+  const deployed = state.own.filter((each) => isServiceWorkload(each) && each.name === workload.metadata.name)
+  return {
+    name,
+    workload: toManifest(workload, source),
+    resources: objects.map((object) => toManifest(object, source)),
+    dependsOn,
+    replaced: deployed.filter(({ object }) => mustReplace(object, workload)),
+  }
+}
+
+/** An imported or restored claim has its own size and volume, and the file does not overrule them. */
+function withoutExistingClaimSpec(object: ApiObject, { own, others }: ProjectState): ApiObject {
+  if (object.kind !== CLAIMS.kind) return object
+  const exists = [...own, ...others].some((each) => objectKey(each.object) === objectKey(object))
+  const { spec: _spec, ...rest } = object
+  return exists ? rest : object
+}
+
+function mustReplace(current: ApiObject, wanted: ApiObject): boolean {
+  if (current.kind !== wanted.kind || current.metadata.deletionTimestamp) return true
+  if (current.kind !== 'Job') return false
+  const hasFailed = resultOf(current)?.isComplete === false
+  return hasFailed || readConfigHash(current) !== readConfigHash(wanted)
+}
+
+/** Without the policy of its network, a remaining service would be open to the whole fleet. */
+function isNeededBy(workload: ApiObject, object: ApiObject): boolean {
+  if (serviceName(object) !== undefined) return serviceName(object) === serviceName(workload)
+  const podSelector = recordAt(object.spec, 'podSelector') as Selector | undefined
+  return podSelector !== undefined && selects(podSelector, podLabels(workload))
+}
+
+function toManifest(object: ApiObject, source: string): Manifest {
+  return { object, source, duplicateFields: [], isAdditive: ADDITIVE_KINDS.has(object.kind) }
+}

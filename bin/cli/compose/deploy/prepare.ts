@@ -1,0 +1,90 @@
+/** Maps a project, plans its changes and runs every check, without writing to the fleet. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { run } from '../../../../lib/os/command.ts'
+import type { Session } from '../../client/session.ts'
+import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
+import { readFleetFacts } from '../fleet-facts.ts'
+import type { MappedProject } from '../mapping/result.ts'
+import type { ComposeOptions } from '../options.ts'
+import type { ComposeProject } from '../schema.ts'
+import { translateProject } from '../translate.ts'
+import { checkPlan } from './checks.ts'
+import { dryRunProject } from './dry-run.ts'
+import { findForeignOwner, findNamesake, PROJECT_DIRECTORY, toServiceLabel } from './ownership.ts'
+import { type ProjectPlan, planProject } from './plan.ts'
+import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './state.ts'
+
+export interface Prepared {
+  readonly plan: ProjectPlan
+  readonly warnings: readonly string[]
+  /** Complete messages. If there is none, the transaction has the dry-run results. */
+  readonly errors: readonly string[]
+}
+
+const LIST_SERVICES_TIMEOUT_MS = 120_000
+
+/** `images` replace the images of the services that are built. */
+export async function prepareProject(
+  transaction: Transaction,
+  project: ComposeProject,
+  images: ReadonlyMap<string, string>,
+  options: ComposeOptions,
+): Promise<Prepared> {
+  const session = { ...transaction.session, signal: transaction.interrupted }
+  const [state, fleet] = await Promise.all([readProjectState(session, project.name), readFleetFacts(session, project)])
+  const mapped = await translateProject(project, { images, fleet })
+  const declaredServices = await listDeclaredServices(session, project, state)
+  const planOptions = { declaredServices, removeOrphans: options.removeOrphans === true }
+  const plan = planProject(withNamespace(mapped, project, state), state, planOptions)
+
+  const foreignOwner = findForeignOwner(state)
+  // The objects of a refused project are incomplete, and those in a foreign namespace are not the project's.
+  const isValid = mapped.refusals.length === 0 && foreignOwner === undefined
+  const [problems, objections] = await Promise.all([
+    checkPlan(session, plan),
+    isValid ? dryRunProject(transaction, plan) : [],
+  ])
+  const owner = foreignOwner ?? (hasChanges(transaction, plan) ? findNamesake(project, state, options) : undefined)
+  const errors = [...(owner ? [owner] : []), ...mapped.refusals, ...problems].map((problem) => `error: ${problem}`)
+  return { plan, warnings: mapped.warnings, errors: [...errors, ...objections] }
+}
+
+/** The project's directory is recorded only along with another change, so that a second checkout writes nothing. */
+export function hasChanges({ planned }: Transaction, { manifests, obsolete, services }: ProjectPlan): boolean {
+  const isWritten = manifests.some((each) => each.object.kind !== 'Namespace' && !isUnchanged(planned.get(each)))
+  return isWritten || obsolete.length > 0 || services.some(({ replaced }) => replaced.length > 0)
+}
+
+/** Records the directory on the Namespace, or drops a Namespace that the caller may not read. */
+function withNamespace(mapped: MappedProject, { directory }: ComposeProject, state: ProjectState): MappedProject {
+  const isHidden = state.namespaceObject === undefined && !state.isNamespaceMissing
+  const objects = mapped.objects.flatMap((object): ApiObject[] => {
+    if (object.kind !== 'Namespace') return [object]
+    const annotations = { ...object.metadata.annotations, [PROJECT_DIRECTORY]: directory }
+    return isHidden ? [] : [{ ...object, metadata: { ...object.metadata, annotations } }]
+  })
+  return { ...mapped, objects }
+}
+
+/** Runs Compose again only if a deployed service is not among the active ones. */
+async function listDeclaredServices(
+  { signal }: Session,
+  project: ComposeProject,
+  state: ProjectState,
+): Promise<Set<string>> {
+  const toLabels = (names: readonly string[]): string[] => names.map((name) => toServiceLabel(project, name))
+  const active = new Set(toLabels(Object.keys(project.services)))
+  const deployed = state.own.filter(isServiceWorkload)
+  if (deployed.every(({ object }) => active.has(serviceName(object) ?? ''))) return active
+
+  const [program, ...flags] = project.command
+  const { code, stdout, stderr } = await run(program, [...flags, '--profile', '*', 'config', '--services'], {
+    env: process.env,
+    cwd: process.cwd(),
+    timeoutMs: LIST_SERVICES_TIMEOUT_MS,
+    what: 'docker compose config',
+    signal,
+  })
+  if (code !== 0) throw new Error(`Compose cannot list the services of all profiles: ${stderr.trim()}`)
+  return new Set([...active, ...toLabels(stdout.split('\n').filter((name) => name !== ''))])
+}

@@ -1,0 +1,92 @@
+/** Reads what the fleet has in a project's namespace. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { recordAt } from '../../../../crds/kind/record.ts'
+import { ignoreApiError, isApiError } from '../../../../lib/client/api-error.ts'
+import {
+  CLAIMS,
+  CRON_JOBS,
+  DAEMON_SETS,
+  DEPLOYMENTS,
+  JOBS,
+  NAMESPACES,
+  NETWORK_POLICIES,
+  PODS,
+  type ResourceType,
+  SERVICES,
+  STATEFUL_SETS,
+  TRANSFERS,
+} from '../../../../lib/client/resources.ts'
+import { listObjects, readObjectIfExists } from '../../client/objects.ts'
+import { INGRESSES, SECRETS } from '../../ingress/objects.ts'
+import type { Listed } from '../../objects/atomic/references.ts'
+import { ignoreUnavailable } from '../../workloads/instances.ts'
+import type { Client } from '../../workloads/members.ts'
+import { type Labels, namespaceName, PROJECT_LABEL, projectLabels, SERVICE_LABEL } from '../mapping/names.ts'
+
+export interface ProjectState {
+  readonly namespace: string
+  /** Undefined if the namespace is missing, or if the caller may not read it. */
+  readonly namespaceObject: ApiObject | undefined
+  readonly isNamespaceMissing: boolean
+  /** The value of the project's label. */
+  readonly label: string
+  /** The objects with that label, except for generated ones such as pods. */
+  readonly own: readonly Listed[]
+  /** The other objects, except for Secrets. */
+  readonly others: readonly Listed[]
+}
+
+const PROJECT_TYPES = [DEPLOYMENTS, STATEFUL_SETS, JOBS, SERVICES, NETWORK_POLICIES, INGRESSES, CLAIMS, SECRETS]
+/** These only serve the checks, which skip what the caller may not list. */
+const CHECKED_TYPES = [PODS, DAEMON_SETS, CRON_JOBS, TRANSFERS]
+const WORKLOAD_KINDS = new Set([DEPLOYMENTS.kind, STATEFUL_SETS.kind, JOBS.kind])
+
+export async function readProjectState({ api, signal }: Client, projectName: string): Promise<ProjectState> {
+  const namespace = namespaceName(projectName)
+  const label = projectLabels(projectName)[PROJECT_LABEL] ?? ''
+  let isHidden = false
+  const namespaceObject = await readObjectIfExists(api, NAMESPACES, namespace, { signal }).catch((error: unknown) => {
+    isHidden = isApiError(error, 403)
+    return ignoreApiError(403)(error)
+  })
+  const isNamespaceMissing = namespaceObject === undefined && !isHidden
+  const state = { namespace, namespaceObject, isNamespaceMissing, label }
+  if (isNamespaceMissing) return { ...state, own: [], others: [] }
+
+  const list = async (type: ResourceType): Promise<Listed[]> => {
+    const labelSelector = type === SECRETS ? `${PROJECT_LABEL}=${label}` : undefined
+    const { items } = await listObjects(api, type, { namespace, labelSelector, signal })
+    return items.map((object) => ({ type, namespace, name: object.metadata.name, object }))
+  }
+  const lists = await Promise.all([
+    ...PROJECT_TYPES.map(list),
+    ...CHECKED_TYPES.map((type) => list(type).catch(ignoreUnavailable)),
+  ])
+  const isOwn = ({ type, object }: Listed): boolean =>
+    PROJECT_TYPES.includes(type) && object.metadata.labels?.[PROJECT_LABEL] === label
+  const all = lists.flat()
+  return { ...state, own: all.filter(isOwn), others: all.filter((each) => !isOwn(each)) }
+}
+
+/** Whether the object is of a kind that runs a Compose service. */
+export function isServiceWorkload({ object }: { readonly object: ApiObject }): boolean {
+  return WORKLOAD_KINDS.has(object.kind)
+}
+
+/** The Compose service that an object belongs to. Undefined for a shared object, such as a network's policy. */
+export function serviceName({ metadata }: ApiObject): string | undefined {
+  return metadata.labels?.[SERVICE_LABEL]
+}
+
+export function podTemplate(workload: ApiObject): Record<string, unknown> {
+  return recordAt(workload.spec, 'template') ?? {}
+}
+
+export function podLabels(workload: ApiObject): Labels {
+  return (recordAt(recordAt(podTemplate(workload), 'metadata'), 'labels') ?? {}) as Labels
+}
+
+/** Identifies an object within its namespace. */
+export function objectKey({ kind, metadata }: ApiObject): string {
+  return `${kind}/${metadata.name}`
+}

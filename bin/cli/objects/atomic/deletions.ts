@@ -1,0 +1,113 @@
+/** Deletes objects as part of a transaction, and recreates them when it is reverted. */
+import { ignoreApiError } from '../../../../lib/client/api-error.ts'
+import { collectionPath, objectPath, qualifiedName } from '../../../../lib/client/resources.ts'
+import { restoredObject } from '../../../../lib/history/restore.ts'
+import { fieldManagerOf } from '../../../../lib/manifests/apply-object.ts'
+import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import { describeFailure } from '../../client/api.ts'
+import { readObjectIfExists } from '../../client/objects.ts'
+import { formatReference, type Reference } from '../../client/reference.ts'
+import { retryTransient } from '../../client/retry.ts'
+import type { Session } from '../../client/session.ts'
+import { printOutcome } from '../apply.ts'
+import { type Change, isWorkload } from './change.ts'
+import type { Listed } from './references.ts'
+import { describeResult, type Reverted } from './revert.ts'
+import { resultOf } from './targets.ts'
+import type { Transaction } from './transaction.ts'
+
+const POLL_MS = 200
+
+export function toDeletion({ type, namespace, name, object }: Listed): Change {
+  return { type, namespace, name, before: object, after: object }
+}
+
+/**
+ * Returns when the object is gone, and for a workload also its pods. Rejects on an interruption, and at `untilMs` on the
+ * monotonic clock.
+ */
+export async function deleteAndWait(transaction: Transaction, target: Listed, untilMs: number): Promise<void> {
+  const { session, interrupted, options, deletions } = transaction
+  const { type, namespace, name, object } = target
+  const deletion = toDeletion(target)
+  interrupted.throwIfAborted()
+  if (!object.metadata.deletionTimestamp) {
+    // Recorded first, because the response may be lost.
+    deletions.push(deletion)
+    const propagationPolicy = isWorkload(deletion) ? 'Foreground' : 'Background'
+    const body = { propagationPolicy, preconditions: { uid: object.metadata.uid } }
+    await session.api
+      .request('DELETE', objectPath(type, name, namespace), { body, signal: session.signal })
+      .catch(ignoreApiError(404))
+    await printOutcome(session, { line: `${qualifiedName(type, name)} deleted`, notes: [], isFailed: false }, options)
+  }
+  if (!(await waitUntilGone({ ...session, signal: interrupted }, target, untilMs)))
+    throw new Error(`timed out waiting until ${formatReference(target)} is gone; "flotilla status" shows what holds it`)
+}
+
+/** Waits while the object is being deleted. Returns false at the deadline. */
+export async function waitUntilGone(
+  { api, out, signal }: Session,
+  target: Reference,
+  untilMs: number,
+): Promise<boolean> {
+  const read = () => readObjectIfExists(api, target.type, target.name, { namespace: target.namespace, signal })
+  for (let checks = 0; (await retryTransient(signal, read, { untilMs }))?.metadata.deletionTimestamp; checks++) {
+    if (performance.now() >= untilMs) return false
+    if (checks === 0) out.note(`  waiting until ${formatReference(target)} is gone`)
+    await sleep(systemClock, POLL_MS, signal)
+    signal.throwIfAborted()
+  }
+  return true
+}
+
+/** The last step of a revert. `reverted` are the outcomes of the other writes. Prints its own, and never rejects. */
+export async function recreateDeleted(
+  transaction: Transaction,
+  reverted: readonly Reverted[],
+  untilMs: number,
+): Promise<Reverted[]> {
+  const results: Reverted[] = []
+  for (const change of transaction.deletions.toReversed()) {
+    const outcome = await recreate(transaction, change, reverted, untilMs).catch(
+      (error: unknown) => ({ outcome: 'failed', notes: [describeFailure(error)] }) as const,
+    )
+    const result = { change, ...outcome }
+    results.push(result)
+    if (result.outcome !== 'unchanged') transaction.session.out.note(describeResult(result))
+  }
+  return results
+}
+
+async function recreate(
+  { session, options }: Transaction,
+  deletion: Change,
+  reverted: readonly Reverted[],
+  untilMs: number,
+): Promise<Omit<Reverted, 'change'>> {
+  const { api, signal } = session
+  const { type, namespace, name, after: deleted } = deletion
+  if (type.kind === 'Job' && resultOf(deleted) !== undefined)
+    return { outcome: 'deleted', notes: ['its previous version had finished, and is not run again'] }
+  if (isWorkload(deletion)) await waitForReplacements(session, reverted, untilMs)
+  if (!(await waitUntilGone(session, deletion, untilMs))) throw new Error('it is still being deleted')
+  const create = async (): Promise<Omit<Reverted, 'change'>> => {
+    const current = await readObjectIfExists(api, type, name, { namespace, signal })
+    if (current?.metadata.uid === deleted.metadata.uid) return { outcome: 'unchanged', notes: [] }
+    if (current !== undefined) return { outcome: 'kept', notes: ['it has already been recreated'] }
+    const query = { fieldManager: fieldManagerOf(options) }
+    const body = restoredObject(deleted, undefined)
+    await api.request('POST', collectionPath(type, namespace), { query, body, signal })
+    return { outcome: 'restored', notes: [] }
+  }
+  return await retryTransient(signal, create, { untilMs })
+}
+
+/** A new workload may write to the volumes of the deleted one, so the two must never run together. */
+async function waitForReplacements(session: Session, reverted: readonly Reverted[], untilMs: number): Promise<void> {
+  for (const { change, outcome } of reverted) {
+    if (change.before !== undefined || !isWorkload(change) || outcome === 'unchanged') continue
+    const isGone = outcome === 'deleted' && (await waitUntilGone(session, change, untilMs))
+    if (!isGone) throw new Error(`${formatReference(change)} still exists, and may use the same volumes`)
+  }
+}

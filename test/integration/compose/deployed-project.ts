@@ -1,0 +1,69 @@
+/** A Compose project in a temporary directory, and commands that deploy it to the control plane fixture. */
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { Pod } from '../../../crds/kubernetes/index.ts'
+import { type CommandResult, type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
+import { type ProjectFiles, writeFiles, writeProject } from '../../support/compose.ts'
+import type { ControlPlane } from '../../support/control-plane.ts'
+import type { Json } from '../../support/raw-api.ts'
+
+/** By service, its keys other than the image. */
+export type Services = Readonly<Record<string, object>>
+
+export interface DeployedProject {
+  readonly directory: string
+  /** Replaces compose.yaml. */
+  write(services: Services, topLevel?: object): void
+  startApply(flags?: string): RunningCommand
+  /** These assert the exit code. */
+  apply(code: number, flags?: string): Promise<CommandResult>
+  delete(code: number, flags?: string): Promise<CommandResult>
+  /** Runs another command in the project's namespace. */
+  flotilla(line: string): Promise<CommandResult>
+  list(kinds: string): Promise<Json[]>
+  names(kinds: string): Promise<string[]>
+  pods(service: string): Promise<Pod[]>
+}
+
+const words = (line: string): string[] => line.split(' ').filter((word) => word !== '')
+
+export function createProject(fleet: ControlPlane, name: string, files: ProjectFiles = {}): DeployedProject {
+  const directory = writeProject(name, files)
+  const file = join(directory, 'compose.yaml')
+  const namespace = name.replaceAll('_', '-')
+  const start = (verb: string, flags = ''): RunningCommand => startCommand([verb, '-f', file, '--timeout', '30s', ...words(flags)], fleet)
+  const expect = async (code: number, command: RunningCommand): Promise<CommandResult> => {
+    const result = await command.ended
+    assert.is(result.code, code, result.stdout + result.stderr)
+    return result
+  }
+  const flotilla = (line: string) => runCommand([...words(line), '-n', namespace], fleet)
+  const list = async (kinds: string): Promise<Json[]> =>
+    JSON.parse((await flotilla(`get ${kinds} -o json`)).stdout).items
+  return {
+    directory,
+    write: (services, topLevel = {}) => {
+      const entries = Object.entries(services).map(([service, keys]) => [service, { image: 'busybox:1', ...keys }])
+      writeFiles(directory, { 'compose.yaml': JSON.stringify({ services: Object.fromEntries(entries), ...topLevel }) })
+    },
+    startApply: (flags) => start('apply', flags),
+    apply: (code, flags) => expect(code, start('apply', flags)),
+    delete: (code, flags) => expect(code, start('delete', flags)),
+    flotilla,
+    list,
+    names: async (kinds) => (await list(kinds)).map(({ kind, metadata }) => `${kind}/${metadata.name}`).toSorted(),
+    pods: async (service) =>
+      (await fleet.admin.list(Pod, { namespace, labelSelector: `app.kubernetes.io/name=${service}` })).items.slice(),
+  }
+}
+
+export function isPodOf(namespace: string, service: string): (pod: Pod) => boolean {
+  return ({ metadata }) => metadata.namespace === namespace && metadata.labels?.['app.kubernetes.io/name'] === service
+}
+
+/** Pods with this image never start. */
+export const BROKEN_IMAGE = 'broken:1'
+
+export function hasBrokenImage({ spec }: Pod): boolean {
+  return spec.containers[0]?.image === BROKEN_IMAGE
+}
