@@ -2,7 +2,7 @@
  * The namespaces of the local pods that resolve names without a search domain, by their address. The agent writes one
  * file for each such pod before its first container starts, and the DNS server follows them.
  */
-import { mkdirSync, rmSync, watch, writeFileSync } from 'node:fs'
+import { type FSWatcher, mkdirSync, rmSync, watch, writeFileSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
@@ -11,6 +11,7 @@ import { listIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
 
 /** A fallback for missed file system events. */
 const READ_EVERY_MS = 600_000
+const RETRY_MS = 1_000
 
 function clientsDirectory(dataDir: string): string {
   return join(dataDir, 'agent', 'names-clients')
@@ -27,10 +28,11 @@ export function setClientNamespace(dataDir: string, address: string, namespace: 
   writeFileSync(file, namespace)
 }
 
-/** Keeps `namespaces` up to date until `signal` fires. A change reads only the file that it concerns. */
+/** Keeps `namespaces` up to date until `signal` fires. A change reads only its own file. Errors are retried. */
 export async function followClientNamespaces(
   dataDir: string,
   namespaces: Map<string, string>,
+  onError: (error: unknown) => void,
   signal: AbortSignal,
 ): Promise<void> {
   const directory = clientsDirectory(dataDir)
@@ -40,13 +42,14 @@ export async function followClientNamespaces(
     else namespaces.set(address, namespace)
   }
   const loop = createLoop()
-  await mkdir(directory, { recursive: true, mode: 0o700 })
-  const watcher = watch(directory, (_, address) => (address ? read(address) : loop.wake()))
-  watcher.on('error', loop.wake)
+  let watcher: FSWatcher | undefined
   const sync = async (): Promise<Result> => {
+    await mkdir(directory, { recursive: true, mode: 0o700 })
+    watcher?.close()
+    watcher = watch(directory, (_, address) => (address ? read(address) : loop.wake())).on('error', loop.wake)
     for (const address of new Set([...namespaces.keys(), ...(await listIfExists(directory))])) read(address)
     return DONE
   }
-  await loop.run({ sync, resyncMs: READ_EVERY_MS }, signal)
-  watcher.close()
+  await loop.run({ sync, resyncMs: READ_EVERY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
+  watcher?.close()
 }

@@ -69,7 +69,9 @@ export async function serveDns(
   const loop = createLoop()
   const onState = createStateWriter(dataDir, log)
   const clientNamespaces = new Map<string, string>()
-  const followingClients = followClientNamespaces(dataDir, clientNamespaces, signal)
+  const warnOnce = createWarnOnce(log)
+  const onClientsError = (error: unknown): void => warnOnce('cannot read the namespaces of pods; retrying', error)
+  const followingClients = followClientNamespaces(dataDir, clientNamespaces, onClientsError, signal)
   const following = followFiles(dataDir, signal, (zone, next) => {
     names = zone ?? names
     if (next === address) return
@@ -89,7 +91,6 @@ export async function serveDns(
     }
     return DONE
   }
-  const warnOnce = createWarnOnce(log)
   const onError = (error: unknown): void => warnOnce('the DNS server cannot listen; retrying', error)
   await loop.run({ sync, resyncMs: RETRY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
   await Promise.all([following, followingClients])
