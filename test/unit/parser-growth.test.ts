@@ -39,8 +39,8 @@ import { readQuery } from '../../node-agent/dns/message.ts'
 import { expandVariables } from '../../node-agent/pods/container-options.ts'
 import { findRegistryLogins } from '../../node-agent/pods/registry-logins.ts'
 import { acceptSpdy } from '../../node-agent/server/spdy/connection.ts'
-import { ListingCheck } from '../../node-agent/volume-transfers/import/listing.ts'
 import { parseCommands } from '../../node-agent/units/process/command-line.ts'
+import { ListingCheck } from '../../node-agent/volume-transfers/import/listing.ts'
 import { assertLinear, type Parser, type Shape } from '../support/growth.ts'
 
 const bytes = (text: string) => Buffer.from(text, 'latin1')

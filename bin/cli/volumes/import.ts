@@ -171,25 +171,26 @@ async function send({ api, signal }: Session, transfer: VolumeTransfer, source: 
     signal,
   })
   const failure = childController(signal)
-  let isComplete = false
-  async function* readSource(): AsyncGenerator<Buffer> {
-    try {
-      for await (const chunk of source.read()) {
-        countRelayedBytes(chunk.length)
-        yield chunk
-      }
-      isComplete = true
-    } catch (error) {
-      failure.abort(error)
-      throw error
-    }
-  }
   const ignore = async (): Promise<void> => {}
-  const streams = { stdin: Readable.from(readSource()), stdout: ignore, stderr: ignore }
+  const streams = { stdin: Readable.from(readSource(source, failure)), stdout: ignore, stderr: ignore }
   // The transfer reports the errors of the agent and a lost connection.
   await attach(socket, streams, failure.signal).catch(ignore)
-  if (!isComplete) failure.signal.throwIfAborted()
+  failure.signal.throwIfAborted()
   return undefined
+}
+
+/** Aborts `failure` for the errors of the source, but not for the one that a closed connection throws into `yield`. */
+async function* readSource(source: ArchiveSource, failure: AbortController): AsyncGenerator<Buffer> {
+  const chunks = source.read()[Symbol.asyncIterator]()
+  for (;;) {
+    const { done, value } = await chunks.next().catch((error: unknown) => {
+      failure.abort(error)
+      throw error
+    })
+    if (done) return
+    countRelayedBytes(value.length)
+    yield value
+  }
 }
 
 /** The user has seen the error. Without a claim, `flotilla status` would report a problem about nothing for a day. */

@@ -83,6 +83,10 @@ test('a failed or interrupted import changes nothing, and a successful one can b
   const before = await locate('undo', 'data')
   await assertFails(`volume import pvc/undo/data --from ${files}/cut.tar`, /not imported: m1: the archive is truncated/)
 
+  // The agent refuses this one while the client is still sending.
+  await shell(files, 'touch postmaster.pid; truncate -s 32M large; tar -cf live.tar postmaster.pid large')
+  await assertFails(`volume import pvc/undo/data --from ${files}/live.tar`, /not imported: m1: .*PostgreSQL is running/)
+
   const stdin = new PassThrough()
   stdin.write(readFileSync(join(files, 'whole.tar')))
   const stalled = startCommand('volume import pvc/undo/data --from -'.split(' '), { ...fleet, stdin })
