@@ -104,7 +104,7 @@ test("the server's objection comes before the namespace is created", async () =>
 
 test('a port of a program or of the Ingress proxy is taken, and an old agent is named', async () => {
   const project = createProject(fleet, 'ports')
-  project.write({ web: { ports: ['443:443', '2222:22', '5432:5432'] } })
+  project.write({ web: { ports: ['443:443', '2222:22', '5432:5432', '53:53'] } })
   const lastTransitionTime = new Date().toISOString()
   const status = {
     agentVersion: '0.2.0',
@@ -112,11 +112,12 @@ test('a port of a program or of the Ingress proxy is taken, and an old agent is 
     listens: [
       { port: 2222, protocol: 'TCP', address: '0.0.0.0', unit: 'ssh.service' },
       { port: 5432, protocol: 'TCP', address: '127.0.0.1' },
+      { port: 53, protocol: 'TCP', address: '10.96.0.53' },
     ],
   }
   await withMachine(status, async () => {
     const messages = ['443/TCP is in use by the Ingress proxy', 'in use by ssh.service on m1', 'agent of m1 is too old']
-    assert.not.match(await assertRefused(project, messages), '5432')
+    assert.not.match(await assertRefused(project, messages), /5432|53\/TCP/)
   })
 })
 

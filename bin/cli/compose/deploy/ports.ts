@@ -168,7 +168,11 @@ function listUnitPorts({ metadata, status }: Unit): TakenPort[] {
 }
 
 function listProgramPorts({ metadata, status }: Machine): TakenPort[] {
-  return (status?.listens ?? []).map((socket) => ({
+  const ownAddresses = (status?.addresses ?? []).map(({ address }) => address)
+  // The agent listens on 443 and 53 at addresses of the Service range, where no port is published.
+  const isOnMachine = ({ address }: { readonly address: string }): boolean =>
+    WILDCARDS.has(address) || isLoopback(address) || ownAddresses.includes(address)
+  return (status?.listens ?? []).filter(isOnMachine).map((socket) => ({
     port: formatClaim(socket),
     address: socket.address,
     holder: socket.unit ?? 'a program',
