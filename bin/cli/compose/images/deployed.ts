@@ -1,9 +1,10 @@
 /** Reads which images a project's workloads have now. */
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Deployment } from '../../../../crds/kubernetes/index.ts'
 import { DEPLOYMENTS, JOBS, STATEFUL_SETS } from '../../../../lib/client/resources.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Session } from '../../client/session.ts'
-import { MANAGED_BY, MANAGED_BY_LABEL, namespaceName } from '../mapping/names.ts'
+import { namespaceName } from '../mapping/names.ts'
 
 type Workload = { readonly spec: Pick<Deployment['spec'], 'template'> }
 
