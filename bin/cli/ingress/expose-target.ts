@@ -1,6 +1,7 @@
 /** Determines how a Service selects a unit or workload, and what must change on the unit for that. Pure. */
-import { MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+
 import { createHash } from 'node:crypto'
+import { MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Deployment } from '../../../crds/kubernetes/index.ts'
 import { checkLabelValue } from '../../../crds/kubernetes/shared/names.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'

@@ -15,6 +15,8 @@ export interface DeployedProject {
   /** Replaces compose.yaml. */
   write(services: Services, topLevel?: object): void
   startApply(flags?: string): RunningCommand
+  /** Resolves once the apply reports that it waits for the service. */
+  startBlockedApply(service: string, flags: string): Promise<RunningCommand>
   /** These assert the exit code. */
   apply(code: number, flags?: string): Promise<CommandResult>
   delete(code: number, flags?: string): Promise<CommandResult>
@@ -25,13 +27,18 @@ export interface DeployedProject {
   pods(service: string): Promise<Pod[]>
 }
 
+export const VOLUMES = { volumes: { data: {} } }
+export const WITH_DATA = { volumes: ['data:/data'] }
+export const ALL_KINDS = 'deployments,statefulsets,jobs,services,networkpolicies,secrets,pvc'
+
 const words = (line: string): string[] => line.split(' ').filter((word) => word !== '')
 
 export function createProject(fleet: ControlPlane, name: string, files: ProjectFiles = {}): DeployedProject {
   const directory = writeProject(name, files)
   const file = join(directory, 'compose.yaml')
   const namespace = name.replaceAll('_', '-')
-  const start = (verb: string, flags = ''): RunningCommand => startCommand([verb, '-f', file, '--timeout', '30s', ...words(flags)], fleet)
+  const start = (verb: string, flags = ''): RunningCommand =>
+    startCommand([verb, '-f', file, '--timeout', '30s', ...words(flags)], fleet)
   const expect = async (code: number, command: RunningCommand): Promise<CommandResult> => {
     const result = await command.ended
     assert.is(result.code, code, result.stdout + result.stderr)
@@ -47,6 +54,11 @@ export function createProject(fleet: ControlPlane, name: string, files: ProjectF
       writeFiles(directory, { 'compose.yaml': JSON.stringify({ services: Object.fromEntries(entries), ...topLevel }) })
     },
     startApply: (flags) => start('apply', flags),
+    startBlockedApply: async (service, flags) => {
+      const command = start('apply', flags)
+      await command.waitForOutput(new RegExp(`waiting for ${service} to`), { timeoutMs: 20_000 })
+      return command
+    },
     apply: (code, flags) => expect(code, start('apply', flags)),
     delete: (code, flags) => expect(code, start('delete', flags)),
     flotilla,
