@@ -1,6 +1,7 @@
 /** All benchmarks, in the order in which they run. */
 import { backup } from './backup.ts'
 import { changeCost } from './change-cost.ts'
+import { compose } from './compose.ts'
 import { console } from './console.ts'
 import { containers } from './containers.ts'
 import { controlPlane } from './control-plane.ts'
@@ -39,6 +40,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   unitLatency,
   pods,
   containers,
+  compose,
   failover,
   etcdLeader,
   creates,

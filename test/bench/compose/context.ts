@@ -1,0 +1,93 @@
+/** Runs and observes the commands of the `compose` benchmark. */
+import { once } from 'node:events'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net'
+import { join } from 'node:path'
+import { Pod } from '../../../crds/index.ts'
+import { connect } from '../../../lib/client/client.ts'
+import type { UserDocker } from '../../support/compose.ts'
+import { recordWrites } from '../../support/compose-fleet.ts'
+import { type RunningProcess, startProcess } from '../../support/process.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+import { within } from '../../support/within.ts'
+import { bundle } from '../flotilla/bundle.ts'
+import type { BenchFleet } from '../flotilla/running.ts'
+import { atMost } from '../harness/figure.ts'
+import type { Collector } from '../harness/rounds.ts'
+
+const COMMAND_TIMEOUT_MS = 300_000
+export const APPLY = ['apply', '-f', 'compose.yaml', '--wait']
+
+export interface BenchContext extends AsyncDisposable {
+  readonly fleet: BenchFleet
+  readonly user: UserDocker
+  start(args: readonly string[], cwd?: string): Promise<RunningProcess>
+  /** Rejects if the command fails. */
+  run(args: readonly string[], cwd?: string): Promise<void>
+  /** Applies a project that is already up, and records what that costs. */
+  measureUnchanged(collect: Collector, what: string, cwd: string): Promise<void>
+  /** Resolves when the project's pods are gone. */
+  remove(project: string, cwd: string): Promise<void>
+}
+
+export async function expectSuccess(command: RunningProcess): Promise<void> {
+  const { code } = await within(COMMAND_TIMEOUT_MS, command.exited, 'the command')
+  if (code !== 0) throw new Error(`the command exited with ${code}:\n${command.lines.join('\n')}`)
+}
+
+/** Runs `action` with a kubeconfig that leads through a relay, and returns the bytes that clients sent. */
+async function countBytesSent(fleet: BenchFleet, action: (kubeconfig: string) => Promise<void>): Promise<number> {
+  const { host, port } = fleet.api
+  const clients: Socket[] = []
+  const relay = createServer({ noDelay: true }, (client) => {
+    const server = connectTcp({ host, port, noDelay: true })
+    clients.push(client)
+    client.on('error', () => server.destroy()).on('close', () => server.destroy())
+    server.on('error', () => client.destroy())
+    client.pipe(server).pipe(client)
+  })
+  await once(relay.listen(0, host), 'listening')
+  const relayPort = (relay.address() as AddressInfo).port
+  const kubeconfig = join(tempDir(), 'kubeconfig')
+  const original = readFileSync(join(fleet.dataDir, 'kubeconfig'), 'utf8')
+  writeFileSync(kubeconfig, original.replaceAll(`${host}:${port}`, `${host}:${relayPort}`), { mode: 0o600 })
+  try {
+    await action(kubeconfig)
+  } finally {
+    relay.close()
+    for (const client of clients) client.destroy()
+  }
+  if (clients.length === 0) throw new Error('the command did not use the relay')
+  return clients.reduce((total, { bytesRead }) => total + bytesRead, 0)
+}
+
+export async function openBenchContext(fleet: BenchFleet, user: UserDocker): Promise<BenchContext> {
+  const kubeconfigPath = join(fleet.dataDir, 'kubeconfig')
+  const admin = connect({ kubeconfigPath })
+  const start = (args: readonly string[], cwd = fleet.dataDir, KUBECONFIG = kubeconfigPath) =>
+    startProcess([process.execPath, bundle(), ...args], { cwd, env: { ...user.env, KUBECONFIG } })
+  const run = async (...command: Parameters<typeof start>) => expectSuccess(await start(...command))
+  return {
+    fleet,
+    user,
+    start,
+    run,
+    async measureUnchanged(collect, what, cwd) {
+      const apply = async (kubeconfig: string) => {
+        const startMs = performance.now()
+        await run(APPLY, cwd, kubeconfig)
+        collect.add('flotilla', `${what}, unchanged: time`, 's', (performance.now() - startMs) / 1_000)
+      }
+      const { result: bytes, writes } = await recordWrites(admin, fleet.dataDir, () => countBytesSent(fleet, apply))
+      collect.add('flotilla', `${what}, unchanged: writes`, 'events', writes.length, atMost(0))
+      collect.add('flotilla', `${what}, unchanged: sent`, 'KB', bytes / 1_000)
+    },
+    async remove(namespace, cwd) {
+      await run(['delete', '-f', 'compose.yaml'], cwd)
+      const isEmpty = async () => (await admin.list(Pod, { namespace })).items.length === 0
+      await until(isEmpty, { what: `the pods of ${namespace} are gone`, timeoutMs: 60_000 })
+    },
+    [Symbol.asyncDispose]: () => admin.close(),
+  }
+}
