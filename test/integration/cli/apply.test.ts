@@ -218,7 +218,7 @@ test('a file that is neither a manifest nor a unit file gets a specific error', 
     (await applyFile('10-more.conf', SERVICE)).stderr,
     /invalid unit type: "conf"; rename it, for example to web\.service/,
   )
-  for (const text of ['hello', 'int main() { return 0; }', '- a\n- b\n', 'services:\n  web: {image: nginx}\n'])
+  for (const text of ['hello', 'int main() { return 0; }', '- a\n- b\n', 'jobs:\n  test: {runs-on: linux}\n'])
     assert.match((await applyFile('x.yaml', text)).stderr, /x\.yaml: not a manifest .* or a unit file/, text)
   assert.match((await applyFile('x.yaml', Buffer.from('89504e470d0a1a0a0000000d', 'hex'))).stderr, /binary data/)
 })

@@ -154,6 +154,14 @@ test('another project with the same directory name is refused, but not a copy', 
   await assertRefused(first, ['which has none of these services'], '-n docker')
 })
 
+test('a project is not applied while one of its volumes receives data', async () => {
+  const transfer = core('VolumeTransfer', 'restore', { spec: { claimName: 'data', backupName: 'nightly' } }, 'busy')
+  await create(core('Namespace', 'busy'), { ...transfer, apiVersion: 'flotilla.dev/v1' })
+  const project = createProject(fleet, 'busy')
+  project.write({ db: { volumes: ['data:/data'] } }, { volumes: { data: {} } })
+  await assertRefused(project, ['pvc/data is receiving data from volumetransfer/restore'])
+})
+
 test('a directory is a project only if it has no manifests, and neither standard input nor a mixture is', async () => {
   const compose = 'services:\n  web:\n    image: busybox:1\n'
   const manifest = JSON.stringify(config('beside-compose', {}))

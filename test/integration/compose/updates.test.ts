@@ -1,5 +1,10 @@
+// extended, deadline: 120 s
+/** Failures and changes of a deployed Compose project. Compose is real, and the pods are simulated. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { Pod } from '../../../crds/kubernetes/index.ts'
+import { Deployment, Namespace, Pod } from '../../../crds/kubernetes/index.ts'
+import { runCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -8,6 +13,7 @@ import {
   ALL_KINDS,
   BROKEN_IMAGE,
   createProject,
+  type DeployedProject,
   hasBrokenImage,
   isPodOf,
   VOLUMES,
@@ -160,6 +166,60 @@ test('--atomic restores an updated, a replaced and a removed service', async () 
   assert.match(stderr, /previous versions are healthy again\nerror: the apply failed and was reverted\n/)
   assert.equal(await project.names(ALL_KINDS), before)
   assert.not((await project.pods('db')).some(hasBrokenImage))
+})
+
+/** Reports the service's pod as running but not ready. */
+async function reportUnready(project: DeployedProject, service: string, restartCount: number): Promise<void> {
+  const pod = await until(async () => (await project.pods(service))[0], { what: 'the pod', timeoutMs: 20_000 })
+  const { name, namespace = '' } = pod.metadata
+  const state = { running: { startedAt: new Date().toISOString() } }
+  const container = { name: service, image: 'busybox:1', imageID: '', ready: false, restartCount, state }
+  const body = { status: { phase: 'Running', containerStatuses: [container] } }
+  await fleet.admin.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body })
+}
+
+test('a wait ends before its timeout if the health check runs out of retries, or the service crashes', async () => {
+  const project = createProject(fleet, 'giving-up')
+  pods.hold(() => true)
+  project.write({ db: { healthcheck: { test: 'false', interval: '100ms', retries: 1 } } })
+  const unhealthy = project.startApply('--wait')
+  await reportUnready(project, 'db', 0)
+  assert.match((await unhealthy.ended).stderr, 'error: service db is unhealthy')
+
+  const crashing = createProject(fleet, 'crashing')
+  crashing.write({ web: {} })
+  const command = await crashing.startBlockedApply('web', '--wait')
+  await reportUnready(crashing, 'web', 2)
+  assert.match((await command.ended).stderr, 'error: service web keeps crashing')
+})
+
+test('a new workload waits for the pod of one that was deleted in the background', async () => {
+  const project = createProject(fleet, 'background')
+  project.write({ app: {} })
+  await project.apply(0, '--wait')
+  const name = (await project.pods('app'))[0]?.metadata.name ?? ''
+  const setFinalizers = (finalizers: string[]) =>
+    fleet.admin.patch(Pod, name, { namespace: 'background', type: 'merge', body: { metadata: { finalizers } } })
+  await setFinalizers(['example.com/still-writing'])
+  await fleet.admin.delete(Deployment, 'app', { namespace: 'background' })
+  assert.match((await project.apply(1, '--timeout 500ms')).stderr, `${name} has not stopped`)
+  await setFinalizers([])
+  await project.apply(0, '--wait')
+})
+
+test('a user with the role edit can deploy to a namespace that an administrator has created', async () => {
+  const project = createProject(fleet, 'delegated')
+  const kubeconfig = join(project.directory, 'kubeconfig')
+  writeFileSync(kubeconfig, (await runCommand(['user', 'create', 'anna', '--role', 'edit'], fleet)).stdout)
+  const asUser = `--kubeconfig ${kubeconfig}`
+  project.write({ db: WITH_DATA, web: { ports: ['7005:80'], environment: { A: '1' }, depends_on: ['db'] } }, VOLUMES)
+  assert.match((await project.apply(1, asUser)).stderr, /namespaces[\s\S]*nothing was changed/)
+  await fleet.admin.create(Namespace, { metadata: { name: 'delegated' } })
+  await project.apply(0, `${asUser} --wait`)
+  project.write({ db: WITH_DATA, web: { environment: { A: '2' } } }, VOLUMES)
+  assert.not.match((await project.apply(0, `${asUser} --atomic --min-ready 0`)).stderr, 'Secrets were not deleted')
+  await project.delete(0, `${asUser} --volumes`)
+  assert.equal(await project.names(ALL_KINDS), [])
 })
 
 test.run()

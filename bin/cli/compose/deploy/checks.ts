@@ -9,7 +9,7 @@ import { CLAIMS, MACHINES, TRANSFERS } from '../../../../lib/client/resources.ts
 import { abbreviateList } from '../../../../lib/util/text.ts'
 import { listObjects } from '../../client/objects.ts'
 import { formatReference } from '../../client/reference.ts'
-import { mayDelete } from '../../objects/atomic/transaction.ts'
+import { isAllowed } from '../../objects/atomic/transaction.ts'
 import { ignoreUnavailable } from '../../workloads/instances.ts'
 import type { Client } from '../../workloads/members.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
@@ -90,7 +90,7 @@ function checkAgents(machines: readonly Machine[]): string[] {
 async function checkDeletions(client: Client, { services, obsolete }: ProjectPlan): Promise<string[]> {
   const problems: string[] = []
   for (const target of [...obsolete, ...services.flatMap(({ replaced }) => replaced)])
-    if (!(await mayDelete(client, target)))
+    if (!(await isAllowed(client, 'delete', target)))
       problems.push(`${formatReference(target)} must be deleted, which you may not do; ask for that permission`)
   return problems
 }

@@ -1,8 +1,9 @@
 /** Maps a project, plans its changes and runs every check, without writing to the fleet. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { NAMESPACES } from '../../../../lib/client/resources.ts'
 import { run } from '../../../../lib/os/command.ts'
 import type { Session } from '../../client/session.ts'
-import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
+import { isAllowed, isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
 import type { MappedProject } from '../mapping/result.ts'
 import type { ComposeOptions } from '../options.ts'
@@ -35,7 +36,9 @@ export async function prepareProject(
   const mapped = await translateProject(project, { images, fleet })
   const declaredServices = await listDeclaredServices(session, project, state)
   const planOptions = { declaredServices, removeOrphans: options.removeOrphans === true }
-  const plan = planProject(withNamespace(mapped, project, state), state, planOptions)
+  const namespace = { type: NAMESPACES, namespace: undefined, name: state.namespace }
+  const writesNamespace = state.isNamespaceMissing || (await isAllowed(session, 'patch', namespace))
+  const plan = planProject(withNamespace(mapped, project, writesNamespace), state, planOptions)
 
   const foreignOwner = findForeignOwner(state)
   // The objects of a refused project are incomplete, and those in a foreign namespace are not the project's.
@@ -55,13 +58,12 @@ export function hasChanges({ planned }: Transaction, { manifests, obsolete, serv
   return isWritten || obsolete.length > 0 || services.some(({ replaced }) => replaced.length > 0)
 }
 
-/** Records the directory on the Namespace, or drops a Namespace that the caller may not read. */
-function withNamespace(mapped: MappedProject, { directory }: ComposeProject, state: ProjectState): MappedProject {
-  const isHidden = state.namespaceObject === undefined && !state.isNamespaceMissing
+/** Records the directory on the Namespace, or drops it for a caller who may only work inside it. */
+function withNamespace(mapped: MappedProject, { directory }: ComposeProject, isWritable: boolean): MappedProject {
   const objects = mapped.objects.flatMap((object): ApiObject[] => {
     if (object.kind !== 'Namespace') return [object]
     const annotations = { ...object.metadata.annotations, [PROJECT_DIRECTORY]: directory }
-    return isHidden ? [] : [{ ...object, metadata: { ...object.metadata, annotations } }]
+    return isWritable ? [{ ...object, metadata: { ...object.metadata, annotations } }] : []
   })
   return { ...mapped, objects }
 }

@@ -199,7 +199,7 @@ const ACCESS_REVIEWS = '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews'
  */
 async function irreversibleReason(client: Client, change: Change): Promise<string | undefined> {
   const { before, after } = change
-  if (before === undefined) return (await mayDelete(client, change)) ? undefined : 'you may not delete it'
+  if (before === undefined) return (await isAllowed(client, 'delete', change)) ? undefined : 'you may not delete it'
   if (deletesClaims(before, after)) return 'scaling it down deletes claims (whenScaled: Delete)'
   if (typeKeyOf(after) === 'v1 PersistentVolumeClaim' && specOf(before).volumeName && sizeOf(after) > sizeOf(before))
     return 'its volume cannot shrink again'
@@ -217,8 +217,12 @@ function sizeOf(claim: ApiObject): number {
 }
 
 /** True if the server does not say. */
-export async function mayDelete({ api, signal }: Client, { type, namespace, name }: Reference): Promise<boolean> {
-  const resourceAttributes = { verb: 'delete', group: type.group, resource: type.plural, namespace, name }
+export async function isAllowed(
+  { api, signal }: Client,
+  verb: string,
+  { type, namespace, name }: Reference,
+): Promise<boolean> {
+  const resourceAttributes = { verb, group: type.group, resource: type.plural, namespace, name }
   const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec: { resourceAttributes } }
   try {
     const { value } = await api.request('POST', ACCESS_REVIEWS, { body, signal })
