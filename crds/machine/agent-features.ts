@@ -4,8 +4,11 @@ import * as z from 'zod'
 /** The annotations of crds/kubernetes/docker-annotations.ts, and `hostnameOverride`. */
 export const DOCKER_ANNOTATIONS = 'DockerAnnotations'
 
+/** Follows LoadedImages, and copies them from other machines. */
+export const IMAGE_SHARING = 'ImageSharing'
+
 /** The features of this release's agent. */
-export const AGENT_FEATURES: readonly string[] = [DOCKER_ANNOTATIONS]
+export const AGENT_FEATURES: readonly string[] = [DOCKER_ANNOTATIONS, IMAGE_SHARING]
 
 export const AgentFeatures = z.strictObject({
   version: z.string().describe('Version of the agent that reported them. They are outdated unless it is agentVersion.'),

@@ -6,10 +6,7 @@ import { scaledTimeout } from '../time/timeouts.ts'
 
 /** Reads an archive from stdin, and writes the names of its images to stdout, one per line. */
 export const IMAGE_LOAD_PATH = '/images'
-/**
- * A parameter of a load: the client will write the LoadedImages. An agent that honors them repeats this word on
- * stderr, which an older one does not.
- */
+/** A parameter of a load: the client will write the LoadedImages. */
 export const RECORDED_LOAD = 'recorded'
 /** Writes the archive of the loaded image with the ID in the parameter `id` to stdout. */
 export const IMAGE_EXPORT_PATH = '/images/export'

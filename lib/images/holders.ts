@@ -1,5 +1,6 @@
 /** Which machines store a loaded image, and which could. Pure. */
 import { isObsolete, type LoadedImage } from '../../crds/image/loaded-image.ts'
+import { hasAgentFeature, IMAGE_SHARING } from '../../crds/machine/agent-features.ts'
 import { isDraining } from '../../crds/machine/drain.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -40,7 +41,7 @@ export function canReceiveCopy(machine: Readonly<Machine>, { spec }: Image): boo
   const { status } = machine
   const hasDiskPressure = findCondition(status?.conditions, 'DiskPressure')?.status === 'True'
   const isSuitable = !lacksDocker(machine) && !hasDiskPressure && canRun(status?.architecture, spec.architecture)
-  return isSuitable && isLastingHolder(machine)
+  return isSuitable && isLastingHolder(machine) && hasAgentFeature(machine, IMAGE_SHARING)
 }
 
 /** The images that would be unavailable without this machine. */

@@ -12,10 +12,9 @@ type Session = (client: CommandClient, query: URLSearchParams) => Promise<void>
 
 /** The handlers by path. */
 export function createImageSessions(images: LoadedImages): ReadonlyMap<string, UpgradeHandler> {
-  const load: Session = async ({ stdin, stdout, stderr, disconnected }, query) => {
+  const load: Session = async ({ stdin, stdout, disconnected }, query) => {
     if (stdin === undefined) return
     const names = await images.receive(stdin, query.has(RECORDED_LOAD), disconnected)
-    stderr?.write(RECORDED_LOAD)
     stdout?.write(names.map((name) => `${name}\n`).join(''))
   }
   const send: Session = async ({ stdout, disconnected }, query) => {
@@ -30,8 +29,7 @@ export function createImageSessions(images: LoadedImages): ReadonlyMap<string, U
 function toHandler(session: Session, { stdin }: { readonly stdin: boolean }): UpgradeHandler {
   return async (request, socket, head) => {
     const { query } = splitUrl(request.url ?? '/')
-    const streams = { stdin, stdout: true, stderr: query.has(RECORDED_LOAD), tty: false }
-    const client = await acceptClient(request, socket, head, streams)
+    const client = await acceptClient(request, socket, head, { stdin, stdout: true, stderr: false, tty: false })
     if (client === undefined) return
     const status = await session(client, query).then(
       () => exitStatus(0),

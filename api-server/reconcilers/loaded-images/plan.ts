@@ -61,8 +61,8 @@ export function isExpired({ usage, since }: LoadedImageStatus, now: Date): boole
 }
 
 /**
- * The names of the LoadedImages that each machine should copy. All suitable machines are asked, so that one that cannot
- * copy, such as one with an older agent, does not hold up the rest.
+ * The names of the LoadedImages that each machine should copy. All suitable machines are asked, so that one whose copy
+ * keeps failing does not hold up the rest.
  */
 export function planCopies(images: readonly Image[], machines: readonly Readonly<Machine>[]): Map<string, string[]> {
   const wanted = new Map(machines.map(({ metadata }): [string, string[]] => [metadata.name, []]))

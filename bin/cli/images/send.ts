@@ -1,6 +1,7 @@
 /** Loads an archive into the fleet: checks it, sends it to the machines, and records the names of its images. */
 import type { Readable } from 'node:stream'
 import { DEFAULT_COPIES, type LoadedImage, type LoadedImageSpec } from '../../../crds/image/loaded-image.ts'
+import { hasAgentFeature, IMAGE_SHARING } from '../../../crds/machine/agent-features.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ArchivedImage } from '../../../lib/images/archive.ts'
@@ -26,7 +27,7 @@ interface MachineProblem {
 }
 
 export interface SendResult {
-  readonly loaded: readonly Pick<Uploaded, 'machine' | 'names'>[]
+  readonly loaded: readonly Uploaded[]
   /** Machines that cannot run the images, or are down and copy them later. */
   readonly skipped: readonly MachineProblem[]
   readonly failed: readonly MachineProblem[]
@@ -88,13 +89,14 @@ export async function sendArchiveFile(session: Session, file: ArchiveFile, optio
   if (uploaded.length === 0) return { loaded: [], skipped, failed, replaced: [], warnings: [] }
 
   for (const spec of plan.specs) await writeRecord(session, spec)
-  const unconfirmed = await awaitConfirmation(session, uploaded, plan.specs)
+  const receivers = fleet.filter(({ metadata }) => uploaded.some(({ machine }) => machine === metadata.name))
+  const unconfirmed = await awaitConfirmation(session, receivers, plan.specs)
   return {
     loaded: uploaded.filter(({ machine }) => !unconfirmed.includes(machine)),
     skipped,
     failed: [...failed, ...unconfirmed.map((machine) => ({ machine, reason: describeUnconfirmed(machine) }))],
     replaced: plan.replaced,
-    warnings: listWarnings(plan, uploaded),
+    warnings: listWarnings(plan, receivers),
   }
 }
 
@@ -148,25 +150,28 @@ async function planRecords(
 /** Waits until each machine has found the recorded IDs in its Docker. Returns those that have not. */
 async function awaitConfirmation(
   session: Session,
-  uploaded: readonly Uploaded[],
+  receivers: readonly Machine[],
   specs: readonly LoadedImageSpec[],
 ): Promise<string[]> {
-  const tracked = uploaded.filter(({ isTracked }) => isTracked).map(({ machine }) => machine)
-  if (tracked.length === 0) return []
+  const tracked = receivers.filter(sharesImages).map(({ metadata }) => metadata.name)
   const isPending = (machine: Machine): boolean =>
     tracked.includes(machine.metadata.name) &&
     specs.some(({ id, architecture }) => canRun(machine.status?.architecture, architecture) && !holdsImage(machine, id))
   return (await awaitMachines(session, isPending)).map(({ metadata }) => metadata.name)
 }
 
+function sharesImages(machine: Machine): boolean {
+  return hasAgentFeature(machine, IMAGE_SHARING)
+}
+
 function describeUnconfirmed(machine: string): string {
   return `it received the archive, but has not confirmed the image's ID; run "flotilla why machine/${machine}"`
 }
 
-function listWarnings({ obstacle }: RecordPlan, uploaded: readonly Uploaded[]): string[] {
+function listWarnings({ obstacle }: RecordPlan, receivers: readonly Machine[]): string[] {
   const effect = 'pods need imagePullPolicy IfNotPresent or Never'
   if (obstacle) return [`machines will not share or collect these images, and ${effect}: ${obstacle}`]
-  const outdated = uploaded.filter(({ isTracked }) => !isTracked).map(({ machine }) => machine)
+  const outdated = receivers.filter((machine) => !sharesImages(machine)).map(({ metadata }) => metadata.name)
   if (outdated.length === 0) return []
   return [`the agent on ${outdated.join(', ')} is too old to share images, and its ${effect}; run "flotilla upgrade"`]
 }

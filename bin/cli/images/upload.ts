@@ -11,8 +11,6 @@ export interface Uploaded {
   readonly machine: string
   /** As the machine reports them. */
   readonly names: readonly string[]
-  /** False if the load is not recorded, or the agent predates LoadedImages. */
-  readonly isTracked: boolean
 }
 
 export type UploadOutcome = Uploaded | { readonly machine: string; readonly error: unknown }
@@ -73,8 +71,8 @@ async function upload(
   const socket = await api.openSocket(objectPath(MACHINES, machine) + IMAGE_LOAD_PATH + query, signal)
   const stdin = Readable.from(chunks, { objectMode: false })
   try {
-    const { stdout, stderr } = await captureOutput((output) => attachImageSession(socket, { ...output, stdin }, signal))
-    return { machine, names: stdout.split('\n').filter(Boolean), isTracked: stderr === RECORDED_LOAD }
+    const { stdout } = await captureOutput((output) => attachImageSession(socket, { ...output, stdin }, signal))
+    return { machine, names: stdout.split('\n').filter(Boolean) }
   } finally {
     stdin.destroy()
   }

@@ -4,6 +4,7 @@
  */
 
 import { Event, Pod } from '../../../crds/kubernetes/index.ts'
+import { AGENT_FEATURES } from '../../../crds/machine/agent-features.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
@@ -229,7 +230,8 @@ async function reportAgentEndpoint(
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', lastTransitionTime: new Date().toISOString() }
   const resources = { cpu: '2', memory: '4Gi' }
   const status = { agent: { address: host, port }, conditions: [{ ...ready, message: 'healthy' }], capacity: resources }
-  const body = { status: { ...status, allocatable: resources, architecture: machineArchitecture() } }
+  const features = { agentVersion: 'test', agentFeatures: { version: 'test', names: AGENT_FEATURES } }
+  const body = { status: { ...status, ...features, allocatable: resources, architecture: machineArchitecture() } }
   await admin.patch(Machine, machineName, { type: 'merge', subresource: 'status', body })
 }
 

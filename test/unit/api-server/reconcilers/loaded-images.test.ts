@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { isExpired, planCopies, planStatus } from '../../../../api-server/reconcilers/loaded-images/plan.ts'
 import type { LoadedImage, LoadedImageStatus } from '../../../../crds/image/loaded-image.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { IMAGE_SHARING } from '../../../../crds/machine/agent-features.ts'
 import { withDrain } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { findSoleCopies } from '../../../../lib/images/holders.ts'
@@ -77,7 +78,9 @@ const down = (name: string): Machine => machine(name, { ready: 'Unknown' })
 const draining = machine('m2', { spec: { unschedulable: true, taints: withDrain({}) } })
 
 test('suitable machines copy an image that has too few lasting holders', () => {
-  const others = [machine('m3'), down('m4'), withStatus(machine('m5'), { architecture: 'arm64' })]
+  const sharing = { agentVersion: '1', agentFeatures: { version: '1', names: [IMAGE_SHARING] } }
+  const current = [machine('m3'), down('m4'), withStatus(machine('m5'), { architecture: 'arm64' })]
+  const others = [...current.map((base) => withStatus(base, sharing)), machine('old-agent')]
   const asked = (subject: LoadedImage, ...holders: Machine[]): string[] =>
     [...planCopies([subject], [...holders.map(holding), ...others])].flatMap(([name, images]) => images.map(() => name))
   assert.equal(asked(image('web:1'), machine('m1'), machine('m2')), [])
