@@ -1,0 +1,141 @@
+// deadline: 120 s
+/** Which image `flotilla apply --dry-run` chooses, with real Compose and Docker. test/faults/compose sends the images. */
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { Machine } from '../../../crds/index.ts'
+import { architecture } from '../../../crds/kubernetes/node-labels.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { type CommandResult, runCommand } from '../../support/cli.ts'
+import { type ProjectFiles, USER_DOCKER_REQUIREMENTS, writeFiles, writeProject } from '../../support/compose.ts'
+import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
+import { type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
+import { type ImageRegistry, startImageRegistry } from '../../support/pods/image-registry.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+
+moveToOwnNetwork()
+
+const test = suiteOf('building the images of a Compose project', { needs: USER_DOCKER_REQUIREMENTS })
+const APP = { 'app/Dockerfile': 'FROM scratch\nCOPY release /\n', 'app/release': '1' }
+/** Set by test/faults/compose/containerd-store.test.ts. */
+const HAS_CONTAINERD_STORE = process.env.FLOTILLA_TEST_IMAGE_STORE === 'containerd'
+const BUILD = /^flotilla\.invalid\//
+
+let server: TestServer
+let dockerd: Dockerd
+let registry: ImageRegistry
+
+async function startServer(machineArchitecture: string): Promise<TestServer> {
+  const started = await startTestServer()
+  await started.admin.create(Machine, { metadata: { name: 'm1' }, spec: {} })
+  const body = { status: { architecture: machineArchitecture } }
+  await started.admin.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body })
+  return started
+}
+
+test.before(async () => {
+  server = await startServer(architecture(process.arch))
+  const options = HAS_CONTAINERD_STORE ? ['--feature', 'containerd-snapshotter=true'] : []
+  dockerd = await startDockerd({ network: 'shared', options })
+  registry = await startImageRegistry()
+})
+test.before.each(() => {
+  Object.assign(process.env, { DOCKER_HOST: `unix://${dockerd.socket}`, DOCKER_CONTEXT: '' })
+})
+test.after(async () => {
+  for (const fixture of [server, dockerd, registry]) await fixture?.[Symbol.asyncDispose]()
+})
+
+function createProject(name: string, services: object, files: ProjectFiles = APP): string {
+  return writeProject(name, { 'compose.yaml': JSON.stringify({ services }), ...files })
+}
+
+function dryRun(directory: string, flags: readonly string[] = [], target = server): Promise<CommandResult> {
+  return runCommand(['apply', '-f', join(directory, 'compose.yaml'), '--dry-run', '-o', 'json', ...flags], target)
+}
+
+/** Returns the image of each Deployment. Standard output must be nothing but JSON. */
+async function chooseImages(directory: string, ...flags: string[]): Promise<Record<string, string>> {
+  const { code, stdout, stderr } = await dryRun(directory, flags)
+  assert.is(code, 0, stderr)
+  const images: Record<string, string> = {}
+  for (const { kind, metadata, spec } of JSON.parse(stdout).items)
+    if (kind === 'Deployment') images[metadata.name] = spec.template.spec.containers[0].image
+  return images
+}
+
+async function expectFailure(result: Promise<CommandResult>, ...patterns: (RegExp | string)[]): Promise<void> {
+  const { code, stdout, stderr } = await result
+  assert.equal([code, stdout], [1, ''], stderr)
+  for (const pattern of patterns) assert.match(stderr, pattern, stderr)
+}
+
+test("a build's reference changes only with its content, and services that name the image share it", async () => {
+  const directory = createProject('shop', { web: { build: 'app' }, worker: { image: 'shop-web' } })
+  const first = await chooseImages(directory)
+  assert.match(first.web ?? '', BUILD)
+  assert.is(first.worker, first.web)
+  assert.equal(await chooseImages(directory), first)
+  writeFiles(directory, { 'app/release': '2' })
+  assert.equal(await chooseImages(directory, '--no-build'), first)
+  assert.is.not((await chooseImages(directory)).web, first.web)
+})
+
+test('an image that was made by hand is sent, but a pulled one is not, under any name', async () => {
+  const pulled = `${registry.host}/private:1`
+  await dockerd.engine.pull(pulled, undefined, AbortSignal.timeout(60_000))
+  await dockerd.engine.docker.getImage(pulled).tag({ repo: 'renamed', tag: '1' })
+  const services = { own: { image: 'busybox:1' }, pulled: { image: pulled }, renamed: { image: 'renamed:1' } }
+  const directory = createProject('mixed', services)
+  const { own = '', ...others } = await chooseImages(directory)
+  assert.match(own, BUILD)
+  assert.equal(others, { pulled, renamed: 'renamed:1' })
+  assert.match((await dryRun(directory)).stderr, `an image from ${registry.host}/private`)
+})
+
+test('with image and build, the registry comes first unless pull_policy says otherwise', async () => {
+  const directory = createProject('both', {
+    published: { image: `${registry.host}/published:1`, build: 'app' },
+    missing: { image: `${registry.host}/missing:1`, build: 'app' },
+    forced: { image: `${registry.host}/forced:1`, build: 'app', pull_policy: 'build' },
+  })
+  const { published, missing = '', forced = '' } = await chooseImages(directory)
+  assert.is(published, `${registry.host}/published:1`)
+  assert.match(missing, BUILD)
+  assert.match(forced, BUILD)
+})
+
+test('only a build needs Docker', async () => {
+  process.env.DOCKER_HOST = `unix://${tempDir()}/stopped.sock`
+  const services = { db: { image: 'db:1' }, web: { image: 'web:1', build: '.' } }
+  assert.equal(await chooseImages(createProject('plain', services)), { db: 'db:1', web: 'web:1' })
+  const built = createProject('built', { web: { build: 'app' } })
+  await expectFailure(dryRun(built), 'service web cannot be built: Docker is not available', '--no-build')
+})
+
+test('a missing context, a failed build and a missing image are reported', async () => {
+  const directory = createProject('broken', { web: { build: 'app' } }, {})
+  await expectFailure(dryRun(directory), `${directory}/app does not exist`)
+  await expectFailure(dryRun(directory, ['--no-build']), 'has the image broken-web:latest')
+  writeFiles(directory, { 'app/Dockerfile': 'FROM scratch\nCOPY forgotten /\n' })
+  await expectFailure(dryRun(directory), /forgotten.*\n/, 'the build of web failed')
+})
+
+test('an image that no machine can run is refused with the platform to build for', async () => {
+  await using other = await startServer('s390x')
+  const directory = createProject('foreign', { web: { build: 'app' } })
+  await expectFailure(dryRun(directory, [], other), 'set "platform: linux/s390x"')
+})
+
+if (HAS_CONTAINERD_STORE)
+  test("a build for several platforms is accepted if the machines' is among them", async () => {
+    await using other = await startServer('s390x')
+    const platforms = [`linux/${architecture(process.arch)}`, 'linux/s390x']
+    const directory = createProject('several', { web: { build: { context: 'app', platforms } } })
+    const { code, stdout, stderr } = await dryRun(directory, [], other)
+    assert.is(code, 0, stderr)
+    const { web: native = '' } = await chooseImages(directory)
+    assert.not.match(stdout, native)
+  })
+
+test.run()
