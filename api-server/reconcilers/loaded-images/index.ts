@@ -39,7 +39,7 @@ export async function runLoadedImages(registry: Registry, log: Logger, signal: A
   for (const unwatch of unwatchers) unwatch()
 }
 
-export async function reconcileLoadedImages(registry: Registry, now: Date): Promise<void> {
+async function reconcileLoadedImages(registry: Registry, now: Date): Promise<void> {
   if (registry.feed.cache(LoadedImage).entries.size > 0) await updateUsage(registry, now)
   const machines = listAll<Machine>(registry, Machine)
   const wanted = planCopies(listAll<LoadedImage>(registry, LoadedImage), machines)

@@ -1,0 +1,67 @@
+// deadline: 120 s
+/** Loaded images between the containerd image store and the classic one, which give an image different IDs. */
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import * as assert from 'uvu/assert'
+import { usesContainerdStore } from '../../node-agent/pods/docker-directories.ts'
+import { runCommand } from '../support/cli.ts'
+import { NEWEST_DOCKER, overlayPackages } from '../support/lab/debian-packages.ts'
+import { BUSYBOX } from '../support/pods/dockerd.ts'
+import { buildImageArchive } from '../support/pods/image-archive.ts'
+import { type ExtraMachine, type PodMachine, startPodMachine } from '../support/pods/pod-machine.ts'
+import { suiteOf } from '../support/requirements.ts'
+import { until } from '../support/until.ts'
+
+overlayPackages(NEWEST_DOCKER)
+const test = suiteOf('loaded images in both image stores', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
+let containerd: PodMachine
+let classic: ExtraMachine
+
+test.before(async () => {
+  containerd = await startPodMachine({ options: ['--feature', 'containerd-snapshotter=true'] })
+  classic = await containerd.addMachine('m2')
+  assert.ok(usesContainerdStore(await containerd.dockerd.engine.docker.info()))
+})
+test.after(async () => {
+  await classic?.[Symbol.asyncDispose]()
+  await containerd?.[Symbol.asyncDispose]()
+})
+
+async function runImageCommand(args: readonly string[], input: Buffer = Buffer.alloc(0)): Promise<void> {
+  const options = { kubeconfig: containerd.server.kubeconfig, stdin: Readable.from([input]) }
+  const { code, stderr } = await runCommand(['image', ...args], options)
+  assert.is(code, 0, stderr)
+}
+
+async function resolveId({ loadedImages }: ExtraMachine, name: string): Promise<string> {
+  return (await loadedImages.resolve(name, () => {}))?.id ?? ''
+}
+
+test('each store copies from the other, and removes replaced and removed builds', async () => {
+  const first = buildImageArchive('web:latest', '1')
+  await runImageCommand(['load', '-', '-m', 'm1'], first.bytes)
+  assert.is(await resolveId(classic, 'web'), first.id)
+  const firstLocalId = await resolveId(containerd, 'web')
+
+  await runImageCommand(['load', '-', '-m', 'm2'], buildImageArchive('web:latest', '2').bytes)
+  const secondLocalId = await resolveId(containerd, 'web')
+  const { engine } = containerd.dockerd
+  assert.is.not(secondLocalId, firstLocalId)
+  assert.is((await engine.image('web:latest'))?.id, secondLocalId)
+  await until(async () => (await engine.image(firstLocalId)) === undefined, { what: 'the first build is removed' })
+
+  await runImageCommand(['load', '-'], buildImageArchive('web:latest', '3').bytes)
+  const thirdLocalId = await resolveId(containerd, 'web')
+  assert.is.not(thirdLocalId, secondLocalId)
+  await runImageCommand(['remove', 'web'])
+  for (const id of [secondLocalId, thirdLocalId])
+    await until(async () => (await engine.image(id)) === undefined, { what: `${id} is removed` })
+})
+
+test('an archive that the containerd store saved is loaded and copied', async () => {
+  const saved = await buffer(await containerd.dockerd.engine.docker.getImage(BUSYBOX).get())
+  await runImageCommand(['load', '-', '-m', 'm1'], saved)
+  assert.equal([await resolveId(classic, BUSYBOX)], containerd.loadedImages.heldIds())
+})
+
+test.run()
