@@ -10,7 +10,8 @@ export const SMOKE_FILES: Readonly<Record<string, readonly string[]>> = {
   api: ['auth', 'verbs'],
   cli: ['objects'],
   client: ['informer'],
-  compose: ['mapping'],
+  // Its files need Compose 2, which Debian 12 lacks.
+  compose: [],
   console: ['console'],
   controllers: ['controllers'],
   'etcd-v2': ['watch'],

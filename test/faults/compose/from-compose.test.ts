@@ -117,7 +117,7 @@ step('the fleet is prepared, and the dry run sends nothing', async () => {
   pebble = await startPebble({ httpPort: 80, lifetimeSeconds: 86_400 })
   values.set('https://ca.example/directory', `${pebble.directory} --ca-bundle ${pebble.caFile}`)
 
-  const page = readFileSync(join(import.meta.dirname, '../../../docs', PAGE), 'utf8')
+  const page = readFileSync(join(import.meta.dirname, '../../../docs/getting-started/from-compose.md'), 'utf8')
   const line = page.split('\n').find((text) => text.startsWith('    x-flotilla:'))
   const file = join(directory, 'compose.yaml')
   writeFileSync(file, readFileSync(file, 'utf8').replace('  web:\n', `  web:\n${line}\n`))

@@ -41,7 +41,13 @@ export function map(services: Readonly<Record<string, object>>, scenario: Scenar
   }
   const { name, services: parsed, volumes, networks, secrets, configs, ...otherKeys } = ComposeConfig.parse(document)
   const project: ComposeProject = {
-    ...{ name, services: parsed, volumes, networks, secrets, configs, otherKeys },
+    name,
+    services: parsed,
+    volumes,
+    networks,
+    secrets,
+    configs,
+    otherKeys,
     directory: DIRECTORY,
     files: [`${DIRECTORY}/compose.yaml`],
     command: ['docker-compose'],
