@@ -1,5 +1,5 @@
 // deadline: 120 s
-/** Which image `flotilla apply --dry-run` chooses, with real Compose and Docker. test/faults/compose sends the images. */
+/** Which images `flotilla apply` builds and sends, with real Compose and Docker. test/faults/compose runs them. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/index.ts'
@@ -10,6 +10,7 @@ import { type ProjectFiles, USER_DOCKER_REQUIREMENTS, writeFiles, writeProject }
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
 import { type ImageRegistry, startImageRegistry } from '../../support/pods/image-registry.ts'
+import { startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
@@ -81,6 +82,25 @@ test("a build's reference changes only with its content, and services that name 
   assert.is.not((await chooseImages(directory)).web, first.web)
 })
 
+test('a build reaches the machine once, and not in a dry run', async () => {
+  await using machine = await startPodMachine()
+  const directory = createProject('sent', { web: { build: 'app' } })
+  const listBuilds = async () => {
+    const images = await machine.dockerd.engine.docker.listImages()
+    return images.flatMap(({ RepoTags }) => RepoTags ?? []).filter((name) => BUILD.test(name))
+  }
+  const apply = () => runCommand(['apply', '-f', join(directory, 'compose.yaml')], machine.server)
+  const planned = await dryRun(directory, [], machine.server)
+  assert.equal(await listBuilds(), [])
+  const first = await apply()
+  assert.equal([first.code, first.stderr.includes('loaded on m1')], [0, true], first.stderr)
+  const [name = 'no build'] = await listBuilds()
+  assert.match(planned.stdout, name)
+  const second = await apply()
+  assert.is(second.code, 0, second.stderr)
+  assert.not.match(second.stdout + second.stderr, /sending|configured/)
+})
+
 test('an image that was made by hand is sent, but a pulled one is not, under any name', async () => {
   const pulled = `${registry.host}/private:1`
   await dockerd.engine.pull(pulled, undefined, AbortSignal.timeout(60_000))
@@ -90,7 +110,8 @@ test('an image that was made by hand is sent, but a pulled one is not, under any
   const { own = '', ...others } = await chooseImages(directory)
   assert.match(own, BUILD)
   assert.equal(others, { pulled, renamed: 'renamed:1' })
-  assert.match((await dryRun(directory)).stderr, `an image from ${registry.host}/private`)
+  // The containerd store reports a digest under every name, so the original one is unknown.
+  if (!HAS_CONTAINERD_STORE) assert.match((await dryRun(directory)).stderr, `an image from ${registry.host}/private`)
 })
 
 test('with image and build, the registry comes first unless pull_policy says otherwise', async () => {
