@@ -21,6 +21,7 @@ const MEANT: readonly (readonly [part: Part, question: RegExp, why: string])[] =
   ['subjectReviews', /^overseer: get nodes$/, 'permission to read machines also covers nodes'],
   ['ruleReviews', /in team: events\.events\.k8s\.io$/, 'events are the same ones in both groups'],
   ['ruleReviews', /in team: ingresses\/log\.networking\.k8s\.io$/, 'an Ingress has an access log'],
+  ['ruleReviews', /^(?:edit|admin) in team: persistentvolumeclaims\/export$/, 'an editor can export a volume'],
   ['localReviews', /: get \/logs$/, 'a refused question is called by its kind'],
   ['impersonations', /^sven as (?:Group|Uid|Extra)/, 'headers without a user are a bad request, not an error of ours'],
 ]
