@@ -59,8 +59,7 @@ step('flotilla expose opens only its own port to the other machine', async () =>
   await lab.run('expose service/web -n shop --host shop.example')
   const service = await lab.admin.get(Service, 'web-http', inShop)
   const pod = await lab.admin.get(Pod, 'web-0', inShop)
-  const request = (address: string) =>
-    lab.on('m1', `busybox wget -qO- http://${address}/data/PG_VERSION 2>&1 || true`)
+  const request = (address: string) => lab.on('m1', `busybox wget -qO- http://${address}/data/PG_VERSION 2>&1 || true`)
   await until(async () => (await request(`${service.spec.clusterIP}`)) === '17', { what: 'the exposed port', ...SLOW })
   assert.match(await request(`${pod.status?.podIP}:9000`), 'Connection refused')
 })
