@@ -5,6 +5,7 @@ import { type AddressInfo, connect as connectTcp, createServer, type Socket } fr
 import { join } from 'node:path'
 import { Pod } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
+import { isReady } from '../../../lib/workloads/pod-state.ts'
 import type { UserDocker } from '../../support/compose.ts'
 import { recordWrites } from '../../support/compose-fleet.ts'
 import { type RunningProcess, startProcess } from '../../support/process.ts'
@@ -27,6 +28,7 @@ export interface BenchContext extends AsyncDisposable {
   run(args: readonly string[], cwd?: string): Promise<void>
   /** Applies a project that is already up, and records what that costs. */
   measureUnchanged(collect: Collector, what: string, cwd: string): Promise<void>
+  countReadyPods(project: string): Promise<number>
   /** Resolves when the project's pods are gone. */
   remove(project: string, cwd: string): Promise<void>
 }
@@ -83,6 +85,7 @@ export async function openBenchContext(fleet: BenchFleet, user: UserDocker): Pro
       collect.add('flotilla', `${what}, unchanged: writes`, 'events', writes.length, atMost(0))
       collect.add('flotilla', `${what}, unchanged: sent`, 'KB', bytes / 1_000)
     },
+    countReadyPods: async (namespace) => (await admin.list(Pod, { namespace })).items.filter(isReady).length,
     async remove(namespace, cwd) {
       await run(['delete', '-f', 'compose.yaml'], cwd)
       const isEmpty = async () => (await admin.list(Pod, { namespace })).items.length === 0

@@ -7,6 +7,8 @@ import { APPLY, type BenchContext } from './context.ts'
 
 export const IMAGE = 'bench/service:1'
 const BESIDE_COMPOSE = atMost(1.5)
+/** The tenth service is a task. */
+const SERVERS = 9
 
 const SERVER = `#!/bin/sh
 trap 'exit 0' TERM
@@ -71,12 +73,14 @@ async function timeSeconds(action: () => Promise<unknown>): Promise<number> {
 }
 
 export async function measureStartup(context: BenchContext, collect: Collector, round: number): Promise<void> {
-  const { user, run, measureUnchanged, remove } = context
+  const { user, run, countReadyPods, measureUnchanged, remove } = context
   const project = `shop${round}`
   const directory = writeProject(project, { 'compose.yaml': COMPOSE_FILE })
   const composeSeconds = await timeSeconds(() => user.compose(directory, ['up', '--wait']))
   await user.compose(directory, ['down', '--volumes'])
   const flotillaSeconds = await timeSeconds(() => run(APPLY, directory))
+  const readyPods = await countReadyPods(project)
+  if (readyPods !== SERVERS) throw new Error(`the apply succeeded with ${readyPods} of ${SERVERS} pods ready`)
   const what = 'ten services until they are up'
   collect.add('flotilla ÷ compose', what, '×', flotillaSeconds / composeSeconds, BESIDE_COMPOSE)
   collect.add('flotilla', what, 's', flotillaSeconds)
