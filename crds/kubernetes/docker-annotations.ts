@@ -19,6 +19,12 @@ export const DOCKER_DNS = 'flotilla.dev/docker-dns'
 /** On a Service: comma-separated additional DNS names within its namespace. They may contain `_` and dots. */
 export const SERVICE_ALIASES = 'flotilla.dev/aliases'
 
+/** On a Service, if `true`: its cluster IP forwards every port and protocol unchanged, so it needs no `ports`. */
+export const ALL_PORTS = 'flotilla.dev/all-ports'
+
+/** On a pod: comma-separated names that resolve to its own address, so that its programs can listen on them. */
+export const OWN_NAMES = 'flotilla.dev/own-names'
+
 /** A Pod, a pod template or a Service. */
 export interface Annotated {
   readonly metadata?: { readonly annotations?: Readonly<Record<string, string>> | undefined } | undefined
@@ -58,6 +64,10 @@ export function parseHealthCheckTiming(text: string): z.ZodSafeParseResult<Healt
 
 export function wantsDockerDns({ metadata }: Annotated): boolean {
   return metadata?.annotations?.[DOCKER_DNS] === 'true'
+}
+
+export function forwardsAllPorts({ metadata }: Annotated): boolean {
+  return metadata?.annotations?.[ALL_PORTS] === 'true'
 }
 
 /** Whether the pod's author expects it to behave as a Docker container does. */

@@ -4,6 +4,7 @@ import type { ApiObject, ObjectOf, Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
 import { isRecord, recordAt, recordsAt } from '../kind/record.ts'
 import { type AddressField, checkSpecialAddresses } from '../subnet/endpoint-address.ts'
+import { forwardsAllPorts } from './docker-annotations.ts'
 import { checkServiceAliases } from './rules/docker-annotations.ts'
 import { checkServiceFields } from './rules/network.ts'
 import { hasNodePorts, SERVICE_ALLOCATOR } from './service-allocation.ts'
@@ -242,7 +243,7 @@ function checkService(object: ApiObject, previous: ApiObject | undefined): Viola
   return [
     ...oneOf(['spec', 'type'], spec.type, TYPES),
     ...oneOf(['spec', 'sessionAffinity'], spec.sessionAffinity, ['ClientIP', 'None']),
-    ...checkPorts(spec),
+    ...checkPorts(spec, forwardsAllPorts(object)),
     ...checkSpecialAddresses(externalIPsOf, object, previous),
     ...checkAddress(spec, recordAt(previous, 'spec')),
     ...(spec.type === 'ExternalName' ? checkExternalName(spec) : []),
@@ -257,10 +258,11 @@ function externalIPsOf(service: ApiObject): AddressField[] {
   }))
 }
 
-function checkPorts(spec: Record<string, unknown>): Violation[] {
+function checkPorts(spec: Record<string, unknown>, hasAllPorts: boolean): Violation[] {
   const ports = recordsAt(spec, 'ports')
   const isHeadless = spec.clusterIP === 'None'
-  if (ports.length === 0 && spec.type !== 'ExternalName' && !isHeadless)
+  const mayOmitPorts = spec.type === 'ExternalName' || isHeadless || (hasAllPorts && !hasNodePorts(spec))
+  if (ports.length === 0 && !mayOmitPorts)
     return [{ path: ['spec', 'ports'], message: '', reason: 'FieldValueRequired' }]
   return [
     ...ports.flatMap((port, at) => checkPort(port, at, ports.length > 1)),

@@ -30,6 +30,8 @@ const BLOCK = /^\t(set|map|chain) (\S+) \{\n([\s\S]*?)^\t\}$/gm
 const ELEMENTS = /^\t\telements = \{ ([\s\S]*?) \}\n/m
 const AFFINITY_MAP = 'aff'
 const STAMP = 'stamp'
+/** Their frontends are addresses without a protocol and port. */
+const ALL_PORTS_MAPS = ['wvip', 'weps']
 
 export function readListing(text: string): Listing {
   const elements = new Map<string, Map<string, string>>()
@@ -53,7 +55,8 @@ export function readListing(text: string): Listing {
 function parseElements(elements: Map<string, Map<string, string>>, set: string, text: string): void {
   for (const element of text.split(/,\s+/)) {
     const [key = '', value = ''] = element.split(' : ')
-    const frontend = set === SELF || set === VTEPS ? set : key.split(' . ', 3).join(' . ')
+    const keyParts = ALL_PORTS_MAPS.includes(set) ? 1 : 3
+    const frontend = set === SELF || set === VTEPS ? set : key.split(' . ', keyParts).join(' . ')
     const group = elements.get(frontend) ?? new Map<string, string>()
     elements.set(frontend, group.set(`${set} ${key}`, value))
   }
@@ -61,7 +64,7 @@ function parseElements(elements: Map<string, Map<string, string>>, set: string, 
 
 /** Normalizes numbered chains: `n3` and `n1` give the same text unless one was modified. */
 function withoutNumbers(name: string, body: string): string {
-  const [, kind, count] = /^([nxiam])(\d+)(?:t\d+)?$/.exec(name) ?? []
+  const [, kind, count] = /^([nxiamw])(\d+)(?:t\d+)?$/.exec(name) ?? []
   if (kind === undefined) return `chain ${name} ${body}`
   const plain = body
     .replaceAll(new RegExp(`\\b(mod |goto [nx])${count}\\b`, 'g'), '$1#')

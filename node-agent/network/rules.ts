@@ -3,7 +3,8 @@
  *
  * A frontend is an address, protocol and port of a Service. Frontends are map elements, not rules: `vip` selects a
  * chain by the number of endpoints, and `eps` holds the endpoints by slot. Changing an endpoint thus changes two
- * elements, however many Services exist. The elements come from `node-agent/services`.
+ * elements, however many Services exist. `wvip` and `weps` do the same for a whole address, with all its ports. The
+ * elements come from `node-agent/services`.
  */
 
 import { VTEPS } from './listing.ts'
@@ -56,6 +57,11 @@ export function chainOf({ endpoints, isMasqueraded, affinityS }: BalancingMode):
   return `${isMasqueraded ? 'm' : 'a'}${endpoints}t${Math.min(affinityS, MAX_AFFINITY_S)}`
 }
 
+/** The chain for a whole address. */
+export function allPortsChain(endpoints: number): string {
+  return `w${endpoints}`
+}
+
 /** The mark that records a client's endpoint for session affinity. */
 export function slotMark(slot: number, isMasqueraded: boolean): string {
   return `0x${(slot + (isMasqueraded ? MASQUERADE_MARK : 0)).toString(16).padStart(8, '0')}`
@@ -71,6 +77,7 @@ function balancingChains(count: number): string {
     chain(`n${count}`, [`${DNAT} . ${choice} map @eps`]),
     chain(`x${count}`, [`meta mark set meta mark or ${MASQUERADE_MARK} goto n${count}`]),
     chain(`i${count}`, [`${DNAT} . ${choice} offset ${INTERNAL_SLOT} map @eps`]),
+    chain(allPortsChain(count), [`dnat to ip daddr . ${choice} map @weps`]),
   ].join('')
 }
 
@@ -103,6 +110,8 @@ export function tableText(ranges: Ranges, most: number): string {
   map vip { type ipv4_addr . inet_proto . inet_service : verdict; }
   map inside { type ipv4_addr . inet_proto . inet_service : verdict; }
   map eps { typeof ${FRONT} . numgen random mod 1 : ip daddr . th dport; }
+  map wvip { type ipv4_addr : verdict; }
+  map weps { typeof ip daddr . numgen random mod 1 : ip daddr; }
   map aeps { type ipv4_addr . inet_proto . inet_service . mark : ipv4_addr . inet_service; }
   map aff { type ipv4_addr . ipv4_addr . inet_proto . inet_service : mark; flags dynamic,timeout; timeout 3h; size 65535; }
 ${Array.from({ length: most }, (_, at) => balancingChains(at + 1)).join('')}
@@ -111,11 +120,12 @@ ${chain('pre', [
   'type nat hook prerouting priority -101; policy accept;',
   `ip saddr ${setOf(ranges.all)} ${FRONT} vmap @inside`,
   `${FRONT} vmap @vip`,
+  'ip daddr vmap @wvip',
   // The probe's Service, of which it is the only endpoint and the only client.
   `ip saddr ${probe} ip daddr ${ranges.services.dnsAddress} udp dport ${PROBE_PORT} dnat to ${probe}`,
   ...toHostNetwork(ranges),
 ])}
-${chain('out', ['type nat hook output priority -101; policy accept;', `${FRONT} vmap @inside`, `${FRONT} vmap @vip`])}
+${chain('out', ['type nat hook output priority -101; policy accept;', `${FRONT} vmap @inside`, `${FRONT} vmap @vip`, 'ip daddr vmap @wvip'])}
 ${chain('post', ['type nat hook postrouting priority 99; policy accept;', ...postrouting(ranges)])}
 ${chain('guard', [
   // Pod traffic may be translated to a loopback listener, but must not address loopback directly.

@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { limiter } from '../../lib/async/limiter.ts'
 import { run } from '../../lib/os/command.ts'
 import type { Elements, Group } from '../network/listing.ts'
-import type { Protocol } from './endpoints.ts'
+import { endpointAddress, type Protocol } from './endpoints.ts'
 
 /** A frontend, such as `10.96.0.7 . udp . 53`, and the endpoint that it was translated to. */
 export interface Connection {
@@ -33,7 +33,10 @@ export function createConnections(onError: (error: unknown) => void): Connection
     clearStale: (before, after, isLost) => {
       const udp = changedEndpoints(before, after, 'udp')
       if (udp.size > 0) serialize(() => deleteStaleFlows(udp)).catch(onError)
-      const gone = removedAddresses(changedEndpoints(before, after, 'tcp'), after)
+      const removed = removedAllPortsEndpoints(before, after)
+      if (removed.length > 0) serialize(() => deleteAllPortsFlows(removed)).catch(onError)
+      const goneFromPorts = removedAddresses(changedEndpoints(before, after, 'tcp'), after)
+      const gone = [...new Set([...goneFromPorts, ...removed.map(({ endpoint }) => endpoint)])]
       if (gone.length > 0) serialize(() => deleteLostConnections(gone, isLost)).catch(onError)
     },
     idle: () => serialize(async () => undefined),
@@ -98,13 +101,30 @@ async function deleteStaleFlows(frontends: ReadonlyMap<string, Endpoints>): Prom
   }
 }
 
+/** The endpoints that have left a frontend which forwards all ports. Both are addresses. */
+export function removedAllPortsEndpoints(before: Elements, after: Elements): Connection[] {
+  const removed: Connection[] = []
+  for (const [frontend, group] of before) {
+    const next = after.get(frontend)
+    if (next === group) continue
+    const remaining = new Set(next?.values())
+    for (const [key, endpoint] of group)
+      if (key.startsWith('weps ') && !remaining.has(endpoint)) removed.push({ frontend, endpoint })
+  }
+  return removed
+}
+
+async function deleteAllPortsFlows(removed: readonly Connection[]): Promise<void> {
+  for (const { frontend, endpoint } of removed)
+    await run('conntrack', ['-D', '-p', 'udp', '--orig-dst', frontend, '--reply-src', endpoint], OPTIONS)
+}
+
 /** The endpoint addresses that no frontend uses anymore. */
 function removedAddresses(frontends: ReadonlyMap<string, Endpoints>, after: Elements): string[] {
-  const addressOf = (endpoint: string) => endpoint.slice(0, endpoint.indexOf(' '))
-  const gone = new Set([...frontends.values()].flatMap((each) => [...each.before].map(addressOf)))
-  for (const { after: left } of frontends.values()) for (const endpoint of left) gone.delete(addressOf(endpoint))
+  const gone = new Set([...frontends.values()].flatMap((each) => [...each.before].map(endpointAddress)))
+  for (const { after: left } of frontends.values()) for (const endpoint of left) gone.delete(endpointAddress(endpoint))
   if (gone.size > 0)
-    for (const group of after.values()) for (const endpoint of group.values()) gone.delete(addressOf(endpoint))
+    for (const group of after.values()) for (const endpoint of group.values()) gone.delete(endpointAddress(endpoint))
   return [...gone]
 }
 

@@ -1,6 +1,6 @@
 /** Converts frontends to nftables elements. Endpoints keep their slots, which preserves session affinity. Pure. */
 import { type Elements, type Group, SELF } from '../network/listing.ts'
-import { chainOf, INTERNAL_SLOT, slotMark } from '../network/rules.ts'
+import { allPortsChain, chainOf, INTERNAL_SLOT, slotMark } from '../network/rules.ts'
 import { type Endpoint, isLoopback } from './endpoints.ts'
 import type { Frontend } from './frontends.ts'
 
@@ -25,6 +25,7 @@ export function buildElements(frontends: ReadonlyMap<string, Frontend>, before: 
 }
 
 function groupOf(key: string, frontend: Frontend, before: Group | undefined): Group {
+  if (frontend.hasAllPorts) return buildAllPortsGroup(key, frontend.endpoints)
   const { endpoints, internalEndpoints = [], isMasqueraded, affinityS } = frontend
   const group = new Map<string, string>()
   if (endpoints.some(isLoopback)) group.set(`hidden ${key}`, '')
@@ -37,6 +38,13 @@ function groupOf(key: string, frontend: Frontend, before: Group | undefined): Gr
   if (internalEndpoints.length > 0) group.set(`inside ${key}`, `goto i${internalEndpoints.length}`)
   const others = assignSlots(internalEndpoints, (slot) => before?.get(`eps ${key} . ${slot + INTERNAL_SLOT}`))
   for (const [slot, endpoint] of others.entries()) group.set(`eps ${key} . ${slot + INTERNAL_SLOT}`, endpoint)
+  return group
+}
+
+/** Without endpoints it is empty, and connections are refused like those to any unused Service address. */
+function buildAllPortsGroup(address: string, endpoints: readonly Endpoint[]): Group {
+  const group = new Map(endpoints.toSorted().map((endpoint, slot) => [`weps ${address} . ${slot}`, endpoint]))
+  if (endpoints.length > 0) group.set(`wvip ${address}`, `goto ${allPortsChain(endpoints.length)}`)
   return group
 }
 

@@ -67,6 +67,8 @@ type SlicePort = NonNullable<EndpointSlice['ports']>[number]
 
 const MAX_PORT = 65_535
 export const ANY_ADDRESS = '0.0.0.0'
+/** No Service or Unit can declare it. */
+export const ANY_PORT: Port = { protocol: 'tcp', port: 0 }
 
 /** Whether a Service may lead to this address, or have it as an external IP. In the Service range, only a real host's. */
 export function isRoutable(address: string, services: ServiceNetwork): boolean {
@@ -100,6 +102,10 @@ export function isListening(listensAt: ListensAt, { protocol, port }: Port, addr
 
 export function endpointAt(address: string, port: number): Endpoint {
   return `${address} . ${port}`
+}
+
+export function endpointAddress(endpoint: Endpoint): string {
+  return endpoint.split(' ', 1)[0] ?? ''
 }
 
 /** Such an endpoint is reachable from this machine and the pod network, but not from outside. */
@@ -166,10 +172,24 @@ export function backendsOf(
   protocol: Protocol,
   context: MachineContext,
 ): Backend[] {
-  const candidates = slices.flatMap(({ endpoints, ports }) => {
-    const port = portNamed(ports, name, protocol)
+  return selectBackends(slices, ({ ports }) => portNamed(ports, name, protocol), context)
+}
+
+/** The backends of a Service that forwards all ports. Their endpoints are addresses. */
+export function addressBackends(slices: readonly Slice[], context: MachineContext): Backend[] {
+  const backends = selectBackends(slices, () => ANY_PORT, context)
+  return backends.map((backend) => ({ ...backend, endpoint: endpointAddress(backend.endpoint) }))
+}
+
+function selectBackends(
+  slices: readonly Slice[],
+  findPort: (slice: Slice) => Port | undefined,
+  context: MachineContext,
+): Backend[] {
+  const candidates = slices.flatMap((slice) => {
+    const port = findPort(slice)
     if (port === undefined) return []
-    return endpoints.flatMap((endpoint) => {
+    return slice.endpoints.flatMap((endpoint) => {
       const target = backendAt(routedAddress(endpoint, context.tunnelHosts), port, endpoint.nodeName, context)
       return target ? [{ endpoint, target }] : []
     })

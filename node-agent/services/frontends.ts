@@ -1,5 +1,6 @@
 /** Computes the Service frontends of this machine and their endpoints. Pure. */
 
+import { forwardsAllPorts } from '../../crds/kubernetes/docker-annotations.ts'
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import { opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
 import { contains, parseAddress } from '../../crds/subnet/ipv4-range.ts'
@@ -7,6 +8,8 @@ import { isInServiceRange, reservedFor } from '../../crds/subnet/service-range.t
 import { isHostAddress } from '../network/service-overlap.ts'
 import {
   ANY_ADDRESS,
+  ANY_PORT,
+  addressBackends,
   type Backend,
   backendsOf,
   type Endpoint,
@@ -23,6 +26,8 @@ import {
 
 export interface Frontend extends Port {
   readonly address: string
+  /** Forwards every port and protocol. `protocol` and `port` are then unused, and the endpoints are bare addresses. */
+  readonly hasAllPorts?: true
   /** If empty, connections are refused. */
   readonly endpoints: readonly Endpoint[]
   /** The endpoints for pods and this machine, if they differ from those for external clients. */
@@ -40,8 +45,8 @@ type Spec = Readonly<Service['spec']>
 type ServicePort = NonNullable<Spec['ports']>[number]
 
 /** The key of the frontend's nftables elements. */
-export function frontendKey({ address, protocol, port }: Frontend): string {
-  return `${address} . ${protocol} . ${port}`
+export function frontendKey({ address, protocol, port, hasAllPorts }: Frontend): string {
+  return hasAllPorts ? address : `${address} . ${protocol} . ${port}`
 }
 
 /** The frontends that the Service wants. Other Services and the machine's processes may take precedence. */
@@ -51,7 +56,7 @@ export function serviceFrontends(
   context: MachineContext,
 ): Frontend[] {
   const { spec } = service
-  return (spec.ports ?? []).flatMap((each) => {
+  const declared = (spec.ports ?? []).flatMap((each) => {
     const port = portOf(each.protocol, each.port)
     if (port === undefined) return []
     const backends = backendsOf(slices, each.name ?? '', port.protocol, context)
@@ -60,6 +65,12 @@ export function serviceFrontends(
       ...externalFrontends(spec, each, port, backends, context),
     ]
   })
+  return forwardsAllPorts(service) ? [...declared, ...allPortsFrontend(spec, slices, context)] : declared
+}
+
+function allPortsFrontend(spec: Spec, slices: readonly Slice[], context: MachineContext): Frontend[] {
+  const frontends = clusterIpFrontend(spec, ANY_PORT, addressBackends(slices, context), context)
+  return frontends.map((frontend) => ({ ...frontend, hasAllPorts: true }))
 }
 
 /** Translates the gateway address to local units. A unit that listens on that address needs no frontend. */

@@ -2,6 +2,7 @@
 
 import { backendOfPod, backendOfUnit } from '../../../controllers/endpoint-slices/backends.ts'
 import { findUnmetRequirement, selects } from '../../../crds/kind/label-selector.ts'
+import { forwardsAllPorts } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { EndpointSlice, Pod, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isIsolated } from '../../../crds/machine/network-isolation.ts'
@@ -75,7 +76,7 @@ export function explainService(snapshot: ServiceSnapshot): Explanation {
       because: ['it has no address or endpoints; DNS resolves it to the external name'],
       next: [],
     }
-  if (!spec.ports?.length && spec.clusterIP !== 'None')
+  if (!spec.ports?.length && spec.clusterIP !== 'None' && !forwardsAllPorts(snapshot.service))
     return { ...NO_ENDPOINTS, because: ['it has no ports'], next: ['set spec.ports'] }
   if (Object.keys(spec.selector ?? {}).length === 0) return explainManualEndpoints(snapshot)
   const members = listMembers(snapshot)
@@ -278,7 +279,7 @@ function explainBackends(snapshot: ServiceSnapshot, members: readonly Member[]):
   }
 }
 
-/** A headless Service without ports only provides addresses, so its slices have no ports either. */
+/** The slices of a Service without ports have only addresses. */
 function hasReadyEndpoint({ service, slices }: ServiceSnapshot): boolean {
   if (service.spec.ports?.length) return listReadyEndpoints(slices).length > 0
   return slices.some(({ endpoints }) => endpoints?.some(({ conditions }) => conditions?.ready !== false))

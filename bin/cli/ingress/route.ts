@@ -26,7 +26,7 @@ export interface Route {
   readonly marks: { readonly labels?: Labels; readonly annotations?: Labels }
 }
 
-/** Appended to the name of a workload whose own name belongs to its headless Service. */
+/** Appended to the name of a workload whose own name belongs to its Service without ports. */
 export const HTTP_SUFFIX = '-http'
 const SERVICE_PORT = 80
 

@@ -8,6 +8,7 @@ import {
   FILL_FROM_IMAGE,
   IMAGE_HEALTH_CHECK,
   listAnnotation,
+  OWN_NAMES,
   parseHealthCheckTiming,
   RUN_AS_USER,
   SERVICE_ALIASES,
@@ -27,6 +28,7 @@ const POD_RULES: Readonly<Record<string, PodRule>> = {
   [IMAGE_HEALTH_CHECK]: checkHealthCheckTiming,
   [RUN_AS_USER]: checkUser,
   [DOCKER_DNS]: checkDockerDns,
+  [OWN_NAMES]: checkOwnNames,
 }
 
 function annotationPath(key: string): Path {
@@ -84,6 +86,11 @@ function checkUser(value: string): string | undefined {
     return 'must be USER or USER:GROUP, each a name or a number'
   const isOutOfRange = parts.some((part) => /^\d+$/.test(part) && Number(part) > MAX_ID)
   return isOutOfRange ? `an ID must be between 0 and ${MAX_ID}, inclusive` : undefined
+}
+
+function checkOwnNames(_value: string, pod: Json): string | undefined {
+  const errors = listAnnotation(pod as Annotated, OWN_NAMES).map(checkServiceAlias)
+  return errors.find((error) => error !== undefined)
 }
 
 function checkDockerDns(value: string, pod: Json): string | undefined {

@@ -1,5 +1,7 @@
 /** The host name, /etc/hosts and /etc/resolv.conf of a pod, following the kubelet's rules. Pure. */
+
 import { isIPv4 } from 'node:net'
+import { checkServiceAlias, listAnnotation, OWN_NAMES } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { trimEnd } from '../../../lib/encoding/trim.ts'
 import { CLUSTER_DOMAIN } from '../../dns/records.ts'
@@ -128,7 +130,9 @@ const STANDARD_HOSTS = [
 /** For a pod with its own network namespace. Programs recognize the file by its first line. */
 export function podHostsFile(pod: Readonly<Pod>, address: string): string {
   const own = [address, fqdnOf(pod), shortHostname(pod)].filter((field) => field !== undefined).join('\t')
-  return ['# Kubernetes-managed hosts file.', ...STANDARD_HOSTS, own, ...aliasLines(pod), ''].join('\n')
+  const validNames = listAnnotation(pod, OWN_NAMES).filter((name) => checkServiceAlias(name) === undefined)
+  const otherNames = validNames.map((name) => `${address}\t${name}`)
+  return ['# Kubernetes-managed hosts file.', ...STANDARD_HOSTS, own, ...otherNames, ...aliasLines(pod), ''].join('\n')
 }
 
 export function hostNetworkHostsFile(pod: Readonly<Pod>, machineHosts: string): string {

@@ -128,6 +128,14 @@ step('a changed variable restarts only its service', async () => {
   assert.is(await runIn('worker', 'echo $MODE'), 'second')
 })
 
+step('a client that has resolved a name once reaches the replaced pod, as a proxy must', async () => {
+  const address = await runIn('web', "ping -c 1 -W 1 worker | grep -m 1 -o '[0-9]*[.][0-9.]*'")
+  assert.equal(await applyChange({ 'worker.env': 'MODE=second\nNAME=replaced' }), ['worker'])
+  const responds = async () => (await runIn('web', `nc -w 2 ${address} 9090 </dev/null`)) === 'replaced:9090'
+  await until(responds, { what: `the new pod responds at ${address}` })
+  assert.is.not((await fleet.container(PROJECT, 'worker')).address, address)
+})
+
 step('a changed file restarts only the service that mounts it', async () => {
   assert.equal(await applyChange({ 'web.conf': 'second' }), ['web'])
   assert.is(await runIn('web', 'cat /etc/web.conf'), 'second')

@@ -40,7 +40,7 @@ function hasStarted({ status }: Pod): boolean {
   return status?.phase === 'Running'
 }
 
-/** DNS answers from the endpoints of the headless Service, which has the workload's name. */
+/** The service's name leads to the endpoints of the Service that has the workload's name. */
 function resolves(workload: ApiObject, pod: Pod, { slices }: Observed): boolean {
   return slices
     .filter(({ metadata }) => metadata.labels?.[SERVICE_NAME_LABEL] === workload.metadata.name)

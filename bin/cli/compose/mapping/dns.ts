@@ -1,7 +1,13 @@
 /** Makes the names of a service resolve, and maps its own resolver settings. Pure. */
 import { isIP } from 'node:net'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { checkServiceAlias, DOCKER_DNS, SERVICE_ALIASES } from '../../../../crds/kubernetes/docker-annotations.ts'
+import {
+  ALL_PORTS,
+  checkServiceAlias,
+  DOCKER_DNS,
+  OWN_NAMES,
+  SERVICE_ALIASES,
+} from '../../../../crds/kubernetes/docker-annotations.ts'
 import { checkSubdomain } from '../../../../crds/kubernetes/shared/names.ts'
 import { objectMetadata, type PodFields, type ServiceContext, type ServicePart } from './context.ts'
 import { workloadName } from './names.ts'
@@ -13,20 +19,31 @@ export function mapDns(context: ServiceContext): ServicePart {
   const isOnHost = context.service.network_mode === 'host'
   return {
     pod: { ...mapHostname(context), ...mapExtraHosts(context), ...mapResolver(context) },
-    podAnnotations: isOnHost ? {} : { [DOCKER_DNS]: 'true' },
-    objects: [buildHeadlessService(context)],
+    podAnnotations: isOnHost ? {} : { [DOCKER_DNS]: 'true', [OWN_NAMES]: listOwnNames(context).join(',') },
+    objects: [buildService(context)],
   }
 }
 
-/** Most services declare no ports, so only the pod's own address reaches them. An unhealthy container keeps its name. */
-function buildHeadlessService(context: ServiceContext): ApiObject {
+/** Leaves out the aliases that other services define, which must not restart this one. */
+function listOwnNames({ name, service, objectName }: ServiceContext): string[] {
+  const aliases = Object.values(service.networks ?? {}).flatMap((network) => network?.aliases ?? [])
+  const names = [name, objectName, service.container_name, service.hostname, ...aliases]
+  const lowercase = names.flatMap((text) => text?.toLowerCase() || [])
+  return [...new Set(lowercase)].filter((text) => checkServiceAlias(text) === undefined).toSorted()
+}
+
+/**
+ * The address outlives the pods, because proxies resolve a name only once. Most services declare no ports. An unhealthy
+ * container keeps its name.
+ */
+function buildService(context: ServiceContext): ApiObject {
   const aliases = listAliases(context)
-  const annotations = aliases.length > 0 && { annotations: { [SERVICE_ALIASES]: aliases.join(',') } }
+  const annotations = { [ALL_PORTS]: 'true', ...(aliases.length > 0 && { [SERVICE_ALIASES]: aliases.join(',') }) }
   return {
     apiVersion: 'v1',
     kind: 'Service',
-    metadata: { ...objectMetadata(context, context.objectName), ...annotations },
-    spec: { clusterIP: 'None', publishNotReadyAddresses: true, selector: { ...context.labels } },
+    metadata: { ...objectMetadata(context, context.objectName), annotations },
+    spec: { publishNotReadyAddresses: true, selector: { ...context.labels } },
   }
 }
 

@@ -26,7 +26,7 @@ export function namespaceName(projectName: string): string {
   return toObjectName(projectName)
 }
 
-/** The name of a service's workload and of its headless Service, which must start with a letter. */
+/** The name of a service's workload and of its Service, which must start with a letter. */
 export function workloadName(serviceName: string): string {
   const startsWithLetter = /^[a-z]/.test(toObjectName(serviceName))
   return toObjectName(startsWithLetter ? serviceName : `service-${serviceName}`, MAX_WORKLOAD_NAME_LENGTH)

@@ -55,6 +55,19 @@ const NAME_PROBES: readonly Probe[] = [
     service: 'api_server',
     script: `ping -c 1 -W 1 web | grep -c "^PING web ($web_address)"`,
     expected: '1',
+    acceptedDifference: { onFlotilla: '0', reason: 'a name has a stable address, which outlives the pod' },
+  },
+  {
+    name: 'a name answers a ping',
+    service: 'api_server',
+    script: "ping -c 1 -W 5 web | grep -c 'bytes from'",
+    expected: '1',
+  },
+  {
+    name: "a service's own name is an address that it can listen on",
+    service: 'web',
+    script: `ping -c 1 -W 1 web | grep -c "^PING web ($web_address)"`,
+    expected: '1',
   },
   {
     name: 'the name of a service on another network',

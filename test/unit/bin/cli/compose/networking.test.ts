@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Routing } from '../../../../../bin/cli/ingress/objects.ts'
 import { selects } from '../../../../../crds/kind/label-selector.ts'
-import { SERVICE_ALIASES } from '../../../../../crds/kubernetes/docker-annotations.ts'
+import { ALL_PORTS, SERVICE_ALIASES } from '../../../../../crds/kubernetes/docker-annotations.ts'
 import { ACME_DIRECTORY } from '../../../../../lib/ingress/acme.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../../../lib/ingress/class.ts'
 import type { Json } from '../../../../support/raw-api.ts'
@@ -33,14 +33,17 @@ function routingWith(ingresses: readonly Json[] = []): { routing: Routing } {
   return { routing: { ingresses: created, classes: [ingressClass] } }
 }
 
-test('every name of a service is an alias of its headless Service', () => {
+test('every name of a service is an alias of its Service, whose address forwards all ports', () => {
   const mapped = map({
     my_db: { container_name: 'Main_DB', hostname: 'db.example', networks: { default: { aliases: ['sql'] } } },
     web: { links: ['my_db:legacy'] },
   })
   const { metadata, spec } = mapped.find('Service', 'my-db')
   assert.is(metadata.annotations[SERVICE_ALIASES], 'db.example,legacy,main_db,my_db,sql')
-  assert.equal([spec.clusterIP, spec.publishNotReadyAddresses], ['None', true])
+  assert.equal(
+    [spec.clusterIP, metadata.annotations[ALL_PORTS], spec.publishNotReadyAddresses],
+    [undefined, 'true', true],
+  )
   assert.is(mapped.template('my_db').metadata.labels['app.kubernetes.io/name'], 'my_db')
   assert.is(mapped.template('my_db').spec.hostnameOverride, 'db.example')
   assertMessages(map({ db: {}, web: { container_name: 'db' } }).refusals, /db is also the name of the service db/)
