@@ -3,6 +3,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { type Selector, selects } from '../../../../crds/kind/label-selector.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
 import { CLAIMS } from '../../../../lib/client/resources.ts'
+import { specOf } from '../../../../lib/history/content.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
 import { resultOf } from '../../objects/atomic/targets.ts'
@@ -66,13 +67,21 @@ export function planProject(mapped: MappedProject, state: ProjectState, options:
 function planService({ name, workload, objects, dependsOn }: MappedService, state: ProjectState): ServicePlan {
   const source = `service ${name}`
   const deployed = state.own.filter((each) => isServiceWorkload(each) && each.name === workload.metadata.name)
+  const replaced = deployed.filter(({ object }) => mustReplace(object, workload))
+  const kept = deployed.find((each) => !replaced.includes(each))
   return {
     name,
-    workload: toManifest(workload, source),
+    workload: toManifest(withCompletions(workload, kept?.object), source),
     resources: objects.map((object) => toManifest(object, source)),
     dependsOn,
-    replaced: deployed.filter(({ object }) => mustReplace(object, workload)),
+    replaced,
   }
+}
+
+/** A revert restores a completed Job with no completions, and that field is immutable. */
+function withCompletions(workload: ApiObject, current: ApiObject | undefined): ApiObject {
+  const isRestored = current?.kind === 'Job' && specOf(current).completions === 0
+  return isRestored ? { ...workload, spec: { ...specOf(workload), completions: 0 } } : workload
 }
 
 /** An imported or restored claim has its own size and volume, and the file does not overrule them. */

@@ -1,6 +1,7 @@
 /** Deletes objects as part of a transaction, and recreates them when it is reverted. */
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
 import { collectionPath, objectPath, qualifiedName } from '../../../../lib/client/resources.ts'
+import { specOf } from '../../../../lib/history/content.ts'
 import { restoredObject } from '../../../../lib/history/restore.ts'
 import { fieldManagerOf } from '../../../../lib/manifests/apply-object.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
@@ -87,8 +88,9 @@ async function recreate(
 ): Promise<Omit<Reverted, 'change'>> {
   const { api, signal } = session
   const { type, namespace, name, after: deleted } = deletion
-  if (type.kind === 'Job' && resultOf(deleted) !== undefined)
-    return { outcome: 'deleted', notes: ['its previous version had finished, and is not run again'] }
+  const result = type.kind === 'Job' ? resultOf(deleted) : undefined
+  if (result?.isComplete === false)
+    return { outcome: 'deleted', notes: ['its previous version had failed, and is not run again'] }
   if (isWorkload(deletion)) await waitForReplacements(session, reverted, untilMs)
   if (!(await waitUntilGone(session, deletion, untilMs))) throw new Error('it is still being deleted')
   const create = async (): Promise<Omit<Reverted, 'change'>> => {
@@ -96,9 +98,11 @@ async function recreate(
     if (current?.metadata.uid === deleted.metadata.uid) return { outcome: 'unchanged', notes: [] }
     if (current !== undefined) return { outcome: 'kept', notes: ['it has already been recreated'] }
     const query = { fieldManager: fieldManagerOf(options) }
-    const body = restoredObject(deleted, undefined)
+    const restored = restoredObject(deleted, undefined)
+    // A Job that needs no completions is complete without a pod, so neither this nor the next apply repeats it.
+    const body = result ? { ...restored, spec: { ...specOf(restored), completions: 0 } } : restored
     await api.request('POST', collectionPath(type, namespace), { query, body, signal })
-    return { outcome: 'restored', notes: [] }
+    return { outcome: 'restored', notes: result ? ['it had completed, and is not run again'] : [] }
   }
   return await retryTransient(signal, create, { untilMs })
 }
