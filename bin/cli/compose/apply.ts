@@ -1,6 +1,7 @@
 /** `flotilla apply -f compose.yaml`: checks the whole project, builds its images, and rolls it out in a transaction. */
 import { recordsAt } from '../../../crds/kind/record.ts'
-import { EVENTS, qualifiedName } from '../../../lib/client/resources.ts'
+import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
+import { CLAIMS, EVENTS, qualifiedName } from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { HTTPS_REDIRECT } from '../../../lib/ingress/annotations.ts'
 import type { Manifest } from '../../../lib/manifests/manifest-text.ts'
@@ -25,7 +26,7 @@ import { collectSecrets } from './deploy/collect-secrets.ts'
 import type { ProjectPlan } from './deploy/plan.ts'
 import { hasChanges, type Prepared, prepareProject } from './deploy/prepare.ts'
 import { rollOutProject } from './deploy/roll-out.ts'
-import { serviceName } from './deploy/state.ts'
+import { isServiceWorkload, objectKey, podTemplate, serviceName } from './deploy/state.ts'
 import { prepareImages } from './images/index.ts'
 import { parseDurationMs } from './mapping/duration.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
@@ -61,7 +62,12 @@ async function deploy(run: Run, project: ComposeProject, options: Options): Prom
   if (!passes(session, prepared)) return undefined
 
   const { plan } = prepared
-  for (const warning of [...prepared.warnings, ...images.warnings, ...describeOrphans(plan)])
+  for (const warning of [
+    ...prepared.warnings,
+    ...images.warnings,
+    ...describeOrphans(plan),
+    ...describeAbandonedClaims(plan),
+  ])
     session.out.note(`Warning: ${warning}`)
   await images.send()
   if (dryRun) {
@@ -81,6 +87,17 @@ function describeOrphans({ orphans }: ProjectPlan): string[] {
     ({ type, name, object }) =>
       `service ${serviceName(object)} has left the file, but ${type.singular}/${name} still exists; --remove-orphans deletes it`,
   )
+}
+
+/** A renamed volume starts empty, which would look like lost data. */
+function describeAbandonedClaims({ state, manifests, services }: ProjectPlan): string[] {
+  const declared = new Set(manifests.map(({ object }) => objectKey(object)))
+  const activeNames = new Set(services.map(({ workload }) => serviceName(workload.object)))
+  const deployed = state.own.filter((each) => isServiceWorkload(each) && activeNames.has(serviceName(each.object)))
+  const mounted = new Set(deployed.flatMap(({ object }) => podSources(podTemplate(object).spec).claims))
+  return state.own
+    .filter(({ type, name, object }) => type === CLAIMS && mounted.has(name) && !declared.has(objectKey(object)))
+    .map(({ name }) => `the volume pvc/${name} is no longer mounted; its data is kept, but not copied to a new volume`)
 }
 
 /** `-o yaml` prints the manifests and not the server's results, so that any tool can apply them. */

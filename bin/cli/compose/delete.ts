@@ -6,9 +6,11 @@ import type { Listed } from '../objects/atomic/references.ts'
 import { type DeleteOptions, deleteTargets } from '../objects/delete.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
+import { readFleetFacts } from './fleet-facts.ts'
 import { PROJECT_LABEL } from './mapping/names.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
 import type { ComposeProject } from './schema.ts'
+import { translateProject } from './translate.ts'
 
 type Options = DeleteOptions & ComposeOptions
 
@@ -29,16 +31,32 @@ export async function deleteProject(session: Session, files: readonly string[], 
   // The pods need their names, policies and Secrets until they have stopped.
   for (const workloads of groupInStopOrder(project, state.own.filter(isServiceWorkload)))
     if ((await deleteTargets(session, workloads, deleteOptions, 'Foreground')) !== 0) return 1
-  const rest = state.own.filter((each) => !isServiceWorkload(each) && (options.volumes || each.type !== CLAIMS))
+  const keptClaims = options.volumes ? await findUndeclaredClaims(session, project, claims) : claims
+  const rest = state.own.filter((each) => !isServiceWorkload(each) && !keptClaims.includes(each))
   if ((await deleteTargets(session, rest, deleteOptions)) !== 0) return 1
 
-  if (claims.length > 0 && !options.volumes) {
-    const names = claims.map(({ name }) => `pvc/${name}`).join(', ')
+  if (keptClaims.length > 0) {
+    const names = keptClaims.map(({ name }) => `pvc/${name}`).join(', ')
     out.note(`kept the namespace ${state.namespace} and its volumes: ${names}`)
-    out.note('the next apply uses their data again; --volumes deletes them')
+    const remedy = options.volumes
+      ? `the project's active services do not use them; to delete one, run: flotilla delete pvc/NAME -n ${state.namespace}`
+      : 'the next apply uses their data again; --volumes deletes them'
+    out.note(remedy)
     return 0
   }
   return ownsNamespace ? await deleteNamespaceIfEmpty(session, state, deleteOptions) : 0
+}
+
+/** As with Compose, `--volumes` does not delete a volume that has left the file. */
+async function findUndeclaredClaims(
+  session: Session,
+  project: ComposeProject,
+  claims: readonly Listed[],
+): Promise<Listed[]> {
+  const fleet = await readFleetFacts(session, project)
+  const { objects } = await translateProject(project, { images: new Map(), fleet })
+  const declared = new Set(objects.filter(({ kind }) => kind === CLAIMS.kind).map(({ metadata }) => metadata.name))
+  return claims.filter(({ name }) => !declared.has(name))
 }
 
 /** Dependents come first, so that an application can still reach its database while it stops. Pure. */

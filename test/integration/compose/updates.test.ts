@@ -83,6 +83,39 @@ test('--wait accepts a running task and fails for a failed one, which runs again
   assert.is(await jobUid(), third)
 })
 
+test('--atomic reverts a failed migration, and neither it nor the next apply repeats the previous one', async () => {
+  const project = createProject(fleet, 'migration')
+  const write = (command: string) =>
+    project.write({ task: { command }, web: { depends_on: { task: { condition: 'service_completed_successfully' } } } })
+  const successfulRuns = new Set<string | undefined>()
+  pods.end((pod) => {
+    if (!isPodOf('migration', 'task')(pod)) return undefined
+    if (pod.spec.containers[0]?.args?.includes('broken')) return 'Failed'
+    successfulRuns.add(pod.metadata.uid)
+    return 'Succeeded'
+  })
+  write('first')
+  await project.apply(0, '--wait')
+
+  write('broken')
+  const { stderr } = await project.apply(1, '--atomic')
+  assert.match(stderr, 'the previous versions are healthy again')
+
+  write('first')
+  await project.apply(0, '--wait')
+  assert.is(successfulRuns.size, 1)
+})
+
+test('a renamed volume is reported, and --volumes keeps the one that has left the file', async () => {
+  const project = createProject(fleet, 'renamed')
+  project.write({ db: { volumes: ['old:/data'] } }, { volumes: { old: {} } })
+  await project.apply(0)
+  project.write({ db: { volumes: ['new:/data'] } }, { volumes: { new: {} } })
+  assert.match((await project.apply(0)).stderr, 'the volume pvc/old is no longer mounted')
+  assert.match((await project.delete(0, '--volumes')).stderr, 'its volumes: pvc/old')
+  assert.equal(await project.names('pvc'), ['PersistentVolumeClaim/old'])
+})
+
 test('the stuck pod of a StatefulSet is replaced by an apply and by an undo', async () => {
   const project = createProject(fleet, 'stuck')
   const hasPod = (isBroken: boolean) =>
