@@ -5,6 +5,7 @@ import { requirement } from '../support/requirements.ts'
 import { openBenchContext } from './compose/context.ts'
 import { measureMemory } from './compose/memory.ts'
 import { installImage, measureStartup } from './compose/startup.ts'
+import { INSTALLED_FLAGS } from './flotilla/bundle.ts'
 import { openFixtures, startBenchFleet } from './flotilla/running.ts'
 import type { Benchmark } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
@@ -21,7 +22,7 @@ export const compose: Benchmark = {
     await using user = await startUserDocker()
     openFixtures.add(user)
     await using _ = { [Symbol.asyncDispose]: async () => void openFixtures.delete(user) }
-    await using fleet = await startBenchFleet(['up', '--machines', '2'])
+    await using fleet = await startBenchFleet(['up', '--machines', '2', ...INSTALLED_FLAGS])
     await using context = await openBenchContext(fleet, user)
     await installImage(context)
     // The first pods on a machine also create its network.
