@@ -301,8 +301,8 @@ test('a slow client receives all 30 MB of initial events and the writes made mea
   await api[Symbol.asyncDispose]()
 })
 
-/** The server itself watches Units, for machine authorization and announced keys. */
-const OWN_WATCHERS = 2
+/** The server itself watches Units, for machine authorization, announced keys and the use of loaded images. */
+const OWN_WATCHERS = 3
 
 test('a watcher that stops reading is disconnected, and its buffer is bounded', async () => {
   const api = await startTestServer()
