@@ -12,8 +12,9 @@ import { Lease, type Pod } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { STOPPED_FINALIZER } from '../../crds/unit/unit-exclusive.ts'
+import { Upgrade } from '../../crds/upgrade/upgrade.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
-import { writeUnlessChanged } from '../../lib/client/api-error.ts'
+import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { distinctChanges, type Informer } from '../../lib/client/informer.ts'
 import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
@@ -52,6 +53,8 @@ const WRITES_AT_ONCE = 16
 const CHECKS_PER_LEASE = 32
 /** Machines may have shorter leases than this process was configured with. */
 const MAX_INTERVAL_MS = 1_000
+/** An upgrade restarts the agent while the workloads keep running, which can take longer than a lease on a slow host. */
+const UPGRADE_SILENCE_MS = 60_000
 
 export interface MachineLifecycle extends Runnable {
   /** The machines as the scheduler must see them; kept current while this runs. */
@@ -165,8 +168,14 @@ async function confirm(
   clock: Clock,
   signal: AbortSignal,
 ): Promise<void> {
-  const { items } = await client.list(Lease, { namespace: MACHINE_LEASES, signal })
-  for (const lease of items) observeLease(leaseMonitor, lease, clock)
+  const [leases, upgrades] = await Promise.all([
+    client.list(Lease, { namespace: MACHINE_LEASES, signal }),
+    // An external API server may lack the kind, or the permission for it.
+    client.list(Upgrade, { signal }).catch(ignoreApiError(403, 404)),
+  ])
+  for (const lease of leases.items) observeLease(leaseMonitor, lease, clock)
+  const hosts = upgrades?.items.flatMap(({ status }) => status?.hosts ?? []) ?? []
+  for (const { name, phase } of hosts) if (phase === 'Installing') leaseMonitor.allowSilence(name, UPGRADE_SILENCE_MS)
 }
 
 function observeLease(leaseMonitor: LeaseMonitor, { metadata, spec }: Readonly<Lease>, clock: Clock): void {

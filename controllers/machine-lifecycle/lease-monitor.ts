@@ -16,6 +16,8 @@ export interface LeaseMonitor {
    * clock. Clocks may disagree, so it only affects `isExpired`, and only until the first renewal is observed.
    */
   observeLease(machine: string, version: string | undefined, nowMs: number, durationMs?: number, ageMs?: number): void
+  /** Until its next renewal, the verdict allows the machine to be silent for this long, if its lease is shorter. */
+  allowSilence(machine: string, durationMs: number): void
   forget(machine: string): void
   verdict(nowMs: number): LeaseVerdict
   /** No renewal for a whole lease. Unlike the verdict, this makes no allowance for an outage or a restart of the observer. */
@@ -36,6 +38,7 @@ interface LeaseRecord {
   readonly durationMs: number
   /** The start of the expiry period: the last renewal, or the end of an outage. */
   expiryStartMs: number
+  allowedSilenceMs?: number
 }
 
 /**
@@ -77,9 +80,14 @@ export function createLeaseMonitor(leaseDurationMs: number): LeaseMonitor {
       const renewedAtMs = before?.version === undefined && ageMs > 0 ? nowMs - ageMs : nowMs
       machines.set(machine, { version, renewedAtMs, expiryStartMs: nowMs, durationMs })
     },
+    allowSilence: (machine, durationMs) => {
+      const record = machines.get(machine)
+      if (record) record.allowedSilenceMs = durationMs
+    },
     forget: (machine) => void machines.delete(machine),
     verdict: (nowMs) => {
-      const isStale = ({ expiryStartMs, durationMs }: LeaseRecord) => nowMs - expiryStartMs >= durationMs
+      const isStale = ({ expiryStartMs, durationMs, allowedSilenceMs = 0 }: LeaseRecord) =>
+        nowMs - expiryStartMs >= Math.max(durationMs, allowedSilenceMs)
       return {
         expired: new Set([...machines].filter(([, leaseState]) => isStale(leaseState)).map(([name]) => name)),
         isReliable: hasRecentRenewal(nowMs),

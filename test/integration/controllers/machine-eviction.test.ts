@@ -3,7 +3,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
-import { Deployment, Event, Lease, Machine, Pod } from '../../../crds/index.ts'
+import { Deployment, Event, Lease, Machine, Pod, Upgrade } from '../../../crds/index.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { registerSimulatedMachine, renewLeases } from '../../support/fakes/simulated-machine.ts'
 import { type Product, startProduct } from '../../support/product.ts'
 import { until } from '../../support/until.ts'
@@ -109,6 +110,27 @@ test('eviction pauses while five of six machines are down, and resumes for the o
   const evictedFrom = async () => (await podsOf('wide')).filter(isEvicted).map((pod) => pod.spec.nodeName)
   await until(async () => (await evictedFrom()).length > 0, { what: 'an eviction', timeoutMs: 10_000 })
   assert.equal(await evictedFrom(), ['n6'])
+})
+
+test('a machine that is installing an upgrade is not lost together with another silent one', async () => {
+  const { admin } = product
+  const silent = ['installing', 'staged']
+  for (const name of [...silent, 'alive']) await registerSimulatedMachine(admin, name, { rack: 'b' })
+  const packages = [{ architecture: 'amd64', sha256: 'a'.repeat(64), build: 'b', sizeBytes: 1, installedBytes: 1 }]
+  await admin.create(Upgrade, { metadata: { name: 'flotilla' }, spec: { version: '9', packages, holders: [] } })
+  await until(async () => (await admin.get(Upgrade, 'flotilla')).status, { what: 'the first status' })
+  const host = { server: false, phaseTime: new Date().toISOString(), deadline: '2100-01-01T00:00:00Z' }
+  const hosts = [
+    { ...host, name: 'installing', phase: 'Installing' },
+    { ...host, name: 'staged', phase: 'Staged' },
+  ]
+  await admin.patch(Upgrade, 'flotilla', { type: 'merge', subresource: 'status', body: { status: { hosts } } })
+
+  await using _heartbeats = renewLeases(admin, LEASE_MS, 'alive')
+  for (const name of silent) await patchLease(name, { leaseDurationSeconds: LEASE_MS / 1_000 })
+  const isReady = async (name: string) => isMachineReady(await admin.get(Machine, name))
+  await until(async () => !(await isReady('staged')), { what: 'the loss of the later lease', timeoutMs: 30_000 })
+  assert.is(await isReady('installing'), true)
 })
 
 test.run()

@@ -114,4 +114,14 @@ test('a lease that is old when first seen stays expired until a renewal is obser
   assert.not.ok(judge.isExpired('m1', 2_000))
 })
 
+test('an allowed silence ends at its limit, or with the next renewal', () => {
+  const monitor = createLeaseMonitor(LEASE_MS)
+  renew(monitor, ['m1', 'm2', 'm3'], 0, 0)
+  for (const name of ['m1', 'm2']) monitor.allowSilence(name, 60_000)
+  renew(monitor, ['m2'], RENEW_MS, RENEW_MS)
+  renew(monitor, ['m3'], RENEW_MS, 58_000)
+  assert.equal([...monitor.verdict(58_000).expired], ['m2'])
+  assert.equal([...monitor.verdict(60_000).expired], ['m1', 'm2'])
+})
+
 test.run()
