@@ -1,8 +1,16 @@
 /** Plans what follows a transfer: undoing a failed one, and deleting replaced data and the object. Pure. */
+
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import { directoryMachine, heldBy, REPLACED_BY } from '../../crds/machine/volume-directories.ts'
-import { isFinished, KEEP_UNTIL, newVolumeName, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import {
+  isFinished,
+  KEEP_UNTIL,
+  newVolumeName,
+  transferTarget,
+  VolumeTransfer,
+} from '../../crds/machine/volume-transfer.ts'
+import { findLastTransfer } from '../../lib/workloads/data-location.ts'
 import {
   boundVolume,
   findTransfer,
@@ -68,7 +76,18 @@ function removeObject(transfer: Transfer, observed: Observed): Step | undefined 
   if (finalizers.includes(FINALIZER))
     return patch(VolumeTransfer, transfer, { metadata: { finalizers: finalizers.filter((one) => one !== FINALIZER) } })
   const isExpired = !deletionTimestamp && phaseAgeMs(transfer, observed) > OBJECT_RETENTION_MS
-  return isExpired ? { do: 'delete', kind: VolumeTransfer, object: transfer } : undefined
+  return isExpired && !recordsLocation(transfer, observed)
+    ? { do: 'delete', kind: VolumeTransfer, object: transfer }
+    : undefined
+}
+
+/** A claim's volume names its machine, but only the last transfer shows where a Unit's state is until its next backup. */
+function recordsLocation(transfer: Transfer, { transfers, getUnit }: Observed): boolean {
+  const { spec, status } = transfer
+  if (spec.unitName === undefined) return false
+  const isLastOf = (name: string): boolean =>
+    findLastTransfer({ ...transferTarget(transfer), name }, transfers) === transfer
+  return [spec.unitName, ...(status?.units ?? [])].some((name) => getUnit(name) !== undefined && isLastOf(name))
 }
 
 function isInProgress(uid: string, observed: Observed): boolean {

@@ -182,5 +182,5 @@ export const hostOfMemberName = (name: string): string => name.replace(/-[0-9a-f
 
 /** Such a problem puts data at risk, but says nothing about the health of a workload. */
 export function isBackupProblem({ object, cause }: Problem): boolean {
-  return object.kind === 'BackupRepository' || /^(?:Backup|RestoreTest)/.test(cause.reason)
+  return object.kind === 'BackupRepository' || /^(?:Backup|RestoreTest|StateLost)/.test(cause.reason)
 }

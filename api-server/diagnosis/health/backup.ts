@@ -31,6 +31,7 @@ import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
 import { type Assessment, type Cause, CONTROL_PLANE, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
+import { backupLocation, findOriginalMachine, findTransferLocation } from '../../../lib/workloads/data-location.ts'
 import { describeKeptCopy, findKeptCopy, suggestKeptCopy } from '../../../lib/workloads/kept-copies.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
@@ -144,7 +145,7 @@ function describeState({ latest }: History, view: View): string {
 function checkHistory(history: History, view: View): Finding[] {
   const repository = findRepository(view)
   if (repository === undefined && view.canList(BackupRepository)) return []
-  const findings = [checkEmpty(history)]
+  const findings = [checkEmpty(history) ?? checkLostState(history, view)]
   if (!repository?.spec.suspend && !repository?.spec.readOnly) {
     const policy = policyFor(view.list<BackupPolicy>(BackupPolicy), history.subject.metadata)
     if (policy === undefined) findings.push(checkUnselected(history, view), checkFailure(history))
@@ -164,6 +165,25 @@ function checkEmpty({ source, latest, lastWithData }: History): Finding | undefi
     `otherwise run "${acceptEmptyCommand(latest)}"`,
   ].join('; ')
   return { reason: 'BackupEmpty', message }
+}
+
+/** A claim whose machine was removed keeps its pods from starting, but a Unit starts with an empty directory. */
+function checkLostState(history: History, view: View): Finding | undefined {
+  const { source, latest } = history
+  if (source.kind !== 'Unit' || latest === undefined || latest.status?.totalBytes === 0) return undefined
+  if (!view.canList(Machine) || !view.canList(VolumeTransfer, source.namespace)) return undefined
+  const transfers = view.list<VolumeTransfer>(VolumeTransfer, source.namespace)
+  const location = findTransferLocation(source, latest, transfers) ?? backupLocation(latest)
+  const machine = view.get<Machine>(Machine, undefined, location.machineName ?? '')
+  if (!location.machineName || findOriginalMachine(location, machine ? [machine] : [])) return undefined
+  const move = findNewerCopy(history, view)
+  const message = [
+    `its state was on ${location.machineName}, which has been removed`,
+    ...(move ? [describeKeptCopy(move, latest), suggestKeptCopy(source, move)] : []),
+    `to continue from the backup: ${restoreCommand(latest)}`,
+    `to keep the current state: flotilla volume backup ${sourceKey(source)}`,
+  ].join('; ')
+  return { reason: 'StateLost', message }
 }
 
 function checkUnselected({ subject }: History, view: View): Finding | undefined {

@@ -13,10 +13,17 @@ import {
 import type { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
-import { affects, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
 import { isGlobal, parentName } from '../../../crds/unit/unit-set.ts'
+import {
+  backupLocation,
+  type DataLocation,
+  findOriginalMachine,
+  findTransferLocation,
+  transferLocation,
+} from '../../../lib/workloads/data-location.ts'
 import { describeKeptCopy, findKeptCopy, suggestKeptCopy } from '../../../lib/workloads/kept-copies.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { chooseBackup } from './choose-backup.ts'
@@ -32,12 +39,6 @@ export interface Inventory {
   readonly transfers: readonly VolumeTransfer[]
   /** By Unit: when its oldest state directory was created. Infinite if it has none, and absent if that is unknown. */
   readonly stateCreatedMs: ReadonlyMap<string, number>
-}
-
-/** The machine on which data was last known to be, and when. */
-interface Location {
-  readonly machineName: string | undefined
-  readonly timeMs: number
 }
 
 export type Decision =
@@ -94,7 +95,7 @@ function planClaim(source: BackupSource, backup: Backup | undefined, inventory: 
   if (machineName === undefined) return skip('it has no backup')
   const machine = provisionedOn
     ? findMachine(provisionedOn, inventory)
-    : backup && findOriginalMachine(backupLocation(backup), inventory)
+    : backup && findOriginalMachine(backupLocation(backup), inventory.machines)
   if (machine === undefined || directoryState(volume) === 'Missing')
     return backup ? restoreInto(source, backup) : ask(`its data was on ${machineName}, and it has no backup`)
   if (!isMachineReady(machine)) return askAboutMachine(machineName)
@@ -106,9 +107,9 @@ function planClaim(source: BackupSource, backup: Backup | undefined, inventory: 
 
 function planUnit(backup: Backup, inventory: Inventory): Decision {
   const source = sourceOf(backup)
-  const transferred = findTransferLocation(source, backup, inventory)
+  const transferred = findTransferLocation(source, backup, inventory.transfers)
   const location = transferred ?? backupLocation(backup)
-  const machine = findOriginalMachine(location, inventory)
+  const machine = findOriginalMachine(location, inventory.machines)
   const unit = inventory.units.find(({ metadata }) => metadata.name === source.name)
   if (machine && !isMachineReady(machine)) return askAboutMachine(machine.metadata.name)
   if (unit === undefined) return machine ? skip('the Unit does not exist') : planReplacedInstance(backup, inventory)
@@ -186,37 +187,15 @@ function findMachine(name: string | undefined, { machines }: Inventory): Machine
   return machines.find(({ metadata }) => metadata.name === name)
 }
 
-/** A host that has joined under the same name since is another machine. */
-function findOriginalMachine({ machineName, timeMs }: Location, inventory: Inventory): Machine | undefined {
-  const machine = findMachine(machineName, inventory)
-  return Date.parse(machine?.metadata.creationTimestamp ?? '') <= timeMs ? machine : undefined
-}
-
 function isCreatedAfter({ metadata }: Pick<Unit, 'metadata'>, backup: Backup): boolean {
   return Date.parse(metadata.creationTimestamp ?? '') > backupTimeMs(backup)
 }
 
-function backupLocation(backup: Backup): Location {
-  return { machineName: backup.status?.machineName, timeMs: backupTimeMs(backup) }
-}
-
-function transferLocation({ status }: VolumeTransfer): Location | undefined {
-  if (status?.phase !== 'Succeeded') return undefined
-  return { machineName: status.machineName, timeMs: Date.parse(status.phaseTime ?? '') }
-}
-
-/** Where the last move, restore or revert since the backup has put the data. */
-function findTransferLocation(target: BackupSource, backup: Backup, { transfers }: Inventory): Location | undefined {
-  const own = transfers.filter((transfer) => affects(target, transfer))
-  const [last] = own.flatMap((transfer) => transferLocation(transfer) ?? []).sort((a, b) => b.timeMs - a.timeMs)
-  return last && last.timeMs > backupTimeMs(backup) ? last : undefined
-}
-
 function hasReceivedData(target: BackupSource, backup: Backup, inventory: Inventory): boolean {
-  return isAvailable(findTransferLocation(target, backup, inventory), inventory)
+  return isAvailable(findTransferLocation(target, backup, inventory.transfers), inventory)
 }
 
-function isAvailable(location: Location | undefined, inventory: Inventory): boolean {
-  const machine = location && findOriginalMachine(location, inventory)
+function isAvailable(location: DataLocation | undefined, inventory: Inventory): boolean {
+  const machine = location && findOriginalMachine(location, inventory.machines)
   return isMachineReady(machine)
 }

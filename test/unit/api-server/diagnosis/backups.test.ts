@@ -5,7 +5,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { CONTROL_PLANE } from '../../../../lib/diagnosis/report.ts'
 import { completedBackup as backup } from '../../../support/backup-records.ts'
 import { manifest } from '../../../support/workload-objects.ts'
-import { assessFirst, createTestDiagnoser, stored } from './fixtures.ts'
+import { assessFirst, createTestDiagnoser, M1, stored } from './fixtures.ts'
 
 const test = suite('diagnosis of backups')
 const singleton = (kind: string, spec: object, status = {}) =>
@@ -38,6 +38,31 @@ test('empty backups are reported only after one with data, and until the next', 
   assert.equal(await notifiedReasons(...objects), [])
   assert.equal(await notifiedReasons(...objects, backup('01T00')), ['BackupEmpty'])
   assert.equal(await notifiedReasons(...objects, backup('01T00'), backup('04T00')), [])
+})
+
+test('a unit whose state was on a removed machine is reported until a restore or a backup', async () => {
+  const inSystem = { namespace: 'kube-system' }
+  const spec = { content: '[Service]\nStateDirectory=db\n', desiredState: 'launched' }
+  const unit = stored(manifest('flotilla.dev/v1', 'Unit', 'db.service', { spec }), { machineName: 'm1' })
+  const backupOn = (machineName: string, time: string, totalBytes = 1_000) => {
+    const { metadata, ...rest } = backup(time, { machineName, totalBytes })
+    return { ...rest, metadata: { ...metadata, ...inSystem }, spec: { source: { kind: 'Unit', name: 'db.service' } } }
+  }
+  const transferTo = (machineName: string) => {
+    const transfer = manifest('flotilla.dev/v1', 'VolumeTransfer', 't', { spec: { unitName: 'db.service' } })
+    return stored(transfer, { phase: 'Succeeded', machineName, phaseTime: '2026-03-02T00:00:00Z' }, inSystem)
+  }
+  const isLost = async (...objects: ApiObject[]) =>
+    (await notifiedReasons(unit, REPOSITORY, ...objects)).includes('StateLost')
+
+  assert.is(await isLost(M1, backupOn('m1', '01T00')), false)
+  assert.is(await isLost(M1, backupOn('removed', '01T00')), true)
+  assert.is(await isLost(M1, backupOn('removed', '01T00', 0)), false)
+  assert.is(await isLost(M1, backupOn('removed', '01T00'), transferTo('m1')), false)
+  assert.is(await isLost(M1, backupOn('removed', '01T00'), backupOn('m1', '03T00')), false)
+  assert.is(await isLost(M1, backupOn('m1', '01T00'), transferTo('removed')), true)
+  const successor = { ...M1, metadata: { ...M1.metadata, creationTimestamp: '2026-03-05T00:00:00Z' } }
+  assert.is(await isLost(successor, backupOn('m1', '01T00')), true)
 })
 
 test('suspension hides neither a read-only repository nor damage that release 0.3.0 found', async () => {

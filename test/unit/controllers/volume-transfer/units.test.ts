@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { plan as schedule } from '../../../../controllers/scheduler/plan.ts'
 import { Machine, Unit, VolumeTransfer } from '../../../../crds/index.ts'
 import { INSTANCE_OF } from '../../../../crds/unit/unit-set.ts'
-import { Simulation } from './simulation.ts'
+import { DAY_MS, Simulation } from './simulation.ts'
 
 const test = suite('transfers of Units')
 const MOVE = { unitName: 'db.service', machineName: 'm2' }
@@ -45,6 +45,24 @@ test('a move avoids the machine on which another unit declares the same port', a
   await fleet.run()
   const status = await fleet.transfer('t', { unitName: 'db.service' })
   assert.is(status.machineName, 'm3')
+})
+
+test('the last transfer of a unit outlives its day, because nothing else records where the state is', async () => {
+  const fleet = new Simulation()
+  fleet.progress = { replacedState: 'Absent' }
+  addUnit(fleet, 'db.service', 'db')
+  await fleet.run()
+  const listAfterTwoDays = async () => {
+    fleet.nowMs += 2 * DAY_MS
+    await fleet.run()
+    return fleet.list(VolumeTransfer).map(({ metadata }) => metadata.name)
+  }
+  await fleet.transfer('first', MOVE)
+  assert.equal(await listAfterTwoDays(), ['first'])
+  await fleet.transfer('second', { ...MOVE, machineName: 'm3' })
+  assert.equal(await listAfterTwoDays(), ['second'])
+  fleet.delete(Unit, 'db.service')
+  assert.equal(await listAfterTwoDays(), [])
 })
 
 test('units that are tied together run only where their state is, whenever the move is canceled', async () => {
