@@ -73,7 +73,7 @@ function onLostMachine(
 function forceDeleteHints({ metadata, spec }: Readonly<Pod>, localVolumes: readonly string[]): string[] {
   const pod = `kubectl delete pod ${metadata.name} -n ${metadata.namespace ?? 'default'} --force`
   return [
-    `if ${spec.nodeName} is permanently down: kubectl delete machine ${spec.nodeName}, or ${pod}`,
+    `if ${spec.nodeName} is permanently down: flotilla machine remove ${spec.nodeName} --force, or ${pod}`,
     ...localVolumes.map((line) => `  warning: ${line}`),
   ]
 }

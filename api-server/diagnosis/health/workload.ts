@@ -91,13 +91,18 @@ async function checkWorkload(
   const { desired, existing, available, updated, toUpdate } = rollout
   const live = pods.filter(({ pod }) => !isTerminal(pod))
   const isReplacing = live.some(({ pod, health }) => pod.metadata.deletionTimestamp && health === 'progressing')
-  const isExcused = ({ pod, cause }: CheckedPod) =>
+  const isPaused = toUpdate === 0 && updated < existing && workload.kind === 'Deployment'
+  const isComplete = available >= desired && updated >= toUpdate && (existing <= desired || isPaused)
+  const isExcused = ({ pod, cause }: CheckedPod): boolean => {
     // A terminating pod still holds its resources and ports.
-    (isReplacing && cause?.reason === UNSCHEDULABLE) || isSuperseded(pod, workload, isAnyProgressing(live), view)
+    if (isReplacing && cause?.reason === UNSCHEDULABLE) return true
+    // A pod that has been replaced remains until its lost machine returns or is removed.
+    if (isComplete && pod.metadata.deletionTimestamp && cause?.object.kind === 'Machine') return true
+    return isSuperseded(pod, workload, isAnyProgressing(live), view)
+  }
   const failure = firstFailure(live.filter((each) => each.cause && !isExcused(each)))
   if (failure) return failure
-  const isPaused = toUpdate === 0 && updated < existing && workload.kind === 'Deployment'
-  if (available >= desired && updated >= toUpdate && (existing <= desired || isPaused)) return HEALTHY
+  if (isComplete) return HEALTHY
   const rejected = pods.filter(
     ({ pod, cause }) =>
       cause && isTerminal(pod) && !view.isOlderThan(pod.metadata.creationTimestamp, REJECTION_WINDOW_MS),

@@ -24,7 +24,7 @@ const TABLE: readonly (readonly [line: string, expected: string | undefined])[] 
   [`kubectl patch service web -n shop -p '{"spec":{"selector":{"app":"a"}}}'`, 'Patch Service web'],
   [`skip its cleanup: kubectl patch configmaps a -n shop --type merge -p '{"metadata":{"finalizers":[]}}'`, 'Remove finalizers of a'],
   ['if it hangs, end it: kubectl delete job c-1 -n shop', 'Delete Job c-1'],
-  ['if m1 is permanently down: kubectl delete machine m1, or kubectl delete pod a -n shop --force', undefined],
+  ['if m1 is permanently down: flotilla machine remove m1 --force, or kubectl delete pod a -n shop --force', undefined],
   ['flotilla why widget/shop/a', undefined],
   ['check that "flotilla up" is running', undefined],
 ]

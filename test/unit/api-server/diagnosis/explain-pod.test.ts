@@ -100,7 +100,7 @@ test('a StatefulSet pod on a lost machine explains how to release it', () => {
   const lost = machine('m1', { ready: 'Unknown', reason: 'LeaseExpired' })
   const { because, next } = explainPod({ pod: subject, machine: lost, diagnosis: undefined })
   assert.match(because.join('\n'), /creates no replacement until this pod is deleted/)
-  assert.match(next.join('\n'), /kubectl delete machine m1, or kubectl delete pod db-1 -n default --force/)
+  assert.match(next.join('\n'), /flotilla machine remove m1 --force, or kubectl delete pod db-1 -n default --force/)
 })
 
 const WAITING: readonly (readonly [reason: string, next: RegExp])[] = [

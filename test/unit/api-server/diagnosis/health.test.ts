@@ -74,6 +74,13 @@ function unit(reason: string, systemd: object, seconds = 600, spec: object = {})
 }
 
 const PARTITIONED = { replicas: 3, updateStrategy: { type: 'RollingUpdate', rollingUpdate: { partition: 2 } } }
+/** A ReplicaSet of one replica, and its deleted pod on a lost machine. */
+function afterLoss(availableReplicas: number) {
+  const spec = { replicas: 1, template: { spec: podSpec() } }
+  const set = stored(manifest('apps/v1', 'ReplicaSet', 'web-1', { spec }), { replicas: 1, availableReplicas })
+  return [set, pod(running(600), { metadata: { ...ownedBy(set), deletionTimestamp: ago(600) } }), machine(LOST)]
+}
+
 const SCALED_DOWN = stored(deployment('web', podSpec(), { replicas: 0 }), {})
 
 const daemonSet = (status: object) =>
@@ -93,6 +100,8 @@ const CASES: readonly HealthCase[] = [
   ['a failing readiness probe', 'NotReady', [pod(running(600), { spec: { readinessProbe: {} } })]],
   ['a pod whose finalizer stays', 'StuckTerminating', [pod(running(600), { isReady: true, metadata: { deletionTimestamp: ago(300), finalizers: ['a/b'] } })]],
   ['a pod on a lost machine', 'MachineNotReady', [pod(running(600)), machine(LOST)]],
+  ['a workload that has replaced the pod of a lost machine', 'healthy', afterLoss(1)],
+  ['a workload that has yet to replace it', 'MachineNotReady', afterLoss(0)],
   ['a pod on a machine that reboots for an update', 'progressing', [pod(running(600)), machine(LOST, REBOOTING)]],
   ['a reboot that never ends', 'MachineNotReady', [machine({ conditions: [condition('Ready', 'Unknown', 3_600)] }, REBOOTING)]],
   ['a machine without Docker', 'healthy', [machine({ conditions: [READY, condition('DockerReady', 'False', 60, 'NoDocker')] })]],

@@ -105,7 +105,7 @@ test('the advice to delete a machine names the claims whose only copy it stores'
   const objects = [pod(running(600), { metadata: { ownerReferences } }), machine(LOST), volume]
   assert.match(
     (await assessFirst(objects)).text,
-    /delete machine m1.*\n {2}warning: m1 stores the only copy of claim shop\/orders/,
+    /machine remove m1.*\n {2}warning: m1 stores the only copy of claim shop\/orders/,
   )
   assert.match((await assessFirst(objects.slice(1))).text, 'shop/orders')
   const { text } = await assessFirst(objects, ['PersistentVolume'])
