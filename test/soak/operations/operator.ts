@@ -39,6 +39,8 @@ interface CommandOptions {
   readonly remedyFor?: string
   /** The error of a repeated command whose earlier attempt has succeeded unnoticed. */
   readonly alreadyDone?: RegExp
+  /** The error with which the command leaves a decision to the user. It is returned, and is no failure. */
+  readonly asksUser?: RegExp
   /** Whether the first attempt may fail in an undisturbed step. */
   readonly mayFail?: boolean
 }
@@ -91,7 +93,7 @@ export class Operator {
     const expects = this.step.isDisturbed || options.mayFail ? 'any' : 'success'
     let result = await this.#execute(text, expects, options, killAfterS)
     for (let repeat = 1; result.exitCode !== 0; repeat++) {
-      if (options.alreadyDone?.test(result.output)) break
+      if (options.alreadyDone?.test(result.output) || options.asksUser?.test(result.output)) break
       if (repeat > REPEATS) throw new Error(`gave up on "${text}"`)
       await this.untilUndisturbed()
       for (const remedy of this.repairsIn(result.output)) await this.#execute(remedy, 'success', { remedyFor: text })
@@ -165,10 +167,11 @@ export class Operator {
 
   async #execute(text: string, expected: Expectation, options: CommandOptions, killAfterS?: number) {
     const { fleet, evidence, signal, report } = this.run
-    const { remedyFor, alreadyDone } = options
+    const { remedyFor, alreadyDone, asksUser } = options
     signal.throwIfAborted()
     const { code: exitCode, ...rest } = await fleet.shell(text, killAfterS)
-    const expects = this.step.isDisturbed && alreadyDone?.test(rest.output) ? 'any' : expected
+    const isExcused = (this.step.isDisturbed && alreadyDone?.test(rest.output)) || asksUser?.test(rest.output)
+    const expects = isExcused ? 'any' : expected
     const step = this.step.number
     const result: CommandResult = { step, text, expects, exitCode, ...rest, ...(remedyFor && { remedyFor }) }
     evidence.commands.push(result)

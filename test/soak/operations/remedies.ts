@@ -2,6 +2,8 @@
 
 /** A command ends with its line, its quotes, or punctuation. No word can contain the shell's special characters. */
 const COMMAND = /(?<![\w/.-])(?:flotilla|kubectl)(?: [\w/@:=.-]{1,200}){1,20}/g
+/** Its advice is about the manifest, whether or not the command fails. */
+const MANIFEST_WARNING = /^Warning: .*/gm
 const PLACEHOLDER = /\b[A-Z]{3,}\b/
 /** These are named without their arguments, as in `"flotilla undo" reverts a changed object`. */
 const INCOMPLETE = /^flotilla (?:undo|delete|why|logs|apply|controllers|volume backup|machine add)$/
@@ -11,7 +13,7 @@ const DISCARDS_DATA = /--force|\b(?:delete|volume (?:revert|restore|discard)|etc
 
 /** In the order of the output, without repetitions, and without those that the user must complete or interrupt. */
 export function findRemedies(output: string): string[] {
-  const commands = (output.match(COMMAND) ?? []).map((command) => command.replace(/[.:]$/, ''))
+  const commands = (output.replace(MANIFEST_WARNING, '').match(COMMAND) ?? []).map((command) => command.replace(/[.:]$/, ''))
   return [...new Set(commands)].filter(
     (command) => ![PLACEHOLDER, INCOMPLETE, ENDLESS].some((pattern) => pattern.test(command)),
   )

@@ -11,9 +11,10 @@ interface Restore extends Span {
   readonly startedMs: number
 }
 
-const RESTORING = /^(\S+): restoring the backup of (\S+),/gm
+/** A revert to the source of a move restores the data of that move's time. */
+const RESTORING = /^(\S+): (?:restoring the backup of|switching back to the data from before the move at) ([^\s,]+)/gm
 
-/** The volumes that a command has begun to restore, with the time of each backup. */
+/** The volumes that a command has begun to restore, with the time of their data. */
 export function parseRestores(output: string): { readonly volume: string; readonly backupMs: number }[] {
   return [...output.matchAll(RESTORING)].map(([, volume = '', time = '']) => ({ volume, backupMs: Date.parse(time) }))
 }

@@ -1,14 +1,17 @@
 /** The operations on machines and servers. */
 import type { Machine } from '../../../../crds/machine/machine.ts'
+import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
 import { type ApplicationName, DEPLOYED, STORES, type StoreName, storeOfVolume } from '../applications.ts'
 import { listCompletedBackups } from '../backups.ts'
 import { parseRestores } from '../checks/rows.ts'
 import type { CommandResult } from '../evidence.ts'
 import type { Role } from '../fleet.ts'
 import { type Operator, patienceMs } from '../operator.ts'
+import { findRemedies } from '../remedies.ts'
 import { locate, moveTo } from './data.ts'
 
 const GONE = /not found|does not exist/
+const KEPT_COPY = /was not restored: \S+ keeps a copy from the move/
 /** Long enough for an application whose volume stays behind to be reported. */
 const MAINTENANCE_MS = 15_000
 
@@ -142,6 +145,28 @@ export async function replace(operator: Operator, store: StoreName, role: Role):
   if (isReplaced) await add(operator, role)
 }
 
+async function expectReported(operator: Operator, command: CommandResult, store: StoreName): Promise<void> {
+  const readReport = async (): Promise<string> => {
+    const { problems } = await operator.query<FleetReport>('flotilla status --all')
+    return problems.some(({ object }) => object.name.includes(store)) ? 'a problem' : 'not reported'
+  }
+  await operator.expect(command, `the loss of ${store}`, 'a problem', readReport, patienceMs())
+}
+
+/** The command fails while the source of a move is newer than the backup, and prints how to use either. */
+async function restoreAll(operator: Operator, mayFail: boolean): Promise<CommandResult> {
+  const text = 'flotilla volume restore --all'
+  for (const _ of STORES) {
+    const command = await operator.achieve(text, { mayFail, asksUser: KEPT_COPY })
+    if (command.exitCode === 0) return command
+    const question = command.output.split('\n').find((line) => KEPT_COPY.test(line)) ?? ''
+    const choice = operator.step.random.pick(findRemedies(question))
+    await operator.untilUndisturbed()
+    await operator.achieve(choice, { remedyFor: text })
+  }
+  return await operator.achieve(text)
+}
+
 /** Follows the manual's guide to replacing a dead host. */
 export async function lose(operator: Operator, store: StoreName, role: Role): Promise<void> {
   const { fleet, evidence } = operator.run
@@ -161,8 +186,11 @@ export async function lose(operator: Operator, store: StoreName, role: Role): Pr
 
   // Without the removal, the restore must fail and print it as its remedy.
   const removesFirst = operator.step.random.chance(0.5)
-  if (removesFirst) await operator.achieve(`flotilla machine remove ${host} --force`, { alreadyDone: GONE })
-  const command = await operator.achieve('flotilla volume restore --all', { mayFail: !removesFirst })
+  if (removesFirst) {
+    const removal = await operator.achieve(`flotilla machine remove ${host} --force`, { alreadyDone: GONE })
+    for (const name of lostStores) await expectReported(operator, removal, name)
+  }
+  const command = await restoreAll(operator, !removesFirst)
   await expectMembers(operator, command)
   const outputs = evidence.commands.filter(({ step }) => step === command.step).map(({ output }) => output)
   const restores = parseRestores(outputs.join('\n'))
