@@ -44,7 +44,8 @@ const MAX_DELAY_MS = 3_600_000
 const MARGIN_MS = 60_000
 
 type Backup = Readonly<VolumeBackup>
-type Finding = Pick<Cause, 'reason' | 'message' | 'since'>
+/** The summary defaults to the age of the last backup. */
+type Finding = Pick<Cause, 'reason' | 'message' | 'since'> & Partial<Pick<Problem, 'summary'>>
 
 /** The backups of one claim or Unit. */
 interface History {
@@ -68,9 +69,8 @@ export async function checkBackups(view: View): Promise<{ problems: Problem[]; n
   const notices = repository ? findRepositoryNotices(repository) : []
   for (const history of await readHistories(view)) {
     const object = toObjectRef(history.subject)
-    const summary = describeState(history, view)
     const findings = checkHistory(history, view)
-    for (const finding of findings)
+    for (const { summary = describeState(history, view), ...finding } of findings)
       problems.push({ object, summary, cause: { ...finding, object, inputs: [] }, affected: 1 })
     if (findings.length === 0) notices.push(...findNotices(history, view).map((message) => ({ object, message })))
   }
@@ -183,7 +183,7 @@ function checkLostState(history: History, view: View): Finding | undefined {
     `to continue from the backup: ${restoreCommand(latest)}`,
     `to keep the current state: flotilla volume backup ${sourceKey(source)}`,
   ].join('; ')
-  return { reason: 'StateLost', message }
+  return { reason: 'StateLost', summary: 'has lost its state', message }
 }
 
 function checkUnselected({ subject }: History, view: View): Finding | undefined {
