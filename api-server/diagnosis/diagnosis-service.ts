@@ -52,7 +52,7 @@ const ALWAYS_COUNTED = [CONTROL_PLANE, 'Machine', 'UpdatePolicy', 'Unit', 'Persi
 /** The checks include the controllers' rules, so they are loaded on first use. */
 export function createDiagnosisService(options: DiagnosisOptions, registry: Registry): DiagnosisService {
   const { dataDir } = options
-  const checkMembers = createMemberCheck(options.controlPlane)
+  const checkMembers = createMemberCheck(options.controlPlane, async () => !(await checkStore(registry)))
   let loading: Promise<Diagnoser> | undefined
   /** Without a store, the answer comes from the cache and reports the outage. */
   const prepare = async ({ canRead, canSeeServers }: Permissions): Promise<readonly [Diagnoser, Viewer]> => {
@@ -101,13 +101,19 @@ async function checkStore(registry: Registry): Promise<StoreFailure | undefined>
   }
 }
 
-function createMemberCheck(plane: DiagnosisOptions['controlPlane']): () => Promise<readonly StoreFailure[]> {
+export function createMemberCheck(
+  plane: DiagnosisOptions['controlPlane'],
+  isStoreAnswering: () => Promise<boolean>,
+): () => Promise<readonly StoreFailure[]> {
   let last: { readonly atMs: number; readonly failures: Promise<readonly StoreFailure[]> } | undefined
   return async () => {
     if (plane === undefined) return []
     if (last === undefined || performance.now() - last.atMs > MEMBERS_CACHE_MS) {
       const failures = withDeadline(undefined, scaledTimeout(STORE_TIMEOUT_MS), () => plane.members()).then(
-        (report) => findMemberFailures(report as EtcdReport, plane.quotaBytes),
+        async (report) => [
+          ...(await checkAvailability(report as EtcdReport, isStoreAnswering)),
+          ...findMemberFailures(report as EtcdReport, plane.quotaBytes),
+        ],
         // The store itself has just answered, so a member is hanging.
         (error: Error) => [{ reason: 'MemberUnreachable', message: `cannot list the etcd members: ${error.message}` }],
       )
@@ -132,12 +138,28 @@ function checkJoin(member: MemberReport): StoreFailure[] {
 }
 
 /** A member that is still joining is not a failure, and neither is a cluster too small to tolerate one. */
-function findMemberFailures({ members, conditions }: EtcdReport, quotaBytes: number): StoreFailure[] {
-  const [available, space] = ['Available', 'SpaceLeft'].map((name) => conditions.find(({ type }) => type === name))
-  const isDegraded = members.some(({ role, answers }) => !answers && (role === 'member' || role === 'leader'))
-  const reason = available?.status === 'False' ? 'QuorumLost' : 'MemberUnreachable'
+async function checkAvailability(
+  { members, conditions }: EtcdReport,
+  isStoreAnswering: () => Promise<boolean>,
+): Promise<StoreFailure[]> {
+  if (members.every(({ role, answers }) => answers || (role !== 'member' && role !== 'leader'))) return []
+  const available = conditions.find(({ type }) => type === 'Available')
+  const message = `etcd: ${available?.message}`
+  if (available?.status !== 'False') return [{ reason: 'MemberUnreachable', message }]
+  // Overloaded members miss the deadline of a status request while they still form a quorum.
+  if (!(await isStoreAnswering())) return [{ reason: 'QuorumLost', message }]
+  const slow = members
+    .filter(({ answers }) => !answers)
+    .map(({ name }) => name)
+    .join(', ')
   return [
-    ...(isDegraded ? [{ reason, message: `etcd: ${available?.message}` }] : []),
+    { reason: 'MemberUnreachable', message: `etcd has a quorum, but these members did not answer in time: ${slow}` },
+  ]
+}
+
+function findMemberFailures({ members, conditions }: EtcdReport, quotaBytes: number): StoreFailure[] {
+  const space = conditions.find(({ type }) => type === 'SpaceLeft')
+  return [
     ...members.flatMap(checkJoin),
     ...(space?.status === 'False' ? [{ reason: 'StoreFull', message: space.message }] : []),
     ...members
