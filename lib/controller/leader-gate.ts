@@ -18,6 +18,9 @@ export interface LeaderGate {
   run<T>(signal: AbortSignal | undefined, call: (signal: AbortSignal) => Promise<T>): Promise<T>
 }
 
+/** The call was interrupted, and says nothing about the object that it was for. */
+export class LeaderPausedError extends Error {}
+
 const MAX_WAIT_MS = 30_000
 
 /** `onExpired` is called when a deadline passes without having been extended. */
@@ -33,7 +36,7 @@ export function createLeaderGate(clock: Clock, onExpired: () => void): LeaderGat
     for (const call of inFlight) call.abort(reason)
   }
   const expire = (): void => {
-    shut(new Error('the leader lease was not renewed in time'))
+    shut(new LeaderPausedError('the leader lease was not renewed in time'))
     onExpired()
   }
   const opened = (signal: AbortSignal): Promise<void> =>

@@ -14,6 +14,7 @@ import {
 import { Secret } from '../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../client/api-error.ts'
 import type { ApiReader } from '../client/client.ts'
+import { LeaderPausedError } from '../controller/leader-gate.ts'
 import { userToolEnv } from '../os/command.ts'
 import { errorMessage } from '../util/errors.ts'
 
@@ -155,7 +156,10 @@ export function redact(text: string, { credentials }: Repository): string {
   )
 }
 
-/** Runs `work`, and passes a merge patch with its outcome to `patchStatus`. Returns whether it succeeded. */
+/**
+ * Runs `work`, and passes a merge patch with its outcome to `patchStatus`. Returns whether it succeeded. Rejects without
+ * a patch if it was aborted or its leader was paused.
+ */
 export async function recordTask(
   name: RepositoryTask,
   signal: AbortSignal,
@@ -163,7 +167,11 @@ export async function recordTask(
   patchStatus: (body: object) => Promise<unknown>,
 ): Promise<boolean> {
   const lastAttemptTime = new Date().toISOString()
-  const error = await work().then(() => null, errorMessage)
+  const describeFailure = (cause: unknown): string => {
+    if (cause instanceof LeaderPausedError) throw cause
+    return errorMessage(cause)
+  }
+  const error = await work().then(() => null, describeFailure)
   signal.throwIfAborted()
   await patchStatus({
     status: { [name]: { lastAttemptTime, error, ...(!error && { lastSuccessTime: lastAttemptTime }) } },

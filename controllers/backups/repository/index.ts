@@ -16,6 +16,7 @@ import {
   DONE,
   type Reconcile,
 } from '../../../lib/controller/controller.ts'
+import { LeaderPausedError } from '../../../lib/controller/leader-gate.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { loadRepository } from '../../../lib/restic/repository.ts'
 import { aborted } from '../../../lib/time/clock.ts'
@@ -54,6 +55,7 @@ export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked()
     latestCatalog = syncRecords(session)
     // The maintenance reports a failure, so that the status has one writer.
     const [listing] = await Promise.allSettled([latestCatalog])
+    if (listing.status === 'rejected' && listing.reason instanceof LeaderPausedError) throw listing.reason
     maintenance.enqueue(REPOSITORY_NAME)
     if (listing.status === 'rejected') return { requeueAfterMs: LISTING_RETRY_MS }
     await measureImports(session)
