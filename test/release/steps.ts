@@ -54,24 +54,20 @@ function fileSteps(root: string, suite: Suite, group: GroupName): Step[] {
   }))
 }
 
-function programStep(suite: Suite, args: readonly string[]): Step {
-  const entryPoint = `test/${suite}/main.ts`
-  const command = [entryPoint, ...args]
-  return { suite, name: suite, entryPoint, command, exclusivity: 'host', estimateMs: 25 * MINUTE_MS }
-}
-
-function recentConformanceStep(name: string, args: readonly string[]): Step {
-  const entryPoint = 'test/conformance/recent/main.ts'
-  const command = [entryPoint, ...args]
-  return { suite: 'conformance', name, entryPoint, command, exclusivity: 'host', estimateMs: 4 * MINUTE_MS }
+/** A program that needs the whole host. */
+function programStep(suite: Suite, name: string, command: readonly [string, ...string[]], minutes: number): Step {
+  return { suite, name, entryPoint: command[0], command, exclusivity: 'host', estimateMs: minutes * MINUTE_MS }
 }
 
 export function listSteps(root: string): Step[] {
+  const soak = ['test/soak/main.ts', '--seed', '1', '--minutes', '20'] as const
+  const recent = 'test/conformance/recent/main.ts'
   const programs = [
-    programStep('soak', ['--seed', '1', '--minutes', '20']),
-    programStep('conformance', []),
-    recentConformanceStep('conformance-recent', []),
-    recentConformanceStep('conformance-recent-kubernetes', ['--kubernetes']),
+    programStep('soak', 'soak', soak, 25),
+    programStep('soak', 'soak-operations', [...soak, '--operations'], 25),
+    programStep('conformance', 'conformance', ['test/conformance/main.ts'], 25),
+    programStep('conformance', 'conformance-recent', [recent], 4),
+    programStep('conformance', 'conformance-recent-kubernetes', [recent, '--kubernetes'], 4),
   ]
   return [
     ...fileSteps(root, 'extended', 'integration'),
