@@ -1,0 +1,115 @@
+/** Three servers and a machine with an earlier release, whose Ingress, API and pod network are under steady load. */
+import { copyFileSync } from 'node:fs'
+import { get } from 'node:http'
+import * as assert from 'uvu/assert'
+import { openPinnedApi } from '../../../bin/cli/client/api.ts'
+import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
+import { commandPath } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+import { PACKAGES, type UpgradeHosts, WAIT_TIMEOUT_MS } from './hosts.ts'
+import { createLoad } from './load.ts'
+
+export const SERVERS = ['s1', 's2', 's3'] as const
+export const ALL: readonly string[] = [...SERVERS, 'web-1']
+/** Every host gets these. Only `web-1` gets `docker.io`, which apt must offer too. */
+export const NETWORK_PACKAGES = ['nftables', 'conntrack', 'haproxy']
+
+const MANIFESTS = `
+---
+{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 8080}]}}
+---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: {defaultBackend: {service: {name: web, port: {number: 8080}}}}}
+---
+{apiVersion: flotilla.dev/v1, kind: Unit, metadata: {name: web.service}, spec: {template: {labels: {app: web}}, ports: [{port: 8080}],
+  content: "[Service]\\nExecStart=/srv/busybox httpd -f -p 8080 -h /etc\\n[X-Fleet]\\nGlobal=true\\n"}}
+---
+{apiVersion: v1, kind: Pod, metadata: {name: client}, spec: {nodeName: web-1, containers: [{name: main, image: 'busybox:1',
+  command: [sh, -c, 'until wget -qO- web:8080/hostname; do sleep 1; done >/dev/null 2>&1; while sleep 0.1; do wget -qO- web:8080/hostname; done']}]}}`
+
+export class ServingFleet {
+  readonly #hosts: UpgradeHosts
+  readonly #load = createLoad()
+  #processes: string[] = []
+
+  constructor(hosts: UpgradeHosts) {
+    this.#hosts = hosts
+  }
+
+  async install(version: string, packages: readonly string[] = NETWORK_PACKAGES): Promise<void> {
+    const hosts = this.#hosts
+    await hosts.createAll(ALL)
+    for (const name of ALL) {
+      copyFileSync(commandPath('busybox') ?? '', hosts.path(name, '/srv/busybox'))
+      const role = name === 'web-1' ? 'docker.io' : 'etcd-server'
+      const install = `apt install --no-install-recommends ${PACKAGES}/${version}.deb ${packages.join(' ')} ${role}`
+      await hosts.on(name, `systemctl mask etcd haproxy; ${install}`)
+    }
+    await hosts.installServers(SERVERS)
+    await hosts.on('s1', 'cp $KUBECONFIG /srv/kubeconfig')
+    await hosts.on('web-1', importBusyboxScript('busybox:1', '/srv/busybox'))
+    for (const name of ALL) await hosts.on(name, await hosts.joinLine('s1'))
+  }
+
+  apply(manifests: string): Promise<string> {
+    return this.#hosts.on('s1', `flotilla apply -f - <<'END'\n${manifests}\nEND`)
+  }
+
+  /** Deploys a Unit behind an Ingress and a pod that calls it. Returns when both serve, and are under load. */
+  async startLoad(): Promise<void> {
+    const options = { timeoutMs: WAIT_TIMEOUT_MS }
+    await this.apply(MANIFESTS)
+    await until(() => Promise.all(ALL.map((name) => this.#getPage(name))), { what: 'the Ingress', ...options })
+    await until(async () => !(await this.#listProcesses()).includes('0'), { what: 'the processes', ...options })
+    await until(() => this.#readClientLog(), { what: "the pod's first request", ...options })
+    this.#processes = await this.#listProcesses()
+    for (const name of ALL) this.#load.add(name, 100, () => this.#getPage(name))
+    this.#load.add('API', 300, () => this.#writeObject())
+  }
+
+  stopLoad(): Promise<void> {
+    return this.#load.stop()
+  }
+
+  /** Stops the load. Since its start, no Unit or container may have restarted, and no request may have failed. */
+  async assertUndisturbed(): Promise<void> {
+    await this.stopLoad()
+    assert.equal(await this.#listProcesses(), this.#processes)
+    const earlier = await this.#readClientLog()
+    await until(async () => (await this.#readClientLog()) !== earlier, {
+      what: "the pod's next request",
+      timeoutMs: WAIT_TIMEOUT_MS,
+    })
+    const lines = (await this.#readClientLog()).split('\n')
+    const { requests, failures } = this.#load
+    console.log(`${requests} requests to the Ingress and the API, ${lines.length} from a pod to a Service by name`)
+    assert.equal([...failures, ...lines.filter((line) => !ALL.includes(line))], [])
+  }
+
+  #readClientLog(): Promise<string> {
+    return this.#hosts.on('web-1', 'docker logs $(docker ps -qf ancestor=busybox:1 -f name=client)')
+  }
+
+  #listProcesses(): Promise<string[]> {
+    return Promise.all([
+      ...ALL.map((name) => this.#hosts.pids(name, 'web')),
+      this.#hosts.on('web-1', "docker inspect -f '{{.State.Pid}}' $(docker ps -aq)"),
+    ])
+  }
+
+  #getPage(name: string): Promise<true> {
+    return new Promise((resolve, reject) => {
+      get(`http://${this.#hosts.machine(name).address}/hostname`, { agent: false }, (response) =>
+        response.resume().statusCode === 200 ? resolve(true) : reject(new Error(`status ${response.statusCode}`)),
+      ).on('error', reject)
+    })
+  }
+
+  /** Each write uses a new connection, to the first server that accepts it. */
+  async #writeObject(): Promise<void> {
+    const hosts = this.#hosts
+    const servers = SERVERS.map((name) => ({ host: hosts.machine(name).address, port: 6443, serverName: 'flotilla' }))
+    const api = openPinnedApi({ kubeconfig: hosts.path('s1', '/srv/kubeconfig') }, {}, servers)
+    const body = { metadata: { name: `load-${this.#load.requests}` } }
+    await api.request('POST', '/api/v1/namespaces/default/configmaps', { body }).finally(() => api.close())
+  }
+}
