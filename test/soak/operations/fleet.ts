@@ -16,8 +16,8 @@ const PACKAGES = [
   ...['docker.io', 'nftables', 'conntrack', 'haproxy', 'wireguard-tools', 'wireguard-go'],
   ...['restic', 'rsync', 'attr', 'sqlite3'],
 ]
-/** Longer than the five minutes after which most commands give up by themselves. */
-const COMMAND_LIMIT_S = 420
+/** `apply --atomic` may wait five minutes for a change and five for its revert. An upgrade takes 90 s for each host. */
+const COMMAND_LIMIT_S = 660
 const KILLED = 137
 
 export class Fleet {

@@ -13,7 +13,8 @@ const DISCARDS_DATA = /--force|\b(?:delete|volume (?:revert|restore|discard)|etc
 
 /** In the order of the output, without repetitions, and without those that the user must complete or interrupt. */
 export function findRemedies(output: string): string[] {
-  const commands = (output.replace(MANIFEST_WARNING, '').match(COMMAND) ?? []).map((command) => command.replace(/[.:]$/, ''))
+  const relevant = output.replace(MANIFEST_WARNING, '')
+  const commands = (relevant.match(COMMAND) ?? []).map((command) => command.replace(/[.:]$/, ''))
   return [...new Set(commands)].filter(
     (command) => ![PLACEHOLDER, INCOMPLETE, ENDLESS].some((pattern) => pattern.test(command)),
   )
