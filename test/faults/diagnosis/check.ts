@@ -65,7 +65,12 @@ export async function expectResolved(receiver: Receiver, objects: readonly strin
     ofType(type)
       .map(({ id, object }) => `${object} ${id}`)
       .sort()
-  const areResolved = () => assert.equal(idsOf('resolved'), idsOf('problem')) ?? true
+  const areResolved = () => {
+    const [problems, resolved] = [idsOf('problem'), idsOf('resolved')]
+    const open = problems.filter((id) => !resolved.includes(id))
+    assert.equal(resolved, problems, `${problems.length} problems and ${resolved.length} resolved; open: ${open}`)
+    return true
+  }
   await until(areResolved, { what: 'every problem to be resolved', timeoutMs: 90_000 })
   const problems = ofType('problem')
   receiver.requests.length = 0
