@@ -96,9 +96,16 @@ export class Failover {
     const isRetryable = async (error: unknown): Promise<boolean> => {
       const isRefusal = isApiError(error) && error.code < 500
       if (isRefusal || this.urls.length === 1) return false
-      // If no server responds, the call's own error is reported.
-      if (used === this.#current) await check().catch(() => undefined)
-      return used !== this.#current && (isRepeatable || isConnectFailure(error))
+      const wasNotSent = isConnectFailure(error)
+      // A server that is shutting down closes its listener first, and would pass the check on an open connection.
+      if (wasNotSent) used.credentials.reconnect()
+      try {
+        if (used === this.#current) await check()
+      } catch {
+        // No server responds, so the call's own error is reported.
+        return false
+      }
+      return wasNotSent || (isRepeatable && used !== this.#current)
     }
     return retry(attempt, { attempts: this.urls.length, isRetryable, signal })
   }

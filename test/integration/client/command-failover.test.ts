@@ -2,14 +2,17 @@
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:https'
-import type { AddressInfo } from 'node:net'
+import { type AddressInfo, connect, Server } from 'node:net'
 import { delimiter, join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki, type Pki } from '../../../api-server/pki/files.ts'
 import { openApi } from '../../../bin/cli/client/api.ts'
 import { readKubeconfigFile } from '../../../bin/cli/client/kubeconfig-files.ts'
+import { Failover } from '../../../lib/client/failover.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { parseServerUrl } from '../../../lib/client/server-addresses.ts'
+import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import { withServerContexts } from '../../../lib/client/server-contexts.ts'
 import { CLIENT_CONFIG_PATH } from '../../../lib/server-api/client-config.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -27,7 +30,10 @@ async function startServer(pki: Pki, name: string) {
     else response.end(JSON.stringify(config))
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
-  return { name, url: `https://127.0.0.1:${(server.address() as AddressInfo).port}`, config, requests, stop }
+  const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`
+  /** Unlike `close` of an HTTP server, this keeps the idle connections. */
+  const closeListener = () => Server.prototype.close.call(server)
+  return { name, url, config, requests, stop, closeListener }
 }
 
 /** The kubeconfig is the second file of a list. */
@@ -70,6 +76,23 @@ for (const method of ['GET', 'POST'] as const)
     assert.match(outcome, method === 'GET' ? 'succeeded' : 'may have been applied')
     assert.equal(second.requests, method === 'GET' ? ['GET'] : [])
   })
+
+test('a write moves on from a server that refuses new connections but still responds on an open one', async () => {
+  await using fleet = await startFleet()
+  const { first, second, path } = fleet
+  const servers = [first, second].map(({ url }) => ({ ...parseServerUrl(url), serverName: 'flotilla' }))
+  const failover = new Failover({ kubeconfig: readKubeconfigFile(path).config, servers })
+  const dial = async ({ address, url }: ServerConnection) => {
+    const socket = connect(address.port, address.host)
+    await once(socket, 'connect').finally(() => socket.destroy())
+    return url
+  }
+  second.config.isReady = false
+  await failover.check()
+  second.config.isReady = true
+  first.closeListener()
+  assert.is(await failover.run(dial, { isRepeatable: false }).finally(() => failover.close()), second.url)
+})
 
 test("a restored copy at a former server's address gets no request", async () => {
   await using fleet = await startFleet()
