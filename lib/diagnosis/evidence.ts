@@ -48,11 +48,17 @@ export async function gatherEvidence(cause: Cause, readText: ReadText, lines = 5
     ...inputs.map((input) => readLastChange(input, isSuspect, readText).catch(() => undefined)),
   ])
   const found = changes.filter((change) => change !== undefined)
-  const [change] = found.sort((a, b) => Date.parse(b.time) - Date.parse(a.time))
+  const [change] = found.sort(byLatestChange)
   if (change === undefined) return { log, change }
   const isOld = failedMs - Date.parse(change.time) > MAX_CHANGE_AGE_MS
   const isProven = cause.worksElsewhere === true && change.object.kind === cause.object.kind
   return { log, change: isOld || isProven ? { ...change, canUndo: false } : change }
+}
+
+/** Times are whole seconds. Within one, an edit or a deletion is the more likely cause than a creation. */
+function byLatestChange(a: RecentChange, b: RecentChange): number {
+  const isCreation = ({ action }: RecentChange): number => Number(action === 'Created')
+  return Date.parse(b.time) - Date.parse(a.time) || isCreation(a) - isCreation(b)
 }
 
 async function readLog({ object, logPath }: Cause, readText: ReadText, count: number): Promise<string[]> {

@@ -35,6 +35,19 @@ test('an annotation of an Ingress may always be the cause', async () => {
   assert.is(await suggestUndo(1, ['spec.rules', 'metadata.annotations.auth'], ingress), 'flotilla undo ingress/shop')
 })
 
+test('an edit is blamed rather than a creation in the same second, but not than a later one', async () => {
+  const settings = { kind: 'ConfigMap', group: '', namespace: 'default', name: 'settings' }
+  const blame = async (createdMinute: number) => {
+    const readText = async (path: string) => {
+      const [action, time] = path.includes('configmaps') ? ['Edited', at(1)] : ['Created', at(createdMinute)]
+      return JSON.stringify({ revisions: [{ revision: 1, action, time, changes: [] }] })
+    }
+    const cause = { object: UNIT, inputs: [UNIT, settings], reason: 'Failed', message: '', since: at(3) }
+    return (await gatherEvidence(cause, readText)).change?.object
+  }
+  assert.equal([await blame(1), await blame(2)], [settings, UNIT])
+})
+
 const edit = (from: string, to: string) => ({
   changes: [{ field: 'spec.content', lines: [' x', `-${from}`, `+${to}`] }],
 })
