@@ -15,6 +15,7 @@ work=$state/work
 unit=flotilla-upgrade.service
 # Exists exactly while an upgrade is in progress.
 unit_file=/etc/systemd/system/$unit
+agent_drop_in=/run/systemd/system/flotilla-agent.service.d/rollback.conf
 
 EXIT_REFUSED=3
 EXIT_NO_COPY=4
@@ -160,7 +161,7 @@ repack_installed() {
 clean_up() {
   nft delete table ip flotilla-upgrade 2>/dev/null
   systemctl --quiet disable "$unit" 2>/dev/null
-  rm -rf "$work"/{root,*.deb} "$unit_file" "$work"
+  rm -rf "$work"/{root,*.deb} "$agent_drop_in" "$unit_file" "$work"
   systemctl daemon-reload
 }
 
@@ -267,6 +268,14 @@ try_new_package() {
   done
 }
 
+# An agent before 0.4.0 discards the rules of all Services if their table has elements of a set that it does not know.
+# Those sets are emptied just before it starts, because the running agent would fill them again.
+prepare_table_for_old_agent() {
+  local commands='add chain ip flotilla tunnelsource; flush chain ip flotilla tunnelsource; flush set ip flotilla vteps'
+  commands+='; flush map ip flotilla wvip; flush map ip flotilla weps'
+  mkdir -p "${agent_drop_in%/*}" && printf '%s\n' '[Service]' "ExecStartPre=-nft \"$commands\"" >"$agent_drop_in"
+}
+
 # 0.3.0 clients read $state/result.
 finish() {
   { echo "$1" && cat "$work/failure"; } | tee "$attempts/$(<"$work/id")" "$state/result.new" || exit
@@ -300,6 +309,7 @@ run() {
   # Makes resolvers retry while the DNS service restarts. The postinst script does the same, but not that of 0.2.0.
   nft 'table ip flotilla-upgrade { chain output { type filter hook output priority 0;
     icmp type destination-unreachable @th,240,16 53 drop; }; }' 2>/dev/null
+  if dpkg --compare-versions "$previous" lt 0.4.0; then prepare_table_for_old_agent; fi
   install_package "$work/previous.deb" || exit
   systemctl start "${services[@]}"
   invocations=()
