@@ -27,7 +27,7 @@ export function admitUnit(transfer: Transfer, observed: Observed): Step {
   const requested = reverted ? replacedStateMachine(reverted) : transfer.spec.machineName
   if (!backupName && requested !== home) return admitRelocation(transfer, unit, requested, observed)
   if (!backupName && !reverted)
-    return report(transfer, { phase: 'Succeeded', message: `the data is already on ${home}` })
+    return report(transfer, { phase: 'Succeeded', message: `the unit is already on ${home}` })
   return report(transfer, {
     phase: 'Copying',
     machineName: home,

@@ -45,3 +45,8 @@ export function stateDirectories(unit: Readonly<Unit>): string[] {
     throw error
   }
 }
+
+/** The command that takes a Unit back to a machine on which it has left its state. */
+export function formatReturnCommand(unitName: string, machineName: string): string {
+  return `kubectl patch unit ${unitName} --type=merge -p '${JSON.stringify({ spec: { machineName } })}'`
+}

@@ -175,6 +175,11 @@ export function isFinished({ status }: Readonly<VolumeTransfer>): boolean {
   return status?.phase === 'Succeeded' || status?.phase === 'Failed'
 }
 
+/** A move to the machine on which its claim or Unit already was. It succeeds without being assigned to one. */
+export function wasUnnecessary({ status }: Readonly<VolumeTransfer>): boolean {
+  return status?.phase === 'Succeeded' && status.machineName === undefined
+}
+
 /** Whether the receiving machine has work to do in the current phase. */
 export function isAwaitingMachine({ spec, status }: Readonly<VolumeTransfer>): boolean {
   const { phase, progress: { completed, error } = {} } = status ?? {}

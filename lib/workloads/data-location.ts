@@ -1,7 +1,7 @@
 /** Derives from backups and transfers on which machine the data of a claim or Unit was last known to be. Pure. */
 import { type BackupSource, backupTimeMs, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { affects, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { affects, type VolumeTransfer, wasUnnecessary } from '../../crds/machine/volume-transfer.ts'
 
 type Backup = Readonly<VolumeBackup>
 type Transfer = Readonly<VolumeTransfer>
@@ -15,8 +15,10 @@ export function backupLocation(backup: Backup): DataLocation {
   return { machineName: backup.status?.machineName, timeMs: backupTimeMs(backup) }
 }
 
-export function transferLocation({ status }: Transfer): DataLocation | undefined {
-  if (status?.phase !== 'Succeeded') return undefined
+/** Undefined unless the transfer has delivered data. */
+export function transferLocation(transfer: Transfer): DataLocation | undefined {
+  const { status } = transfer
+  if (status?.phase !== 'Succeeded' || wasUnnecessary(transfer)) return undefined
   return { machineName: status.machineName, timeMs: Date.parse(status.phaseTime ?? '') }
 }
 

@@ -1,7 +1,7 @@
 /** Puts a Unit's state in place, and sets aside the state that was there. Every step can be repeated after a crash. */
 import { mkdir, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
+import { formatReturnCommand, STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import {
   replacedStateSuffix,
   type TransferProgress,
@@ -62,17 +62,19 @@ async function stageMove(work: Work): Promise<TransferProgress> {
 /** After a failover or a plain drain, the real state is the one that the unit has left on this machine. */
 async function refuseToDisplace(path: string, work: Work): Promise<void> {
   const { transfer, machineName, signal } = work
+  // Small files of different sizes occupy the same number of blocks.
+  const measure = (directory: string): Promise<number> =>
+    directoryBytes(directory, signal, MEASURE_TIMEOUT_MS, 'apparent')
   const existing = await resolveStatePath(path)
-  const existingBytes = await directoryBytes(existing, signal, MEASURE_TIMEOUT_MS)
+  const existingBytes = await measure(existing)
   if (existingBytes === 0) return
   const incoming = join(stagedData(work), encodeURIComponent(path))
-  const incomingBytes = await directoryBytes(incoming, signal, MEASURE_TIMEOUT_MS)
+  const incomingBytes = await measure(incoming)
   if (existingBytes <= incomingBytes) return
   const sizes = `${formatBytes(existingBytes)}, while the unit now has ${formatBytes(incomingBytes)}`
-  const patch = JSON.stringify({ spec: { machineName } })
   throw new Error(
     `${existing} has more data from an earlier run (${sizes}); to move anyway, rename it; ` +
-      `to return to it: kubectl patch unit ${transfer.spec.unitName} --type=merge -p '${patch}'`,
+      `to return to it: ${formatReturnCommand(transfer.spec.unitName ?? '', machineName)}`,
   )
 }
 

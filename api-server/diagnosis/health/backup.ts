@@ -3,7 +3,7 @@ import { nextRunMs } from '../../../controllers/backups/plan.ts'
 import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { acceptEmptyCommand, findSuddenlyEmpty, isDump } from '../../../crds/backup/empty-backups.ts'
-import { stateDirectories } from '../../../crds/backup/state-directories.ts'
+import { formatReturnCommand, stateDirectories } from '../../../crds/backup/state-directories.ts'
 import {
   type BackupSource,
   backupNamePrefix,
@@ -29,6 +29,7 @@ import { age } from '../../../crds/kind/age.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
+import { affects } from '../../../crds/machine/volume-transfer.ts'
 import { type Assessment, type Cause, CONTROL_PLANE, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { backupLocation, findOriginalMachine, findTransferLocation } from '../../../lib/workloads/data-location.ts'
@@ -167,23 +168,51 @@ function checkEmpty({ source, latest, lastWithData }: History): Finding | undefi
   return { reason: 'BackupEmpty', message }
 }
 
-/** A claim whose machine was removed keeps its pods from starting, but a Unit starts with an empty directory. */
+/** A claim keeps its pods on its machine, but a Unit starts on another one with an empty directory. */
 function checkLostState(history: History, view: View): Finding | undefined {
   const { source, latest } = history
   if (source.kind !== 'Unit' || latest === undefined || latest.status?.totalBytes === 0) return undefined
   if (!view.canList(Machine) || !view.canList(VolumeTransfer, source.namespace)) return undefined
   const transfers = view.list<VolumeTransfer>(VolumeTransfer, source.namespace)
   const location = findTransferLocation(source, latest, transfers) ?? backupLocation(latest)
-  const machine = view.get<Machine>(Machine, undefined, location.machineName ?? '')
-  if (!location.machineName || findOriginalMachine(location, machine ? [machine] : [])) return undefined
-  const move = findNewerCopy(history, view)
+  if (!location.machineName) return undefined
+  const machine = view.get<Machine>(Machine, undefined, location.machineName)
+  const original = findOriginalMachine(location, machine ? [machine] : [])
+  const account = original
+    ? describeLeftState(history, original, transfers)
+    : describeRemovedState(history, location.machineName, view)
+  if (account === undefined) return undefined
   const message = [
-    `its state was on ${location.machineName}, which has been removed`,
-    ...(move ? [describeKeptCopy(move, latest), suggestKeptCopy(source, move)] : []),
+    ...account,
     `to continue from the backup: ${restoreCommand(latest)}`,
     `to keep the current state: flotilla volume backup ${sourceKey(source)}`,
   ].join('; ')
   return { reason: 'StateLost', summary: 'has lost its state', message }
+}
+
+function describeRemovedState(history: History, machineName: string, view: View): string[] {
+  const move = findNewerCopy(history, view)
+  const keptCopy = move ? [describeKeptCopy(move, history.latest), suggestKeptCopy(history.source, move)] : []
+  return [`its state was on ${machineName}, which has been removed`, ...keptCopy]
+}
+
+/** Undefined unless a failover or a plain drain has taken the Unit off the machine that has its state. */
+function describeLeftState(
+  { subject, source }: History,
+  home: Readonly<Machine>,
+  transfers: readonly Readonly<VolumeTransfer>[],
+): string[] | undefined {
+  const { name } = home.metadata
+  const current = (subject as Unit).status?.machineName
+  if (current === undefined || current === name) return undefined
+  // A move assigns the Unit to its target shortly before it succeeds.
+  if (transfers.some((transfer) => affects(source, transfer) && transfer.status?.phase === 'Switching'))
+    return undefined
+  const condition = isMachineReady(home) && !home.spec?.unschedulable ? '' : ` once ${name} is ready and uncordoned`
+  return [
+    `it runs on ${current} without its state, which is on ${name}`,
+    `to return${condition}: ${formatReturnCommand(source.name, name)}`,
+  ]
 }
 
 function checkUnselected({ subject }: History, view: View): Finding | undefined {

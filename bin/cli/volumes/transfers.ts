@@ -6,6 +6,7 @@ import {
   transferOperation,
   transferTarget,
   type VolumeTransfer,
+  wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
 import { collectionPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
@@ -135,7 +136,8 @@ export function createTransferPrinter(print: Print): TransferPrinter {
     const isDue = phase !== shown.phase || nowMs - shown.atMs > BYTES_EVERY_MS
     if (phase === 'Failed' || text === shown.text || !isDue) return
     shown = { text, phase, atMs: nowMs }
-    const outcome = hasSucceeded ? ` ${PAST_TENSE[transferOperation(transfer)]}` : ''
+    const done = wasUnnecessary(transfer) ? 'unchanged' : PAST_TENSE[transferOperation(transfer)]
+    const outcome = hasSucceeded ? ` ${done}` : ''
     await print(printable(`${sourceKey(transferTarget(transfer))}${outcome}: ${text}`))
   }
 }

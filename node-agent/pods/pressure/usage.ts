@@ -79,9 +79,14 @@ async function logBytes(path: string): Promise<number> {
   return files.reduce((sum, file) => sum + (file?.size ?? 0), 0)
 }
 
-export async function directoryBytes(path: string, signal: AbortSignal, limitMs = WALK_MS): Promise<number> {
+export async function directoryBytes(
+  path: string,
+  signal: AbortSignal,
+  limitMs = WALK_MS,
+  size: 'allocated' | 'apparent' = 'allocated',
+): Promise<number> {
   if (await access(path).catch(() => true)) return 0
-  const args = ['--summarize', '--one-file-system', '--block-size=1', path]
+  const args = ['--summarize', '--one-file-system', size === 'apparent' ? '--bytes' : '--block-size=1', path]
   const timeoutMs = scaledTimeout(limitMs)
   // `du` exits with 1 when a file vanishes during the walk, and still prints the total.
   const { stdout, stderr } = await withDeadline(signal, timeoutMs, (stop) =>

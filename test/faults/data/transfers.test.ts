@@ -134,6 +134,11 @@ test('a move does not displace the state that a Unit has left behind, and its ad
   await rebind(JSON.stringify({ spec: { machineName: otherMachine(home) } }))
   assert.equal(await fleet.activeOn('left.service'), [otherMachine(home)])
 
+  // The new state is smaller, but occupies as many blocks.
+  await fleet.on(otherMachine(home), 'echo >/var/lib/left/orders')
+  const repeated = await fleet.attempt(`volume move unit/left.service --to ${otherMachine(home)}`)
+  assert.match(repeated.stdout, 'unit/left.service unchanged: the unit is already on')
+
   const { stderr } = await fleet.attempt(`volume move unit/left.service --to ${home}`)
   assert.match(stderr, 'has more data from an earlier run')
   await rebind(/-p '(.+)'/.exec(stderr)?.[1] ?? '')

@@ -40,7 +40,7 @@ test('empty backups are reported only after one with data, and until the next', 
   assert.equal(await notifiedReasons(...objects, backup('01T00'), backup('04T00')), [])
 })
 
-test('a unit whose state was on a removed machine is reported until a restore or a backup', async () => {
+test('a unit that runs without its state is reported until a restore or a backup', async () => {
   const inSystem = { namespace: 'kube-system' }
   const spec = { content: '[Service]\nStateDirectory=db\n', desiredState: 'launched' }
   const unit = stored(manifest('flotilla.dev/v1', 'Unit', 'db.service', { spec }), { machineName: 'm1' })
@@ -48,9 +48,9 @@ test('a unit whose state was on a removed machine is reported until a restore or
     const { metadata, ...rest } = backup(time, { machineName, totalBytes })
     return { ...rest, metadata: { ...metadata, ...inSystem }, spec: { source: { kind: 'Unit', name: 'db.service' } } }
   }
-  const transferTo = (machineName: string) => {
+  const transferTo = (machineName: string | undefined, phase = 'Succeeded') => {
     const transfer = manifest('flotilla.dev/v1', 'VolumeTransfer', 't', { spec: { unitName: 'db.service' } })
-    return stored(transfer, { phase: 'Succeeded', machineName, phaseTime: '2026-03-02T00:00:00Z' }, inSystem)
+    return stored(transfer, { phase, machineName, phaseTime: '2026-03-02T00:00:00Z' }, inSystem)
   }
   const isLost = async (...objects: ApiObject[]) =>
     (await notifiedReasons(unit, REPOSITORY, ...objects)).includes('StateLost')
@@ -63,6 +63,13 @@ test('a unit whose state was on a removed machine is reported until a restore or
   assert.is(await isLost(M1, backupOn('m1', '01T00'), transferTo('removed')), true)
   const successor = { ...M1, metadata: { ...M1.metadata, creationTimestamp: '2026-03-05T00:00:00Z' } }
   assert.is(await isLost(successor, backupOn('m1', '01T00')), true)
+
+  const left = [M1, { ...M1, metadata: { ...M1.metadata, name: 'm2', uid: 'm2' } }, backupOn('m2', '01T00')]
+  assert.is(await isLost(...left), true)
+  for (const phase of ['Switching', 'Succeeded']) assert.is(await isLost(...left, transferTo('m1', phase)), false)
+  // A move to the machine on which the unit already is delivers no data.
+  assert.is(await isLost(...left, transferTo(undefined)), true)
+  assert.is(await isLost(M1, backupOn('m1', '01T00'), transferTo(undefined)), false)
 })
 
 test('suspension hides neither a read-only repository nor damage that release 0.3.0 found', async () => {
