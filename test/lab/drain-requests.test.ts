@@ -115,6 +115,7 @@ test('a canceled move returns to its data, and an unready application holds back
   const { stdout } = await run(fleet, 'status')
   assert.match(stdout, 'machine/m1: is being drained: moving pvc/default/data')
   assert.match(stdout, 'is moving pvc/data: Stopping')
+  assert.match((await run(fleet, 'drain m1 --move-volumes --timeout 1s')).stderr, 'm1 is not drained after 1s')
   await run(fleet, 'drain m1 --cancel')
   assert.is((await follower).code, 1)
   await until(async () => (await listPhases()).length === 0, { what: 'the transfers are canceled', ...SLOW })

@@ -75,8 +75,15 @@ async function unitsOn({ api, signal }: Session, machine: string): Promise<Set<s
   return names
 }
 
-/** Prints the progress of a request's transfers, and resolves with the volumes that have yet to move. */
-export type MoveProgress = (machine: Readonly<Machine>) => Promise<string[]>
+interface Moves {
+  /** The volumes that have yet to move. */
+  readonly unmoved: readonly string[]
+  /** Whether a move waits for its application to stop, which a disruption budget can prevent. */
+  readonly isStopping: boolean
+}
+
+/** Prints the progress of a request's transfers. */
+export type MoveProgress = (machine: Readonly<Machine>) => Promise<Moves>
 
 export function trackMoves(session: Session): MoveProgress {
   // The user may be allowed to list the transfers of only these namespaces.
@@ -86,16 +93,17 @@ export function trackMoves(session: Session): MoveProgress {
     const { remaining = [], move } = requestStatus(machine) ?? {}
     const unmoved = new Set([...remaining, ...(move?.volumes ?? [])])
     for (const volume of unmoved) namespaces.add(parseSourceKey(volume)?.namespace)
-    for (const namespace of namespaces) {
-      for (const transfer of await listIfAllowed<VolumeTransfer>(session, TRANSFERS, namespace)) {
-        if (transfer.metadata.annotations?.[REQUESTED_BY] !== requestKey(machine)) continue
-        const volume = sourceKey(transferTarget(transfer))
-        const printer = printers.get(volume) ?? createTransferPrinter(session.out.note)
-        printers.set(volume, printer)
-        await printer(transfer)
-        if (transfer.status?.phase === 'Succeeded') unmoved.delete(volume)
-      }
+    const transfers: VolumeTransfer[] = []
+    for (const namespace of namespaces)
+      transfers.push(...(await listIfAllowed<VolumeTransfer>(session, TRANSFERS, namespace)))
+    const requested = transfers.filter(({ metadata }) => metadata.annotations?.[REQUESTED_BY] === requestKey(machine))
+    for (const transfer of requested) {
+      const volume = sourceKey(transferTarget(transfer))
+      const printer = printers.get(volume) ?? createTransferPrinter(session.out.note)
+      printers.set(volume, printer)
+      await printer(transfer)
+      if (transfer.status?.phase === 'Succeeded') unmoved.delete(volume)
     }
-    return [...unmoved]
+    return { unmoved: [...unmoved], isStopping: requested.some(({ status }) => status?.phase === 'Stopping') }
   }
 }

@@ -82,14 +82,14 @@ function createPoll(session: Session, drain: Drain): () => Promise<DrainState | 
     const current = (await readObjectIfExists(api, MACHINES, name, { signal })) as Machine | undefined
     const exists = current !== undefined && current.metadata.uid === uid
     if (exists) latest = current
-    const unmoved = await pollMoves(latest)
+    const { unmoved, isStopping } = await pollMoves(latest)
     await drain.units.poll(drain.print)
     if (!exists) return describeDeletion(latest, unmoved)
     const isCanceled = request
       ? latest.spec?.drain?.id !== request.id
       : !isDraining(latest) && !hasActiveRequest(latest)
     if (isCanceled) throw new Error(`the ${drainOperation(name, request).type.toLowerCase()} of ${name} was canceled`)
-    return request || hasActiveRequest(latest) ? readRequestState(latest) : readDrainState(latest)
+    return request || hasActiveRequest(latest) ? readRequestState(latest, isStopping) : readDrainState(latest)
   }
 }
 
@@ -102,14 +102,14 @@ function describeDeletion(lastSeen: Readonly<Machine>, unmoved: readonly string[
   return drained?.outcome === 'done' ? drained : { outcome: 'done', message: 'the machine was removed' }
 }
 
-function readRequestState(machine: Readonly<Machine>): DrainState | undefined {
+function readRequestState(machine: Readonly<Machine>, isStopping: boolean): DrainState | undefined {
   const status = requestStatus(machine)
   if (status === undefined) return undefined
   const { phase, message, move } = status
   const drain = readDrainState(machine)
   switch (phase) {
     case 'MovingVolumes':
-      return { outcome: 'copying', message, line: move ? undefined : message }
+      return { outcome: isStopping ? 'draining' : 'copying', message, line: move ? undefined : message }
     case 'Waiting':
       return { outcome: 'draining', message, line: message }
     case 'Draining':
