@@ -78,6 +78,16 @@ export function describeSuperseded(volumeName: string, { name, machine = 'MACHIN
   )
 }
 
+/** The command that keeps a volume's directory when its claim is deleted. */
+export function formatRetainCommand(volumeName: string): string {
+  return `kubectl patch pv ${volumeName} -p '${JSON.stringify({ spec: { persistentVolumeReclaimPolicy: 'Retain' } })}'`
+}
+
+/** Whether the directory is erased with its claim. */
+export function isErasedWithClaim(volume: Volume): boolean {
+  return directoryMachine(volume) !== undefined && volume.spec.persistentVolumeReclaimPolicy === 'Delete'
+}
+
 /** Of a volume or a claim. Undefined until it has been measured. */
 export function usedBytes({ metadata }: Annotated): number | undefined {
   const bytes = Number(metadata?.annotations?.[USED_BYTES])

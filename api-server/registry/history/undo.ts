@@ -85,7 +85,7 @@ async function keepAutomaticChanges(
 async function chooseRevision(timeline: Timeline, request: UndoTarget): Promise<{ to: number; entry: Entry }> {
   const { place, from, to = defaultTarget(timeline) } = request
   const newest = timeline.stamps.at(-1)?.revision
-  if (timeline.state === 'Terminating') throw conflict(place.kind, place.name, BEING_DELETED)
+  if (timeline.state === 'Terminating') throw beingDeleted(place)
   if (from !== undefined && from !== newest)
     throw conflict(place.kind, place.name, `its newest revision is ${newest}, not ${from}; review its history again`)
   if (to === undefined)
@@ -100,7 +100,12 @@ async function chooseRevision(timeline: Timeline, request: UndoTarget): Promise<
   return { to, entry }
 }
 
-const BEING_DELETED = 'it is being deleted; wait until it is gone, then undo the deletion'
+function beingDeleted({ kind, namespace, name }: ObjectLocation): StatusError {
+  const advice = 'it is being deleted; wait until it is gone, then undo the deletion'
+  const isClaim = kind.apiVersion === 'v1' && kind.kind === 'PersistentVolumeClaim'
+  const caution = `. That does not bring back its data; to keep the data, first run "flotilla why pvc/${namespace}/${name}"`
+  return conflict(kind, name, isClaim ? advice + caution : advice)
+}
 
 export function revisionNotKept(place: ObjectLocation, { stamps }: Timeline, revision: number): StatusError {
   const action = stamps.find((stamp) => stamp.revision === revision)?.action
@@ -119,8 +124,9 @@ function recreate(registry: Registry, place: ObjectLocation, object: ApiObject, 
 }
 
 /** `seen` is the state on which the choice of the revision was based. */
-function checkUpdate({ kind, name }: ObjectLocation, seen: ApiObject, current: ApiObject, earlier: ApiObject): void {
-  if (current.metadata.deletionTimestamp !== undefined) throw conflict(kind, name, BEING_DELETED)
+function checkUpdate(place: ObjectLocation, seen: ApiObject, current: ApiObject, earlier: ApiObject): void {
+  const { kind, name } = place
+  if (current.metadata.deletionTimestamp !== undefined) throw beingDeleted(place)
   if (current.metadata.uid !== seen.metadata.uid || !hasSameContent(current, seen))
     throw conflict(kind, name, 'it was changed during the undo; review its history again')
   if (deletesClaims(current, earlier))

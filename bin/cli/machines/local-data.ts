@@ -2,16 +2,27 @@
 import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
-import type { PersistentVolume, Pod } from '../../../crds/kubernetes/index.ts'
+import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
+import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { findDrainGroups } from '../../../crds/machine/drain.ts'
 import { describeOnlyCopy, findLocalVolumes, type LocalVolume } from '../../../crds/machine/local-volumes.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
+import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { LOADED_IMAGES, MACHINES, PODS, type ResourceType, UNITS, VOLUMES } from '../../../lib/client/resources.ts'
+import {
+  CLAIMS,
+  LOADED_IMAGES,
+  MACHINES,
+  PODS,
+  type ResourceType,
+  UNITS,
+  VOLUMES,
+} from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { findSoleCopies } from '../../../lib/images/holders.ts'
 import { claimsOn, selectStatefulUnits } from '../../../lib/workloads/machine-data.ts'
+import { isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -73,6 +84,32 @@ export async function warnOfLocalData(session: Session, machine: string, moving?
   }
   await warnOfSoleImageCopies(session, machine).catch(ignoreApiError(403, 404))
   return { ...(volumes.length > 0 && { volumes }), ...(unitState.length > 0 && { unitState }) }
+}
+
+/** A deleted claim remains, with its data, only while a pod uses it. Skips the check without the permission to list. */
+export async function rejectErasingClaims(session: Session, machine: string): Promise<void> {
+  const listVisible = async <T>(type: ResourceType, fieldSelector?: string): Promise<T[]> =>
+    (await select<T>(session, type, fieldSelector).catch(ignoreApiError(403))) ?? []
+  const claims = await listVisible<PersistentVolumeClaim>(CLAIMS)
+  const deleted = claims.filter(({ metadata }) => metadata.deletionTimestamp)
+  if (deleted.length === 0) return
+  const pods = await listVisible<Pod>(PODS, fieldEquals('spec.nodeName', machine))
+  const running = pods.filter((pod) => !pod.metadata.deletionTimestamp && !isTerminal(pod))
+  const volumes = await listVisible<PersistentVolume>(VOLUMES)
+  for (const { metadata, spec } of deleted) {
+    const { name, namespace } = metadata
+    const user = running.find(
+      (pod) => pod.metadata.namespace === namespace && podSources(pod.spec).claims.includes(name),
+    )
+    const volume = volumes.find((each) => each.metadata.name === spec.volumeName)
+    if (user === undefined || volume === undefined || !isErasedWithClaim(volume)) continue
+    const lines = [
+      `pvc/${namespace}/${name} is being deleted, so evicting pod/${user.metadata.name} would erase its data`,
+      `to keep the data: ${formatRetainCommand(volume.metadata.name)}`,
+      `to erase it: kubectl delete pod ${user.metadata.name} -n ${namespace}`,
+    ]
+    throw new Error(lines.join('\n'))
+  }
 }
 
 async function warnOfSoleImageCopies(session: Session, name: string): Promise<void> {

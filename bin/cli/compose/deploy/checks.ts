@@ -52,7 +52,8 @@ function checkClaims({ name, workload }: ServicePlan, { state }: ProjectPlan): s
     const transfer = transfers.find((each) => each.spec.claimName === claimName && !isFinished(each))
     if (transfer)
       return `${subject} is receiving data from volumetransfer/${transfer.metadata.name}; apply when it is done`
-    if (claim?.object.metadata.deletionTimestamp) return `${subject} is being deleted; apply again when it is gone`
+    if (claim?.object.metadata.deletionTimestamp)
+      return `${subject} is being deleted; apply again when it is gone. To keep its data, first run: flotilla why pvc/${state.namespace}/${claimName}`
     return []
   })
 }
