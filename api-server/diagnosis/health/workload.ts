@@ -77,7 +77,23 @@ export async function assessWorkload(workload: Workload, view: View): Promise<As
   const result = checkDeletion(workload, view) ?? (await checkWorkload(workload, rollout, pods, view))
   const shown = result.health === 'healthy' ? [] : pods
   const verdict = describeRollout(workload, rollout, result)
-  return assessWithPods(workload, verdict, withAvailability(result, rollout.available, rollout.desired), shown, view)
+  const withExtent = withAvailability(result, rollout.available, rollout.desired)
+  const assessment = await assessWithPods(workload, verdict, withExtent, shown, view)
+  const isStatefulRollout = workload.kind === 'StatefulSet' && rollout.toUpdate === rollout.desired
+  return isStatefulRollout ? explainBlockingPod(workload, assessment, pods, view) : assessment
+}
+
+/** A StatefulSet does not replace a pod that is not ready, even after its template was corrected. */
+function explainBlockingPod(set: Workload, assessment: Assessment, pods: CheckedPod[], view: View): Assessment {
+  const { cause, because, next } = assessment
+  const pod = cause?.object.kind === Pod.kind ? pods.find((each) => each.cause === cause)?.pod : undefined
+  if (view.query === undefined || pod === undefined || !isSuperseded(pod, set, true, view)) return assessment
+  const { name, namespace } = pod.metadata
+  return {
+    ...assessment,
+    because: [...because, `pod/${name} has an earlier template, and is not replaced while it is not ready`],
+    next: [`to recreate it from the current template: kubectl delete pod ${name} -n ${namespace}`, ...next],
+  }
 }
 
 async function checkWorkload(

@@ -1,8 +1,8 @@
 /** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
 import { age } from '../../../crds/kind/age.ts'
-import { ApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { ApiError, ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
-import { objectPath } from '../../../lib/client/resources.ts'
+import { objectPath, STATEFUL_SETS } from '../../../lib/client/resources.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { toYaml } from '../../../lib/encoding/yaml.ts'
 import {
@@ -16,6 +16,7 @@ import {
 import { formatReference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type Paint, printable } from '../terminal/output.ts'
+import { restartStuckPods } from '../workloads/stuck-pods.ts'
 
 interface Options {
   readonly namespace?: string
@@ -45,7 +46,7 @@ export async function undo(
   options: Options & { readonly to?: number; readonly dryRun?: boolean },
 ): Promise<void> {
   const { api, out, signal } = session
-  const { path, subject } = await locate(session, word, options)
+  const { reference, path, subject } = await locate(session, word, options)
   const request = { body: { to: options.to }, query: { dryRun: options.dryRun ? 'All' : undefined }, signal }
   const { value } = await api.request('POST', `${path}/${UNDO}`, request).catch((error: unknown) => {
     if (!isApiError(error, 422) || !isImmutableFieldChange(error)) return explainUnsupported(error)
@@ -54,13 +55,20 @@ export async function undo(
     )
   })
   const result = value as UndoResult
-  if (options.output) return out.write(serialize(result, options))
+  if (options.output) await out.write(serialize(result, options))
+  else await out.line(formatUndoResult(subject, result, options.dryRun === true, out.paint))
+  const isStatefulSet = reference.type.kind === STATEFUL_SETS.kind && reference.type.group === STATEFUL_SETS.group
+  if (isStatefulSet && result.action === 'Updated' && !options.dryRun)
+    await restartStuckPods(session, reference).catch(ignoreApiError(403))
+}
+
+function formatUndoResult(subject: string, result: UndoResult, isDryRun: boolean, paint: Paint): string {
   // A controller has overwritten the whole change, so the object need not match the revision.
   const isSuperseded = result.action === 'Unchanged' && result.notes.length > 0
   const effect = isSuperseded ? 'unchanged' : `${OUTCOMES[result.action]} revision ${result.to}`
-  const outcome = `${subject} ${effect}${options.dryRun ? ' (dry run)' : ''}`
-  const notes = result.notes.map((note) => `${out.paint('warn', 'Note:')} ${printable(note)}`)
-  await out.line([outcome, ...formatChanges(result.changes, out.paint), ...notes].join('\n'))
+  const outcome = `${subject} ${effect}${isDryRun ? ' (dry run)' : ''}`
+  const notes = result.notes.map((note) => `${paint('warn', 'Note:')} ${printable(note)}`)
+  return [outcome, ...formatChanges(result.changes, paint), ...notes].join('\n')
 }
 
 const OUTCOMES: Readonly<Record<UndoResult['action'], string>> = {
@@ -71,7 +79,8 @@ const OUTCOMES: Readonly<Record<UndoResult['action'], string>> = {
 
 async function locate({ api, signal }: Session, word: string, { namespace = api.namespace }: Options) {
   const reference = await resolveReference({ api: { ...api, namespace }, signal }, word)
-  return { path: objectPath(reference.type, reference.name, reference.namespace), subject: formatReference(reference) }
+  const path = objectPath(reference.type, reference.name, reference.namespace)
+  return { reference, path, subject: formatReference(reference) }
 }
 
 /** Release 0.1.0 and aggregated APIs do not have these subresources. */

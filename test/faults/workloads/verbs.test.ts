@@ -4,9 +4,10 @@ import * as assert from 'uvu/assert'
 import { PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import { type CommandResult, type RunningCommand, startCommand } from '../../support/cli.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
+import { commandsBelow } from '../../support/manual.ts'
 import { findNodeBinary } from '../../support/pods/host-mounted-pod.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { until } from '../../support/until.ts'
+import { until, untilMatches } from '../../support/until.ts'
 import { core, fromConfigMap, podSpec, unit, workload } from './manifests.ts'
 
 const test = suiteOf('the verbs on units and pods', { needs: ['lab', 'nftables', 'docker', 'kubectl'] })
@@ -95,6 +96,43 @@ test('a StatefulSet and a crash-looping unit recover, and new volumes keep their
   assert.is((await fleet.product.admin.get(PersistentVolumeClaim, 'data-cache-0', IN_DEFAULT)).status?.phase, 'Bound')
   await deploy(set('cache', `cat /data/file; ${IDLE}`))
   await until(async () => (await start('logs sts/cache -o cat').ended).stdout === 'precious\n', { what: 'the data' })
+})
+
+test('why names the pod that blocks a corrected StatefulSet, and undo replaces it', async () => {
+  const set = (script: string) => workload('StatefulSet', 'queue', podSpec(script))
+  const whyMatches = (expected: RegExp) =>
+    untilMatches(async () => (await start('why sts/queue').ended).stdout, expected, SLOW)
+  await deploy(set(IDLE))
+  await flotilla(0, 'apply -f -', [set('echo broken; exit 1')])
+  await whyMatches(/CrashLoopBackOff/)
+  await flotilla(0, 'apply -f -', [set(`true; ${IDLE}`)])
+  await whyMatches(/from the current template: kubectl delete pod queue-0 -n default/)
+  assert.match((await flotilla(0, 'undo sts/queue --to 1')).stderr, 'restarting pod/default/queue-0')
+  await whyMatches(/has 1 of 1 pods available/)
+})
+
+test('a drain does not erase a deleted claim that is in use, and the manual rescues its data', async () => {
+  const claim = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Mi' } } }
+  const script = `echo start >>/data/log; echo $(cat /data/log); ${IDLE}`
+  const volumes = [{ name: 'v', persistentVolumeClaim: { claimName: 'data' } }]
+  const pod = podSpec(script, { volumeMounts: [{ name: 'v', mountPath: '/data' }] }, volumes)
+  const logMatches = (expected: RegExp) =>
+    untilMatches(async () => (await start('logs deployment/db -o cat').ended).stdout, expected, SLOW)
+  await deploy(core('PersistentVolumeClaim', 'data', { spec: claim }), workload('Deployment', 'db', pod))
+  await logMatches(/^start$/m)
+  const { volumeName = '' } = (await fleet.product.admin.get(PersistentVolumeClaim, 'data', IN_DEFAULT)).spec
+  await fleet.kubectl('delete', 'pvc', 'data', '--wait=false')
+
+  const rescue = commandsBelow('applications/volumes.md', 'A claim that was deleted by mistake')
+  const commands = rescue.map(({ text }) => text.replace('VOLUME', volumeName))
+  const advice = `to keep the data: ${commands[0]}`
+  assert.match((await flotilla(1, 'drain m1')).stderr, advice)
+  assert.match((await flotilla(0, 'why pvc/data')).stdout.replace(/\s+/g, ' '), advice)
+  for (const command of commands) {
+    const [program, ...args] = command.replaceAll("'", '').split(' ')
+    await (program === 'kubectl' ? fleet.kubectl(...args) : flotilla(0, args.join(' ')))
+  }
+  await logMatches(/^start start$/m)
 })
 
 test('a failed Job ends the wait at once, and one that completes and expires passes', async () => {

@@ -1,15 +1,9 @@
 /** Restarts what a revert alone does not bring back. */
-import type { StatefulSet } from '../../../../crds/kubernetes/index.ts'
-import { REVISION_HASH } from '../../../../crds/kubernetes/well-known-keys.ts'
-import { isApiError } from '../../../../lib/client/api-error.ts'
-import { objectPath, PODS, STATEFUL_SETS } from '../../../../lib/client/resources.ts'
-import { describeFailure } from '../../client/api.ts'
-import { readObjectIfExists } from '../../client/objects.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
-import { isTransientError } from '../../client/watch.ts'
-import { runUnitAction } from '../../units/unit-actions.ts'
 import { type Instance, readInstances } from '../../workloads/instances.ts'
+import { restartInstance } from '../../workloads/restart-instance.ts'
+import { BLOCKS_ITS_SET, findStuckPods } from '../../workloads/stuck-pods.ts'
 import type { WaitOptions } from '../../workloads/wait.ts'
 
 export interface RepairTargets {
@@ -46,34 +40,11 @@ export function createRepair(session: Session, damage: RepairTargets): NonNullab
   return async (healthy) => {
     const isHealthy = (reference: Reference): boolean => healthy.has(formatReference(reference))
     for (const set of damage.statefulSets.filter((each) => !isHealthy(each)))
-      for (const pod of await findStuckPods(session, set)) await restartOnce(pod, 'it blocks its StatefulSet')
+      for (const pod of await findStuckPods(session, set)) await restartOnce(pod, BLOCKS_ITS_SET)
     if (performance.now() < nextMs) return stale.size > 0 || attempted.size > 0
     const owners = new Set(stale.values())
     for (const reader of damage.readers)
       if (owners.has(formatReference(reader))) await restartStale(reader, isHealthy(reader))
     return stale.size > 0 || performance.now() < nextMs
-  }
-}
-
-async function findStuckPods(session: Session, reference: Reference): Promise<Instance[]> {
-  const { api, signal } = session
-  const found = await readObjectIfExists(api, STATEFUL_SETS, reference.name, { namespace: reference.namespace, signal })
-  const { metadata, status } = (found ?? {}) as Partial<StatefulSet>
-  if (!status?.updateRevision || status.observedGeneration !== metadata?.generation) return []
-  const pods = await readInstances(session, [reference])
-  return pods.filter(({ isDown, labels }) => isDown && labels[REVISION_HASH] !== status.updateRevision)
-}
-
-/** Reports a refusal instead of rejecting, so that the other workloads are still repaired. */
-async function restartInstance({ api, out, signal }: Session, instance: Instance, reason: string): Promise<void> {
-  const { type, namespace, name, uid } = instance
-  const label = formatReference(instance)
-  out.note(`  restarting ${label}, because ${reason}`)
-  try {
-    if (type !== PODS) await runUnitAction(api, name, { do: 'restart' }, signal)
-    else await api.request('DELETE', objectPath(PODS, name, namespace), { body: { preconditions: { uid } }, signal })
-  } catch (error) {
-    if (signal.aborted || isTransientError(error)) throw error
-    if (!isApiError(error, 404, 409)) out.note(`  ${label} was not restarted: ${describeFailure(error)}`)
   }
 }

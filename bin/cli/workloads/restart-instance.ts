@@ -1,0 +1,27 @@
+/** Restarts one pod or unit that a revert has left broken. */
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { objectPath, PODS } from '../../../lib/client/resources.ts'
+import { describeFailure } from '../client/api.ts'
+import { formatReference } from '../client/reference.ts'
+import type { Session } from '../client/session.ts'
+import { isTransientError } from '../client/watch.ts'
+import { runUnitAction } from '../units/unit-actions.ts'
+import type { Instance } from './instances.ts'
+
+/** Reports a refusal instead of rejecting, so that the other workloads are still repaired. */
+export async function restartInstance(
+  { api, out, signal }: Session,
+  instance: Instance,
+  reason: string,
+): Promise<void> {
+  const { type, namespace, name, uid } = instance
+  const label = formatReference(instance)
+  out.note(`  restarting ${label}, because ${reason}`)
+  try {
+    if (type !== PODS) await runUnitAction(api, name, { do: 'restart' }, signal)
+    else await api.request('DELETE', objectPath(PODS, name, namespace), { body: { preconditions: { uid } }, signal })
+  } catch (error) {
+    if (signal.aborted || isTransientError(error)) throw error
+    if (!isApiError(error, 404, 409)) out.note(`  ${label} was not restarted: ${describeFailure(error)}`)
+  }
+}

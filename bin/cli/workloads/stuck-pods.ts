@@ -1,0 +1,46 @@
+/** A StatefulSet waits forever for a failed pod of an earlier template instead of replacing it. */
+import type { StatefulSet } from '../../../crds/kubernetes/index.ts'
+import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
+import { STATEFUL_SETS } from '../../../lib/client/resources.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { readObjectIfExists } from '../client/objects.ts'
+import type { Reference } from '../client/reference.ts'
+import type { Session } from '../client/session.ts'
+import { type Instance, readInstances } from './instances.ts'
+import { restartInstance } from './restart-instance.ts'
+
+export const BLOCKS_ITS_SET = 'it blocks its StatefulSet'
+
+const CONTROLLER_TIMEOUT_MS = 5_000
+const POLL_INTERVAL_MS = 100
+
+/** Empty until the controller has seen the current template. */
+export async function findStuckPods(session: Session, reference: Reference): Promise<Instance[]> {
+  const set = await readStatefulSet(session, reference)
+  if (!set?.status?.updateRevision || !isObserved(set)) return []
+  const { updateRevision } = set.status
+  const pods = await readInstances(session, [reference])
+  return pods.filter(({ isDown, labels }) => isDown && labels[REVISION_HASH] !== updateRevision)
+}
+
+/** For a set that was just changed. With `OnDelete` or a partition, its owner decides which pods are replaced. */
+export async function restartStuckPods(session: Session, reference: Reference): Promise<void> {
+  const deadlineMs = performance.now() + CONTROLLER_TIMEOUT_MS
+  let set = await readStatefulSet(session, reference)
+  while (set && !isObserved(set) && performance.now() < deadlineMs) {
+    await sleep(systemClock, POLL_INTERVAL_MS, session.signal)
+    set = await readStatefulSet(session, reference)
+  }
+  const strategy = set?.spec.updateStrategy
+  if (strategy?.type === 'OnDelete' || strategy?.rollingUpdate?.partition) return
+  for (const pod of await findStuckPods(session, reference)) await restartInstance(session, pod, BLOCKS_ITS_SET)
+}
+
+async function readStatefulSet({ api, signal }: Session, reference: Reference): Promise<StatefulSet | undefined> {
+  const { name, namespace } = reference
+  return (await readObjectIfExists(api, STATEFUL_SETS, name, { namespace, signal })) as StatefulSet | undefined
+}
+
+function isObserved({ metadata, status }: StatefulSet): boolean {
+  return status?.observedGeneration === metadata.generation
+}
