@@ -46,7 +46,7 @@ const REPEAT_LABELS: Readonly<Record<RepeatReason, string>> = {
 }
 const MAX_ALERTS = 8
 const MAX_LINE_LENGTH = 400
-const RECENT_CREATION_MS = 15 * 60_000
+const RECENT_CREATION_MS = 60_000
 
 /** One bounded line without control characters, direction overrides or split surrogate pairs. */
 export function toLine(text: string): string {
@@ -81,14 +81,16 @@ function describeChange({ object, action, user, time, summary }: RecentChange): 
   return `${formatRef(object)} ${action.toLowerCase()}${user ? ` by ${user}` : ''} at ${time}${summary && `: ${summary}`}`
 }
 
-/** Suggests a deletion only for an object that failed soon after its creation, and never for a volume. */
+/** Suggests a deletion only for an object that failed by itself right after its creation, and never for a volume. */
 function undoCommand(change: RecentChange, finding: Finding, startMs: number): string | undefined {
   const { object, action, canUndo, time } = change
   if (action !== 'Created') return canUndo ? formatUndoCommand(change) : undefined
   const { kind, name, namespace } = object
   const isNew = formatRef(object) === formatRef(finding.object) && startMs - Date.parse(time) < RECENT_CREATION_MS
   const command = `flotilla delete ${kind.toLowerCase()} ${name}${namespace ? ` -n ${namespace}` : ''}`
-  return isNew && !kind.startsWith('PersistentVolume') ? command : undefined
+  const { cause } = finding
+  const isAboutMachines = cause.reason === 'Unschedulable' || cause.object.kind === 'Machine'
+  return isNew && !isAboutMachines && !kind.startsWith('PersistentVolume') ? command : undefined
 }
 
 export function listAlerts({ alerts, reason }: Message): readonly AlertLabels[] {

@@ -4,6 +4,7 @@ import { toPayload } from '../../../../api-server/notifications/formats.ts'
 import { describeProblem, describeResolution } from '../../../../api-server/notifications/message.ts'
 import type { NotificationReceiver } from '../../../../crds/notification/receiver.ts'
 import type { RecentChange } from '../../../../lib/diagnosis/evidence.ts'
+import type { Cause } from '../../../../lib/diagnosis/report.ts'
 
 const test = suite('notification formats')
 const object = { kind: 'Unit', name: 'web@1.service' }
@@ -78,9 +79,25 @@ test('a machine that is ready but impaired is summarized by its problem', () => 
 test('a deletion is suggested only for an object that failed soon after its creation', () => {
   const undoAfter = (ms: number, changed = object) => messageWith('a', { action: 'Created', object: changed }, ms).undo
   assert.equal(
-    [undoAfter(5_000), undoAfter(86_400_000), undoAfter(5_000, { kind: 'ConfigMap', name: 'c' })],
+    [undoAfter(5_000), undoAfter(120_000), undoAfter(5_000, { kind: 'ConfigMap', name: 'c' })],
     ['flotilla delete unit web@1.service', undefined, undefined],
   )
+})
+
+test('a deletion is not suggested for a new object whose machine is drained or lost', () => {
+  const change = {
+    object,
+    action: 'Created',
+    user: 'a',
+    time: new Date(0).toISOString(),
+    summary: '',
+    canUndo: false,
+  } as const
+  const undoFor = (cause: Cause) =>
+    describeProblem({ object, summary: '', cause, affected: 1, others: [] }, { log: [], change }, 5_000).undo
+  assert.ok(undoFor({ object, reason: 'Failed', message: '' }))
+  assert.not(undoFor({ object, reason: 'Unschedulable', message: '' }))
+  assert.not(undoFor({ object: { kind: 'Machine', name: 'm1' }, reason: 'MachineNotReady', message: '' }))
 })
 
 test.run()
