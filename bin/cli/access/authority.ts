@@ -34,8 +34,11 @@ const MAX_SILENCE_MS = 30_000
 const MAX_UPDATE_ATTEMPTS = 10
 const LOST_SERVER_REMEDY =
   'a server that is down blocks the rotation: "flotilla etcd status" lists it. Start it or, if it is lost, run "flotilla machine remove NAME --force"'
-const USER_KUBECONFIG_NOTE =
-  "users' kubeconfigs trust only the old CA: before you finish, add the new ca.crt to each (kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs)"
+const KUBECONFIG_STEPS = [
+  'before you finish, update the kubeconfigs:',
+  "  the administrator's: copy /var/lib/flotilla/kubeconfig from a server again, and set the server's address with: kubectl config set-cluster flotilla --server https://HOST:6443",
+  '  one with a token: copy pki/ca.crt from that directory, and run: kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs',
+].join('\n')
 
 interface WaitOptions {
   /** A duration. Without one, or with 0, there is no limit. */
@@ -59,7 +62,7 @@ export async function rotateCa(session: Session, options: WaitOptions): Promise<
     `CA ${replacement.authorities[0]} now signs certificates; the old CA is trusted until "flotilla ca finish"`,
   )
   out.note('machines renew their certificates automatically; check with: flotilla ca status')
-  out.note(USER_KUBECONFIG_NOTE)
+  out.note(KUBECONFIG_STEPS)
 }
 
 /** Stops trusting the old CA. Rejects if that would lock out a machine, unless forced. */
@@ -146,7 +149,7 @@ async function readProgress(session: Session, rotation: CaRotation) {
 const NEXT: Readonly<Record<CaRotation['stage'], string>> = {
   wanted: 'the new CA is being created',
   trusted: 'the new CA starts signing once every server trusts it',
-  signing: `both CAs are trusted. ${USER_KUBECONFIG_NOTE[0]?.toUpperCase()}${USER_KUBECONFIG_NOTE.slice(1)}. Then: flotilla ca finish`,
+  signing: `both CAs are trusted; ${KUBECONFIG_STEPS}\nthen run: flotilla ca finish`,
   serving: 'the old CA is dropped once every server has switched',
   alone: 'the old CA is dropped once every server has switched',
 }
