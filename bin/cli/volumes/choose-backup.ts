@@ -14,6 +14,9 @@ import { formatBytes } from '../../../lib/util/quantities.ts'
 
 type Backup = Readonly<VolumeBackup>
 
+/** The size of a database varies a little between backups. */
+const NOTABLE_SIZE_RATIO = 1.1
+
 export interface BackupQuery {
   readonly atMs?: number | undefined
   /** A full ID, or the start of one. */
@@ -65,7 +68,7 @@ function chooseDefault(newest: Backup, backups: readonly Backup[]): Choice {
     return { backup: lastWithData, note }
   }
   const earlier = lastWithData ?? backups.find(isOfEarlierVolume)
-  if (earlier && sizeBytes(earlier) > sizeBytes(newest))
+  if (earlier && sizeBytes(earlier) > NOTABLE_SIZE_RATIO * sizeBytes(newest))
     return { backup: newest, note: `an earlier backup has more data: ${describe(earlier)}` }
   return { backup: newest }
 }

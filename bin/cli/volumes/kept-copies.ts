@@ -54,13 +54,20 @@ export async function rejectRemovedMachine(
   target: BackupSource,
   reverted: VolumeTransfer,
 ): Promise<void> {
-  const { machines, volumes } = await loadCopyInventory(session, target.namespace)
-  const volume = volumes.find(({ metadata }) => metadata.name === reverted.status?.sourceVolume)
-  const name = volume && directoryMachine(volume)
-  if (name === undefined || machines === undefined || machines.some(({ metadata }) => metadata.name === name)) return
+  const name = await findRemovedMachine(session, reverted)
+  if (name === undefined) return
   await warnOfKeptCopy(session, target)
   const listing = `"flotilla volume list ${sourceKey(target)}" shows its backups`
   throw new Error(`the replaced data was on ${name}, which has been removed; ${listing}`)
+}
+
+/** The machine that had the data which the transfer has replaced, if it is known to be gone. */
+export async function findRemovedMachine(session: Session, transfer: VolumeTransfer): Promise<string | undefined> {
+  const { machines, volumes } = await loadCopyInventory(session, transferTarget(transfer).namespace)
+  const volume = volumes.find(({ metadata }) => metadata.name === transfer.status?.sourceVolume)
+  const name = volume && directoryMachine(volume)
+  const mayExist = machines === undefined || machines.some(({ metadata }) => metadata.name === name)
+  return mayExist ? undefined : name
 }
 
 async function loadCopyInventory(session: Session, namespace: string): Promise<CopyInventory> {

@@ -51,9 +51,9 @@ export async function move(session: Session, words: readonly string[], options: 
     if (transfers === undefined) {
       exitCode = 1
     } else if (await awaitRecovery(session, application, expected, timeoutMs)) {
-      noteReplacedData(session, transfers)
+      await noteReplacedData(session, transfers)
     } else {
-      noteRevert(session, transfers)
+      await noteRevert(session, transfers)
       const skipped = applications.slice(index + 1).flat()
       if (skipped.length > 0) session.out.note(`not moved: ${skipped.map(sourceKey).join(', ')}`)
       return 1

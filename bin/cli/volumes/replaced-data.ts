@@ -14,7 +14,7 @@ import { objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import type { Session } from '../client/session.ts'
 import { awaitRestart, type Baseline, readBaseline, warnOfStop } from './application.ts'
 import { list, parseSource } from './backups.ts'
-import { rejectRemovedMachine } from './kept-copies.ts'
+import { findRemovedMachine, rejectRemovedMachine } from './kept-copies.ts'
 import { runTransfers } from './transfers.ts'
 
 interface Options {
@@ -68,8 +68,8 @@ export async function finishReplacement(
   timeoutMs: number,
 ): Promise<number> {
   const hasRecovered = await awaitRestart(session, baseline, timeoutMs)
-  if (hasRecovered) noteReplacedData(session, transfers)
-  else noteRevert(session, transfers)
+  if (hasRecovered) await noteReplacedData(session, transfers)
+  else await noteRevert(session, transfers)
   return hasRecovered ? 0 : 1
 }
 
@@ -101,15 +101,19 @@ function describeDiscard(transfer: VolumeTransfer): string {
 }
 
 /** Prints the commands for the data that the transfers of one application have replaced. */
-export function noteReplacedData(session: Session, transfers: readonly VolumeTransfer[]): void {
-  noteRevert(session, transfers)
+export async function noteReplacedData(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
+  await noteRevert(session, transfers)
   for (const transfer of transfers.filter(hasReplacedData))
     session.out.note(`to delete the replaced data: flotilla volume discard ${sourceKey(transferTarget(transfer))}`)
 }
 
-export function noteRevert({ out }: Session, transfers: readonly VolumeTransfer[]): void {
+export async function noteRevert(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
   const transfer = transfers.find(hasReplacedData)
-  if (transfer) out.note(`to switch back: flotilla volume revert ${sourceKey(transferTarget(transfer))}`)
+  if (transfer === undefined) return
+  // A failed request for this hint must not fail a transfer that has succeeded.
+  const removedMachine = await findRemovedMachine(session, transfer).catch(() => undefined)
+  if (removedMachine === undefined)
+    session.out.note(`to switch back: flotilla volume revert ${sourceKey(transferTarget(transfer))}`)
 }
 
 /** Of the target's namespace, newest first. */

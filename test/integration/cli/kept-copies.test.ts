@@ -113,8 +113,11 @@ test('after a restore, revert refuses the removed machine, and its advice revert
   const command = startCommand(REVERT.split(' '), fleet)
   const findRevert = async () => (await listTransfers()).find(({ spec }) => spec.revertTransferName)
   const revert = await until(findRevert, { what: 'the revert' })
-  await setStatus(VolumeTransfer, revert.metadata.name, SUCCEEDED)
-  assert.equal([(await command.ended).code, revert.spec.revertTransferName], [0, 'move'])
+  await setStatus(VolumeTransfer, revert.metadata.name, { ...SUCCEEDED, machineName: 'alive', sourceVolume: 'dead' })
+  const { code, stderr } = await command.ended
+  assert.equal([code, revert.spec.revertTransferName], [0, 'move'])
+  assert.match(stderr, 'to delete the replaced data')
+  assert.not.match(stderr, 'to switch back')
 })
 
 test.run()
