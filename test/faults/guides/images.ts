@@ -6,7 +6,11 @@ import type { Packages } from '../../support/lab/debian-packages.ts'
 import { importDebianImage } from '../../support/pods/debian-image.ts'
 
 const WITH_DEPENDENCIES = { suite: 'bookworm', architecture: architecture(process.arch) }
-const POSTGRESQL: Packages = { ...WITH_DEPENDENCIES, name: 'guides-postgresql', packages: ['postgresql-15', 'busybox'] }
+const POSTGRESQL: Packages = {
+  ...WITH_DEPENDENCIES,
+  name: 'guides-postgresql',
+  packages: ['postgresql-15', 'busybox', 'util-linux'],
+}
 const NGINX: Packages = { ...WITH_DEPENDENCIES, name: 'guides-nginx', packages: ['nginx', 'busybox'] }
 
 /** Builds `postgres:17`, which contains Debian 12's PostgreSQL 15. */

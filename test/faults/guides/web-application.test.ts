@@ -6,6 +6,7 @@ import * as assert from 'uvu/assert'
 import { type Pebble, startPebble } from '../../integration/acme/pebble.ts'
 import { type Storage, startS3 } from '../../support/backup-repository.ts'
 import { send } from '../../support/ingress/objects.ts'
+import { readPage } from '../../support/manual.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
@@ -104,6 +105,13 @@ step('the new host is a server, and serves the application', async () => {
   assert.equal(orders, ['anchor', 'buoy'])
   assert.equal((await fleet.run('kubectl get nodes -o name')).match(/host\d/g), ['host2', 'host3', 'host4'])
   await fleet.run('flotilla volume backup pvc/data-db-0 -n shop')
+})
+
+step("the manual's restore test starts PostgreSQL on a backup", async () => {
+  const policies = readPage('operations/restore-tests.md').match(/(?<=```yaml\n)[^`]*/g) ?? []
+  const policy = policies.find((text) => text.includes('pg_ctl'))
+  await fleet.run(`flotilla apply -f - <<'END'\n${policy}END`)
+  assert.match(await fleet.run('flotilla volume check pvc/data-db-0 -n shop'), 'server started')
 })
 
 test.run()
