@@ -44,6 +44,7 @@ let pods: NetworkNamespace[]
 const init = (agent: string) => `#!/bin/sh
 export PATH=/usr/sbin:/usr/bin:/bin
 mount -t proc none /proc; mount -t sysfs none /sys; mount -t devtmpfs none /dev
+/bin/busybox ln -s /proc/self/fd/0 /dev/stdin
 /sbin/modprobe -a virtio_pci virtio_net br_netfilter
 cat >/tmp/links <<END
 link set lo up
