@@ -60,7 +60,7 @@ export function expectNotified(receiver: Receiver, object: string): Promise<Mess
 
 /** Waits until every problem is resolved, checks that each object had one and no other had any, and forgets them. */
 export async function expectResolved(receiver: Receiver, objects: readonly string[]): Promise<void> {
-  const ofType = (type: string) => receiver.messages().filter((each) => each.type === type)
+  const ofType = (type: string) => receiver.messages().filter((each) => each.type === type && !each.repeat)
   const idsOf = (type: string) =>
     ofType(type)
       .map(({ id, object }) => `${object} ${id}`)
@@ -73,6 +73,9 @@ export async function expectResolved(receiver: Receiver, objects: readonly strin
   }
   await until(areResolved, { what: 'every problem to be resolved', timeoutMs: 90_000 })
   const problems = ofType('problem')
+  const repeats = receiver.messages().filter(({ repeat }) => repeat)
+  const escalated = receiver.messages().filter(({ id }) => repeats.some((repeat) => repeat.id === id))
+  assert.is(repeats.length, 0, escalated.map(({ text }) => text).join('\n'))
   receiver.requests.length = 0
   assert.equal(
     objects.filter((object) => problems.filter((each) => isAbout(each, object)).length !== 1),
