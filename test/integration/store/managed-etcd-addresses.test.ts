@@ -92,7 +92,7 @@ test('a failed first start persists no state', async () => {
   assert.match(wrong.stderr, 'etcd cannot listen on 10.4.0.7:2380: this host does not have that address')
   const samePort = await run(host, dataDir, ...SERVER, '--cluster-init', '--etcd-listen-peer', '10.4.0.1:2379')
   assert.match(samePort.stderr, 'address already in use')
-  assert.equal(readdirSync(dataDir, { recursive: true }), ['etcd'])
+  assert.equal(readdirSync(dataDir, { recursive: true }), ['etcd', 'etcd.socket'], 'only empty directories')
 })
 
 test.run()
