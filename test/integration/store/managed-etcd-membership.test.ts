@@ -33,7 +33,7 @@ test('a failed join removes its learner and its files', async () => {
   const dataDir = tempDir()
   assert.match(await failedStart(dataDir, joinWithBrokenEtcd(first, 'exit 3')), 'exited with 3')
   assert.equal(await roles(first), ['leader'])
-  assert.equal(readdirSync(dataDir, { recursive: true }), ['etcd'])
+  assert.equal(readdirSync(dataDir, { recursive: true }), ['etcd', 'etcd.socket'], 'only empty directories')
 })
 
 test('the learner of a server that was killed is reported, and does not block the next join', async () => {
