@@ -40,9 +40,8 @@ step('a removed server stays stopped until it rejoins', async () => {
   await hosts.on('server', "flotilla cluster remove $(flotilla cluster members | grep -o '^third-[0-9a-f]*')")
   await hosts.serverReports('third', 'was removed from the etcd cluster')
   await until(() => hosts.on('third', 'systemctl is-failed flotilla-server'), { what: 'a failed service' })
-  const { output } = await hosts.shell('third')('flotilla get units')
-  assert.match(output, 'systemctl status flotilla-server')
-  assert.not.match(output, 'flotilla up')
+  // Commands on that host use the other servers.
+  assert.match(await hosts.on('third', 'flotilla get machines'), 'third')
   await hosts.follow(PAGE, 'Rejoining a server')
   await hosts.checkData('third')
 })
