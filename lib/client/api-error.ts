@@ -73,8 +73,21 @@ export function isAuthenticationFailure(error: unknown): boolean {
   return isApiError(error, 401) || UNTRUSTED.test(innermost(error).code)
 }
 
+/** A reset during the TLS handshake has the same code as one after the request. */
+const connectFailures = new WeakSet<object>()
+
+/** Records that `error` ended a connection before it could carry a request. */
+export function markConnectFailure(error: Error): void {
+  connectFailures.add(error)
+}
+
+function isMarked(error: unknown): boolean {
+  return error instanceof Error && (connectFailures.has(error) || isMarked(error.cause))
+}
+
 /** Whether no connection was established, so that the request was never sent. */
 export function isConnectFailure(error: unknown): boolean {
+  if (isMarked(error)) return true
   const { code, syscall } = innermost(error)
   return (
     syscall === 'connect' || syscall === 'getaddrinfo' || code === 'ECONNREFUSED' || code === 'UND_ERR_CONNECT_TIMEOUT'

@@ -9,6 +9,7 @@ import { Agent, buildConnector, type Dispatcher } from 'undici'
 import { limiter } from '../async/limiter.ts'
 import { trimEnd } from '../encoding/trim.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
+import { markConnectFailure } from './api-error.ts'
 import { failOver, type ServerAddress, type ServerList } from './server-list.ts'
 
 export interface Access {
@@ -198,12 +199,23 @@ function open(
   // Shared, because a context per connection dominates the handshake cost and the memory of each watch.
   const secureContext = createSecureContext(tls as SecureContextOptions)
   const connect = { ...tls, secureContext, signal, timeout: timeoutMs } as buildConnector.BuildOptions
-  if (servers === undefined) return new Agent({ ...limits, keepAliveTimeout: 30_000, connect })
+  if (servers === undefined)
+    return new Agent({ ...limits, keepAliveTimeout: 30_000, connect: createConnector(connect) })
   // A watch sends nothing, so only TCP keepalive detects a server that lost power.
-  const dial = buildConnector({ ...connect, keepAliveInitialDelay: KEEP_ALIVE_MS })
+  const dial = createConnector({ ...connect, keepAliveInitialDelay: KEEP_ALIVE_MS })
   const recordSuccess: ServerList['recordSuccess'] = (server, tookMs) => {
     onConnected(server)
     servers.recordSuccess(server, tookMs)
   }
   return new Agent({ ...limits, keepAliveTimeout: 30_000, connect: failOver(dial, { ...servers, recordSuccess }) })
+}
+
+function createConnector(options: buildConnector.BuildOptions): buildConnector.connector {
+  const dial = buildConnector(options)
+  return (target, callback) =>
+    dial(target, (...result: Parameters<buildConnector.Callback>) => {
+      const [error] = result
+      if (error) markConnectFailure(error)
+      callback(...result)
+    })
 }

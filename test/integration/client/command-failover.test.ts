@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:https'
-import { type AddressInfo, connect, Server } from 'node:net'
+import { type AddressInfo, connect, Server, type Socket } from 'node:net'
 import { delimiter, join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -33,7 +33,13 @@ async function startServer(pki: Pki, name: string) {
   const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`
   /** Unlike `close` of an HTTP server, this keeps the idle connections. */
   const closeListener = () => Server.prototype.close.call(server)
-  return { name, url, config, requests, stop, closeListener }
+  /** The kernel does this to the connections in the backlog of a listener that closes. */
+  const resetNewConnections = (): void => {
+    server.removeAllListeners('connection').on('connection', (socket: Socket) => {
+      socket.once('data', () => socket.resetAndDestroy())
+    })
+  }
+  return { name, url, config, requests, stop, closeListener, resetNewConnections }
 }
 
 /** The kubeconfig is the second file of a list. */
@@ -92,6 +98,23 @@ test('a write moves on from a server that refuses new connections but still resp
   second.config.isReady = true
   first.closeListener()
   assert.is(await failover.run(dial, { isRepeatable: false }).finally(() => failover.close()), second.url)
+})
+
+test('a write moves on from a server that resets its connection during the TLS handshake', async () => {
+  await using fleet = await startFleet()
+  const { first, second, path } = fleet
+  const servers = [first, second].map(({ url }) => ({ ...parseServerUrl(url), serverName: 'flotilla' }))
+  const failover = new Failover({ kubeconfig: readKubeconfigFile(path).config, servers })
+  const write = ({ credentials, transport }: ServerConnection) => {
+    credentials.reconnect()
+    return transport.request('POST', '/')
+  }
+  second.config.isReady = false
+  await failover.check()
+  second.config.isReady = true
+  first.resetNewConnections()
+  await failover.run(write, { isRepeatable: false }).finally(() => failover.close())
+  assert.equal([first.requests, second.requests], [[], ['POST']])
 })
 
 test("a restored copy at a former server's address gets no request", async () => {
