@@ -9,7 +9,7 @@ import { describeOnlyCopy, findLocalVolumes, type LocalVolume } from '../../../c
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import {
   CLAIMS,
   LOADED_IMAGES,
@@ -86,16 +86,25 @@ export async function warnOfLocalData(session: Session, machine: string, moving?
   return { ...(volumes.length > 0 && { volumes }), ...(unitState.length > 0 && { unitState }) }
 }
 
-/** A deleted claim remains, with its data, only while a pod uses it. Skips the check without the permission to list. */
-export async function rejectErasingClaims(session: Session, machine: string): Promise<void> {
-  const listVisible = async <T>(type: ResourceType, fieldSelector?: string): Promise<T[]> =>
-    (await select<T>(session, type, fieldSelector).catch(ignoreApiError(403))) ?? []
-  const claims = await listVisible<PersistentVolumeClaim>(CLAIMS)
+/** Why a drain must be refused, if it would erase the data of a claim. */
+export async function checkDeletedClaims(session: Session, machine: string): Promise<string | undefined> {
+  try {
+    return await describeErasedClaim(session, machine)
+  } catch (error) {
+    if (!isApiError(error, 403)) throw error
+    session.out.note('warning: you may not list claims, pods or volumes; a deleted claim loses its data with its pod')
+    return undefined
+  }
+}
+
+/** A deleted claim remains, with its data, only while a pod uses it. */
+async function describeErasedClaim(session: Session, machine: string): Promise<string | undefined> {
+  const claims = await select<PersistentVolumeClaim>(session, CLAIMS)
   const deleted = claims.filter(({ metadata }) => metadata.deletionTimestamp)
-  if (deleted.length === 0) return
-  const pods = await listVisible<Pod>(PODS, fieldEquals('spec.nodeName', machine))
+  if (deleted.length === 0) return undefined
+  const pods = await select<Pod>(session, PODS, fieldEquals('spec.nodeName', machine))
   const running = pods.filter((pod) => !pod.metadata.deletionTimestamp && !isTerminal(pod))
-  const volumes = await listVisible<PersistentVolume>(VOLUMES)
+  const volumes = await select<PersistentVolume>(session, VOLUMES)
   for (const { metadata, spec } of deleted) {
     const { name, namespace } = metadata
     const user = running.find(
@@ -103,13 +112,13 @@ export async function rejectErasingClaims(session: Session, machine: string): Pr
     )
     const volume = volumes.find((each) => each.metadata.name === spec.volumeName)
     if (user === undefined || volume === undefined || !isErasedWithClaim(volume)) continue
-    const lines = [
+    return [
       `pvc/${namespace}/${name} is being deleted, so evicting pod/${user.metadata.name} would erase its data`,
       `to keep the data: ${formatRetainCommand(volume.metadata.name)}`,
       `to erase it: kubectl delete pod ${user.metadata.name} -n ${namespace}`,
-    ]
-    throw new Error(lines.join('\n'))
+    ].join('\n')
   }
+  return undefined
 }
 
 async function warnOfSoleImageCopies(session: Session, name: string): Promise<void> {

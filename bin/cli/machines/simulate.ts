@@ -4,7 +4,7 @@ import * as simulation from '../../../lib/workloads/simulation.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { machineNameOf } from './drain.ts'
-import { findMovableData } from './local-data.ts'
+import { checkDeletedClaims, findMovableData } from './local-data.ts'
 
 type Options = Readonly<{ zone?: string; each?: boolean; moveVolumes?: boolean; output?: string }>
 const VERBS = { failure: 'Losing', drain: 'Draining', update: 'Updating' } as const
@@ -28,11 +28,13 @@ export async function simulate(session: Session, what: keyof typeof VERBS, words
   ])
   const verdict = ok ? 'nothing would stay down' : 'something would be down or blocked'
   await out.line(output ? JSON.stringify(value, null, 4) : [...lines, verdict].join('\n'))
-  if (what === 'drain' && !output) for (const machine of body.machines) await suggestVolumeMove(session, machine)
+  if (what === 'drain' && !output) for (const machine of body.machines) await noteLocalData(session, machine)
   return ok ? 0 : 1
 }
 
-async function suggestVolumeMove(session: Session, machine: string): Promise<void> {
+async function noteLocalData(session: Session, machine: string): Promise<void> {
+  const refusal = await checkDeletedClaims(session, machine)
+  if (refusal) return session.out.note(`the drain would be refused: ${refusal}`)
   const { volumes = [] } = (await findMovableData(session, machine, false).catch(ignoreApiError(403))) ?? {}
   if (volumes.length === 0) return
   session.out.note(printable(`a drain leaves the data of ${volumes.join(', ')} on ${machine}`))

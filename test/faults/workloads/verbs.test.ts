@@ -126,7 +126,7 @@ test('a drain does not erase a deleted claim that is in use, and the manual resc
   const rescue = commandsBelow('applications/volumes.md', 'A claim that was deleted by mistake')
   const commands = rescue.map(({ text }) => text.replace('VOLUME', volumeName))
   const advice = `to keep the data: ${commands[0]}`
-  assert.match((await flotilla(1, 'drain m1')).stderr, advice)
+  for (const drain of ['drain m1 --dry-run', 'drain m1']) assert.match((await flotilla(1, drain)).stderr, advice)
   assert.match((await flotilla(0, 'why pvc/data')).stdout.replace(/\s+/g, ' '), advice)
   for (const command of commands) {
     const [program, ...args] = command.replaceAll("'", '').split(' ')
