@@ -17,10 +17,7 @@ const POLL_INTERVAL_MS = 100
 /** Empty until the controller has seen the current template. */
 export async function findStuckPods(session: Session, reference: Reference): Promise<Instance[]> {
   const set = await readStatefulSet(session, reference)
-  if (!set?.status?.updateRevision || !isObserved(set)) return []
-  const { updateRevision } = set.status
-  const pods = await readInstances(session, [reference])
-  return pods.filter(({ isDown, labels }) => isDown && labels[REVISION_HASH] !== updateRevision)
+  return set && isObserved(set) ? await listOutdatedDownPods(session, reference, set) : []
 }
 
 /** For a set that was just changed. With `OnDelete` or a partition, its owner decides which pods are replaced. */
@@ -32,8 +29,21 @@ export async function restartStuckPods(session: Session, reference: Reference): 
     set = await readStatefulSet(session, reference)
   }
   const strategy = set?.spec.updateStrategy
-  if (strategy?.type === 'OnDelete' || strategy?.rollingUpdate?.partition) return
-  for (const pod of await findStuckPods(session, reference)) await restartInstance(session, pod, BLOCKS_ITS_SET)
+  if (set === undefined || strategy?.type === 'OnDelete' || strategy?.rollingUpdate?.partition) return
+  if (!isObserved(set)) {
+    session.out.note('warning: the controller has not seen the change yet, so no failed pod was restarted')
+    session.out.note(`if one stays down, run: flotilla restart pod/NAME -n ${set.metadata.namespace}`)
+    return
+  }
+  for (const pod of await listOutdatedDownPods(session, reference, set))
+    await restartInstance(session, pod, BLOCKS_ITS_SET)
+}
+
+async function listOutdatedDownPods(session: Session, reference: Reference, set: StatefulSet): Promise<Instance[]> {
+  const updateRevision = set.status?.updateRevision
+  if (!updateRevision) return []
+  const pods = await readInstances(session, [reference])
+  return pods.filter(({ isDown, labels }) => isDown && labels[REVISION_HASH] !== updateRevision)
 }
 
 async function readStatefulSet({ api, signal }: Session, reference: Reference): Promise<StatefulSet | undefined> {
