@@ -178,12 +178,12 @@ function checkLostState(history: History, view: View): Finding | undefined {
   if (!location.machineName) return undefined
   const machine = view.get<Machine>(Machine, undefined, location.machineName)
   const original = findOriginalMachine(location, machine ? [machine] : [])
-  const account = original
+  const details = original
     ? describeLeftState(history, original, transfers)
     : describeRemovedState(history, location.machineName, view)
-  if (account === undefined) return undefined
+  if (details === undefined) return undefined
   const message = [
-    ...account,
+    ...details,
     `to continue from the backup: ${restoreCommand(latest)}`,
     `to keep the current state: flotilla volume backup ${sourceKey(source)}`,
   ].join('; ')
@@ -199,16 +199,17 @@ function describeRemovedState(history: History, machineName: string, view: View)
 /** Undefined unless a failover or a plain drain has taken the Unit off the machine that has its state. */
 function describeLeftState(
   { subject, source }: History,
-  home: Readonly<Machine>,
+  original: Readonly<Machine>,
   transfers: readonly Readonly<VolumeTransfer>[],
 ): string[] | undefined {
-  const { name } = home.metadata
+  const { name } = original.metadata
   const current = (subject as Unit).status?.machineName
   if (current === undefined || current === name) return undefined
   // A move assigns the Unit to its target shortly before it succeeds.
   if (transfers.some((transfer) => affects(source, transfer) && transfer.status?.phase === 'Switching'))
     return undefined
-  const condition = isMachineReady(home) && !home.spec?.unschedulable ? '' : ` once ${name} is ready and uncordoned`
+  const condition =
+    isMachineReady(original) && !original.spec?.unschedulable ? '' : ` once ${name} is ready and uncordoned`
   return [
     `it runs on ${current} without its state, which is on ${name}`,
     `to return${condition}: ${formatReturnCommand(source.name, name)}`,

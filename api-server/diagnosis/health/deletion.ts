@@ -67,16 +67,16 @@ export async function assessDeletion(object: PartialObject, view: View): Promise
   const hasOtherCause = result.cause !== undefined && result.cause.reason !== STUCK_TERMINATING
   const removal = hasOtherCause ? [] : suggestFinalizerRemoval(stuckObject ?? object, view)
   const next = removal.length > 0 ? removal : others
-  const doomed = await findDoomedVolume(object, view)
-  if (doomed === undefined)
+  const volumeName = await findVolumeToBeErased(object, view)
+  if (volumeName === undefined)
     return toAssessment(object, { verdict: 'is being deleted', tone: 'warn', because, next }, result)
   const verdict = 'is being deleted, and its data is erased when its pods stop'
-  const rescue = `to keep the data: ${formatRetainCommand(doomed)}`
+  const rescue = `to keep the data: ${formatRetainCommand(volumeName)}`
   return toAssessment(object, { verdict, tone: 'warn', because, next: [rescue, ...next] }, result)
 }
 
 /** The volume of a claim that remains only because a running pod uses it. */
-async function findDoomedVolume(object: PartialObject, view: View): Promise<string | undefined> {
+async function findVolumeToBeErased(object: PartialObject, view: View): Promise<string | undefined> {
   if (!isOfKind(object, PersistentVolumeClaim)) return undefined
   const { volumeName = '' } = (object as PersistentVolumeClaim).spec
   const volume = view.get<PersistentVolume>(PersistentVolume, undefined, volumeName)

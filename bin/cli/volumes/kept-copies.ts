@@ -17,6 +17,7 @@ import {
   findKeptCopy,
   suggestKeptCopy,
 } from '../../../lib/workloads/kept-copies.ts'
+import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { list, listIfAllowed } from './backups.ts'
@@ -63,9 +64,13 @@ export async function rejectRemovedMachine(
 
 /** The machine that had the data which the transfer has replaced, if it is known to be gone. */
 export async function findRemovedMachine(session: Session, transfer: VolumeTransfer): Promise<string | undefined> {
-  const { machines, volumes } = await loadCopyInventory(session, transferTarget(transfer).namespace)
-  const volume = volumes.find(({ metadata }) => metadata.name === transfer.status?.sourceVolume)
+  const volumeName = transfer.status?.sourceVolume
+  if (volumeName === undefined) return undefined
+  const reading = readObject(session.api, VOLUMES, volumeName, { signal: session.signal })
+  const volume = (await reading.catch(ignoreApiError(403, 404))) as PersistentVolume | undefined
   const name = volume && directoryMachine(volume)
+  if (name === undefined) return undefined
+  const machines = await list<Machine>(session, MACHINES).catch(ignoreApiError(403))
   const mayExist = machines === undefined || machines.some(({ metadata }) => metadata.name === name)
   return mayExist ? undefined : name
 }

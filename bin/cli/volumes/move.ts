@@ -10,7 +10,7 @@ import { findClaimGroup, type Workload } from '../../../lib/workloads/claim-grou
 import { claimsOn } from '../../../lib/workloads/machine-data.ts'
 import type { Session } from '../client/session.ts'
 import { type Application, awaitRecovery, countExpectedReplicas } from './application.ts'
-import { list, parseSource } from './backups.ts'
+import { list, listIfAllowed, parseSource } from './backups.ts'
 import { noteReplacedData, noteRevert } from './replaced-data.ts'
 import { runTransfers, type TransferRequest } from './transfers.ts'
 
@@ -85,11 +85,10 @@ async function groupByApplication(
 /** The claim, and the provisioned claims that share a pod or a pod template with it. The controller checks this too. */
 async function findClaimsMovingWith(session: Session, claim: BackupSource, volumes: Volumes): Promise<Application> {
   const { namespace } = claim
-  const listVisible = async <T>(type: ResourceType): Promise<T[]> =>
-    (await list<T>(session, type, namespace).catch(ignoreApiError(403))) ?? []
-  const pods = await listVisible<Pod>(PODS)
-  const workloads = await Promise.all([...WORKLOAD_TYPES, REPLICATION_CONTROLLERS].map(listVisible<Workload>))
-  const claims = await listVisible<PersistentVolumeClaim>(CLAIMS)
+  const pods = await listIfAllowed<Pod>(session, PODS, namespace)
+  const workloadTypes = [...WORKLOAD_TYPES, REPLICATION_CONTROLLERS]
+  const workloads = await Promise.all(workloadTypes.map((type) => listIfAllowed<Workload>(session, type, namespace)))
+  const claims = await listIfAllowed<PersistentVolumeClaim>(session, CLAIMS, namespace)
   const provisioned = new Set(claims.filter((one) => isProvisioned(one, volumes)).map(({ metadata }) => metadata.name))
   const scope = { namespace, pods, workloads: workloads.flat() }
   const { claimNames } = findClaimGroup(claim.name, scope, (name) => provisioned.has(name))

@@ -42,6 +42,13 @@ test('an empty backup is skipped only if the volume was recreated', () => {
   assert.match(choice.note ?? '', '--snapshot abcdef02')
 })
 
+test('a backup of an earlier volume is mentioned only if it is more than a tenth larger', () => {
+  const noteFor = (totalBytes: number) =>
+    chooseBackup([backup('data', 2, { totalBytes }), backup('data', 3, { series: 'two' })], DATA, {}).note
+  assert.is(noteFor(1_050), undefined)
+  assert.match(noteFor(1_150) ?? '', /an earlier backup has more data: .*--snapshot abcdef02/)
+})
+
 test('a set never takes a member from another instant', () => {
   const member = (name: string, day: number) => backup(name, day, { setID: `${day}`, setMembers: ['data', 'wal'] })
   assert.equal(findSet([member('wal', 2), member('wal', 3)], member('data', 2)), [member('data', 2), member('wal', 2)])
