@@ -82,11 +82,12 @@ export class ServingFleet {
     const lines = (await this.#readClientLog()).split('\n')
     const { requests, failures } = this.#load
     console.log(`${requests} requests to the Ingress and the API, ${lines.length} from a pod to a Service by name`)
-    assert.equal([...failures, ...lines.filter((line) => !ALL.includes(line))], [])
+    const podFailures = lines.filter((line) => !ALL.includes(line.slice(line.indexOf(' ') + 1)))
+    assert.equal([...failures, ...podFailures], [])
   }
 
   #readClientLog(): Promise<string> {
-    return this.#hosts.on('web-1', 'docker logs $(docker ps -qf ancestor=busybox:1 -f name=client)')
+    return this.#hosts.on('web-1', 'docker logs --timestamps $(docker ps -qf ancestor=busybox:1 -f name=client)')
   }
 
   #listProcesses(): Promise<string[]> {
