@@ -89,6 +89,20 @@ export function run(file: string, args: readonly string[], options: CommandOptio
   })
 }
 
+/**
+ * Like `run`, but rejects if a signal terminates the command. For callers that draw a conclusion from a failure, because
+ * systemd also signals the children of a service that it stops.
+ */
+export async function runToExit(
+  file: string,
+  args: readonly string[],
+  options?: CommandOptions,
+): Promise<CommandResult> {
+  const result = await run(file, args, options)
+  if (result.killedBy) throw new Error(`${file} ${args.join(' ')} was terminated by ${result.killedBy}`)
+  return result
+}
+
 /** Like `run`, but rejects on a nonzero exit status. Resolves with stdout. */
 export async function runOrThrow(file: string, args: readonly string[], options: CommandOptions = {}): Promise<string> {
   const { code, stdout, stderr } = await run(file, args, options)

@@ -3,7 +3,7 @@
  * because an accept in one table does not override a drop in another.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { run, runOrThrow } from '../../lib/os/command.ts'
+import { runOrThrow, runToExit } from '../../lib/os/command.ts'
 import type { Mesh } from './mesh.ts'
 import { BRIDGE, DOCKER_BRIDGE, PROBE_LINK, PROBE_PORT, reservedAddresses, WIREGUARD_DEVICE } from './names.ts'
 import { MASQUERADE_MARK, type Ranges } from './rules.ts'
@@ -30,7 +30,7 @@ type Chains = ReadonlyMap<string, Chain>
 
 /** The output of iptables-save; empty if iptables is not installed. */
 export async function readIptables(tool = 'iptables'): Promise<string> {
-  const { code, stdout } = await run(`${tool}-save`, [], OPTIONS).catch((error: Error) => {
+  const { code, stdout } = await runToExit(`${tool}-save`, [], OPTIONS).catch((error: Error) => {
     if ((error.cause as NodeJS.ErrnoException | undefined)?.code !== 'ENOENT') throw error
     return { code: 1, stdout: '' }
   })

@@ -5,7 +5,7 @@ import { spawn } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
 import { type Ipv4Range, parseEnclosingRange, parseRange } from '../../crds/subnet/ipv4-range.ts'
-import { run, runOrThrow, toolEnv } from '../../lib/os/command.ts'
+import { run, runOrThrow, runToExit, toolEnv } from '../../lib/os/command.ts'
 import type { UsedRange } from '../../lib/os/host-networks.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { Route, Uplink } from './mesh.ts'
@@ -63,7 +63,7 @@ export async function observe(device: string, address?: string): Promise<Kernel>
 
 /** Adds the machine's IPv6 address to the uplink. On an IPv6-only machine, its link is the uplink. */
 export async function withIpv6(uplink: Uplink | undefined, address?: string): Promise<Uplink | undefined> {
-  const { stdout } = await run('ip', ['-6', '-json', 'addr', 'show', 'up', 'scope', 'global'])
+  const { stdout } = await runToExit('ip', ['-6', '-json', 'addr', 'show', 'up', 'scope', 'global'])
   const found = (parseIpJson(stdout) ?? []).flatMap(({ ifname: link = '', mtu = 1_500, addr_info: all = [] }) =>
     all.flatMap(({ local: ipv6, temporary, deprecated }) =>
       ipv6 && !temporary && !deprecated && !isDockerBridge(link) ? [{ link, mtu, ipv6 }] : [],

@@ -9,7 +9,7 @@
 import { randomInt } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { limiter } from '../../lib/async/limiter.ts'
-import { run, runOrThrow } from '../../lib/os/command.ts'
+import { runOrThrow, runToExit } from '../../lib/os/command.ts'
 import {
   diffElements,
   digestOf,
@@ -68,7 +68,7 @@ export function createTable(): Table {
     const isEnough = lastUnread <= lastRepaired && before.isUpToDate && before.chains.has(`n${maxEndpoints(changes)}`)
     const after = isEnough
       ? await writer.change(before, elements, lines)
-      : await writer.makeAnew(own, elements, wanted !== undefined)
+      : await writer.recreate(own, elements, wanted !== undefined)
     if (!isEnough) lastRepaired = changesBefore
     if (foreignChanges === changesBefore) seen = after
     return isEnough ? lines : [`table ${TABLE}`]
@@ -102,6 +102,8 @@ export function createTable(): Table {
   }
 }
 
+class RejectedTransactionError extends Error {}
+
 function createWriter() {
   let serial = randomInt(SERIALS)
   /** Resolves with the stamp as nft will show it. */
@@ -109,24 +111,26 @@ function createWriter() {
     serial = (serial + 1) % SERIALS
     const stamp = `0x${serial.toString(16).padStart(8, '0')} comment "${comment}"`
     const input = [...lines, `flush set ${TABLE} stamp`, `add element ${TABLE} stamp { ${stamp} }`, '']
-    await runOrThrow('nft', ['-f', '-'], { ...OPTIONS, input: input.join('\n') })
+    const { code, stderr } = await runToExit('nft', ['-f', '-'], { ...OPTIONS, input: input.join('\n') })
+    if (code !== 0) throw new RejectedTransactionError(`nft -f - failed (${code}): ${stderr.trim()}`)
     return stamp
   }
-  const make = async (own: Ranges, elements: Elements): Promise<ObservedTable> => {
+  const create = async (own: Ranges, elements: Elements): Promise<void> => {
     const all = diffElements(new Map(), elements)
     const text = tableText(own, chainCapacity(all))
     const rest = [...missingChains(all, new Set()), ...formatChanges(all, TABLE)]
     await write([`add table ${TABLE}`, `delete table ${TABLE}`, text, ...rest], '')
-    const created = readListing(await listTable())
-    return { ...created, stamp: await write([], commentOf(own, created)), isUpToDate: true }
   }
   return {
-    makeAnew: (own: Ranges, elements: Elements, isWanted: boolean): Promise<ObservedTable> =>
-      make(own, elements).catch((error: unknown) => {
-        if (isWanted) throw error
+    recreate: async (own: Ranges, elements: Elements, isWanted: boolean): Promise<ObservedTable> => {
+      await create(own, elements).catch((error: unknown) => {
+        if (isWanted || !(error instanceof RejectedTransactionError)) throw error
         // The existing elements are from another release.
-        return make(own, new Map([...elements].filter(([group]) => group === VTEPS)))
-      }),
+        return create(own, new Map([...elements].filter(([group]) => group === VTEPS)))
+      })
+      const created = readListing(await listTable())
+      return { ...created, stamp: await write([], commentOf(own, created)), isUpToDate: true }
+    },
     change: async (before: ObservedTable, elements: Elements, lines: readonly string[]): Promise<ObservedTable> => {
       if (lines.length === 0) return before
       const stamp = await write(lines, commentIn(before.stamp))
@@ -175,12 +179,12 @@ async function observeTable(own: Ranges): Promise<ObservedTable> {
 
 /** Empty if the table does not exist. */
 async function listTable(): Promise<string> {
-  const { code, stdout } = await run('nft', ['list', 'table', ...TABLE.split(' ')], OPTIONS)
+  const { code, stdout } = await runToExit('nft', ['list', 'table', ...TABLE.split(' ')], OPTIONS)
   return code === 0 ? stdout : ''
 }
 
 async function readStamp(): Promise<string | undefined> {
-  const { stdout } = await run('nft', ['list', 'set', ...TABLE.split(' '), 'stamp'])
+  const { stdout } = await runToExit('nft', ['list', 'set', ...TABLE.split(' '), 'stamp'])
   return /elements = \{ ([^{}\n]*) \}/.exec(stdout)?.[1]
 }
 

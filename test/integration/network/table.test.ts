@@ -1,5 +1,6 @@
 /** The cache of the nftables table, against the real nft. */
 import { execSync } from 'node:child_process'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { setImmediate } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { createTable } from '../../../node-agent/network/table.ts'
@@ -36,5 +37,33 @@ test('a rule that is deleted while the table is being read for a Service is repa
   await table.syncRules(RANGES)
   assert.is(shell('nft list chain ip flotilla post'), intact)
 })
+
+/**
+ * The child at `position`, counted from 1, gets SIGTERM, as when systemd stops the agent. It sends the signal itself,
+ * because nft could finish before one from this process arrives.
+ */
+function terminateChild(position: number) {
+  let count = 0
+  const onChild = (message: unknown): void => {
+    if (++count !== position) return
+    const child = (message as { process: { spawn(options: object): void } }).process
+    const spawn = child.spawn.bind(child)
+    child.spawn = (options) => spawn({ ...options, file: 'sh', args: ['sh', '-c', 'kill -TERM $$'] })
+  }
+  subscribe('child_process', onChild)
+  return { [Symbol.dispose]: () => void unsubscribe('child_process', onChild) }
+}
+
+const CALLS = ['reads the old table', 'replaces it', 'reads the new table', 'stamps it']
+for (const [index, call] of CALLS.entries())
+  test(`an agent that is stopped while nft ${call} keeps the rules of Services`, async () => {
+    await createTable().syncRules(RANGES)
+    shell("nft 'add element ip flotilla vip { 10.96.0.9 . tcp . 80 : goto n1 }'")
+    using _termination = terminateChild(index + 1)
+    const syncing = createTable().syncRules({ ...RANGES, isMasqueraded: false })
+    const outcome = await syncing.then(() => 'succeeded', String)
+    assert.match(shell('nft list map ip flotilla vip'), '10.96.0.9')
+    assert.match(outcome, 'was terminated by SIGTERM')
+  })
 
 test.run()
