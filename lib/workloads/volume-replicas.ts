@@ -15,6 +15,7 @@ const STARTING = new Set(['ContainerCreating', 'PodInitializing'])
 export interface Replica {
   /** As `flotilla why` accepts it. */
   readonly name: string
+  readonly machineName: string | undefined
   readonly isAvailable: boolean
   /** It is unavailable, and waiting is unlikely to help. */
   readonly hasFailed: boolean
@@ -31,6 +32,7 @@ export function listClaimReplicas(claimNames: readonly string[], pods: readonly 
     .filter(({ spec }) => podSources(spec).claims.some((name) => claimNames.includes(name)))
     .map((pod) => ({
       name: `pod/${pod.metadata.namespace}/${pod.metadata.name}`,
+      machineName: pod.spec.nodeName,
       isAvailable: isPodAvailable(pod),
       hasFailed: false,
       hasFailedToStart: !isPodAvailable(pod) && listWaitingReasons(pod).some((reason) => !STARTING.has(reason)),
@@ -50,6 +52,7 @@ export function toUnitReplica(unit: Readonly<Unit>): Replica {
   const hasFailed = !isAvailable && (failure(unit) ?? unschedulableReason(unit)) !== undefined
   return {
     name: `unit/${unit.metadata.name}`,
+    machineName: unit.spec.machineName,
     isAvailable,
     hasFailed,
     hasFailedToStart: hasFailed,

@@ -1,9 +1,11 @@
 /** Checks the application that uses a volume, before and after a transfer. */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
 import { affects, isFinished, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
-import { PODS, TRANSFERS, UNITS } from '../../../lib/client/resources.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { MACHINES, PODS, TRANSFERS, UNITS } from '../../../lib/client/resources.ts'
 import {
   countAvailable,
   listClaimReplicas,
@@ -29,8 +31,17 @@ export interface Baseline {
 /** An application that was down may have a fault that no data repairs, so it does not get the whole timeout. */
 const MAX_WAIT_IF_DOWN_MS = 60_000
 
+/** A pod keeps its last status for a while after its machine has been removed. */
 export async function readBaseline(session: Session, application: Application): Promise<Baseline> {
-  return { application, replicas: await readReplicas(session, application) }
+  const reported = await readReplicas(session, application)
+  if (countAvailable(reported) === 0) return { application, replicas: reported }
+  const machines = await list<Machine>(session, MACHINES).catch(ignoreApiError(403))
+  const mayExist = (name: string | undefined): boolean =>
+    machines === undefined || machines.some(({ metadata }) => metadata.name === name)
+  const replicas = reported.map((replica) =>
+    mayExist(replica.machineName) ? replica : { ...replica, isAvailable: false },
+  )
+  return { application, replicas }
 }
 
 /**

@@ -1,7 +1,7 @@
 /** How the commands that replace data wait for the application. The test writes the statuses, and no data moves. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { BackupRepository, Namespace, Pod, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
+import { BackupRepository, Machine, Namespace, Pod, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
 import { type RunningCommand, startCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { claimWorkloads } from '../../support/lab/claim-workloads.ts'
@@ -15,6 +15,7 @@ let fleet: ControlPlane
 
 test.before(async () => {
   fleet = await startControlPlane({ controllers: false })
+  await fleet.admin.create(Machine, { metadata: { name: 'm1' } })
 })
 test.after(() => fleet?.[Symbol.asyncDispose]())
 
@@ -31,7 +32,7 @@ async function setPodState(namespace: string, state: string): Promise<void> {
 }
 
 /** Creates a backup and replaced data for the claim `data`, and with `podState` a pod that uses it. */
-async function createApplication(namespace: string, podState?: string): Promise<void> {
+async function createApplication(namespace: string, podState?: string, nodeName = 'm1'): Promise<void> {
   const { admin } = fleet
   await admin.create(Namespace, { metadata: { name: namespace } })
   const source = { kind: 'PersistentVolumeClaim', name: 'data' } as const
@@ -47,7 +48,7 @@ async function createApplication(namespace: string, podState?: string): Promise<
   await admin.patch(VolumeTransfer, 'earlier', { ...STATUS, namespace, body: { status: SUCCEEDED } })
   if (podState === undefined) return
   const volumes = [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }]
-  const spec = { nodeName: 'm1', containers: [{ name: 'db', image: 'db' }], volumes }
+  const spec = { nodeName, containers: [{ name: 'db', image: 'db' }], volumes }
   await admin.create(Pod, { metadata: { name: 'db' }, spec }, { namespace })
   await setPodState(namespace, podState)
 }
@@ -98,6 +99,13 @@ test('an application that was down before, and cannot start, gets only a warning
     stderr,
     /was down before, and is not available yet\n.*ErrImageNeverPull; run: flotilla why pod\/down\/db/,
   )
+})
+
+test('a pod that was ready on a removed machine counts as down', async () => {
+  await createApplication('removed', 'Ready', 'gone')
+  const { code, stderr } = await (await replaceData('removed', 'restore --timeout 1s', 'ErrImageNeverPull')).ended
+  assert.is(code, 0, stderr)
+  assert.match(stderr, 'was down before')
 })
 
 test('--all waits too, and counts the data as restored even if its application does not return', async () => {
