@@ -1,15 +1,13 @@
 /** Measures joining with two systemd hosts: one runs the server, the other the command from `flotilla token create`. */
-import { dirname } from 'node:path'
 import { type Machine, openLab } from '../../bin/lab/index.ts'
 import { requirement } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
-import { bundle } from './flotilla/bundle.ts'
+import { FLOTILLA_ON_HOST, listProgramBinds } from './flotilla/lab-host.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 
 const READY = atMost(2_000)
 const TIMEOUT_MS = 90_000
-const PROGRAM = '/opt/flotilla'
 const silent = () => undefined
 
 export const join: Benchmark = {
@@ -40,7 +38,7 @@ async function joinOnce(server: Machine, host: Machine, collect: Collector): Pro
   await run(host, 'rm -rf /etc/flotilla /var/lib/flotilla')
 }
 
-const flotilla = (on: Machine, words: string) => run(on, `${process.execPath} ${PROGRAM}/dist/flotilla.js ${words}`)
+const flotilla = (on: Machine, words: string) => run(on, `${FLOTILLA_ON_HOST} ${words}`)
 
 async function run(on: Machine, script: string): Promise<string> {
   const { code, stdout, stderr } = await on.exec(['bash', '-c', script], { timeoutMs: TIMEOUT_MS })
@@ -51,7 +49,7 @@ async function run(on: Machine, script: string): Promise<string> {
 async function openHosts() {
   const lab = await openLab({ dataDir: tempDir(), log: { debug: silent, info: silent, warn: silent } })
   const create = async (name: string): Promise<Machine> => {
-    const machine = await lab.create(name, { binds: [{ source: dirname(dirname(bundle())), target: PROGRAM }] })
+    const machine = await lab.create(name, { binds: listProgramBinds() })
     await machine.waitRunning(TIMEOUT_MS)
     return machine
   }

@@ -2,7 +2,6 @@
  * Lab hosts that are set up with the commands of `flotilla init`, and so run the installed services. Every server is
  * also a machine. Each host has its own ext4 file system on a loop device.
  */
-import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import pino from 'pino'
@@ -13,7 +12,7 @@ import { type LoopDisk, mountLoopDisk } from '../../support/loop-disk.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { startWeb } from '../../support/pods/web-deployment.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { bundle } from '../flotilla/bundle.ts'
+import { FLOTILLA_ON_HOST, listProgramBinds } from '../flotilla/lab-host.ts'
 import { openFixtures } from '../flotilla/running.ts'
 
 export const SERVERS = ['server-1', 'server-2', 'server-3'] as const
@@ -21,8 +20,6 @@ export const HOSTS = [...SERVERS, 'machine']
 export const PODS = 5
 
 const IMAGE = 'idle:1'
-const PRODUCT = '/opt/flotilla'
-const NODE = '/opt/node/bin/node'
 const KUBECONFIG = '/var/lib/flotilla/kubeconfig'
 const DISK_MIB = 4_096
 const TIMEOUT_MS = 180_000
@@ -77,16 +74,8 @@ export async function startInstalledFleet(report: (text: string) => void): Promi
 }
 
 async function boot(lab: Lab, name: string): Promise<Host> {
-  const binds = [
-    { source: join(bundle(), '../..'), target: PRODUCT },
-    { source: process.execPath, target: NODE },
-  ]
-  // A conda-forge build of Node.js has private libraries.
-  const libraries = join(process.execPath, '../../lib')
-  if (existsSync(join(libraries, `libnode.so.${process.versions.modules}`)))
-    binds.push({ source: libraries, target: join(NODE, '../../lib') })
   const host = await lab.create(name, {
-    binds,
+    binds: listProgramBinds(),
     units: [{ name: 'docker.service', content: DOCKER_SERVICE, enable: true }],
   })
   await host.waitRunning(TIMEOUT_MS)
@@ -95,7 +84,7 @@ async function boot(lab: Lab, name: string): Promise<Host> {
 }
 
 async function runScript(host: Host, script: string): Promise<string> {
-  const prelude = `flotilla() { ${NODE} ${PRODUCT}/dist/flotilla.js "$@"; }\n`
+  const prelude = `flotilla() { ${FLOTILLA_ON_HOST} "$@"; }\n`
   const { code, stdout, stderr } = await host.exec(['sh', '-c', prelude + script], { timeoutMs: TIMEOUT_MS })
   if (code !== 0) throw new Error(`${host.name}: "${script.slice(0, 24)}…" exited with ${code}: ${stderr}${stdout}`)
   return stdout.trim()
