@@ -75,6 +75,15 @@ test('an undo of an immutable field says how to go on', async () => {
   assert.match(stderr, /nothing was changed: .*immutable.*\n.*run: flotilla history configmap\/default\/sealed/)
 })
 
+test('an undo of a StatefulSet warns that it restarted no pod while no controller runs', async () => {
+  const path = await admin.create('/apis/apps/v1/namespaces/default/statefulsets', deployment('queue'))
+  await admin.patch(path, { spec: { replicas: 2 } })
+  const { code, stderr } = await flotilla('undo', 'statefulset/queue')
+  assert.is(code, 0)
+  assert.match(stderr, /no failed pod was restarted\n.*run: flotilla restart pod\/NAME -n default/)
+  assert.is((await admin.get(path)).spec.replicas, 1)
+})
+
 test('creates, status writes, bindings, dry runs and generated objects write no history', async () => {
   const before = await storedKeys('/r/history/')
   const unit = await admin.create(UNITS, unitBody('quiet.service'))
