@@ -1,6 +1,7 @@
 /** Measures the pause of a large SQLite database under writes, and the requests of a restore. Runs without a fleet. */
 import { mkdirSync, rmdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { findHierarchies } from '../../bin/lab/cgroups.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import type { Repository } from '../../lib/restic/repository.ts'
@@ -18,6 +19,11 @@ import { atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, collector } from './harness/rounds.ts'
 
 const LONG = { timeoutMs: 600_000 }
+/**
+ * A virtual machine can return free memory to its host, and then takes longer to use it again. Without this wait, `cp`
+ * would reuse the pages of the backup's copy, which has just been deleted.
+ */
+const SETTLE_MS = 12_000
 const NEEDS = ['lab', 'restic', 'rclone', 'sqlite', 'xfs', 'btrfs'] as const
 const { signal } = new AbortController()
 /** Prints the time of each commit in Unix milliseconds. Frequent checkpoints keep the large file changing. */
@@ -105,6 +111,7 @@ async function measurePause(type: string, disk: string, repository: Repository, 
   if (type !== 'ext4') return snapshotID
 
   await runOrThrow('sync', ['-f', disk], LONG)
+  await delay(SETTLE_MS)
   const copyStartMs = performance.now()
   await runOrThrow('cp', [database, join(disk, 'copy')], LONG)
   const copySeconds = (performance.now() - copyStartMs) / 1_000
