@@ -19,10 +19,22 @@ download_source() {
   rm -rf "$SOURCE" && mkdir -p "$SOURCE" && tar xf kubernetes_*.orig.tar.gz -C "$SOURCE" --strip-components=1
 }
 
+# The test of a pod's lifecycle reads the status and replaces it, and races with the node's own update. Kubernetes
+# fixed that by retrying on a conflict: https://github.com/kubernetes/kubernetes/pull/103427
+retry_status_update() {
+  sed -i -E \
+    -e 's#"k8s.io/client-go/dynamic"#&; "k8s.io/client-go/util/retry"#' \
+    -e 's/ginkgo.By\("getting the PodStatus"\)/&; var podStatusUpdate *v1.Pod; err = retry.RetryOnConflict(retry.DefaultRetry, func() error {/' \
+    -e 's/podStatusUpdate, err := (.*UpdateStatus.*)/podStatusUpdate, err = \1; return err })/' \
+    -e 's/(podStatusFieldPatchCount(Total)?) = /\1 := /' \
+    test/e2e/common/pods.go
+}
+
 adapt() {
   cd "$SOURCE"
   # Since 1.24 no ServiceAccount gets a Secret; the setup of every test would wait for one.
   sed -i 's/return len(t.Secrets) > 0, nil/return t != nil, nil/' test/e2e/framework/util.go
+  retry_status_update
   # No test may name a host outside the fleet.
   sed -i -E "s#\"(foo:non-existent|webserver:404)\"#\"$REGISTRY/\1\"#; s#\"[^\"]*/(gb-redisslave:nonexistent)\"#\"$REGISTRY/\1\"#" test/e2e/apps/{daemon_set,deployment}.go
   sed -i -E 's/"(foo|bar)\.example\.com/"\1.invalid.svc.cluster.local/; s/"1\.1\.1\.1"/"127.1.1.1"/' test/e2e/network/dns.go test/e2e/framework/service/jig.go
