@@ -20,7 +20,7 @@ download_source() {
 }
 
 # The test of a pod's lifecycle reads the status and replaces it, and races with the node's own update. Kubernetes
-# fixed that by retrying on a conflict: https://github.com/kubernetes/kubernetes/pull/103427
+# fixed that by retrying on a conflict, in its pull request 103427.
 retry_status_update() {
   sed -i -E \
     -e 's#"k8s.io/client-go/dynamic"#&; "k8s.io/client-go/util/retry"#' \
