@@ -23,6 +23,7 @@ import {
   StatefulSet,
 } from '../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../crds/kubernetes/network.ts'
+import { DataCopy } from '../crds/machine/data-copy.ts'
 import { Machine } from '../crds/machine/machine.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import { createBackoff } from '../lib/async/backoff.ts'
@@ -153,7 +154,8 @@ interface Shared extends ControllersOptions {
 function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle: MachineLifecycle): Runnable {
   const { client, log, units } = shared
   const { pods } = workloads
-  const all = { ...shared, ...workloads }
+  const copies = createInformer({ client, kind: DataCopy, log })
+  const all = { ...shared, ...workloads, copies }
   const endpoints = {
     slices: createInformer({ client, kind: EndpointSlice, log }),
     legacyEndpoints: createInformer({ client, kind: Endpoints, log }),
@@ -176,6 +178,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     createDisruption(all),
     createStaleTargetCleaner(all),
     createPersistentVolumes(all),
+    copies,
     createVolumeTransfers(all),
     createDrainRequests(all),
     createUpdates(all),

@@ -40,6 +40,7 @@ import {
   VOLUMES,
 } from './kubernetes/index.ts'
 import { SERVICE_RANGES, ServiceCIDR } from './kubernetes/service-ranges.ts'
+import { DataCopy } from './machine/data-copy.ts'
 import { Machine } from './machine/machine.ts'
 import { METRICS_KINDS } from './machine/resource-metrics.ts'
 import { VolumeTransfer } from './machine/volume-transfer.ts'
@@ -59,6 +60,7 @@ export const FLOTILLA_KINDS: readonly Kind[] = [
   BackupPolicy,
   VolumeBackup,
   VolumeTransfer,
+  DataCopy,
   RestoreTest,
   NotificationReceiver,
   Upgrade,
@@ -106,6 +108,7 @@ export { NodeMetrics, PodMetrics, UnitMetrics } from './machine/resource-metrics
 export {
   BackupPolicy,
   BackupRepository,
+  DataCopy,
   LoadedImage,
   Machine,
   RestoreTest,

@@ -4,6 +4,7 @@
  */
 import { type Identity, machineOf } from '../../crds/access/identity.ts'
 import { changesOnlyTestResult } from '../../crds/backup/restore-test.ts'
+import { changesOnlyReport } from '../../crds/machine/data-copy.ts'
 import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/machine/volume-directories.ts'
 import { changesOnlyProgress } from '../../crds/machine/volume-transfer.ts'
 import { type Condition, type PathRule, type ResourceRule, rolesOf, SUPERUSER } from './fixed-roles.ts'
@@ -57,6 +58,7 @@ export interface ConditionSubject {
         readonly machineName?: string | undefined
         readonly nodeName?: string | undefined
         readonly serviceAccountName?: string | undefined
+        readonly volumeName?: string | undefined
         readonly unitName?: string | undefined
         readonly parent?: string | undefined
         readonly cidr?: string | undefined
@@ -97,6 +99,7 @@ export function meetsCondition(identity: Identity, condition: Condition, object:
   const machine = machineOf(identity)
   const { metadata, spec, status } = object
   if (machine === undefined) return false
+  if (condition === 'stores-copy') return spec?.machineName === machine
   if (condition === 'holds-pod') return spec?.nodeName === machine
   if (condition === 'holds-backup' || condition === 'runs-test')
     return status?.machineName === machine && (status.phase === 'Pending' || status.phase === 'Running')
@@ -130,6 +133,8 @@ export function isTransitionAllowed(
 ): boolean {
   if (condition === 'holds-volume') return changesOnlyDirectoryState(current, next)
   if (condition === 'receives-transfer') return changesOnlyProgress(current, next)
+  // The controller creates the records of claims.
+  if (condition === 'stores-copy') return next === current ? !next.spec?.volumeName : changesOnlyReport(current, next)
   if (condition === 'runs-test') return changesOnlyTestResult(current.status, next.status)
   if (condition === 'own-mirror') return isAllowedMirror(machineOf(identity) ?? '', next)
   if (condition !== 'own-subnet') return true

@@ -27,6 +27,7 @@ export type Condition =
   | 'ends-volume'
   | 'receives-transfer'
   | 'runs-test'
+  | 'stores-copy'
   | 'own-mirror'
   | 'own-name'
   | 'own-subnet'
@@ -167,6 +168,14 @@ function machineRole(name: string): Role {
       { ...ownStatus, resources: ['units'], condition: 'holds-unit' },
       { ...ownStatus, resources: ['volumebackups'], condition: 'holds-backup' },
       { ...ownStatus, resources: ['restoretests'], condition: 'runs-test' },
+      { ...ownStatus, resources: ['datacopies'], condition: 'stores-copy' },
+      {
+        verbs: ['create'],
+        groups: [FLOTILLA],
+        resources: ['datacopies'],
+        subresources: OBJECT,
+        condition: 'stores-copy',
+      },
       { verbs: READ, groups: [''], resources: ['pods', 'services'], subresources: OBJECT },
       { verbs: change, groups: [''], resources: ['pods'], subresources: ['status'], condition: 'holds-pod' },
       { verbs: ['delete'], groups: [''], resources: ['pods'], subresources: OBJECT, condition: 'ends-pod' },

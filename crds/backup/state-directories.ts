@@ -46,6 +46,16 @@ export function stateDirectories(unit: Readonly<Unit>): string[] {
   }
 }
 
+/** Whether the unit has state directories whose loss matters. */
+export function hasDurableState(unit: Readonly<Unit>): boolean {
+  return !unit.spec.disposableState && stateDirectories(unit).length > 0
+}
+
+/** Whether the unit waits for its current copy, instead of starting with other state on another machine. */
+export function staysWithState(unit: Readonly<Unit>): boolean {
+  return unit.spec.failover === 'none' && hasDurableState(unit)
+}
+
 /** The command that takes a Unit back to a machine on which it has left its state. */
 export function formatReturnCommand(unitName: string, machineName: string): string {
   return `kubectl patch unit ${unitName} --type=merge -p '${JSON.stringify({ spec: { machineName } })}'`

@@ -10,8 +10,11 @@ export const IMAGE_SHARING = 'ImageSharing'
 /** Runs pods as the kubelet of Kubernetes 1.34 does. It decides the version that the Node reports. */
 export const KUBELET_1_34 = 'Kubelet1.34'
 
+/** Reports the copies of data that it stores, and starts a Unit only on its current copy. */
+export const DATA_COPY_REPORTS = 'DataCopyReports'
+
 /** The features of this release's agent. */
-export const AGENT_FEATURES: readonly string[] = [DOCKER_ANNOTATIONS, IMAGE_SHARING, KUBELET_1_34]
+export const AGENT_FEATURES: readonly string[] = [DOCKER_ANNOTATIONS, IMAGE_SHARING, KUBELET_1_34, DATA_COPY_REPORTS]
 
 export const AgentFeatures = z.strictObject({
   version: z.string().describe('Version of the agent that reported them. They are outdated unless it is agentVersion.'),

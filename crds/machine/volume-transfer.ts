@@ -13,7 +13,7 @@ const AGENT_PHASES = ['Copying', 'Finishing', 'Switching'] as const
 /** The `progress.version` that the agents of this release report. */
 export const TRANSFER_VERSION = 3
 /** The first `progress.version` that supports each operation. From 2 on, an agent compares its copies. */
-export const REQUIRED_VERSIONS = { Restore: 0, Move: 2, Revert: 2, Import: 3 } as const
+export const REQUIRED_VERSIONS = { Restore: 0, Move: 2, Revert: 2, Import: 3, Reset: 4 } as const
 /** How long a move keeps its source. */
 export const SOURCE_RETENTION_MS = 86_400_000
 /** Volume annotation: the time at which the source of a move is deleted. */
@@ -40,6 +40,8 @@ const Spec = z.strictObject({
   backupName: text('VolumeBackup in this namespace to restore. If unset, the current data is moved.'),
   machineName: text('Machine that receives the data. Defaults to one that can run the application.'),
   revertTransferName: text('Finished transfer whose replaced data is put back, instead of a backup.'),
+  copyName: text('Kept DataCopy in this namespace that becomes current, instead of a backup.'),
+  empty: z.boolean().optional().describe('If true, the claim or Unit gets empty directories, instead of a backup.'),
   import: ImportSettings.optional().describe('If set, a client uploads a tar archive, instead of a backup.'),
   allowPartial: z.boolean().optional().describe('If true, a restore of a damaged backup keeps what is readable.'),
   group: z
@@ -80,6 +82,7 @@ const Status = z.strictObject({
   sourceVolume: text('PersistentVolume that is replaced.'),
   targetVolume: text('PersistentVolume that a revert binds again.'),
   members: list('UIDs of the transfers that switch together. The others follow the phase of the first.'),
+  backupTime: text('Time of the backup that is restored.'),
   setID: text('Set of the backup that is restored.'),
   units: list('Units that change machines: the named one, and those that MachineOf ties to it.'),
   stateDirectories: list('State directories of the Units, relative to /var/lib.'),
@@ -138,13 +141,17 @@ function checkTransfer(object: ApiObject, previous: ApiObject | undefined): Viol
   return []
 }
 
-type OperationFields = Pick<VolumeTransfer['spec'], 'backupName' | 'revertTransferName' | 'import'>
-export type TransferOperation = 'Move' | 'Restore' | 'Revert' | 'Import'
+type OperationFields = Pick<
+  VolumeTransfer['spec'],
+  'backupName' | 'revertTransferName' | 'copyName' | 'import' | 'empty'
+>
+export type TransferOperation = 'Move' | 'Restore' | 'Revert' | 'Import' | 'Reset'
 
 export function transferOperation({ spec }: { readonly spec: OperationFields }): TransferOperation {
   if (spec.import) return 'Import'
   if (spec.backupName) return 'Restore'
-  return spec.revertTransferName ? 'Revert' : 'Move'
+  if (spec.empty) return 'Reset'
+  return spec.revertTransferName || spec.copyName ? 'Revert' : 'Move'
 }
 
 /** Whether the data comes from outside the fleet's volumes, so that the claim need not exist or have a volume. */

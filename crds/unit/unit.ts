@@ -103,7 +103,13 @@ export const Unit = defineKind({
         .enum(['reschedule', 'exclusive', 'none'])
         .default('reschedule')
         .describe(
-          'Action when the machine is lost. reschedule: move the unit. exclusive: move it, but never run two copies at once. none: leave it assigned.',
+          'Action when the machine is lost. reschedule: move the unit. exclusive: move it, but never run two copies at once. none: leave it assigned, and start it only where its state is.',
+        ),
+      disposableState: z
+        .boolean()
+        .optional()
+        .describe(
+          'If true, the unit may start with empty state directories, and the state that it leaves is no problem.',
         ),
     }),
     status: z
@@ -114,6 +120,15 @@ export const Unit = defineKind({
           .describe('State that the unit has reached, in the terms of spec.desiredState.'),
         machineName: z.string().optional().describe('Machine that currently holds the unit.'),
         systemd: SystemdState.optional().describe('State of the unit as reported by systemd.'),
+        state: z
+          .strictObject({
+            machineName: z.string().optional().describe('Machine that stores the copy.'),
+            copyName: z.string().optional().describe('Name of the DataCopy, once that machine has reported it.'),
+            generation: z.int().optional().describe('Generation of the copy.'),
+            transferUID: z.string().optional().describe('UID of the VolumeTransfer that made the copy current.'),
+          })
+          .optional()
+          .describe('The current copy of the state directories. Empty if the unit has not created them yet.'),
         hash: z.string().optional().describe('SHA-1 hash of the unit file on the machine.'),
         fencingToken: z
           .string()

@@ -153,6 +153,7 @@ export const BACKUP_REPOSITORIES = clusterScoped(builtIn('flotilla.dev', 'Backup
 export const RECEIVERS = clusterScoped(builtIn('flotilla.dev', 'NotificationReceiver', 'notificationreceivers'))
 export const PODS = builtIn('', 'Pod', 'pods', 'po')
 export const TRANSFERS = builtIn('flotilla.dev', 'VolumeTransfer', 'volumetransfers')
+export const DATA_COPIES = builtIn('flotilla.dev', 'DataCopy', 'datacopies')
 export const SERVICES = builtIn('', 'Service', 'services', 'svc')
 export const EVENTS = builtIn('', 'Event', 'events')
 export const ENDPOINT_SLICES = builtIn('discovery.k8s.io', 'EndpointSlice', 'endpointslices')

@@ -598,12 +598,15 @@ spec:
                 failover:
                   default: reschedule
                   description: "Action when the machine is lost. reschedule: move the unit. exclusive: move it, but never run two copies
-                    at once. none: leave it assigned."
+                    at once. none: leave it assigned, and start it only where its state is."
                   type: string
                   enum:
                     - reschedule
                     - exclusive
                     - none
+                disposableState:
+                  description: If true, the unit may start with empty state directories, and the state that it leaves is no problem.
+                  type: boolean
               required:
                 - content
               x-kubernetes-validations:
@@ -672,6 +675,23 @@ spec:
                       description: Exit code of the main process, or the number of the signal that killed it.
                       type: integer
                       format: int64
+                state:
+                  description: The current copy of the state directories. Empty if the unit has not created them yet.
+                  type: object
+                  properties:
+                    machineName:
+                      description: Machine that stores the copy.
+                      type: string
+                    copyName:
+                      description: Name of the DataCopy, once that machine has reported it.
+                      type: string
+                    generation:
+                      description: Generation of the copy.
+                      type: integer
+                      format: int64
+                    transferUID:
+                      description: UID of the VolumeTransfer that made the copy current.
+                      type: string
                 hash:
                   description: SHA-1 hash of the unit file on the machine.
                   type: string

@@ -84,6 +84,13 @@ spec:
                   description: Finished transfer whose replaced data is put back, instead of a backup.
                   type: string
                   minLength: 1
+                copyName:
+                  description: Kept DataCopy in this namespace that becomes current, instead of a backup.
+                  type: string
+                  minLength: 1
+                empty:
+                  description: If true, the claim or Unit gets empty directories, instead of a backup.
+                  type: boolean
                 import:
                   description: If set, a client uploads a tar archive, instead of a backup.
                   type: object
@@ -182,6 +189,10 @@ spec:
                   type: array
                   items:
                     type: string
+                backupTime:
+                  description: Time of the backup that is restored.
+                  type: string
+                  minLength: 1
                 setID:
                   description: Set of the backup that is restored.
                   type: string

@@ -35,6 +35,7 @@ export async function receiveUnit(work: Work): Promise<TransferProgress> {
     case 'Move':
       return stageMove(work)
     case 'Restore':
+    case 'Reset':
       return fillStaging(work)
     case 'Revert':
       if ((await listReverted(work)).length > 0) return {}

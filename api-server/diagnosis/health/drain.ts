@@ -73,7 +73,13 @@ function hasOwnFailure({ metadata, spec, status }: Readonly<VolumeTransfer>): bo
   return status?.phase === 'Failed' && !isFollower && metadata.annotations?.[REQUESTED_BY] === undefined
 }
 
-const TRANSFER_VERBS = { Move: 'moving', Restore: 'restoring', Revert: 'reverting', Import: 'importing into' } as const
+const TRANSFER_VERBS = {
+  Move: 'moving',
+  Restore: 'restoring',
+  Revert: 'reverting',
+  Import: 'importing into',
+  Reset: 'resetting',
+} as const
 
 export function assessTransfer(transfer: Readonly<VolumeTransfer>): Assessment {
   const { metadata, spec, status: { phase = NOT_STARTED, message = '' } = {} } = transfer

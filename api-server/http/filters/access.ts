@@ -5,7 +5,7 @@ import { TLSSocket } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
 import { EXPIRED_KUBECONFIG_HINT } from '../../../crds/access/credential-record.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, type Credential, type Identity } from '../../../crds/access/identity.ts'
-import { Machine, Unit, VolumeTransfer } from '../../../crds/index.ts'
+import { DataCopy, Machine, Unit, VolumeTransfer } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { recordAt } from '../../../crds/kind/record.ts'
 import { percentDecode } from '../../../lib/http/query.ts'
@@ -149,17 +149,19 @@ function unitRestartGuard({ condition }: Allowed, refuse: (message: string) => E
   }
 }
 
-/** Replacing the files of a Unit is as powerful as editing it. */
+/** Replacing or deleting the files of a Unit is as powerful as editing it. */
 function unitRestoreGuard(
   authorizer: Authorizer,
   identity: Identity,
   { verb, group, resource, subresource }: ResourceAttributes,
   refuse: (message: string) => Error,
 ): Guard | undefined {
-  if (group !== VolumeTransfer.group || resource !== VolumeTransfer.plural || subresource) return undefined
+  const changesData = resource === VolumeTransfer.plural || (resource === DataCopy.plural && verb !== 'create')
+  if (group !== VolumeTransfer.group || !changesData || subresource) return undefined
   if (verb !== 'create' && verb !== 'update' && verb !== 'patch') return undefined
   return (object) => {
-    const name = (object as Partial<VolumeTransfer>).spec?.unitName
+    const owner = (object as Partial<DataCopy>).spec?.owner
+    const name = owner?.kind === 'Unit' ? owner.name : (object as Partial<VolumeTransfer>).spec?.unitName
     const decision = name && authorizer.decide(identity, { verb: 'update', group, resource: Unit.plural, name })
     if (decision && !decision.allowed) throw refuse(decision.reason)
   }

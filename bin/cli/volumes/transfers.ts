@@ -31,7 +31,13 @@ export interface TransferRequest {
 const POLL_MS = 250
 const BYTES_EVERY_MS = 4_000
 const NO_CONTROLLER_AFTER_MS = 5_000
-const PAST_TENSE = { Move: 'moved', Restore: 'restored', Revert: 'reverted', Import: 'imported' } as const
+const PAST_TENSE = {
+  Move: 'moved',
+  Restore: 'restored',
+  Revert: 'reverted',
+  Import: 'imported',
+  Reset: 'reset',
+} as const
 const STEPS: Steps = {
   Stopping: 'stopping the pods that use it',
   Finishing: 'completing the copy',

@@ -1,0 +1,108 @@
+/** Queries on the recorded copies of data, shared by the controllers, the diagnosis and the clients. Pure. */
+import { type BackupSource, sourceKey } from '../../crds/backup/volume-backup.ts'
+import type { DataCopy } from '../../crds/machine/data-copy.ts'
+
+export type Copy = Readonly<DataCopy>
+
+/** `pvc/NAMESPACE/NAME` or `unit/NAME`. Also an index function for informers. */
+export function ownerKey({ spec }: Copy): string {
+  return sourceKey(spec.owner)
+}
+
+/** An index function for informers. */
+export function machineOfCopy({ spec }: Copy): string {
+  return spec.machineName
+}
+
+/** 0 for a copy that is not known to have been current. */
+export function generationOf({ status }: Copy): number {
+  return status?.generation ?? 0
+}
+
+/** Sorts the most recently current copy first. */
+export function newestFirst(a: Copy, b: Copy): number {
+  const lastUsedMs = ({ status }: Copy): number => Date.parse(status?.lastUsedTime ?? '') || 0
+  const byAge = generationOf(b) - generationOf(a) || lastUsedMs(b) - lastUsedMs(a)
+  return byAge || a.metadata.name.localeCompare(b.metadata.name)
+}
+
+/** Newest first. */
+export function copiesOf(copies: readonly Copy[], owner: BackupSource): Copy[] {
+  return copies.filter((copy) => ownerKey(copy) === sourceKey(owner)).sort(newestFirst)
+}
+
+/** Takes the copies of one owner. A new current copy is recorded first, so two can briefly have that role. */
+export function findCurrent(copies: readonly Copy[]): Copy | undefined {
+  return copies.filter(({ status }) => status?.role === 'Current').sort(newestFirst)[0]
+}
+
+export function isKept({ status }: Copy): boolean {
+  return status?.role === 'Kept'
+}
+
+/** Whether a ready machine has the data. */
+export function isAvailable({ status }: Copy): boolean {
+  const reported = status?.report?.state ?? 'Present'
+  return status?.state === 'Present' && reported === 'Present' && status.role !== 'Discarded'
+}
+
+/** Whether the directory or its machine is gone. A copy on a machine that is merely not ready is not lost. */
+export function isLost({ status }: Copy): boolean {
+  return status?.state === 'Missing' || status?.state === 'MachineRemoved'
+}
+
+/** Whether the copy's disk has returned to an earlier state, and the user has not accepted that. */
+export function isRolledBack({ spec, status }: Copy): boolean {
+  const rollback = status?.report?.rollback
+  return rollback !== undefined && rollback.detectionTime !== spec.acceptedRollback
+}
+
+/** Whether the owner has continued without this copy although no transfer has replaced it. */
+export function isAbandoned(copy: Copy, copies: readonly Copy[]): boolean {
+  if (!isKept(copy) || copy.spec.discard === 'Force' || findCurrent(copies) === undefined) return false
+  return copy.status?.reason === 'LeftBehind' || copy.status?.reason === 'DeletedInUse'
+}
+
+export interface CopyProblem {
+  /** `Lost`, `Unreachable` and `RolledBack` concern the current copy, and `Abandoned` a kept one. */
+  readonly kind: 'Lost' | 'Unreachable' | 'RolledBack' | 'Abandoned'
+  readonly copy: Copy
+}
+
+/** Why the owner of these copies may not be using its newest data. */
+export function findCopyProblems(copies: readonly Copy[]): CopyProblem[] {
+  const problems: CopyProblem[] = []
+  const current = findCurrent(copies)
+  if (current && isLost(current)) problems.push({ kind: 'Lost', copy: current })
+  else if (current?.status?.state === 'Unreachable') problems.push({ kind: 'Unreachable', copy: current })
+  else if (current && isRolledBack(current)) problems.push({ kind: 'RolledBack', copy: current })
+  for (const copy of copies.toSorted(newestFirst))
+    if (isAbandoned(copy, copies)) problems.push({ kind: 'Abandoned', copy })
+  return problems
+}
+
+/**
+ * The newest available copy that was used after `backupTime`, or at all if there is no backup. Data that a restore,
+ * import, revert or reset has replaced is ignored, because the user has rejected it.
+ */
+export function findNewerCopy(copies: readonly Copy[], backupTime: string | undefined): Copy | undefined {
+  return copies
+    .filter((copy) => isKept(copy) && isAvailable(copy) && !copy.spec.discard && copy.status?.reason !== 'Replaced')
+    .filter((copy) => backupTime === undefined || mayBeNewerThan(copy, backupTime))
+    .sort(newestFirst)[0]
+}
+
+/** Also true if it is unknown when the copy was last used. */
+export function mayBeNewerThan({ status }: Copy, time: string): boolean {
+  return status?.lastUsedTime === undefined || Date.parse(status.lastUsedTime) > Date.parse(time)
+}
+
+/** The command that makes a kept copy current. */
+export function formatRevertCommand(copy: Copy): string {
+  return `flotilla volume revert ${ownerKey(copy)} --copy ${copy.metadata.name}`
+}
+
+/** The command that deletes a kept copy, even if no other copy has its data. */
+export function formatDiscardCommand(copy: Copy): string {
+  return `flotilla volume discard ${ownerKey(copy)} --copy ${copy.metadata.name}`
+}

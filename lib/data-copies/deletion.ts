@@ -1,0 +1,72 @@
+/** Decides whether a copy of data may be deleted. Admission, the controller and the clients all use it. Pure. */
+import { type Copy, findCurrent, generationOf, isAvailable, isKept, isRolledBack } from './copies.ts'
+
+/**
+ * - `Expiry`: the copy's time is up.
+ * - `IfSafe`: the user has discarded the owner's kept copies, without naming one.
+ * - `Transfer`: the user has set `discardReplaced` on the transfer that replaced the copy.
+ * - `Force`: the user has named the copy.
+ */
+export type DeletionRequest = 'Expiry' | 'IfSafe' | 'Transfer' | 'Force'
+
+export type DeletionVerdict =
+  /** `reliesOn` is the copy whose existence makes the deletion safe. Its machine must confirm that first. */
+  | { readonly isAllowed: true; readonly reliesOn?: Copy }
+  | { readonly isAllowed: false; readonly refusal: string; readonly canForce: boolean }
+
+/** `copies` are all copies of the same owner. */
+export function mayDelete(copy: Copy, copies: readonly Copy[], request: DeletionRequest): DeletionVerdict {
+  const obstacle = findObstacle(copy)
+  if (obstacle) return { isAllowed: false, refusal: obstacle, canForce: false }
+  const { reason, state } = copy.status ?? {}
+  // Deleting a claim names its data, and the data on a removed machine is out of reach.
+  const isNamed = request === 'Force' || (request === 'Expiry' && reason === 'DeletedInUse')
+  if (isNamed || (state === 'MachineRemoved' && reason !== 'LeftBehind')) return { isAllowed: true }
+
+  const refuse = (refusal: string): DeletionVerdict => ({ isAllowed: false, refusal, canForce: true })
+  const current = findCurrent(copies)
+  if (current === undefined) return refuse('its owner has no current copy')
+  const risk = describeDamage(current) ?? findUniqueData(copy, current, copies, request)
+  return risk ? refuse(risk) : { isAllowed: true, reliesOn: current }
+}
+
+/** The reasons that no request overrides. */
+function findObstacle(copy: Copy): string | undefined {
+  if (copy.status?.role === 'Current') return 'it is the current copy'
+  if (copy.status?.role === 'Discarded') return 'it is already being deleted'
+  if (!isKept(copy)) return 'it may be about to become the current copy'
+  if (copy.status?.isRetained)
+    return `Flotilla does not delete persistentvolume/${copy.spec.volumeName}; an administrator must delete it and its files`
+  return undefined
+}
+
+function describeDamage(current: Copy): string | undefined {
+  const { machineName } = current.spec
+  const state = current.status?.state
+  if (state === 'MachineRemoved') return `it may be the only copy, because ${machineName} was removed`
+  if (state === 'Unreachable') return `it may be the only copy, because ${machineName} is not ready`
+  if (!isAvailable(current)) return `it may be the only copy, because the current one is missing on ${machineName}`
+  return isRolledBack(current) ? `the disk of the current copy on ${machineName} was rolled back` : undefined
+}
+
+function findUniqueData(
+  copy: Copy,
+  current: Copy,
+  copies: readonly Copy[],
+  request: DeletionRequest,
+): string | undefined {
+  const { reason, newerThanBackup, lineage } = copy.status ?? {}
+  if (reason !== 'Moved' && reason !== 'Replaced') return 'no other copy has its data'
+  // The transfer identifies exactly one copy, and the user has requested that transfer to replace it.
+  if (reason === 'Replaced' && request === 'Transfer') return undefined
+  if (newerThanBackup) return `it is newer than the restored backup of ${newerThanBackup}`
+  if (reason === 'Replaced') return undefined
+
+  const continuesCopy = (other: Copy): boolean =>
+    other.status?.lineage?.id === lineage?.id && generationOf(other) > generationOf(copy) && isAvailable(other)
+  if (continuesCopy(current)) return undefined
+  const wasReplacedOnRequest =
+    current.status?.lineage?.operation === 'Restore' ||
+    copies.some((other) => other.status?.reason === 'Replaced' && continuesCopy(other))
+  return request !== 'Expiry' && wasReplacedOnRequest ? undefined : 'the current copy does not continue its data'
+}
