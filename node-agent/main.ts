@@ -16,6 +16,7 @@ import packageFile from '../package.json' with { type: 'json' }
 import { backupsRunnable } from './backups/index.ts'
 import { cloudConfigWatch } from './cloud-config/record.ts'
 import { openCompatUnits } from './compat-units/index.ts'
+import { createDataCopies } from './data-copies/index.ts'
 import { type LegacySettings, legacyListeners } from './etcd-v2-forward/listeners.ts'
 import { type LoadedImages, openLoadedImages } from './images/index.ts'
 import { createImageSessions } from './images/sessions.ts'
@@ -131,6 +132,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const membership = createMembership(client, log)
   const asMember = { ...options, client: membership.client }
   const services = createServicesRunnable(options, network, manager, register)
+  const copies = createDataCopies({ ...options, machineName: name })
   const unitDeps = { events, exclusive, staticUnits: own.units, isInRotation: services.isInRotation }
   const units = await createUnitsRunnable(asMember, manager, register, unitDeps)
   const policies = createPolicies({ ...options, machineName: name, network })
@@ -154,6 +156,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     register,
     ...(endpoint ? [load.recorder] : []),
     ...work,
+    copies,
     restoreTestsRunnable({ ...options, network, services, loadedImages }),
   ]
   try {
