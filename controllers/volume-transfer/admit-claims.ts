@@ -57,8 +57,8 @@ export function buildFirstStatus(transfer: Transfer, observed: Observed): Transf
   const { claimName, backupName, revertTransferName } = transfer.spec
   if (transfer.spec.import) return { phase: 'Copying', totalBytes: transfer.spec.import.sizeBytes }
   if (backupName) {
-    const { totalBytes, setID } = observed.getBackup(backupName)?.status ?? {}
-    return { phase: 'Copying', totalBytes, setID }
+    const { totalBytes, setID, snapshotTime } = observed.getBackup(backupName)?.status ?? {}
+    return { phase: 'Copying', totalBytes, setID, backupTime: snapshotTime }
   }
   if (revertTransferName)
     return { phase: 'Copying', targetVolume: findReverted(transfer, observed)?.status?.sourceVolume }

@@ -7,6 +7,7 @@ import {
   type Pod,
   PodDisruptionBudget,
 } from '../../crds/kubernetes/index.ts'
+import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { isFinished, KEEP_UNTIL, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -47,6 +48,7 @@ export interface VolumeTransfersOptions extends ControllerDeps, WorkloadInformer
   readonly client: ApiReader & ApiWriter
   readonly claims: Informer<PersistentVolumeClaim>
   readonly volumes: Informer<PersistentVolume>
+  readonly copies: Informer<DataCopy>
   readonly pods: Informer<Pod>
   readonly units: Informer<Unit>
   readonly machines: Informer<Machine>
@@ -64,7 +66,7 @@ const SWEEP_MS = 60_000
 
 /** Must be started by the leader, after the informers have synced. */
 export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable {
-  const { client, claims, volumes, pods, units, events, log } = options
+  const { client, claims, volumes, copies, pods, units, events, log } = options
   const transfers = createInformer({ client, kind: VolumeTransfer, log, onChange: (key) => controller.enqueue(key) })
   const budgets = createInformer({ client, kind: PodDisruptionBudget, log })
   const sources: Sources = { ...options, transfers, findBudgets: indexBudgets(budgets) }
@@ -80,6 +82,7 @@ export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable
     transfers,
     claims,
     volumes,
+    copies,
     { subscribe: pods.subscribe, isRelevant: isPodRelevant },
     { subscribe: units.subscribe, isRelevant: isUnitRelevant },
   ]
@@ -129,13 +132,14 @@ function sweep(sources: Sources): Reconcile {
 }
 
 function observe(namespace: string, sources: Sources, signal: AbortSignal): Context {
-  const { client, events, transfers, machines, claims, volumes, pods, units } = sources
+  const { client, events, transfers, machines, claims, volumes, copies, pods, units } = sources
   const observed: Observed = {
     transfers: transfers.inGroup(namespaceOf, namespace),
     machines: machines.list(),
     getBackup: () => undefined,
     getClaim: (name = '') => claims.get(`${namespace}/${name}`),
     listClaims: () => claims.inGroup(namespaceOf, namespace),
+    listCopies: () => copies.inGroup(namespaceOf, namespace),
     getVolume: (name = '') => volumes.get(name),
     getUnit: (name = '') => units.get(name),
     listClaimPods: (name = '') => pods.inGroup(claimKeysOf, `${namespace}/${name}`),

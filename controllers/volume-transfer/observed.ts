@@ -6,6 +6,7 @@ import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryState } from '../../crds/machine/volume-directories.ts'
 import { newVolumeName, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import type { Copy } from '../../lib/data-copies/copies.ts'
 import type { ClaimScope } from '../../lib/workloads/claim-groups.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import type { BudgetLookups } from '../drain/budget.ts'
@@ -24,6 +25,7 @@ export interface Observed {
   readonly getBackup: (name: string | undefined) => Readonly<VolumeBackup> | undefined
   readonly getClaim: (name: string | undefined) => Readonly<PersistentVolumeClaim> | undefined
   readonly listClaims: () => readonly Readonly<PersistentVolumeClaim>[]
+  readonly listCopies: () => readonly Copy[]
   readonly getVolume: (name: string | undefined) => Volume | undefined
   readonly getUnit: (name: string | undefined) => Readonly<Unit> | undefined
   readonly listClaimPods: (claimName: string | undefined) => readonly Readonly<Pod>[]

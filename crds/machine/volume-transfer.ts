@@ -9,9 +9,11 @@ import { Quantity } from '../kind/metadata.ts'
 const text = (description: string) => z.string().min(1).optional().describe(description)
 const list = (description: string) => z.array(z.string()).optional().describe(description)
 const AGENT_PHASES = ['Copying', 'Finishing', 'Switching'] as const
+/** The fields that name the data. A transfer without one is a move. */
+export const DATA_SOURCES = ['backupName', 'revertTransferName', 'copyName', 'import', 'empty'] as const
 
 /** The `progress.version` that the agents of this release report. */
-export const TRANSFER_VERSION = 3
+export const TRANSFER_VERSION = 4
 /** The first `progress.version` that supports each operation. From 2 on, an agent compares its copies. */
 export const REQUIRED_VERSIONS = { Restore: 0, Move: 2, Revert: 2, Import: 3, Reset: 4 } as const
 /** How long a move keeps its source. */
@@ -131,20 +133,19 @@ function checkTransfer(object: ApiObject, previous: ApiObject | undefined): Viol
   if (!claimName === !unitName) return invalid('exactly one of claimName and unitName is required')
   if (unitName && object.metadata.namespace !== UNIT_BACKUP_NAMESPACE)
     return invalid(`unitName requires the namespace ${UNIT_BACKUP_NAMESPACE}`)
-  if (unitName && backupName && machineName) return invalid('a Unit is restored on its own machine; omit machineName')
   if (revertTransferName && (backupName || machineName))
     return invalid('revertTransferName cannot be combined with backupName or machineName')
   if (spec.import && (unitName || backupName || revertTransferName))
     return invalid('import cannot be combined with unitName, backupName or revertTransferName')
+  const sources = DATA_SOURCES.filter((field) => spec[field])
+  if (sources.length > 1) return invalid(`${sources.join(' and ')} cannot be combined`)
+  if (spec.copyName && machineName) return invalid('a kept copy stays on its machine; omit machineName')
   if (allowPartial && !backupName) return invalid('allowPartial requires a backupName')
   if (group && !group.claimNames.includes(claimName ?? '')) return invalid('group.claimNames must include claimName')
   return []
 }
 
-type OperationFields = Pick<
-  VolumeTransfer['spec'],
-  'backupName' | 'revertTransferName' | 'copyName' | 'import' | 'empty'
->
+type OperationFields = Pick<VolumeTransfer['spec'], (typeof DATA_SOURCES)[number]>
 export type TransferOperation = 'Move' | 'Restore' | 'Revert' | 'Import' | 'Reset'
 
 export function transferOperation({ spec }: { readonly spec: OperationFields }): TransferOperation {

@@ -9,6 +9,7 @@ import { endOrphanedHold, expireSource } from '../../../../controllers/volume-tr
 import { boundVolume, type Observed } from '../../../../controllers/volume-transfer/observed.ts'
 import { plan } from '../../../../controllers/volume-transfer/plan.ts'
 import {
+  DataCopy,
   Machine,
   PersistentVolume,
   PersistentVolumeClaim,
@@ -198,6 +199,7 @@ export class Simulation {
       getBackup: (name) => this.get(VolumeBackup, name),
       getClaim: (name) => this.get(PersistentVolumeClaim, name),
       listClaims: () => this.list(PersistentVolumeClaim),
+      listCopies: () => this.list(DataCopy),
       getVolume: (name) => this.get(PersistentVolume, name),
       getUnit: (name) => this.get(Unit, name),
       listClaimPods: (name = '') => this.list(Pod).filter((pod) => claimNames(pod).includes(name)),
