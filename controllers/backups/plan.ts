@@ -11,7 +11,6 @@ import {
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
 import type { Metadata } from '../../crds/kind/kind.ts'
-import { parseSchedule } from '../../crds/kubernetes/cron-schedule.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
@@ -23,6 +22,7 @@ import {
   USED_BYTES,
 } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { nextRunMs } from '../../lib/backups/schedule.ts'
 import { BINDING_MODE } from '../persistent-volumes/matching.ts'
 
 /** The machine and volume of a backup, or why it cannot be taken. */
@@ -117,11 +117,6 @@ export function pauseBackoffEndMs(
   const stalls = [...backups, undefined].findIndex((backup) => (backup?.status?.exceededPauseSeconds ?? 0) < limit)
   if (last === undefined || stalls === 0 || !usesPause(policy)) return 0
   return backupTimeMs(last) + Math.min(6 * 2 ** (stalls - 1), 24) * HOUR_MS
-}
-
-export function nextRunMs(schedule: string, afterMs: number, timeZone?: string): number {
-  const parsed = parseSchedule(schedule, timeZone)
-  return (typeof parsed === 'string' ? undefined : parsed.next(afterMs)) ?? Number.POSITIVE_INFINITY
 }
 
 /** Retries follow after 1, 4, 16, 64 and 256 minutes, unless the schedule comes first. */

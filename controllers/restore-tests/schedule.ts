@@ -8,7 +8,7 @@ import {
   testTimeMs,
 } from '../../crds/backup/restore-test-history.ts'
 import type { BackupSource } from '../../crds/backup/volume-backup.ts'
-import { nextRunMs } from '../backups/plan.ts'
+import { nextRunMs } from '../../lib/backups/schedule.ts'
 
 type Test = Readonly<RestoreTest>
 

@@ -16,6 +16,12 @@ export const ClaimTemplate = z.strictObject({
   annotations: StringMap.optional().describe('Annotations of the claim, except those that describe its volume.'),
 })
 
+export const CopyReference = z.strictObject({
+  name: z.string().describe('Name of the DataCopy.'),
+  generation: z.int().min(0).describe('Its status.generation at that time.'),
+  lineage: z.string().optional().describe('Its status.lineage.id at that time.'),
+})
+
 export const BackupMethod = z.enum(['Freeze', 'Live', 'Dump'])
 
 const Spec = z.strictObject({
@@ -40,6 +46,7 @@ const Status = z.strictObject({
   message: z.string().optional().describe('The current step, or the cause of the failure.'),
   machineName: z.string().optional().describe('Machine that takes the backup.'),
   volumeName: z.string().optional().describe('PersistentVolume of the claim.'),
+  copy: CopyReference.optional().describe('The copy that was current when the backup was assigned.'),
   policyName: z.string().optional().describe('BackupPolicy whose settings apply.'),
   claim: ClaimTemplate.optional().describe('The fields from which a restore recreates a deleted claim.'),
   method: BackupMethod.optional().describe('How the data was made consistent.'),
@@ -51,6 +58,7 @@ const Status = z.strictObject({
   setID: z.string().optional().describe('Shared by the backups that were taken together, at one instant.'),
   setMembers: z.array(z.string()).optional().describe('Names of the claims in the set, or the name of the Unit.'),
   warnings: z.array(z.string()).optional().describe('What the backup has left out, or why its pause was longer.'),
+  keptBecause: z.array(z.string()).optional().describe('Why retention keeps the backup. Empty if it has expired.'),
   group: z
     .strictObject({
       id: z.string().describe('Becomes the setID.'),

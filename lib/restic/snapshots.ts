@@ -23,6 +23,8 @@ const Tags = z.object({
   method: z.string().optional(),
   /** An encoded `ClaimTemplate`. */
   claim: z.string().optional(),
+  /** An encoded `CopyReference`. Release 0.4.0 neither writes nor reads it. */
+  copy: z.string().optional(),
   /** Identifies the data, and changes when a volume is recreated. Snapshots of release 0.3.0 have none. */
   series: z.string().optional(),
   /** Shared by the snapshots of one instant. A snapshot with this tag is valid only if a verdict confirms it. */

@@ -106,6 +106,24 @@ spec:
                 volumeName:
                   description: PersistentVolume of the claim.
                   type: string
+                copy:
+                  description: The copy that was current when the backup was assigned.
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                      description: Name of the DataCopy.
+                    generation:
+                      type: integer
+                      minimum: 0
+                      description: Its status.generation at that time.
+                      format: int64
+                    lineage:
+                      description: Its status.lineage.id at that time.
+                      type: string
+                  required:
+                    - name
+                    - generation
                 policyName:
                   description: BackupPolicy whose settings apply.
                   type: string
@@ -169,6 +187,11 @@ spec:
                     type: string
                 warnings:
                   description: What the backup has left out, or why its pause was longer.
+                  type: array
+                  items:
+                    type: string
+                keptBecause:
+                  description: Why retention keeps the backup. Empty if it has expired.
                   type: array
                   items:
                     type: string

@@ -76,12 +76,12 @@ export async function attemptSet(
 }
 
 async function loadMember(backup: Backup, host: Host, signal: AbortSignal): Promise<Member> {
-  const { policyName, claim, warnings = [] } = backup.status ?? {}
+  const { policyName, claim, copy, warnings = [] } = backup.status ?? {}
   return {
     name: backup.spec.source.name,
     target: await findTarget(backup, host, signal),
     policy: policyName ? (await host.client.get(BackupPolicy, policyName, { signal })).spec : {},
-    tags: { source: sourceKey(sourceOf(backup)), claim: claim && encodeTag(claim) },
+    tags: { source: sourceKey(sourceOf(backup)), claim: claim && encodeTag(claim), copy: copy && encodeTag(copy) },
     warnings,
   }
 }

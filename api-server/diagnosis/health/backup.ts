@@ -1,5 +1,4 @@
 /** Failed, overdue, empty and missing backups. They never make a workload unhealthy, so they cannot fail a rollout. */
-import { nextRunMs } from '../../../controllers/backups/plan.ts'
 import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { acceptEmptyCommand, findSuddenlyEmpty, isDump } from '../../../crds/backup/empty-backups.ts'
@@ -30,6 +29,7 @@ import { controllerOf } from '../../../crds/kind/owners.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
 import { affects } from '../../../crds/machine/volume-transfer.ts'
+import { nextRunMs } from '../../../lib/backups/schedule.ts'
 import { type Assessment, type Cause, CONTROL_PLANE, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { backupLocation, findOriginalMachine, findTransferLocation } from '../../../lib/workloads/data-location.ts'

@@ -1,9 +1,9 @@
 /** Verifies the repository's structure and one part of its data, so that successive runs read all data. */
 import { type BackupRepository, findDamage } from '../../../crds/backup/backup-repository.ts'
+import { nextRunMs } from '../../../lib/backups/schedule.ts'
 import { redact } from '../../../lib/restic/repository.ts'
 import { lowPriority, restic } from '../../../lib/restic/run.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { nextRunMs } from '../plan.ts'
 import { patchRepositoryStatus, type Session } from './context.ts'
 
 const OUTAGE_RETRY_MS = 3_600_000

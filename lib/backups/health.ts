@@ -1,0 +1,130 @@
+/** Judges the backups of one claim or Unit. The diagnosis, `status --production` and `volume list` share it. Pure. */
+import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
+import type { BackupRepository } from '../../crds/backup/backup-repository.ts'
+import { acceptEmptyCommand, findSuddenlyEmpty, isDump } from '../../crds/backup/empty-backups.ts'
+import type { RestoreTest } from '../../crds/backup/restore-test.ts'
+import { findUnresolvedFailure } from '../../crds/backup/restore-test-history.ts'
+import {
+  type BackupSource,
+  backupNamePrefix,
+  backupsOf,
+  backupTimeMs,
+  isFinished,
+  sourceKey,
+  sourceOf,
+  type VolumeBackup,
+} from '../../crds/backup/volume-backup.ts'
+import { age } from '../../crds/kind/age.ts'
+import { formatBytes } from '../util/quantities.ts'
+import { nextRunMs } from './schedule.ts'
+
+type Backup = Readonly<VolumeBackup>
+
+export interface BackupFacts {
+  /** The backups and tests of other sources are ignored. */
+  readonly backups: readonly Backup[]
+  readonly restoreTests?: readonly Readonly<RestoreTest>[] | undefined
+  /** The source's policy. Without one, no backup is overdue. */
+  readonly policy?: Readonly<BackupPolicy> | undefined
+  /** While it is suspended or read-only, the repository is reported instead of failed and overdue backups. */
+  readonly repository?: Readonly<BackupRepository> | undefined
+  readonly now: Date
+}
+
+export interface BackupProblem {
+  readonly reason: 'BackupEmpty' | 'BackupFailed' | 'BackupOverdue' | 'RestoreTestFailed'
+  readonly message: string
+  readonly since?: string | undefined
+  /** The VolumeBackups or the RestoreTest that show the problem. */
+  readonly evidence: readonly (Backup | Readonly<RestoreTest>)[]
+}
+
+export interface BackupHealth {
+  /** The newest completed backup. */
+  readonly latest: Backup | undefined
+  /** Set if `latest` is suddenly empty. */
+  readonly lastWithData: Backup | undefined
+  /** Most serious first. A source that awaits its first backup has none. */
+  readonly problems: readonly BackupProblem[]
+}
+
+const MAX_DURATION_MS = 86_400_000
+const MAX_DELAY_MS = 3_600_000
+const MARGIN_MS = 60_000
+
+export function judgeBackups(source: BackupSource, facts: BackupFacts): BackupHealth {
+  const history = backupsOf(facts.backups, source)
+  const completed = history.filter(({ status }) => status?.phase === 'Completed')
+  const [latest] = completed
+  const lastWithData = latest && findSuddenlyEmpty(completed).get(latest)
+  const isPaused = facts.repository?.spec.suspend || facts.repository?.spec.readOnly
+  const problems = [
+    latest && lastWithData && describeEmpty(latest, lastWithData),
+    isPaused ? undefined : (checkFailure(history) ?? checkUnfinished(history, facts) ?? checkSchedule(history, facts)),
+    checkRestoreTest(source, facts.restoreTests ?? []),
+  ]
+  return { latest, lastWithData, problems: problems.filter((problem) => problem !== undefined) }
+}
+
+/** A dump cannot replace the files from which it was taken, so it is restored to a new claim. */
+export function formatRestoreCommand(backup: Backup): string {
+  const source = sourceOf(backup)
+  const target = source.kind === 'Unit' ? `unit/${source.name}` : `pvc/${source.name} -n ${source.namespace}`
+  const command = `flotilla volume restore ${target}`
+  return isDump(backup) ? `${command} --as ${backupNamePrefix(source)}dump` : command
+}
+
+function describeEmpty(latest: Backup, lastWithData: Backup): BackupProblem {
+  const { totalBytes, snapshotTime, snapshotID } = lastWithData.status ?? {}
+  const size = formatBytes(latest.status?.totalBytes ?? 0)
+  const earlierSize = totalBytes === undefined ? 'is kept' : `has ${formatBytes(totalBytes)}`
+  const message = [
+    `its backup is suddenly empty (${size}), while that of ${snapshotTime} ${earlierSize}`,
+    `if data was lost, run "${formatRestoreCommand(lastWithData)} --snapshot ${snapshotID}"`,
+    `if it is back, run "flotilla volume backup ${sourceKey(sourceOf(latest))}"`,
+    `otherwise run "${acceptEmptyCommand(latest)}"`,
+  ].join('; ')
+  return { reason: 'BackupEmpty', message, evidence: [latest, lastWithData] }
+}
+
+function checkFailure(history: readonly Backup[]): BackupProblem | undefined {
+  const last = history.find(isFinished)
+  if (last?.status?.phase !== 'Failed') return undefined
+  const { message, completionTime: since } = last.status
+  return { reason: 'BackupFailed', message: `the backup failed: ${message}`, since, evidence: [last] }
+}
+
+function checkUnfinished(history: readonly Backup[], { policy, now }: BackupFacts): BackupProblem | undefined {
+  const oldest = history.findLast((backup) => !isFinished(backup))
+  const since = oldest?.metadata.creationTimestamp
+  if (!policy || !since || now.getTime() - Date.parse(since) <= MAX_DURATION_MS) return undefined
+  const message = `volumebackup/${oldest.metadata.name} has not finished in ${age(since, now)}`
+  return { reason: 'BackupOverdue', message, since, evidence: [oldest] }
+}
+
+/** A backup is overdue an hour after its scheduled time, or at the next scheduled time if that is sooner. */
+function checkSchedule(history: readonly Backup[], { policy, now }: BackupFacts): BackupProblem | undefined {
+  const latest = history.find(({ status }) => status?.phase === 'Completed')
+  const isRunning = history.some(({ status }) => status?.phase === 'Running')
+  if (!policy || policy.spec.suspend || !latest || isRunning) return undefined
+  const { schedule, timeZone } = policy.spec
+  const dueMs = nextRunMs(schedule, backupTimeMs(latest), timeZone)
+  if (now.getTime() < dueMs) return undefined
+  const limitMs = Math.min(nextRunMs(schedule, dueMs, timeZone), dueMs + MAX_DELAY_MS) + MARGIN_MS
+  if (now.getTime() < limitMs) return undefined
+  const message = `the next backup is overdue; run "flotilla volume backup ${sourceKey(sourceOf(latest))}" to see why`
+  return { reason: 'BackupOverdue', message, since: new Date(dueMs).toISOString(), evidence: [latest] }
+}
+
+/** The message leaves out the command's output, which may contain data and would be sent to receivers. */
+export function checkRestoreTest(
+  source: BackupSource,
+  tests: readonly Readonly<RestoreTest>[],
+): BackupProblem | undefined {
+  const failure = findUnresolvedFailure(tests, source)
+  if (failure === undefined) return undefined
+  const { metadata, status = {} } = failure
+  const details = `flotilla get restoretest ${metadata.name} -n ${source.namespace} -o yaml`
+  const message = `the restore test failed: ${status.message}; for details, run "${details}"`
+  return { reason: 'RestoreTestFailed', message, since: status.completionTime, evidence: [failure] }
+}
