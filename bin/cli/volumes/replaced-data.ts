@@ -1,30 +1,26 @@
-/** `flotilla volume revert` and `discard`: the commands for the data that a transfer has replaced. */
-
-import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
+/** What follows a transfer: the wait for the application, and the commands for the data that it has replaced. */
+import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import {
-  affects,
   hasReplacedData,
-  replacedStateMachine,
-  transferOperation,
   transferTarget,
   type VolumeTransfer,
+  wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
-import { objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import {
+  type Copy,
+  copiesOf,
+  findCurrent,
+  formatDiscardCommand,
+  formatRevertCommand,
+  isKept,
+  ownerKey,
+} from '../../../lib/data-copies/copies.ts'
+import { mayDelete } from '../../../lib/data-copies/deletion.ts'
+import { findRevertObstacle } from '../../../lib/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
 import { awaitRestart, type Baseline, readBaseline, warnOfStop } from './application.ts'
-import { list, parseSource } from './backups.ts'
-import { findRemovedMachine, rejectRemovedMachine } from './kept-copies.ts'
-import { runTransfers } from './transfers.ts'
-
-interface Options {
-  readonly namespace?: string
-}
-
-interface RevertOptions extends Options {
-  readonly transfer?: string
-  readonly timeout: string
-}
+import { pollCopies } from './copies.ts'
+import { runTransfers, type TransferRequest } from './transfers.ts'
 
 /** The finished transfers that have replaced the data of one application. */
 export interface Replacement {
@@ -32,33 +28,22 @@ export interface Replacement {
   readonly transfers: readonly VolumeTransfer[]
 }
 
-export async function revert(session: Session, word: string, options: RevertOptions): Promise<number> {
-  const { api, out } = session
-  const timeoutMs = parseTimeoutMs(options.timeout)
-  const target = parseSource(word, options.namespace ?? api.namespace)
-  const key = sourceKey(target)
-  const transfers = await listWithReplacedData(session, target)
-  const newest = transfers
-    .filter((transfer) => affects(target, transfer) && !transfer.spec.discardReplaced)
-    .find(({ metadata }) => options.transfer === undefined || metadata.name === options.transfer)
-  if (newest === undefined && options.transfer !== undefined)
-    throw new Error(`volumetransfer/${options.transfer} keeps no data of ${key}; omit --transfer to use the newest`)
-  if (newest === undefined)
-    throw new Error(`${key} has no replaced data to switch back to; "flotilla volume list ${key}" shows its backups`)
-  await rejectRemovedMachine(session, target, newest)
+interface Hints {
+  readonly revert: string | undefined
+  readonly discards: readonly string[]
+}
 
-  const operation = transferOperation(newest).toLowerCase()
-  await out.line(`${key}: switching back to the data from before the ${operation} at ${newest.status?.phaseTime}`)
-  const members = findMembers(newest, transfers)
-  const baseline = await readBaseline(session, members.map(transferTarget))
+/** Runs a revert or reset, and resolves with the exit code. */
+export async function replaceData(
+  session: Session,
+  requests: readonly TransferRequest[],
+  timeoutMs: number,
+): Promise<number> {
+  const application = requests.map(({ target }) => target)
+  const baseline = await readBaseline(session, application)
   warnOfStop(session, baseline)
-  const requests = members.map((member) => ({
-    target: transferTarget(member),
-    spec: { revertTransferName: member.metadata.name },
-  }))
-  const results = await runTransfers(session, requests)
-  if (results === undefined) return 1
-  return await finishReplacement(session, { baseline, transfers: results }, timeoutMs)
+  const transfers = await runTransfers(session, requests)
+  return transfers ? await finishReplacement(session, { baseline, transfers }, timeoutMs) : 1
 }
 
 /** Waits for the application, prints the next commands, and resolves with the exit code. */
@@ -73,57 +58,54 @@ export async function finishReplacement(
   return hasRecovered ? 0 : 1
 }
 
-export async function discard(session: Session, word: string, options: Options): Promise<void> {
-  const { api, out, signal } = session
-  const target = parseSource(word, options.namespace ?? api.namespace)
-  const transfers = await listWithReplacedData(session, target)
-  const own = transfers.filter((transfer) => affects(target, transfer))
-  if (own.length === 0) await out.line(`${sourceKey(target)} has no replaced data`)
-  for (const transfer of own) {
-    const patch = { body: { spec: { discardReplaced: true } }, contentType: 'application/merge-patch+json', signal }
-    await api.request('PATCH', objectPath(TRANSFERS, transfer.metadata.name, target.namespace), patch)
-    await out.line(describeDiscard(transfer))
-  }
-
-  const members = own.flatMap((transfer) => findMembers(transfer, transfers))
-  const remaining = members.filter((member) => !own.includes(member) && !member.spec.discardReplaced)
-  for (const key of new Set(remaining.map((member) => sourceKey(transferTarget(member)))))
-    out.note(`the application has more replaced data: flotilla volume discard ${key}`)
-}
-
-function describeDiscard(transfer: VolumeTransfer): string {
-  const { sourceVolume, phaseTime } = transfer.status ?? {}
-  const data = sourceVolume ? `persistentvolume/${sourceVolume}` : `the state on ${replacedStateMachine(transfer)}`
-  // Users of a namespace may not read volumes, but provisioned ones have this prefix.
-  if (sourceVolume && !sourceVolume.startsWith('pvc-'))
-    return `Flotilla did not provision ${data}; delete it and its files yourself`
-  return `${data}, replaced at ${phaseTime}, is marked for deletion`
-}
-
 /** Prints the commands for the data that the transfers of one application have replaced. */
 export async function noteReplacedData(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
-  await noteRevert(session, transfers)
-  for (const transfer of transfers.filter(hasReplacedData))
-    session.out.note(`to delete the replaced data: flotilla volume discard ${sourceKey(transferTarget(transfer))}`)
+  const { revert, discards } = await readHints(session, transfers)
+  if (revert) session.out.note(`to switch back: ${revert}`)
+  for (const command of discards) session.out.note(`to delete the replaced data: ${command}`)
 }
 
 export async function noteRevert(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
-  const transfer = transfers.find(hasReplacedData)
-  if (transfer === undefined) return
-  // A failed request for this hint must not fail a transfer that has succeeded.
-  const removedMachine = await findRemovedMachine(session, transfer).catch(() => undefined)
-  if (removedMachine === undefined)
-    session.out.note(`to switch back: flotilla volume revert ${sourceKey(transferTarget(transfer))}`)
+  const { revert } = await readHints(session, transfers)
+  if (revert) session.out.note(`to switch back: ${revert}`)
 }
 
-/** Of the target's namespace, newest first. */
-async function listWithReplacedData(session: Session, { namespace }: BackupSource): Promise<VolumeTransfer[]> {
-  const transfers = await list<VolumeTransfer>(session, TRANSFERS, namespace)
-  const finishedMs = ({ status }: VolumeTransfer): number => Date.parse(status?.phaseTime ?? '')
-  return transfers.filter(hasReplacedData).sort((a, b) => finishedMs(b) - finishedMs(a))
+/** Waits until the records show the transfers, so that the user's next command acts on the right copies. */
+async function readHints(session: Session, transfers: readonly VolumeTransfer[]): Promise<Hints> {
+  const areRecorded = (copies: readonly Copy[]): boolean => transfers.every((transfer) => isRecorded(transfer, copies))
+  // A failed request for a hint must not fail a transfer that has succeeded.
+  const copies = await pollCopies(session, transfers[0]?.metadata.namespace, areRecorded).catch(() => undefined)
+  if (copies === undefined) {
+    const keys = transfers.filter(hasReplacedData).map(transferTarget).map(sourceKey)
+    const discards = keys.map((key) => `flotilla volume discard ${key}`)
+    return { revert: keys[0] && `flotilla volume revert ${keys[0]}`, discards }
+  }
+
+  const replaced = transfers.flatMap(({ metadata }) =>
+    copies.filter((copy) => isKept(copy) && copy.status?.replacedBy === metadata.name),
+  )
+  const revertible = replaced.find((copy) => findRevertObstacle(copy) === undefined)
+  const discards = replaced.flatMap((copy) => suggestDiscard(copy, copiesOf(copies, copy.spec.owner)) ?? [])
+  return {
+    revert: revertible && suggestRevert(revertible, copiesOf(copies, revertible.spec.owner)),
+    discards: [...new Set(discards)],
+  }
 }
 
-/** The transfer, and those that switched together with it. */
-function findMembers(transfer: VolumeTransfer, all: readonly VolumeTransfer[]): VolumeTransfer[] {
-  return all.filter((other) => other === transfer || transfer.status?.members?.includes(other.metadata.uid ?? ''))
+function isRecorded(transfer: VolumeTransfer, all: readonly Copy[]): boolean {
+  const copies = copiesOf(all, transferTarget(transfer))
+  if (wasUnnecessary(transfer) || copies.length === 0) return true
+  const hasOneCurrent = copies.filter(({ status }) => status?.role === 'Current').length === 1
+  return hasOneCurrent && findCurrent(copies)?.status?.origin?.transferName === transfer.metadata.name
+}
+
+function suggestRevert(copy: Copy, copies: readonly Copy[]): string {
+  return copies.find(isKept) === copy ? `flotilla volume revert ${ownerKey(copy)}` : formatRevertCommand(copy)
+}
+
+/** Prefers the command without `--copy`, which checks the current copy again when the user runs it. */
+function suggestDiscard(copy: Copy, copies: readonly Copy[]): string | undefined {
+  const areAllSafe = copies.filter(isKept).every((kept) => mayDelete(kept, copies, 'IfSafe').isAllowed)
+  if (areAllSafe) return `flotilla volume discard ${ownerKey(copy)}`
+  return mayDelete(copy, copies, 'Force').isAllowed ? formatDiscardCommand(copy) : undefined
 }

@@ -25,7 +25,10 @@ export type Print = (line: string) => unknown
 export interface TransferRequest {
   /** The claim or Unit that receives the data. */
   readonly target: BackupSource
-  readonly spec: Pick<Spec, 'backupName' | 'revertTransferName' | 'machineName' | 'allowPartial' | 'import'>
+  readonly spec: Pick<
+    Spec,
+    'backupName' | 'revertTransferName' | 'copyName' | 'empty' | 'machineName' | 'allowPartial' | 'import'
+  >
 }
 
 const POLL_MS = 250
@@ -73,7 +76,7 @@ export async function runTransfers(
 }
 
 function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferRequest): boolean {
-  const fields = ['backupName', 'revertTransferName', 'machineName', 'allowPartial'] as const
+  const fields = ['backupName', 'revertTransferName', 'copyName', 'machineName', 'allowPartial'] as const
   const hasSameTarget = sourceKey(transferTarget(transfer)) === sourceKey(target)
   const hasSameOperation = transferOperation(transfer) === transferOperation({ spec })
   return hasSameTarget && hasSameOperation && fields.every((field) => transfer.spec[field] === spec[field])

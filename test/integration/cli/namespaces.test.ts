@@ -70,6 +70,8 @@ const CASES: readonly (readonly [command: string, args: string, found: RegExp])[
   ['volume restore', 'pvc/data --dry-run', CLAIM],
   ['volume revert', 'pvc/data', CLAIM],
   ['volume discard', 'pvc/data', CLAIM],
+  ['volume reset', 'pvc/data', CLAIM],
+  ['volume accept', 'pvc/data', CLAIM],
   ['volume move', 'pvc/data --to m2', CLAIM],
   ['volume import', `pvc/data --from ${tempDir()}`, CLAIM],
   ['volume export', `pvc/data --to ${join(tempDir(), 'data.tar')}`, CLAIM],

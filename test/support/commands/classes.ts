@@ -19,7 +19,7 @@ export const NAMESPACED_ACTIONS = [
   ...['apply', 'delete', 'undo', 'restart', 'exec', 'expose', 'user create'],
   ...['set requests', 'set probe', 'set replicas', 'set spread', 'set budget'],
   ...['volume backup', 'volume restore', 'volume revert', 'volume discard', 'volume move'],
-  ...['volume import', 'volume export', 'volume check'],
+  ...['volume import', 'volume export', 'volume check', 'volume reset', 'volume accept'],
 ]
 
 /** They change or run something, and their objects have no namespace. */

@@ -1,0 +1,113 @@
+/** `flotilla volume discard`: requests the deletion of kept copies, and reports what the server has decided. */
+import { sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { type Copy, copiesOf, formatDiscardCommand, isKept, ownerKey } from '../../../lib/data-copies/copies.ts'
+import { mayDelete } from '../../../lib/data-copies/deletion.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+import { parseSource } from './backups.ts'
+import { getNamedCopy, patchCopy, pollCopies, readCopiesIfAllowed, requireCopies } from './copies.ts'
+import { discardByTransfer } from './without-records.ts'
+
+interface Options {
+  readonly namespace?: string
+  readonly copy?: readonly string[]
+  readonly timeout: string
+}
+
+type Request = NonNullable<Copy['spec']['discard']>
+
+export async function discard(session: Session, word: string, options: Options): Promise<number> {
+  const { api, out } = session
+  const timeoutMs = parseTimeoutMs(options.timeout)
+  const target = parseSource(word, options.namespace ?? api.namespace)
+  const copies = await (options.copy ? requireCopies : readCopiesIfAllowed)(session, target)
+  if (copies === undefined) {
+    await discardByTransfer(session, target)
+    return 0
+  }
+
+  const named = options.copy?.map((name) => getNamedCopy(copies, target, name))
+  // Oldest first, because a later copy can be the reason why an earlier one is safe to delete.
+  const chosen = named ?? copies.filter((copy) => isKept(copy) || isDiscarded(copy)).toReversed()
+  if (chosen.length === 0) await out.line(`${sourceKey(target)} has no replaced data`)
+  const request = named ? 'Force' : 'IfSafe'
+  let exitCode = 0
+  for (const copy of new Set(chosen)) {
+    const isRequested = await requestDeletion(session, copy, request)
+    const hasSucceeded = isRequested && (await awaitDeletion(session, copy, request, timeoutMs))
+    if (!hasSucceeded) exitCode = 1
+  }
+  return exitCode
+}
+
+/** Resolves with false after it has printed a refusal. */
+async function requestDeletion(session: Session, copy: Copy, request: Request): Promise<boolean> {
+  if (isDiscarded(copy) || copy.spec.discard === 'Force') return true
+  try {
+    await patchCopy(session, copy, { discard: request })
+    return true
+  } catch (error) {
+    if (isApiError(error, 404)) return true
+    if (!isApiError(error, 403)) throw error
+    await printRefusal(session, copy, request, error.message)
+    return false
+  }
+}
+
+/** Prints the outcome. Resolves with true if the data is gone, or will be deleted when its machine returns. */
+async function awaitDeletion(session: Session, copy: Copy, request: Request, timeoutMs: number): Promise<boolean> {
+  const { out } = session
+  const isDone = (copies: readonly Copy[]): boolean => {
+    const latest = findLatest(copy, copies)
+    return latest === undefined || isWithdrawn(latest) || isAwaitingMachine(latest)
+  }
+  const latest = findLatest(copy, await pollCopies(session, copy.spec.owner.namespace, isDone, timeoutMs))
+  if (latest === undefined) {
+    const isOutOfReach = copy.status?.state === 'MachineRemoved'
+    const outcome = isOutOfReach ? 'is no longer recorded; any files remain on the removed machine' : 'was deleted'
+    await out.line(`${describe(copy)} ${outcome}`)
+    return true
+  }
+  if (isAwaitingMachine(latest)) {
+    await out.line(`${describe(copy)} is marked for deletion; the machine is not ready, and deletes it when it returns`)
+    return true
+  }
+  if (isWithdrawn(latest)) {
+    await printRefusal(session, latest, request, 'the controller could not confirm that this is safe; try again')
+    return false
+  }
+  const cause = latest.status?.report?.message ?? 'the request remains in effect; check "flotilla status"'
+  out.note(printable(`error: ${describe(copy)} has not been deleted yet: ${cause}`))
+  return false
+}
+
+/** `fallback` is printed if the records show no reason, as when the user lacks the permission. */
+async function printRefusal(session: Session, copy: Copy, request: Request, fallback: string): Promise<void> {
+  const { out } = session
+  const copies = await requireCopies(session, copy.spec.owner)
+  const verdict = mayDelete(findLatest(copy, copies) ?? copy, copies, request)
+  out.note(printable(`error: ${describe(copy)} was not deleted: ${verdict.isAllowed ? fallback : verdict.refusal}`))
+  if (!verdict.isAllowed && verdict.canForce) out.note(`to delete it anyway: ${formatDiscardCommand(copy)}`)
+}
+
+function findLatest(copy: Copy, copies: readonly Copy[]): Copy | undefined {
+  return copiesOf(copies, copy.spec.owner).find(({ metadata }) => metadata.name === copy.metadata.name)
+}
+
+function isDiscarded({ status }: Copy): boolean {
+  return status?.role === 'Discarded'
+}
+
+function isWithdrawn(copy: Copy): boolean {
+  return !isDiscarded(copy) && copy.spec.discard === undefined
+}
+
+function isAwaitingMachine(copy: Copy): boolean {
+  return isDiscarded(copy) && copy.status?.state === 'Unreachable'
+}
+
+function describe(copy: Copy): string {
+  return printable(`${ownerKey(copy)}: the copy ${copy.metadata.name} on ${copy.spec.machineName}`)
+}

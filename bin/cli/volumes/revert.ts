@@ -1,0 +1,58 @@
+/** `flotilla volume revert`: makes a kept copy current. */
+import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
+import { type Copy, findCurrent, isAvailable, isKept } from '../../../lib/data-copies/copies.ts'
+import { buildRevertSpec, findRevertObstacle } from '../../../lib/data-copies/revert.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+import { parseSource } from './backups.ts'
+import { getNamedCopy, readCopiesIfAllowed, requireCopies } from './copies.ts'
+import { warnOfKeptCopy } from './kept-copies.ts'
+import { replaceData } from './replaced-data.ts'
+import { prepareRevertByTransfer } from './without-records.ts'
+
+interface Options {
+  readonly namespace?: string
+  readonly copy?: string
+  readonly transfer?: string
+  readonly timeout: string
+}
+
+export async function revert(session: Session, word: string, options: Options): Promise<number> {
+  const { api, out } = session
+  const timeoutMs = parseTimeoutMs(options.timeout)
+  const target = parseSource(word, options.namespace ?? api.namespace)
+  const key = sourceKey(target)
+  const copies = await (options.copy === undefined ? readCopiesIfAllowed : requireCopies)(session, target)
+  if (copies === undefined)
+    return await replaceData(session, await prepareRevertByTransfer(session, target, options.transfer), timeoutMs)
+
+  const copy = chooseCopy(copies, target, options)
+  const { name } = copy.metadata
+  if (copy === findCurrent(copies) && isAvailable(copy)) {
+    await out.line(`${key} unchanged: ${name} is already its current copy`)
+    return 0
+  }
+  const obstacle = findRevertObstacle(copy)
+  if (obstacle) {
+    await warnOfKeptCopy(session, target)
+    throw new Error(`the copy ${name} ${obstacle}; "flotilla volume list ${key}" shows the copies and backups`)
+  }
+
+  const lastUse = copy.status?.lastUsedTime ? `, last used at ${copy.status.lastUsedTime}` : ''
+  await out.line(printable(`${key}: switching back to the copy ${name} on ${copy.spec.machineName}${lastUse}`))
+  return await replaceData(session, [{ target, spec: buildRevertSpec(copy) }], timeoutMs)
+}
+
+/** `copies` are sorted newest first. */
+function chooseCopy(copies: readonly Copy[], target: BackupSource, { copy: name, transfer }: Options): Copy {
+  if (name !== undefined) return getNamedCopy(copies, target, name)
+  const newest = copies
+    .filter((copy) => isKept(copy) && !copy.spec.discard)
+    .find(({ status }) => transfer === undefined || status?.replacedBy === transfer)
+  if (newest) return newest
+  const key = sourceKey(target)
+  if (transfer !== undefined)
+    throw new Error(`volumetransfer/${transfer} keeps no data of ${key}; omit --transfer to use the newest`)
+  throw new Error(`${key} has no replaced data to switch back to; "flotilla volume list ${key}" shows its backups`)
+}

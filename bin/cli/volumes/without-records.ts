@@ -1,0 +1,48 @@
+/**
+ * `flotilla volume revert` and `discard` for a server of release 0.4.0, and for a custom role that cannot read
+ * DataCopies. Both identify kept data by the transfer that has replaced it.
+ */
+import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { affects, hasReplacedData, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import type { Session } from '../client/session.ts'
+import { list } from './backups.ts'
+import type { TransferRequest } from './transfers.ts'
+
+/** Prints the chosen transfer, and returns a request for it and for each that switched together with it. */
+export async function prepareRevertByTransfer(
+  session: Session,
+  target: BackupSource,
+  transferName: string | undefined,
+): Promise<TransferRequest[]> {
+  const key = sourceKey(target)
+  const transfers = await listWithReplacedData(session, target)
+  const chosen = transfers
+    .filter((transfer) => affects(target, transfer) && !transfer.spec.discardReplaced)
+    .find(({ metadata }) => transferName === undefined || metadata.name === transferName)
+  if (chosen === undefined)
+    throw new Error(`${key} has no such replaced data; "flotilla volume list ${key}" shows its backups`)
+  await session.out.line(`${key}: switching back to the data from before ${chosen.status?.phaseTime}`)
+  return transfers
+    .filter((other) => other === chosen || chosen.status?.members?.includes(other.metadata.uid ?? ''))
+    .map((member) => ({ target: transferTarget(member), spec: { revertTransferName: member.metadata.name } }))
+}
+
+export async function discardByTransfer(session: Session, target: BackupSource): Promise<void> {
+  const { api, out, signal } = session
+  const transfers = (await listWithReplacedData(session, target)).filter((transfer) => affects(target, transfer))
+  if (transfers.length === 0) return await out.line(`${sourceKey(target)} has no replaced data`)
+  out.note('warning: the records of the copies are not available, so this command cannot check what is deleted')
+  for (const { metadata, status } of transfers) {
+    const patch = { body: { spec: { discardReplaced: true } }, contentType: 'application/merge-patch+json', signal }
+    await api.request('PATCH', objectPath(TRANSFERS, metadata.name, target.namespace), patch)
+    await out.line(`the data that was replaced at ${status?.phaseTime} is marked for deletion`)
+  }
+}
+
+/** Of the target's namespace, newest first. */
+async function listWithReplacedData(session: Session, { namespace }: BackupSource): Promise<VolumeTransfer[]> {
+  const transfers = await list<VolumeTransfer>(session, TRANSFERS, namespace)
+  const finishedMs = ({ status }: VolumeTransfer): number => Date.parse(status?.phaseTime ?? '')
+  return transfers.filter(hasReplacedData).sort((a, b) => finishedMs(b) - finishedMs(a))
+}

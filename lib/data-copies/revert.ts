@@ -1,0 +1,23 @@
+/** How the CLI and the console request that a kept copy become current. Pure. */
+import type { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { type Copy, isAvailable, isKept } from './copies.ts'
+
+/** An older agent reports no copies, and finds a Unit's replaced state only through the transfer that replaced it. */
+export function buildRevertSpec(copy: Copy): Pick<VolumeTransfer['spec'], 'copyName' | 'revertTransferName'> {
+  const { report, replacedBy } = copy.status ?? {}
+  const isOnOlderAgent = copy.spec.owner.kind === 'Unit' && report === undefined
+  return isOnOlderAgent && replacedBy ? { revertTransferName: replacedBy } : { copyName: copy.metadata.name }
+}
+
+/** Completes "the copy …". Clients check first, because a failed transfer stays a problem in `flotilla status`. */
+export function findRevertObstacle(copy: Copy): string | undefined {
+  const { machineName, discard, owner } = copy.spec
+  const { role, state } = copy.status ?? {}
+  if (discard || role === 'Discarded') return 'is being deleted'
+  if (!isKept(copy)) return 'is not a kept copy'
+  if (state === 'MachineRemoved') return `was on ${machineName}, which has been removed`
+  if (state === 'Unreachable') return `is on ${machineName}, which is not ready`
+  if (!isAvailable(copy)) return `is missing on ${machineName}`
+  const isRelocated = copy.metadata.namespace !== owner.namespace
+  return isRelocated ? `belongs to the deleted namespace ${owner.namespace}, which you must create first` : undefined
+}
