@@ -12,6 +12,7 @@ import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index
 import { validatingPolicies } from './policies/index.ts'
 import { PORT_CLAIM_ADMISSION } from './port-claims.ts'
 import { resourceQuota } from './quota/index.ts'
+import { restoreWarnings } from './restore-warnings.ts'
 import { runtimeClass } from './runtime-class.ts'
 import { INACTIVE_POLICIES_MIGRATION, inactivePolicyAdmission } from './stored-policies.ts'
 import { TEMPLATE_DEFAULTS } from './template-defaults.ts'
@@ -44,6 +45,7 @@ export async function startAdmission(
     wireguardAdmission(registry),
     retentionWarnings(context),
     unitPortWarnings(registry),
+    restoreWarnings(context),
     podResourcesSupport(registry),
     podSecurity(registry, namespaceMarking),
     mutatingWebhooks(context, webhooks),

@@ -4,7 +4,6 @@ import { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../.
 import { HELD_BY } from '../../crds/machine/volume-directories.ts'
 import {
   isFinished,
-  newVolumeName,
   type TransferStatus,
   transferOperation,
   VolumeTransfer,
@@ -43,6 +42,8 @@ export async function apply(step: Step, context: Context): Promise<unknown> {
       return writeStatus(step.transfer, step.status, context)
     case 'stop':
       return Promise.all(step.pods.map((pod) => stopPod(pod, step.leader, context)))
+    case 'add member':
+      return client.create(VolumeTransfer, step.transfer, call).catch(failIfRefused(step.leader, context))
     case 'create claim':
       return createClaim(step.transfer, step.leader, context)
     case 'create volume':
@@ -91,16 +92,34 @@ async function stopPod(pod: Readonly<Pod>, leader: Transfer, context: Context): 
 async function createClaim(transfer: Transfer, leader: Transfer, context: Context): Promise<void> {
   const { client, call } = context
   const { claimName: name = '' } = transfer.spec
-  const template = await (transfer.spec.import ? buildImportTemplate : readBackupTemplate)(transfer, context)
+  const template = await chooseTemplate(transfer, context)
   const { storage = '1Gi', accessModes = ['ReadWriteOnce'], storageClassName, labels = {}, annotations } = template
   const draft = {
     metadata: { name, labels, ...(annotations && { annotations }) },
-    spec: { accessModes, storageClassName, resources: { requests: { storage } }, volumeName: newVolumeName(transfer) },
+    spec: {
+      accessModes,
+      storageClassName,
+      resources: { requests: { storage } },
+      volumeName: targetVolumeName(transfer),
+    },
   }
-  await client.create(PersistentVolumeClaim, draft, call).catch(async (error: unknown) => {
+  await client.create(PersistentVolumeClaim, draft, call).catch(failIfRefused(leader, context))
+}
+
+/** A retry does not help against a quota or an admission policy. */
+function failIfRefused(leader: Transfer, context: Context): (error: unknown) => Promise<void> {
+  return async (error) => {
     if (!isApiError(error, 400, 403, 422)) throw error
     await writeStatus(leader, { phase: 'Failed', message: error.message }, context)
-  })
+  }
+}
+
+async function chooseTemplate(transfer: Transfer, context: Context): Promise<ClaimTemplate> {
+  if (transfer.spec.import) return await buildImportTemplate(transfer, context)
+  const kept = context.observed.getVolume(transfer.status?.targetVolume)
+  if (kept === undefined) return await readBackupTemplate(transfer, context)
+  const { capacity, accessModes, storageClassName = '' } = kept.spec
+  return { storage: String(capacity?.storage), storageClassName, ...(accessModes && { accessModes }) }
 }
 
 async function readBackupTemplate({ spec }: Transfer, { client, call }: Context): Promise<ClaimTemplate> {

@@ -1,10 +1,10 @@
 /** Plans the phases of a group of claim transfers. Pure. */
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
-import { bringsOwnData, isAwaitingMachine, transferOperation } from '../../crds/machine/volume-transfer.ts'
-import { findKeptVolumeRefusal } from './admit-claims.ts'
+import { createsMissingClaim, isAwaitingMachine, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { awaitReplicas, DISRUPTION_TIMEOUT_MS } from './availability.ts'
 import { CANCELED, findMachineFailure, findMemberFailure } from './failures.ts'
+import { findKeptVolumeRefusal } from './kept-volumes.ts'
 import { boundVolume, type Members, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { fail, firstStep, hold, report, type Step, WAIT } from './steps.ts'
 import { holdClaims, isOnMachine, stopPods } from './stop-pods.ts'
@@ -41,7 +41,7 @@ function findFailure(transfer: Transfer, observed: Observed): string | undefined
   const claim = observed.getClaim(transfer.spec.claimName)
   if (claim?.metadata.deletionTimestamp) return 'the claim is being deleted'
   const operation = transferOperation(transfer)
-  const needsClaim = !bringsOwnData(transfer) || transfer.status?.phase === 'Finishing'
+  const needsClaim = !createsMissingClaim(transfer) || transfer.status?.phase === 'Finishing'
   if (needsClaim && claim === undefined) return 'the claim was deleted'
   if (operation === 'Revert') return findKeptVolumeRefusal(transfer, observed)
   return operation === 'Move' ? findSourceFailure(transfer, observed) : undefined

@@ -12,6 +12,7 @@ import {
 } from './observed.ts'
 
 const AGENT_TIMEOUT_MS = 30_000
+const ABILITIES: Readonly<Record<string, string>> = { Import: 'import files', Reset: 'reset data' }
 export const CANCELED = 'it was canceled'
 
 /** Why a new transfer cannot succeed. */
@@ -65,8 +66,10 @@ function findRevertRefusal(transfer: Transfer, reverted: Transfer | undefined): 
 export function findMachineFailure(transfer: Transfer, observed: Observed): string | undefined {
   const { machineName, sourceMachine, progress } = transfer.status ?? {}
   const operation = transferOperation(transfer)
-  if (progress && (progress.version ?? 0) < REQUIRED_VERSIONS[operation]) {
-    const ability = operation === 'Import' ? 'import files' : 'check the data'
+  // An agent that does not know copyName takes the transfer for a move. That field is as old as resets.
+  const requiredVersion = REQUIRED_VERSIONS[transfer.spec.copyName ? 'Reset' : operation]
+  if (progress && (progress.version ?? 0) < requiredVersion) {
+    const ability = ABILITIES[operation] ?? 'check the data'
     return `the agent on ${machineName} is too old to ${ability}; upgrade Flotilla there, then try again`
   }
   if (progress?.error) return `${machineName}: ${progress.error}`

@@ -12,7 +12,6 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { isFinished, KEEP_UNTIL, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, type Informer, keyOf, namespaceOf } from '../../lib/client/informer.ts'
 import {
@@ -32,6 +31,7 @@ import { apply, type Context } from './apply.ts'
 import { endOrphanedHold, expireSource } from './clean-up.ts'
 import { findTransfer, type Observed, type Transfer } from './observed.ts'
 import { plan } from './plan.ts'
+import { isRecovering } from './recovery.ts'
 
 export const WORKLOAD_INFORMERS = [
   'statefulSets',
@@ -74,10 +74,13 @@ export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable
   const controller = createController({ name: 'volume-transfer', reconcile: advance(sources), warnings, log })
   const sweeper = createController({ name: 'volume-transfer-sweep', reconcile: sweep(sources), log })
 
-  const listOpen = (): Transfer[] => transfers.inGroup(byFinalizer, 'open')
+  const listOpen = (): Transfer[] => transfers.inGroup(byOpenWork, 'open')
   const isPodRelevant = (key: string): boolean =>
-    listOpen().some((transfer) => !isFinished(transfer) && key.startsWith(`${namespaceOf(transfer)}/`))
-  const isUnitRelevant = (name: string): boolean => listOpen().some(({ status }) => status?.units?.includes(name))
+    listOpen().some(
+      (transfer) => (!isFinished(transfer) || isRecovering(transfer)) && key.startsWith(`${namespaceOf(transfer)}/`),
+    )
+  const isUnitRelevant = (name: string): boolean =>
+    listOpen().some(({ spec, status }) => spec.unitName === name || status?.units?.includes(name))
   const changes = [
     transfers,
     claims,
@@ -93,8 +96,8 @@ export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable
   return group('volume-transfers', [budgets, transfers, controller, sweeper, trigger])
 }
 
-function byFinalizer({ metadata }: Transfer): string {
-  return metadata.finalizers?.length ? 'open' : 'closed'
+function byOpenWork(transfer: Transfer): string {
+  return transfer.metadata.finalizers?.length || isRecovering(transfer) ? 'open' : 'closed'
 }
 
 function byTransferMark(object: ApiObject): string[] {
@@ -137,6 +140,7 @@ function observe(namespace: string, sources: Sources, signal: AbortSignal): Cont
     transfers: transfers.inGroup(namespaceOf, namespace),
     machines: machines.list(),
     getBackup: () => undefined,
+    listBackups: () => [],
     getClaim: (name = '') => claims.get(`${namespace}/${name}`),
     listClaims: () => claims.inGroup(namespaceOf, namespace),
     listCopies: () => copies.inGroup(namespaceOf, namespace),
@@ -161,10 +165,8 @@ function observe(namespace: string, sources: Sources, signal: AbortSignal): Cont
 async function observeForAdmission(context: Context): Promise<Context> {
   const { client, call } = context
   const { items: transfers } = await client.list(VolumeTransfer, call)
-  const backups = new Map<string | undefined, VolumeBackup | undefined>()
-  for (const { spec, status } of transfers) {
-    if (status?.phase || !spec.backupName) continue
-    backups.set(spec.backupName, await client.get(VolumeBackup, spec.backupName, call).catch(ignoreApiError(404)))
-  }
-  return { ...context, observed: { ...context.observed, transfers, getBackup: (name) => backups.get(name) } }
+  const hasRestore = transfers.some(({ spec, status }) => spec.backupName && !status?.phase)
+  const backups = hasRestore ? (await client.list(VolumeBackup, call)).items : []
+  const getBackup: Observed['getBackup'] = (name) => backups.find(({ metadata }) => metadata.name === name)
+  return { ...context, observed: { ...context.observed, transfers, getBackup, listBackups: () => backups } }
 }

@@ -21,8 +21,9 @@ export type Members = readonly [Transfer, ...Transfer[]]
 export interface Observed {
   readonly transfers: readonly Transfer[]
   readonly machines: readonly Readonly<Machine>[]
-  /** Has only the backups of transfers that await admission. */
+  /** Backups are read only while a restore awaits admission. */
   readonly getBackup: (name: string | undefined) => Readonly<VolumeBackup> | undefined
+  readonly listBackups: () => readonly Readonly<VolumeBackup>[]
   readonly getClaim: (name: string | undefined) => Readonly<PersistentVolumeClaim> | undefined
   readonly listClaims: () => readonly Readonly<PersistentVolumeClaim>[]
   readonly listCopies: () => readonly Copy[]
@@ -53,9 +54,22 @@ export function boundVolume(claimName: string | undefined, { getClaim, getVolume
 }
 
 /** Whether no ready machine has the volume's data. */
-export function isLost(volume: Volume, { machines }: Observed): boolean {
-  const isReachable = machines.some((machine) => isMachineReady(machine) && isReachableFrom(volume, machine))
-  return !isReachable || directoryState(volume) === 'Missing'
+export function isLost(volume: Volume, observed: Observed): boolean {
+  const isReachable = observed.machines.some((machine) => isMachineReady(machine) && isReachableFrom(volume, machine))
+  const copy = findVolumeCopy(volume, observed)
+  // A hostPath volume without an affinity is reachable from every machine, but only one has its data.
+  const isMachineLost = copy !== undefined && !hasReadyMachine(copy.spec.machineName, observed)
+  return !isReachable || isMachineLost || isMissing(volume, observed)
+}
+
+/** Whether the directory is gone, or its disk is not mounted. The annotation can be ahead of the record. */
+export function isMissing(volume: Volume, observed: Observed): boolean {
+  return findVolumeCopy(volume, observed)?.status?.state === 'Missing' || directoryState(volume) === 'Missing'
+}
+
+/** An NFS volume has no record. */
+export function findVolumeCopy({ metadata }: Volume, { listCopies }: Observed): Copy | undefined {
+  return listCopies().find(({ spec }) => spec.volumeName === metadata.name)
 }
 
 /** The volume that the transfer has replaced, unless it has been discarded or bound again. */

@@ -3,19 +3,19 @@ import type { PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { isFinished, transferOperation } from '../../crds/machine/volume-transfer.ts'
-import { type ClaimGroup, type ClaimUser, findClaimGroup } from '../../lib/workloads/claim-groups.ts'
+import type { ClaimUser } from '../../lib/workloads/claim-groups.ts'
 import { asUnits } from '../scheduler/pods.ts'
 import { podAffinity } from '../scheduler/rules/pod-affinity.ts'
 import { podSpread } from '../scheduler/rules/pod-spread.ts'
 import { diagnose } from '../scheduler/simulate.ts'
+import { findApplication } from './application.ts'
 import { chooseMachine, type Placement, type Refusal } from './choose-machine.ts'
 import { describeRival } from './failures.ts'
+import { findRevertedVolume } from './kept-volumes.ts'
 import {
   boundVolume,
-  findReverted,
   hasReadyMachine,
   isLost,
-  keptVolume,
   type Members,
   type Observed,
   phaseAgeMs,
@@ -26,24 +26,6 @@ import {
 const INTER_POD_RULES = [podAffinity.name, podSpread.name]
 /** Stands in for the pods of a claim that has none. */
 const ANY_POD = { metadata: { name: '', namespace: '' }, spec: { containers: [] } } as unknown as ClaimUser
-
-/** The claims that must be on one machine with these, and their users. Network storage ties no pods together. */
-export function findApplication(claimNames: readonly string[], observed: Observed): ClaimGroup {
-  const scope = observed.getClaimScope()
-  const isLocal = (name: string): boolean => {
-    const volume = boundVolume(name, observed)
-    return volume === undefined || volume.spec.nodeAffinity?.required !== undefined
-  }
-  const names: string[] = []
-  const users: ClaimUser[] = []
-  for (const name of claimNames) {
-    if (names.includes(name)) continue
-    const group = findClaimGroup(name, scope, isLocal)
-    names.push(...group.claimNames)
-    users.push(...group.users)
-  }
-  return { claimNames: names, users }
-}
 
 export function placeClaims(members: Members, observed: Observed): Placement {
   const [requested, conflicting] = new Set(members.flatMap((member) => requiredMachine(member, observed) ?? []))
@@ -73,7 +55,7 @@ export function placeClaims(members: Members, observed: Observed): Placement {
 }
 
 function requiredMachine(transfer: Transfer, observed: Observed): string | undefined {
-  const kept = keptVolume(findReverted(transfer, observed), observed)
+  const kept = findRevertedVolume(transfer, observed)
   return kept ? directoryMachine(kept) : transfer.spec.machineName
 }
 
@@ -118,7 +100,7 @@ function isOnMachine(volume: Volume, machineName: string, { machines }: Observed
 }
 
 function findUnreachableRevert(members: Members, machine: string, observed: Observed): Refusal | undefined {
-  const kept = members.flatMap((member) => keptVolume(findReverted(member, observed), observed) ?? [])
+  const kept = members.flatMap((member) => findRevertedVolume(member, observed) ?? [])
   const isReachable = kept.every((volume) => isOnMachine(volume, machine, observed))
   return isReachable ? undefined : { refusal: `the replaced data is not on ${machine}` }
 }

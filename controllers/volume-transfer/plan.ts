@@ -10,23 +10,30 @@ import { admitUnit } from './admit-unit.ts'
 import { planClaims } from './claims.ts'
 import { cleanUp } from './clean-up.ts'
 import { findMemberUids, findTransfer, type Observed, type Transfer } from './observed.ts'
+import { reportRecovery, withBaseline } from './recovery.ts'
 import { FINALIZER, fail, patch, report, type Step, WAIT } from './steps.ts'
 import { reportSwitched } from './switchover.ts'
 import { planUnit } from './units.ts'
 
 /** Returns undefined for a finished transfer that needs no cleanup. */
 export function plan(transfer: Transfer, observed: Observed): Step | undefined {
-  if (isFinished(transfer)) return cleanUp(transfer, observed)
+  if (isFinished(transfer)) return planFinished(transfer, observed)
   const { uid, finalizers = [], deletionTimestamp } = transfer.metadata
   if (!deletionTimestamp && !finalizers.includes(FINALIZER))
     return patch(VolumeTransfer, transfer, { metadata: { finalizers: [...finalizers, FINALIZER] } })
 
   const memberUids = findMemberUids(transfer, observed)
-  if (transfer.spec.unitName) return memberUids ? planUnit(transfer, observed) : admitUnit(transfer, observed)
-  if (memberUids === undefined) return admitClaim(transfer, observed)
+  const admit = transfer.spec.unitName ? admitUnit : admitClaim
+  if (memberUids === undefined) return withBaseline(admit(transfer, observed), observed)
+  if (transfer.spec.unitName) return planUnit(transfer, observed)
   const [leaderUid, ...followerUids] = memberUids
   if (leaderUid === uid) return lead(transfer, followerUids, observed)
   return follow(transfer, findTransfer(leaderUid, observed), observed)
+}
+
+function planFinished(transfer: Transfer, observed: Observed): Step | undefined {
+  const cleanup = cleanUp(transfer, observed)
+  return cleanup && cleanup.do !== 'wait' ? cleanup : (reportRecovery(transfer, observed) ?? cleanup)
 }
 
 function lead(leader: Transfer, followerUids: readonly string[], observed: Observed): Step {
@@ -40,10 +47,10 @@ function lead(leader: Transfer, followerUids: readonly string[], observed: Obser
 
 function follow(follower: Transfer, leader: Transfer | undefined, observed: Observed): Step {
   if (leader?.status === undefined) return fail(follower, 'another transfer of its group was canceled')
-  const { phase, message = '', machineName, members } = leader.status
+  const { phase, message = '', machineName, members, baseline } = leader.status
   if (phase === 'Failed') return fail(follower, message)
   if (phase === 'Succeeded') return reportSwitched(follower, observed)
   if (follower.status?.phase === undefined)
-    return report(follower, { ...buildFirstStatus(follower, observed), machineName, members })
+    return report(follower, { ...buildFirstStatus(follower, observed), machineName, members, baseline })
   return follower.status.phase === phase ? WAIT : report(follower, { phase })
 }

@@ -12,7 +12,7 @@ export type Step =
   /** Conditional on the version of `transfer`. */
   | { readonly do: 'report'; readonly transfer: Transfer; readonly status: TransferStatus }
   | { readonly do: 'stop'; readonly leader: Transfer; readonly pods: readonly Readonly<Pod>[] }
-  | { readonly do: 'create claim'; readonly leader: Transfer; readonly transfer: Transfer }
+  | { readonly do: 'create claim' | 'add member'; readonly leader: Transfer; readonly transfer: Transfer }
   | { readonly do: 'create volume' | 'recreate pods'; readonly transfer: Transfer }
   | { readonly do: 'wait' }
 

@@ -8,9 +8,11 @@ import {
   KEEP_UNTIL,
   PREVIOUS_RECLAIM_POLICY,
   SOURCE_RETENTION_MS,
+  SWITCHED_TOGETHER,
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
 import { claimReference } from '../persistent-volumes/plan.ts'
+import { formatSwitchedVolumes } from './kept-volumes.ts'
 import { isLost, keptVolume, type Members, type Observed, type Transfer, targetVolumeName } from './observed.ts'
 import { endHold, firstStep, patch, report, type Step, WAIT } from './steps.ts'
 import { holdClaims, recreatePods, stopPods } from './stop-pods.ts'
@@ -34,7 +36,7 @@ function provideVolume(transfer: Transfer, observed: Observed): Step | undefined
   const volume = observed.getVolume(targetVolumeName(transfer))
   if (volume === undefined) return { do: 'create volume', transfer }
   if (volume.spec.claimRef?.uid === claim.metadata.uid) return undefined
-  const annotations = { [REPLACED_BY]: null, [KEEP_UNTIL]: null }
+  const annotations = { [REPLACED_BY]: null, [KEEP_UNTIL]: null, [SWITCHED_TOGETHER]: null }
   return patch(PersistentVolume, volume, { metadata: { annotations }, spec: { claimRef: claimReference(claim) } })
 }
 
@@ -55,6 +57,7 @@ function releaseReplaced(transfer: Transfer, observed: Observed): Step | undefin
   const annotations = {
     [HELD_BY]: null,
     [REPLACED_BY]: targetVolumeName(transfer),
+    [SWITCHED_TOGETHER]: formatSwitchedVolumes(transfer, observed),
     [KEEP_UNTIL]: transferOperation(transfer) === 'Move' ? expiry.toISOString() : null,
     [PREVIOUS_RECLAIM_POLICY]: volume.spec.persistentVolumeReclaimPolicy,
   }

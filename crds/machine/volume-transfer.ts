@@ -1,10 +1,10 @@
-/** VolumeTransfer: one move, restore or revert of a claim's data or a Unit's state, or one import into a claim. */
+/** VolumeTransfer: one move, restore, revert or reset of a claim's data or a Unit's state, or one import into a claim. */
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { type BackupSource, UNIT_BACKUP_NAMESPACE } from '../backup/volume-backup.ts'
 import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
-import { Quantity } from '../kind/metadata.ts'
+import { type Condition, Conditions, Quantity } from '../kind/metadata.ts'
 
 const text = (description: string) => z.string().min(1).optional().describe(description)
 const list = (description: string) => z.array(z.string()).optional().describe(description)
@@ -22,6 +22,19 @@ export const SOURCE_RETENTION_MS = 86_400_000
 export const KEEP_UNTIL = 'flotilla.dev/keep-until'
 /** Volume annotation: the reclaim policy that a replaced volume gets back in a revert. */
 export const PREVIOUS_RECLAIM_POLICY = 'flotilla.dev/previous-reclaim-policy'
+/** Volume annotation, `CLAIM=VOLUME,...`: the volumes that were replaced in one switchover, and are reverted together. */
+export const SWITCHED_TOGETHER = 'flotilla.dev/switched-together'
+/** Transfer annotation: its client creates no transfers for the other claims, so the controller adds them at once. */
+export const SOLE_REQUEST = 'flotilla.dev/sole-request'
+/** The condition that reports whether the application has returned after a transfer has succeeded. */
+export const AVAILABLE = 'Available'
+export type AvailabilityReason =
+  | 'Starting'
+  | 'StartFailed'
+  | 'ReplicasMissing'
+  | 'Stabilizing'
+  | 'Recovered'
+  | 'NoWorkload'
 
 const ImportSettings = z.strictObject({
   compression: z.enum(['Gzip']).optional().describe('Compression of the archive. If unset, it has none.'),
@@ -52,7 +65,9 @@ const Spec = z.strictObject({
       claimNames: z.array(z.string().min(1)).min(1).max(256).describe('The claimName of each transfer in the group.'),
     })
     .optional()
-    .describe('Transfers that go to one machine, and succeed or fail together. None starts until all exist.'),
+    .describe(
+      "Transfers that go to one machine, and succeed or fail together. None starts until all exist. If unset, the controller adds the application's other claims.",
+    ),
   discardReplaced: z.boolean().optional().describe('If true, the data that the transfer has replaced is deleted.'),
 })
 
@@ -91,6 +106,14 @@ const Status = z.strictObject({
   hasReplacedData: z.boolean().optional().describe('Whether the data that the transfer has replaced is still kept.'),
   totalBytes: z.number().optional().describe('Estimated size of the data.'),
   pods: z.array(StoppedPod).optional().describe('Pods that are stopped for the switchover.'),
+  baseline: z
+    .strictObject({
+      replicas: z.int().describe('Number of pods or Units that used the data.'),
+      availableReplicas: z.int().describe('Number of those that were available.'),
+    })
+    .optional()
+    .describe('State of the application when the transfer began.'),
+  conditions: Conditions.optional().describe('Available is true once the application has returned on the new data.'),
   progress: Progress.optional().describe('Reported by the machine that receives the data.'),
 })
 
@@ -155,9 +178,9 @@ export function transferOperation({ spec }: { readonly spec: OperationFields }):
   return spec.revertTransferName || spec.copyName ? 'Revert' : 'Move'
 }
 
-/** Whether the data comes from outside the fleet's volumes, so that the claim need not exist or have a volume. */
-export function bringsOwnData({ spec }: Readonly<VolumeTransfer>): boolean {
-  return spec.backupName !== undefined || spec.import !== undefined
+/** Whether the transfer creates its claim if that does not exist. */
+export function createsMissingClaim({ spec }: Readonly<VolumeTransfer>): boolean {
+  return spec.backupName !== undefined || spec.import !== undefined || spec.copyName !== undefined
 }
 
 /** The claim or Unit that receives the data. */
@@ -181,6 +204,21 @@ export function hasReplacedData({ metadata, status }: Readonly<VolumeTransfer>):
 
 export function isFinished({ status }: Readonly<VolumeTransfer>): boolean {
   return status?.phase === 'Succeeded' || status?.phase === 'Failed'
+}
+
+/** The transfer, followed by those of `all` that switch with it or that the controller has added for it. */
+export function listMembers<T extends Readonly<VolumeTransfer>>(transfer: T, all: readonly T[]): T[] {
+  const { uid = '' } = transfer.metadata
+  const isMember = ({ metadata, spec }: T): boolean =>
+    spec.group?.name === uid || (transfer.status?.members ?? []).includes(metadata.uid ?? '')
+  return [transfer, ...all.filter((other) => other.metadata.uid !== uid && isMember(other))]
+}
+
+export type Availability = Condition & { readonly reason: AvailabilityReason }
+
+/** Undefined until the transfer has succeeded. */
+export function findAvailability({ status }: Readonly<VolumeTransfer>): Availability | undefined {
+  return status?.conditions?.find((condition): condition is Availability => condition.type === AVAILABLE)
 }
 
 /** A move to the machine on which its claim or Unit already was. It succeeds without being assigned to one. */

@@ -64,6 +64,10 @@ export function countAvailable(replicas: readonly Replica[]): number {
   return replicas.filter(({ isAvailable }) => isAvailable).length
 }
 
+export function describeUnavailable({ name, problem }: Replica): string {
+  return `${name} ${problem}; run: flotilla why ${name}`
+}
+
 function describeUnitProblem(unit: Readonly<Unit>): string {
   const { machineName } = unit.spec
   if (!machineName) return `is on no machine: ${unschedulableReason(unit) ?? 'it is not scheduled yet'}`

@@ -1,5 +1,5 @@
 /** The directories in which copies are prepared. They survive a restart of the agent, so a copy can be resumed. */
-import { mkdir } from 'node:fs/promises'
+import { chmod, mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { newVolumeName, type TransferProgress } from '../../crds/machine/volume-transfer.ts'
@@ -25,7 +25,7 @@ export function stagedData(work: Work): string {
   return join(root, newVolumeName(work.transfer), 'data')
 }
 
-/** Fills `stagedData` from a backup, an upload or another machine, and flushes it to disk. */
+/** Fills `stagedData` from a backup, an upload or another machine, or leaves it empty, and flushes it to disk. */
 export async function fillStaging(work: Work): Promise<TransferProgress> {
   const data = stagedData(work)
   const staging = dirname(data)
@@ -36,6 +36,10 @@ export async function fillStaging(work: Work): Promise<TransferProgress> {
     Object.assign(progress, await receiveImport(staging, data, work))
   } else if (work.transfer.spec.backupName) {
     progress.note = await restoreBackup(staging, data, work)
+  } else if (work.transfer.spec.empty) {
+    await mkdir(data, { recursive: true })
+    // Like a provisioned volume, it is writable for any container user.
+    await chmod(data, 0o777)
   } else {
     await copyVolume(data, isFinal, work)
     progress.compared = isFinal

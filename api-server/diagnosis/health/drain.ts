@@ -1,10 +1,15 @@
 /** The health of drains, removals and volume transfers. */
 import { UNDO_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
-import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
 import { hasActiveRequest, hasFailedRequest, REQUESTED_BY, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { isFinished, transferOperation, transferTarget, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import {
+  affects,
+  isFinished,
+  transferOperation,
+  transferTarget,
+  VolumeTransfer,
+} from '../../../crds/machine/volume-transfer.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { drainOperation } from '../../../lib/diagnosis/drain.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
@@ -63,8 +68,12 @@ export function listOpenTransfers(view: View): Readonly<VolumeTransfer>[] {
   const changedMs = ({ metadata, status }: Readonly<VolumeTransfer>): number =>
     latestMs([metadata.creationTimestamp, status?.phaseTime])
   const oldestFirst = all.toSorted((a, b) => changedMs(a) - changedMs(b))
-  const latest = new Map(oldestFirst.map((transfer) => [sourceKey(transferTarget(transfer)), transfer]))
-  return [...all.filter((transfer) => !isFinished(transfer)), ...[...latest.values()].filter(hasOwnFailure)]
+  const isLastAttempt = (transfer: Readonly<VolumeTransfer>): boolean =>
+    oldestFirst.findLast((other) => affects(transferTarget(transfer), other)) === transfer
+  return [
+    ...all.filter((transfer) => !isFinished(transfer)),
+    ...oldestFirst.filter(hasOwnFailure).filter(isLastAttempt),
+  ]
 }
 
 /** A drain reports the failure of its transfers, and the first transfer of a group that of the others. */

@@ -1,7 +1,7 @@
-/** The action that restores a backup, together with the others of its set. */
+/** The action that restores a backup. The controller adds the others of its set. */
 // Only types: the modules of the kinds load zod, which the page's Content-Security-Policy does not allow.
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
-import { collectionPath, TRANSFERS, VOLUME_BACKUPS } from '../../../../lib/client/resources.ts'
+import { collectionPath, TRANSFERS } from '../../../../lib/client/resources.ts'
 import type { Action } from '../components/actions.tsx'
 import { call } from '../data/api.ts'
 import { formatExactTime } from '../format/times.tsx'
@@ -19,27 +19,13 @@ export function restoreActions(backup: VolumeBackup): Action[] {
     isDangerous: true,
     effect: `The data of ${members.join(', ')} returns to its state of ${time}, and the workloads that use it are restarted. The replaced data is kept until you discard it.`,
     permission: { verb: 'create', group: TRANSFERS.group, resource: TRANSFERS.plural, namespace },
-    run: () => (members.length > 1 ? restoreSet(backup, members) : createTransfer(backup)),
+    run: () => createTransfer(backup),
   }
   return [action]
 }
 
-async function restoreSet({ metadata, status }: VolumeBackup, claimNames: readonly string[]): Promise<void> {
-  const { value } = await call<{ items: VolumeBackup[] }>('GET', collectionPath(VOLUME_BACKUPS, metadata.namespace))
-  const candidates = value.items.filter(
-    (other) => other.status?.phase === 'Completed' && other.status.setID === status?.setID,
-  )
-  const set = claimNames.map((name) => {
-    const member = candidates.find(({ spec }) => spec.source.name === name)
-    if (member) return member
-    throw new Error(`The backup of ${name} from the same instant is missing. Choose another backup.`)
-  })
-  const group = { name: `${metadata.uid}-${Date.now()}`, claimNames }
-  for (const member of set) await createTransfer(member, group)
-}
-
-async function createTransfer({ apiVersion, metadata, spec: { source } }: VolumeBackup, group?: object): Promise<void> {
-  const spec = { [source.kind === 'Unit' ? 'unitName' : 'claimName']: source.name, backupName: metadata.name, group }
+async function createTransfer({ apiVersion, metadata, spec: { source } }: VolumeBackup): Promise<void> {
+  const spec = { [source.kind === 'Unit' ? 'unitName' : 'claimName']: source.name, backupName: metadata.name }
   const body = { apiVersion, kind: TRANSFERS.kind, metadata: { generateName: `restore-${metadata.name}-` }, spec }
   await call('POST', collectionPath(TRANSFERS, metadata.namespace), { body })
 }

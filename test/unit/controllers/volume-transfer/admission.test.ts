@@ -17,6 +17,7 @@ import { Simulation } from './simulation.ts'
 const test = suite('admission of volume transfers')
 const CLAIMS = ['data', 'wal']
 const MOVE = { claimName: 'data', machineName: 'm2' }
+const MOVE_ALONE = { ...MOVE, group: { name: 'g', claimNames: ['data'] } }
 const RESTORE = { ...MOVE, backupName: 'data' }
 const LOCAL = { spec: { csi: null, local: { path: '/mnt' } } }
 const EPHEMERAL = { metadata: { ownerReferences: [{ kind: 'Pod', controller: true }] } }
@@ -39,7 +40,7 @@ const REFUSALS: readonly (readonly [string, object, (fleet: Simulation) => unkno
   ['unsuitable for pod db:', MOVE, (fleet) => scaleToZero(fleet, { nodeSelector: { name: 'm1' } })],
   ['its template sets nodeName m1', MOVE, (fleet) => scaleToZero(fleet, { nodeName: 'm1' })],
   ['first is in progress', MOVE, (fleet) => fleet.put(VolumeTransfer, 'first', { spec: MOVE })],
-  ['pvc/wal, which would stay behind', MOVE, (fleet) => scaleToZero(fleet.addApplication(CLAIMS))],
+  ['pvc/wal, which would stay behind', MOVE_ALONE, (fleet) => scaleToZero(fleet.addApplication(CLAIMS))],
   ['transfer them together', RESTORE, (fleet) => fleet.addApplication(CLAIMS)],
   ['tied to its machine', MOVE, (fleet) => fleet.addApplication(CLAIMS).put(PersistentVolume, 'old-wal', LOCAL)],
   ['its group has no transfer of wal', { ...MOVE, group: { name: 'g', claimNames: CLAIMS } }, () => {}],

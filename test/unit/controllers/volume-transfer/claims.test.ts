@@ -179,13 +179,13 @@ test('the source of a move expires if its copy has moved on before that machine 
   assert.not(fleet.get(PersistentVolume, 'old-data'))
 })
 
-test('one claim of a group cannot be reverted alone', async () => {
+test('a revert of one claim includes the others of its group', async () => {
   const fleet = new Simulation().addApplication(CLAIMS)
   fleet.addGroup('t', CLAIMS, (backupName) => ({ backupName }))
   await fleet.run()
   await fleet.transfer('back', { claimName: 'data', revertTransferName: 't-data' })
   await fleet.advance(60_000)
-  assert.match(fleet.status('back').message ?? '', 'revert volumetransfer/t-wal in the same group')
+  assert.equal([fleet.mountable('data'), fleet.mountable('wal')], ['old-data', 'old-wal'])
 })
 
 test.run()

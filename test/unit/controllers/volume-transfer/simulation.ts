@@ -197,6 +197,7 @@ export class Simulation {
       transfers: this.list(VolumeTransfer),
       machines: this.list(Machine),
       getBackup: (name) => this.get(VolumeBackup, name),
+      listBackups: () => this.list(VolumeBackup),
       getClaim: (name) => this.get(PersistentVolumeClaim, name),
       listClaims: () => this.list(PersistentVolumeClaim),
       listCopies: () => this.list(DataCopy),

@@ -1,0 +1,78 @@
+/** Decides which other claims a transfer must include, so that the application's data stays consistent. Pure. */
+import { findSetMember } from '../../crds/backup/backup-set.ts'
+import { completedBackups, sourceKey } from '../../crds/backup/volume-backup.ts'
+import { directoryMachine } from '../../crds/machine/volume-directories.ts'
+import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
+import { findApplication } from './application.ts'
+import { findContemporaries, findRevertedVolume } from './kept-volumes.ts'
+import { boundVolume, findTransfer, isLost, type Observed, type Transfer, type Volume } from './observed.ts'
+
+export interface Companion {
+  /** The transfer that the other claim needs. */
+  readonly spec: Transfer['spec'] & { readonly claimName: string }
+  /** Why the controller cannot add that transfer. */
+  readonly obstacle?: string | undefined
+}
+
+export function listCompanions(transfer: Transfer, observed: Observed): Companion[] {
+  const planners = { Move: planMoves, Restore: planRestores, Revert: planReverts, Reset: planResets, Import: () => [] }
+  const companions = planners[transferOperation(transfer)](transfer, observed)
+  return companions.filter(({ spec }) => spec.claimName !== transfer.spec.claimName)
+}
+
+/** A volume that cannot move refuses the placement, unless it is lost. */
+function planMoves(move: Transfer, observed: Observed): Companion[] {
+  return listBoundClaims(move, observed)
+    .filter(({ volume }) => directoryMachine(volume) !== undefined && !isLost(volume, observed))
+    .map(({ claimName }) => ({ spec: { claimName, machineName: move.spec.machineName } }))
+}
+
+/** A restore into another claim leaves the application unchanged. */
+function planRestores(restore: Transfer, observed: Observed): Companion[] {
+  const { backupName, machineName, allowPartial } = restore.spec
+  const backup = observed.getBackup(backupName)
+  if (backup === undefined || backup.spec.source.name !== restore.spec.claimName) return []
+  return (backup.status?.setMembers ?? []).map((claimName) => {
+    const history = completedBackups(observed.listBackups(), { ...transferTarget(restore), name: claimName })
+    const member = findSetMember(history, backup)
+    const missing = `the backup of pvc/${claimName} from the same instant is missing; choose another backup, or restore this one into a new claim`
+    const spec = { claimName, backupName: member?.metadata.name, machineName, allowPartial }
+    return { spec, obstacle: member ? undefined : missing }
+  })
+}
+
+function planReverts(revert: Transfer, observed: Observed): Companion[] {
+  const reverted = findRevertedVolume(revert, observed)
+  if (reverted === undefined) return []
+  return findContemporaries(reverted, observed)
+    .filter(({ claimName, volumeName }) => boundVolume(claimName, observed)?.metadata.name !== volumeName)
+    .map(({ claimName, volumeName }) => {
+      const volume = observed.getVolume(volumeName)
+      // Naming the transfer also works for an NFS volume, which has no DataCopy, and with the agents of release 0.4.0.
+      const replacer = findTransfer(volume?.spec.claimRef?.uid, observed)
+      const canNameTransfer = replacer?.status?.hasReplacedData && observed.getClaim(claimName)
+      const source = canNameTransfer ? { revertTransferName: replacer.metadata.name } : { copyName: volumeName }
+      const discarded = `pvc/${claimName} was switched at the same time; its replaced data is no longer kept, so restore a backup instead`
+      return { spec: { claimName, ...source }, obstacle: volume ? undefined : discarded }
+    })
+}
+
+/** Only the user can decide whether a claim that still has its data is emptied too, or stays beside an empty one. */
+function planResets(reset: Transfer, observed: Observed): Companion[] {
+  const claims = listBoundClaims(reset, observed)
+  const target = transferTarget(reset)
+  const names = new Set([target.name, ...claims.map(({ claimName }) => claimName)])
+  const all = [...names].map((name) => sourceKey({ ...target, name })).join(' ')
+  const advice = `to empty all claims, run "flotilla volume reset ${all}"; to empty only this one, add --only`
+  return claims.map(({ claimName, volume }) => ({
+    spec: { claimName, empty: true, machineName: reset.spec.machineName },
+    obstacle: isLost(volume, observed) ? undefined : `its pods also use pvc/${claimName}, which has data; ${advice}`,
+  }))
+}
+
+function listBoundClaims({ spec }: Transfer, observed: Observed): { claimName: string; volume: Volume }[] {
+  return findApplication([spec.claimName ?? ''], observed).claimNames.flatMap((claimName) => {
+    const volume = boundVolume(claimName, observed)
+    return volume ? { claimName, volume } : []
+  })
+}

@@ -1,0 +1,117 @@
+/** Finds the volumes that the revert of a claim binds again. Pure. */
+import { sourceKey } from '../../crds/backup/volume-backup.ts'
+import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
+import { directoryMachine } from '../../crds/machine/volume-directories.ts'
+import { SWITCHED_TOGETHER, transferTarget } from '../../crds/machine/volume-transfer.ts'
+import { type Copy, isKept, newestFirst, ownerKey } from '../../lib/data-copies/copies.ts'
+import { findApplication } from './application.ts'
+import {
+  boundVolume,
+  findReverted,
+  findTransfer,
+  findVolumeCopy,
+  isLost,
+  isMissing,
+  keptVolume,
+  type Observed,
+  type Transfer,
+  type Volume,
+} from './observed.ts'
+
+export interface ClaimVolume {
+  readonly claimName: string
+  readonly volumeName: string
+}
+
+/** The deleted claims of a pod are released one after the other when it stops. */
+const RELEASE_WINDOW_MS = 60_000
+
+/** Undefined for another operation, and if the volume has been discarded or bound again. */
+export function findRevertedVolume(revert: Transfer, observed: Observed): Volume | undefined {
+  const { copyName, claimName } = revert.spec
+  if (copyName === undefined) return keptVolume(findReverted(revert, observed), observed)
+  const volume = observed.getVolume(findNamedCopy(revert, observed)?.spec.volumeName)
+  if (volume === undefined || volume.metadata.deletionTimestamp) return undefined
+  // The record can lag behind an administrator who has given the volume to another claim.
+  const { claimRef, persistentVolumeReclaimPolicy } = volume.spec
+  const isOwn = claimRef?.name === claimName && claimRef?.namespace === revert.metadata.namespace
+  const isReleased = volume !== boundVolume(claimName, observed)
+  return isOwn && isReleased && persistentVolumeReclaimPolicy === 'Retain' ? volume : undefined
+}
+
+function findNamedCopy(revert: Transfer, observed: Observed): Copy | undefined {
+  const owner = sourceKey(transferTarget(revert))
+  return observed.listCopies().find((copy) => copy.metadata.name === revert.spec.copyName && ownerKey(copy) === owner)
+}
+
+/** Why a revert cannot bind the replaced volume again. */
+export function findKeptVolumeRefusal(revert: Transfer, observed: Observed): string | undefined {
+  const copyRefusal = revert.spec.copyName && findCopyRefusal(revert, observed)
+  if (copyRefusal) return copyRefusal
+  const volume = findRevertedVolume(revert, observed)
+  if (volume === undefined) return 'the replaced data is no longer kept; restore a backup instead'
+  const copy = findVolumeCopy(volume, observed)
+  if (copy?.spec.discard || copy?.status?.role === 'Discarded')
+    return 'the replaced data is being discarded; restore a backup instead'
+  if (!isLost(volume, observed)) return undefined
+  const machine = copy?.spec.machineName ?? directoryMachine(volume) ?? 'its machine'
+  if (isMissing(volume, observed)) return `the replaced data is missing on ${machine}; restore a backup instead`
+  if (copy?.status?.state === 'MachineRemoved' || !observed.machines.some((one) => isReachableFrom(volume, one)))
+    return `the replaced data was on ${machine}, which has been removed; revert an earlier transfer, or restore a backup`
+  return `the replaced data is on ${machine}, which is not ready; start that machine, then try again`
+}
+
+function findCopyRefusal(revert: Transfer, observed: Observed): string | undefined {
+  const copy = findNamedCopy(revert, observed)
+  if (copy && isKept(copy)) return undefined
+  const { copyName } = revert.spec
+  if (copy?.status?.role === 'Current') return `${copyName} is already the current copy`
+  return `the claim has no kept copy ${copyName}; "flotilla volume list ${sourceKey(transferTarget(revert))}" shows its copies`
+}
+
+/** The value of `SWITCHED_TOGETHER` for the volume that the transfer replaces. */
+export function formatSwitchedVolumes(transfer: Transfer, observed: Observed): string {
+  return listReplacedVolumes(transfer, observed)
+    .map(({ claimName, volumeName }) => `${claimName}=${volumeName}`)
+    .join()
+}
+
+/** The volumes that the application used until it stopped using this one. They may no longer exist. */
+export function findContemporaries(volume: Volume, observed: Observed): ClaimVolume[] {
+  const recorded = volume.metadata.annotations?.[SWITCHED_TOGETHER]
+  if (recorded) return recorded.split(',').map(parseClaimVolume)
+  // Release 0.4.0 records the group only in its transfers.
+  const replacer = findTransfer(volume.spec.claimRef?.uid, observed)
+  if (replacer) return listReplacedVolumes(replacer, observed)
+  const copy = findVolumeCopy(volume, observed)
+  return copy ? listReleasedWith(copy, observed) : []
+}
+
+function parseClaimVolume(entry: string): ClaimVolume {
+  const [claimName = '', volumeName = ''] = entry.split('=')
+  return { claimName, volumeName }
+}
+
+function listReplacedVolumes(transfer: Transfer, observed: Observed): ClaimVolume[] {
+  const members = transfer.status?.members?.flatMap((uid) => findTransfer(uid, observed) ?? []) ?? [transfer]
+  return members.flatMap(({ spec: { claimName = '' }, status }) =>
+    status?.sourceVolume ? { claimName, volumeName: status.sourceVolume } : [],
+  )
+}
+
+/** No transfer ties together the volumes of claims that were deleted. */
+function listReleasedWith(copy: Copy, observed: Observed): ClaimVolume[] {
+  const { owner } = copy.spec
+  const lastUsedMs = ({ status }: Copy): number => Date.parse(status?.lastUsedTime ?? '')
+  const distanceMs = (other: Copy): number => Math.abs(lastUsedMs(other) - lastUsedMs(copy))
+  const released = observed
+    .listCopies()
+    .filter((other) => isKept(other) && other.status?.reason === copy.status?.reason)
+    .filter((other) => distanceMs(other) < RELEASE_WINDOW_MS)
+    .sort((a, b) => distanceMs(a) - distanceMs(b) || newestFirst(a, b))
+  return findApplication([owner.name], observed).claimNames.flatMap((claimName) => {
+    const key = sourceKey({ ...owner, name: claimName })
+    const volumeName = released.find((other) => ownerKey(other) === key)?.spec.volumeName
+    return volumeName ? { claimName, volumeName } : []
+  })
+}

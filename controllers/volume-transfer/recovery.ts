@@ -1,0 +1,96 @@
+/** Reports in the condition Available whether the application has returned after its transfer. Pure. */
+import type { Condition } from '../../crds/kind/metadata.ts'
+import { AVAILABLE, type AvailabilityReason, findAvailability } from '../../crds/machine/volume-transfer.ts'
+import {
+  countAvailable,
+  describeUnavailable,
+  listClaimReplicas,
+  listUnitReplicas,
+  type Replica,
+  STABLE_MS,
+} from '../../lib/workloads/volume-replicas.ts'
+import { findTransfer, hasReadyMachine, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
+import { report, type Step, WAIT } from './steps.ts'
+
+interface Verdict extends Pick<Condition, 'status' | 'message'> {
+  readonly reason: AvailabilityReason
+}
+
+/** A stopped pod that has no replacement after this time was scaled down or deleted. */
+const REPLACEMENT_TIMEOUT_MS = 30_000
+const MAX_NAMED_REPLICAS = 10
+
+/** Adds the state of the application to a step that admits a transfer. */
+export function withBaseline(step: Step, observed: Observed): Step {
+  if (step.do !== 'report' || step.status.phase === undefined || step.status.phase === 'Failed') return step
+  const replicas = listReplicas({ ...step.transfer, status: step.status }, observed)
+  // A pod keeps its last status for a while after its machine was lost.
+  const reachable = replicas.filter(({ machineName }) => hasReadyMachine(machineName, observed))
+  const baseline = { replicas: replicas.length, availableReplicas: countAvailable(reachable) }
+  return report(step.transfer, { ...step.status, baseline })
+}
+
+/** The condition is final once it is true, because a later outage has another cause. */
+export function isRecovering(transfer: Transfer): boolean {
+  return transfer.status?.phase === 'Succeeded' && findAvailability(transfer)?.status !== 'True'
+}
+
+/** Returns undefined if only a change of a pod or Unit can change the condition. */
+export function reportRecovery(transfer: Transfer, observed: Observed): Step | undefined {
+  if (!isRecovering(transfer)) return undefined
+  const stored = findAvailability(transfer)
+  const verdict = assessRecovery(transfer, observed)
+  if (stored?.reason === verdict.reason && stored.message === verdict.message) {
+    const hasDeadline = verdict.reason === 'Stabilizing' || phaseAgeMs(transfer, observed) <= REPLACEMENT_TIMEOUT_MS
+    return hasDeadline ? WAIT : undefined
+  }
+  const lastTransitionTime = stored?.status === verdict.status ? stored.lastTransitionTime : observed.now.toISOString()
+  return report(transfer, { conditions: [{ type: AVAILABLE, ...verdict, lastTransitionTime }] })
+}
+
+function assessRecovery(transfer: Transfer, observed: Observed): Verdict {
+  const replicas = listReplicas(transfer, observed)
+  const before = transfer.status?.baseline ?? { replicas: 0, availableReplicas: 0 }
+  const wasDown = before.availableReplicas === 0
+  const required = wasDown ? Math.max(before.replicas, replicas.length) : before.availableReplicas
+  if (required === 0) return { status: 'True', reason: 'NoWorkload', message: 'no running workload uses the data' }
+  if (countAvailable(replicas) >= required) return assessStability(transfer, observed)
+
+  const unavailable = replicas.filter(({ isAvailable }) => !isAvailable)
+  const problems = unavailable.slice(0, MAX_NAMED_REPLICAS).map(describeUnavailable)
+  if (replicas.length < required)
+    problems.push(`${replicas.length} of ${required} replicas exist; run: flotilla status`)
+  const message = problems.join('\n')
+  if (unavailable.length === 0) {
+    const isOverdue = phaseAgeMs(transfer, observed) > REPLACEMENT_TIMEOUT_MS
+    return { status: 'False', reason: isOverdue ? 'ReplicasMissing' : 'Starting', message }
+  }
+  const failed = unavailable.filter(({ hasFailed }) => hasFailed).length
+  // An application that was down may have a fault that no data repairs, so one failed attempt is enough.
+  const hasFailed = wasDown
+    ? unavailable.every(({ hasFailedToStart }) => hasFailedToStart)
+    : failed > 0 && replicas.length - failed < required
+  return { status: 'False', reason: hasFailed ? 'StartFailed' : 'Starting', message }
+}
+
+function assessStability(transfer: Transfer, { now }: Observed): Verdict {
+  const stored = findAvailability(transfer)
+  const availableMs = stored?.reason === 'Stabilizing' ? now.getTime() - Date.parse(stored.lastTransitionTime) : 0
+  return Math.abs(availableMs) >= STABLE_MS
+    ? { status: 'True', reason: 'Recovered', message: 'the application is available' }
+    : { status: 'Unknown', reason: 'Stabilizing', message: 'checking that the application stays available' }
+}
+
+/** The pods or Units that use the data of any member, and are meant to keep running. */
+function listReplicas(transfer: Transfer, observed: Observed): Replica[] {
+  const { spec, status } = transfer
+  if (spec.unitName) {
+    const names = status?.units ?? [spec.unitName]
+    const replicas = names.flatMap((name) => listUnitReplicas(observed.getUnit(name), observed.listUnits()))
+    return [...new Map(replicas.map((replica) => [replica.name, replica])).values()]
+  }
+  const members = status?.members?.flatMap((uid) => findTransfer(uid, observed) ?? []) ?? [transfer]
+  const claimNames = members.map((member) => member.spec.claimName ?? '')
+  const pods = new Set(claimNames.flatMap((name) => observed.listClaimPods(name)))
+  return listClaimReplicas(claimNames, [...pods])
+}

@@ -1,0 +1,161 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import {
+  DataCopy,
+  PersistentVolume,
+  PersistentVolumeClaim,
+  Pod,
+  VolumeBackup,
+  VolumeTransfer,
+} from '../../../../crds/index.ts'
+import {
+  isFinished,
+  PREVIOUS_RECLAIM_POLICY,
+  SOLE_REQUEST,
+  type TransferStatus,
+} from '../../../../crds/machine/volume-transfer.ts'
+import { INPUT_STRIDE } from '../../../support/input-counts.ts'
+import { Simulation } from './simulation.ts'
+
+const test = suite('one transfer for a whole application')
+const CLAIMS = ['data', 'wal', 'logs']
+const ORIGINALS = CLAIMS.map((name) => `old-${name}`)
+const AT_ONCE = { annotations: { [SOLE_REQUEST]: 'true' } }
+const RESTORE = { claimName: 'data', backupName: 'data' }
+const RESET = { claimName: 'data', empty: true }
+const REVERT = { claimName: 'data', copyName: 'old-data' }
+
+function createFleet(): Simulation {
+  const fleet = new Simulation().addApplication(CLAIMS)
+  for (const name of CLAIMS) fleet.addBackup(name, 'PersistentVolumeClaim', { setMembers: CLAIMS })
+  return fleet
+}
+
+/** Records the original volumes as kept copies. */
+function recordKeptCopies(fleet: Simulation, reason: string): void {
+  const status = { role: 'Kept', state: 'Present', reason, lastUsedTime: new Date(fleet.nowMs).toISOString() }
+  for (const name of CLAIMS) {
+    const owner = { kind: 'PersistentVolumeClaim', namespace: 'shop', name }
+    fleet.put(DataCopy, `old-${name}`, { spec: { owner, machineName: 'm1', volumeName: `old-${name}` }, status })
+  }
+}
+
+async function request(fleet: Simulation, name: string, spec: object): Promise<TransferStatus> {
+  await fleet.transfer(name, spec)
+  await fleet.advance(6_000)
+  return fleet.status(name)
+}
+
+function listSwitched(fleet: Simulation): string[] {
+  return CLAIMS.filter((claim) => fleet.mountable(claim)?.startsWith('pvc-'))
+}
+
+for (const [operation, spec] of Object.entries({ restore: RESTORE, move: { claimName: 'data' } })) {
+  test(`a ${operation} of one claim includes the others, and stops the pod once`, async () => {
+    const fleet = createFleet()
+    const { members } = await request(fleet, 't', spec)
+    assert.equal([members?.length, listSwitched(fleet), fleet.stoppedPods], [3, CLAIMS, ['db-0']])
+  })
+
+  test(`a ${operation} that is canceled at any step switches all claims or none`, async () => {
+    const outcomes = new Set<number>()
+    for (let faultStep = 0, lastStep = 0; faultStep <= lastStep; faultStep += INPUT_STRIDE) {
+      const fleet = createFleet()
+      fleet.put(VolumeTransfer, 't', { metadata: AT_ONCE, spec })
+      const steps = await fleet.run((step) => step === faultStep && fleet.delete(VolumeTransfer, 't'), faultStep)
+      lastStep = steps + INPUT_STRIDE
+      await fleet.advance(60_000)
+      assert.ok(fleet.list(VolumeTransfer).every(isFinished))
+      outcomes.add(listSwitched(fleet).length)
+    }
+    assert.equal([...outcomes], [0, 3])
+  })
+}
+
+test('only the members that the client has not created are added', async () => {
+  const fleet = createFleet()
+  await fleet.transfer('first', RESTORE)
+  await request(fleet, 'second', { claimName: 'wal', backupName: 'wal' })
+  assert.equal([listSwitched(fleet), fleet.list(VolumeTransfer).length], [CLAIMS, 3])
+})
+
+test('a restore into a new claim leaves the application unchanged', async () => {
+  const fleet = createFleet()
+  const { phase } = await request(fleet, 't', { ...RESTORE, claimName: 'copy' })
+  assert.equal([phase, listSwitched(fleet), fleet.stoppedPods], ['Succeeded', [], []])
+})
+
+test('a move of a claim that is in place brings the others to it', async () => {
+  const fleet = createFleet()
+  fleet.addClaim('data', 'm2')
+  await request(fleet, 't', { claimName: 'data', machineName: 'm2' })
+  assert.equal(
+    CLAIMS.map((claim) => fleet.locate(claim)),
+    ['m2', 'm2', 'm2'],
+  )
+})
+
+const ALONE = { group: { name: 'g', claimNames: ['data'] } }
+const REFUSALS: readonly (readonly [string, object, ((fleet: Simulation) => unknown)?])[] = [
+  ['pvc/wal from the same instant is missing', RESTORE, (fleet) => fleet.delete(VolumeBackup, 'wal')],
+  ['pvc/wal would keep data from another time', { ...RESTORE, ...ALONE }],
+  ['which would stay behind', { claimName: 'data', ...ALONE }],
+  ['flotilla volume reset pvc/shop/data pvc/shop/logs pvc/shop/wal', RESET],
+  ['has no kept copy old-wal', { ...REVERT, copyName: 'old-wal' }, (fleet) => recordKeptCopies(fleet, 'Moved')],
+]
+
+for (const [message, spec, prepare] of REFUSALS)
+  test(`refuses, and adds no member: ${message}`, async () => {
+    const fleet = createFleet()
+    prepare?.(fleet)
+    assert.match((await request(fleet, 't', spec)).message ?? '', message)
+    assert.equal([listSwitched(fleet), fleet.list(VolumeTransfer).length], [[], 1])
+  })
+
+test('a reset includes the claims that were lost with it', async () => {
+  const fleet = createFleet()
+  fleet.setReady('m1', false)
+  await request(fleet, 't', RESET)
+  assert.equal([listSwitched(fleet), fleet.locate('data')], [CLAIMS, 'm2'])
+})
+
+test('a group resets exactly its claims', async () => {
+  const fleet = createFleet()
+  await request(fleet, 't', { ...RESET, ...ALONE })
+  assert.equal(listSwitched(fleet), ['data'])
+})
+
+test('a revert to a copy includes the claims that switched with it, also without their transfers', async () => {
+  const fleet = createFleet()
+  await request(fleet, 't', RESTORE)
+  for (const { metadata } of fleet.list(VolumeTransfer)) fleet.delete(VolumeTransfer, metadata.name)
+  await fleet.run()
+  recordKeptCopies(fleet, 'Replaced')
+  await request(fleet, 'back', REVERT)
+  assert.equal(
+    CLAIMS.map((claim) => fleet.mountable(claim)),
+    ORIGINALS,
+  )
+})
+
+test('a revert recreates the claims that were deleted in use', async () => {
+  const fleet = createFleet()
+  fleet.delete(Pod, 'db-0')
+  for (const name of CLAIMS) {
+    fleet.delete(PersistentVolumeClaim, name)
+    fleet.put(PersistentVolume, `old-${name}`, {
+      metadata: { annotations: { [PREVIOUS_RECLAIM_POLICY]: 'Delete' } },
+      spec: { persistentVolumeReclaimPolicy: 'Retain', claimRef: { uid: 'deleted' }, capacity: { storage: '3Gi' } },
+    })
+  }
+  recordKeptCopies(fleet, 'DeletedInUse')
+  await request(fleet, 'back', REVERT)
+  assert.equal(
+    CLAIMS.map((claim) => fleet.mountable(claim)),
+    ORIGINALS,
+  )
+  assert.is(fleet.get(PersistentVolumeClaim, 'wal')?.spec.resources?.requests?.storage, '3Gi')
+  assert.is(fleet.get(PersistentVolume, 'old-wal')?.spec.persistentVolumeReclaimPolicy, 'Delete')
+})
+
+test.run()
