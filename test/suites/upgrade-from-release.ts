@@ -1,31 +1,29 @@
 /** Upgrades hosts from an earlier release, built from this repository's history, while units and pods run on them. */
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { type Lab, type Machine, openLab } from '../../bin/lab/index.ts'
-import { runProcess } from '../support/process.ts'
-import { commandPath, RELEASE_COMMITS, suiteOf } from '../support/requirements.ts'
+import type { Lab, Machine } from '../../bin/lab/index.ts'
+import {
+  type Fleet,
+  installHosts,
+  on,
+  openSilentLab,
+  type ReleaseVersion,
+  untilSucceeds,
+  untilUpgraded,
+  upgradeHost,
+} from '../support/lab/release-hosts.ts'
+import { suiteOf } from '../support/requirements.ts'
 import { removeTempDirs, tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
 export interface Release {
-  readonly version: keyof typeof RELEASE_COMMITS
+  readonly version: ReleaseVersion
   /** The release enforced neither Pod Security labels nor a list of announced names, so its pods may violate them. */
   readonly lacksNamespacePolicies?: boolean
 }
 
-export interface Fleet {
-  /** The first host is also the server. */
-  readonly hostNames: readonly string[]
-  /** Installs the archive of each release instead of its dist/ directory. Packaging compresses Node.js four times. */
-  readonly isPackaged: boolean
-}
-
 const TWO_HOSTS: Fleet = { hostNames: ['first', 'second'], isPackaged: true }
-const ROOT = resolve(import.meta.dirname, '../..')
-const { version: VERSION } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
-const TIMEOUT_MS = 120_000
-const silent = () => undefined
 
 const POD = `
     metadata: {labels: {app: NAME}, annotations: {flotilla.dev/announce: web}}
@@ -74,48 +72,9 @@ function manifestsFor({ version }: Release): string {
   return MANIFESTS.replace(grace, `${grace}\n      resources: {limits: {cpu: 0.5, memory: 128Mi}}`)
 }
 
-const IMPORT_BUSYBOX = `systemctl start docker; mkdir -p /var/image/bin; cp /opt/shared/busybox /var/image/bin
-for name in sh httpd wget cat sleep; do ln -s busybox /var/image/bin/$name; done
-tar -C /var/image -c . | docker import -c 'ENV PATH=/bin' - busybox:1`
-
 let lab: Lab
 let server: Machine
 const hosts: Machine[] = []
-
-async function on(host: Machine, script: string): Promise<string> {
-  const prelude = 'set -e; PATH=/var/opt/flotilla:$PATH; export KUBECONFIG=/var/lib/flotilla/kubeconfig'
-  const { code, stdout, stderr } = await host.exec(['bash', '-c', `${prelude}\n${script}`], { timeoutMs: TIMEOUT_MS })
-  if (code !== 0) throw new Error(`${host.name}$ ${script}\n${stdout}${stderr}`)
-  return stdout.trim()
-}
-
-async function here(script: string, cwd: string, env: Record<string, string> = {}): Promise<void> {
-  const { code, stderr } = await runProcess(['bash', '-ec', script], { cwd, env, timeoutMs: TIMEOUT_MS })
-  assert.is(code, 0, stderr)
-}
-
-/** Lays out the files of a built tree like the archive. */
-const COPY_BUILD = `mkdir -p "$OUT/flotilla/dist"
-cp -r dist/*.js dist/package.json dist/console "$OUT/flotilla/dist"
-cp -r manifests prebuilds "$OUT/flotilla"
-printf '#!/bin/sh\\nexec /opt/shared/node /var/opt/flotilla/dist/flotilla.js "$@"\\n' >"$OUT/flotilla/flotilla"
-chmod +x "$OUT/flotilla/flotilla"
-tar -C "$OUT" -cf "$OUT/flotilla.tar" flotilla`
-
-async function buildArchives(shared: string, { version }: Release, { isPackaged }: Fleet): Promise<void> {
-  const old = tempDir()
-  await here(`git archive ${RELEASE_COMMITS[version]} | tar -x -C ${old}`, ROOT)
-  symlinkSync(join(ROOT, 'node_modules'), join(old, 'node_modules'))
-  for (const [name, tree] of Object.entries({ old, new: ROOT })) {
-    mkdirSync(join(shared, name))
-    const env = { FAST: '1', OUT: join(shared, name), NODE_LICENSE: join(ROOT, 'LICENSE') }
-    await here(isPackaged ? 'npm run --silent package' : `bash bin/scripts/ensure-built.sh\n${COPY_BUILD}`, tree, env)
-  }
-  if (!isPackaged) await here(`cp '${process.execPath}' node`, shared)
-}
-
-const unpack = (release: string) =>
-  `rm -rf /var/opt/flotilla; mkdir -p /var/opt; tar -C /var/opt -xf /opt/shared/${release}/*.tar*`
 
 /** Everything that a restart, a rollout or the loss of an object would change. */
 async function running(): Promise<string[]> {
@@ -132,39 +91,20 @@ kubectl -n shop get ${applied} -o custom-columns=KIND:.kind,NAME:.metadata.name,
 
 const rolledOut = () =>
   on(server, 'for one in deploy/web ds/daemon sts/db; do kubectl -n shop rollout status $one --timeout=100s; done')
-const eventually = (what: string, script: string, host = server) =>
-  until(async () => (await on(host, script)) || 'ok', { what, timeoutMs: TIMEOUT_MS })
+const eventually = (what: string, script: string, host = server) => untilSucceeds(host, what, script)
 
 async function installRelease(release: Release, fleet: Fleet): Promise<void> {
   const shared = tempDir()
-  await buildArchives(shared, release, fleet)
-  await here(`cp ${commandPath('busybox')} .`, shared)
   writeFileSync(join(shared, 'objects.yaml'), `---\n${namespaceFor(release)}\n---\n${manifestsFor(release)}`)
-  lab = await openLab({ dataDir: tempDir(), log: { debug: silent, info: silent, warn: silent } })
-  const files = [{ path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="1m"\n' }]
-  const options = { binds: [{ source: shared, target: '/opt/shared' }], files }
-  for (const name of fleet.hostNames) hosts.push(await lab.create(name, options))
+  lab = await openSilentLab()
+  hosts.push(...(await installHosts(lab, shared, release.version, fleet)))
   server = hosts[0] as Machine
-  for (const host of hosts) {
-    await host.waitRunning(TIMEOUT_MS)
-    await on(host, `${unpack('old')}\n${IMPORT_BUSYBOX}`)
-  }
-  await on(server, 'flotilla install server')
-  const joinCommand = /^flotilla join .*$/m.exec(await on(server, 'flotilla token create'))?.[0] ?? ''
-  for (const host of hosts) await on(host, joinCommand)
   await on(server, 'kubectl apply -f /opt/shared/objects.yaml')
   await eventually(
     'a daemon on each host',
     `[ "$(kubectl -n shop get pods | grep -c "1/1 *Running")" = ${3 + hosts.length} ]`,
   )
   for (const host of hosts) await eventually(`the unit on ${host.name}`, 'systemctl is-active idle.service', host)
-}
-
-async function upgradeHost(host: Machine): Promise<void> {
-  const agentPid = 'systemctl show -P MainPID flotilla-agent'
-  const before = await on(host, agentPid)
-  await on(host, `${unpack('new')}\nsystemctl try-restart flotilla-{server,controllers,agent,names}.service || true`)
-  await eventually(`a new agent on ${host.name}`, `${agentPid} | grep -vx -e 0 -e ${before}`, host)
 }
 
 /** Its container was created by the older agent. */
@@ -180,10 +120,7 @@ async function upgrade(release: Release, fleet: Fleet): Promise<void> {
   await installRelease(release, fleet)
   const before = await running()
   for (const host of hosts) await upgradeHost(host)
-  await eventually(
-    'upgraded agents',
-    `[ "$(kubectl get nodes | grep ' Ready ' | grep -cF ${VERSION})" = ${hosts.length} ]`,
-  )
+  for (const host of hosts) await untilUpgraded(server, host)
   // Once new pods have run on all hosts, the controllers and agents have reconciled the old ones.
   for (const { name } of hosts) {
     const overrides = `--overrides '{"spec":{"nodeName":"${name}"}}'`

@@ -13,7 +13,12 @@ const INSTALLED_PROGRAMS = join(ROOT, 'node_modules/.cache/programs/bin')
 export const ALLOWED_TO_LACK_IN_CI: readonly string[] = ['kubectl 1.34', 'git history']
 
 /** The commit of each release. */
-export const RELEASE_COMMITS = { '0.1.0': '3c6c0764', '0.2.0': '2c7118d4', '0.3.0': '7cc1fd71' } as const
+export const RELEASE_COMMITS = {
+  '0.1.0': '3c6c0764',
+  '0.2.0': '2c7118d4',
+  '0.3.0': '7cc1fd71',
+  '0.4.0': 'b35476de',
+} as const
 
 const PROBE_TIMEOUT_MS = 10_000
 

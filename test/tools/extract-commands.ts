@@ -26,6 +26,8 @@ const SAMPLES = [
   'separate',
   'RS256',
   'true',
+  'routine',
+  'clock',
 ]
 
 /** The path of a command, with every combination of aliases. */
@@ -84,6 +86,8 @@ function recordLines(program: Command): Record<string, string[]> {
         uses.flatMap((use) => [
           [path, ...mandatory, use, ...fewest],
           [path, ...mandatory, ...fewest, use],
+          // With a namespace, a name needs its kind.
+          [path, ...mandatory, use, 'deployment/x', ...fewest.slice(1)],
         ]),
       )
   }

@@ -1,0 +1,110 @@
+/** Lab hosts that run an earlier release, built from this repository's history, and are upgraded to this build. */
+import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import * as assert from 'uvu/assert'
+import { type Lab, type Machine, openLab } from '../../../bin/lab/index.ts'
+import { AGENT_FEATURES } from '../../../crds/machine/agent-features.ts'
+import { runProcess } from '../process.ts'
+import { commandPath, RELEASE_COMMITS } from '../requirements.ts'
+import { tempDir } from '../temp-dir.ts'
+import { until } from '../until.ts'
+
+export type ReleaseVersion = keyof typeof RELEASE_COMMITS
+
+export interface Fleet {
+  /** The first host is also the server. */
+  readonly hostNames: readonly string[]
+  /** Installs the archive of each release instead of its dist/ directory. Packaging compresses Node.js four times. */
+  readonly isPackaged: boolean
+}
+
+const ROOT = resolve(import.meta.dirname, '../../..')
+const { version: VERSION } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
+const TIMEOUT_MS = 120_000
+
+const IMPORT_BUSYBOX = `systemctl start docker; mkdir -p /var/image/bin; cp /opt/shared/busybox /var/image/bin
+for name in sh httpd wget cat sleep; do ln -s busybox /var/image/bin/$name; done
+tar -C /var/image -c . | docker import -c 'ENV PATH=/bin' - busybox:1`
+
+export async function on(host: Machine, script: string): Promise<string> {
+  const prelude = 'set -e; PATH=/var/opt/flotilla:$PATH; export KUBECONFIG=/var/lib/flotilla/kubeconfig'
+  const { code, stdout, stderr } = await host.exec(['bash', '-c', `${prelude}\n${script}`], { timeoutMs: TIMEOUT_MS })
+  if (code !== 0) throw new Error(`${host.name}$ ${script}\n${stdout}${stderr}`)
+  return stdout.trim()
+}
+
+async function here(script: string, cwd: string, env: Record<string, string> = {}): Promise<void> {
+  const { code, stderr } = await runProcess(['bash', '-ec', script], { cwd, env, timeoutMs: TIMEOUT_MS })
+  assert.is(code, 0, stderr)
+}
+
+/** Lays out the files of a built tree like the archive. */
+const COPY_BUILD = `mkdir -p "$OUT/flotilla/dist"
+cp -r dist/*.js dist/package.json dist/console "$OUT/flotilla/dist"
+cp -r manifests prebuilds "$OUT/flotilla"
+printf '#!/bin/sh\\nexec /opt/shared/node /var/opt/flotilla/dist/flotilla.js "$@"\\n' >"$OUT/flotilla/flotilla"
+chmod +x "$OUT/flotilla/flotilla"
+tar -C "$OUT" -cf "$OUT/flotilla.tar" flotilla`
+
+async function buildArchives(shared: string, version: ReleaseVersion, { isPackaged }: Fleet): Promise<void> {
+  const old = tempDir()
+  await here(`git archive ${RELEASE_COMMITS[version]} | tar -x -C ${old}`, ROOT)
+  symlinkSync(join(ROOT, 'node_modules'), join(old, 'node_modules'))
+  for (const [name, tree] of Object.entries({ old, new: ROOT })) {
+    mkdirSync(join(shared, name))
+    const env = { FAST: '1', OUT: join(shared, name), NODE_LICENSE: join(ROOT, 'LICENSE') }
+    await here(isPackaged ? 'npm run --silent package' : `bash bin/scripts/ensure-built.sh\n${COPY_BUILD}`, tree, env)
+  }
+  if (!isPackaged) await here(`cp '${process.execPath}' node`, shared)
+}
+
+const unpack = (release: string) =>
+  `rm -rf /var/opt/flotilla; mkdir -p /var/opt; tar -C /var/opt -xf /opt/shared/${release}/*.tar*`
+
+export function untilSucceeds(host: Machine, what: string, script: string): Promise<string> {
+  return until(async () => (await on(host, script)) || 'ok', { what, timeoutMs: TIMEOUT_MS })
+}
+
+export function openSilentLab(): Promise<Lab> {
+  const silent = () => undefined
+  return openLab({ dataDir: tempDir(), log: { debug: silent, info: silent, warn: silent } })
+}
+
+/** The hosts see the directory `shared` as /opt/shared. */
+export async function installHosts(
+  lab: Lab,
+  shared: string,
+  version: ReleaseVersion,
+  fleet: Fleet,
+): Promise<Machine[]> {
+  await buildArchives(shared, version, fleet)
+  await here(`cp ${commandPath('busybox')} .`, shared)
+  const files = [{ path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="1m"\n' }]
+  const options = { binds: [{ source: shared, target: '/opt/shared' }], files }
+  const hosts: Machine[] = []
+  for (const name of fleet.hostNames) hosts.push(await lab.create(name, options))
+  for (const host of hosts) {
+    await host.waitRunning(TIMEOUT_MS)
+    await on(host, `${unpack('old')}\n${IMPORT_BUSYBOX}`)
+  }
+  const server = hosts[0] as Machine
+  await on(server, 'flotilla install server')
+  const joinCommand = /^flotilla join .*$/m.exec(await on(server, 'flotilla token create'))?.[0] ?? ''
+  for (const host of hosts) await on(host, joinCommand)
+  return hosts
+}
+
+export async function upgradeHost(host: Machine): Promise<void> {
+  const agentPid = 'systemctl show -P MainPID flotilla-agent'
+  const before = await on(host, agentPid)
+  await on(host, `${unpack('new')}\nsystemctl try-restart flotilla-{server,controllers,agent,names}.service || true`)
+  await untilSucceeds(host, `a new agent on ${host.name}`, `${agentPid} | grep -vx -e 0 -e ${before}`)
+}
+
+/** Also compares the agent's features, because a build has the version of the last release until the next one. */
+export async function untilUpgraded(server: Machine, { name }: Machine): Promise<void> {
+  const features = `kubectl get machine ${name} -o 'jsonpath={.status.agentFeatures.names[*]}'`
+  const script = `kubectl get node ${name} | grep ' Ready ' | grep -F ${VERSION}
+${features} | grep -F '${AGENT_FEATURES.join(' ')}'`
+  await untilSucceeds(server, `an upgraded agent on ${name}`, script)
+}
