@@ -24,7 +24,7 @@ const NOTIFY_AFTER_MS = 5_000
 const POWER_OFF_S = { least: 2, most: 20 }
 const SERVER_CRASHES: readonly Crash['kind'][] = ['kill-server', 'kill-etcd', 'kill-controllers']
 const DIAGNOSED =
-  'machines,units,pods,deployments,statefulsets,pvc,pv,volumebackups,volumetransfers,endpointslices,events'
+  'machines,units,pods,deployments,statefulsets,pvc,pv,volumebackups,volumetransfers,datacopies,endpointslices,events'
 
 class Player {
   readonly #run: Run

@@ -51,6 +51,7 @@ const READS = [
   'watch units.flotilla.dev',
   'get units/log.flotilla.dev',
   'list machines.flotilla.dev',
+  'list datacopies.flotilla.dev',
 ]
 const EDITS = [
   'create pods',
@@ -58,6 +59,7 @@ const EDITS = [
   'get secrets',
   'create units/exec.flotilla.dev',
   'patch units/scale.flotilla.dev',
+  'patch datacopies.flotilla.dev',
 ]
 const ADMINS = [
   'create roles.rbac.authorization.k8s.io',
@@ -68,6 +70,9 @@ const ADMINS = [
 ]
 const NOBODYS = [
   'update units/status.flotilla.dev',
+  'create datacopies.flotilla.dev',
+  'delete datacopies.flotilla.dev',
+  'patch datacopies/status.flotilla.dev',
   'create clusterroles.rbac.authorization.k8s.io',
   'delete namespaces',
 ]
