@@ -2,9 +2,11 @@
 
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
+import { Machine } from '../../crds/machine/machine.ts'
 import {
   CONTROL_PLANE,
   type FleetReport,
+  hostOfMemberName,
   type Notice,
   type ObjectQuery,
   type ObjectReport,
@@ -145,15 +147,18 @@ async function checkAvailability(
   if (members.every(({ role, answers }) => answers || (role !== 'member' && role !== 'leader'))) return []
   const available = conditions.find(({ type }) => type === 'Available')
   const message = `etcd: ${available?.message}`
-  if (available?.status !== 'False') return [{ reason: 'MemberUnreachable', message }]
+  const silent = members.filter(({ answers }) => !answers).map(({ name }) => name)
+  const related = silent.map((name) => ({ kind: Machine.kind, group: Machine.group, name: hostOfMemberName(name) }))
+  if (available?.status !== 'False') return [{ reason: 'MemberUnreachable', message, related }]
   // Overloaded members miss the deadline of a status request while they still form a quorum.
   if (!(await isStoreAnswering())) return [{ reason: 'QuorumLost', message }]
-  const slow = members
-    .filter(({ answers }) => !answers)
-    .map(({ name }) => name)
-    .join(', ')
+  const slow = silent.join(', ')
   return [
-    { reason: 'MemberUnreachable', message: `etcd has a quorum, but these members did not answer in time: ${slow}` },
+    {
+      reason: 'MemberUnreachable',
+      message: `etcd has a quorum, but these members did not answer in time: ${slow}`,
+      related,
+    },
   ]
 }
 

@@ -26,6 +26,7 @@ import { findPlainTextWarning } from './explain/pod-network.ts'
 import { findAdvanceWarnings } from './health/advance-warnings.ts'
 import { checkBackups } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
+import { withDataProblems } from './health/data.ts'
 import { awaitsNamespaceDeletion, findTerminating } from './health/deletion.ts'
 import { findCertificateNotices } from './health/ingress.ts'
 import { findFailingWorkloads } from './health/repeated-failures.ts'
@@ -52,7 +53,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
   const unhealthy = assessments.filter(({ health }) => health !== 'healthy')
   const notable = assessments.filter(({ health, object }) => health === 'healthy' && NOTABLE.has(object.kind))
   const controlPlane = assessControlPlane(await state, view)
-  const problems = [...controlPlane, ...unhealthy].flatMap(toProblems)
+  const problems = await withDataProblems([...controlPlane, ...unhealthy].flatMap(toProblems), view)
   const backups = await checkBackups(view)
   problems.push(...backups.problems, ...(await checkRestoreTests(view)), ...(await findAdvanceWarnings(view)))
   const machines = view.list<Machine>(Machine)

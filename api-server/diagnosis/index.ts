@@ -9,6 +9,7 @@ import { reportFleet } from './fleet-report.ts'
 import { explainAdvanceWarnings } from './health/advance-warnings.ts'
 import { explainBackups, listBackupAges } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
+import { explainData } from './health/data.ts'
 import { explainRestoreTests } from './health/restore-test.ts'
 import { forEachYielding, Indexes } from './object-index.ts'
 import type { Diagnoser, ObjectSource, Viewer } from './source.ts'
@@ -44,7 +45,8 @@ async function assessRef(ref: ObjectRef, view: View, viewer: Viewer): Promise<As
     return unavailable(ref, 'Forbidden', 'cannot be read with your permissions')
   const object = view.get(kind, namespace, ref.name)
   if (object === undefined) return unavailable(ref, 'NotFound', 'does not exist')
-  const assessment = await explainBackups(object, await assess(object, view), view)
+  const withBackups = await explainBackups(object, await assess(object, view), view)
+  const assessment = await explainData(object, withBackups, view)
   return explainRestoreTests(object, explainAdvanceWarnings(object, assessment, view), view)
 }
 

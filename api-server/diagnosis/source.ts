@@ -1,6 +1,6 @@
 /** What the diagnosis needs from its host: the API server, or the CLI when the server predates the diagnosis API. */
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import type { FleetReport, Notice, ObjectQuery, ObjectReport } from '../../lib/diagnosis/report.ts'
+import type { Cause, FleetReport, Notice, ObjectQuery, ObjectReport } from '../../lib/diagnosis/report.ts'
 import type { ServerStatus } from '../../lib/server-api/server-status.ts'
 
 /** A handle to one version of an object. */
@@ -39,7 +39,7 @@ export interface ControlPlaneState {
   readonly servers: readonly ServerStatus[]
   /** The addresses of the servers that publish no status, because they run an older release. */
   readonly olderServers: readonly string[]
-  readonly storeFailures: readonly { readonly reason: string; readonly message: string }[]
+  readonly storeFailures: readonly Pick<Cause, 'reason' | 'message' | 'related'>[]
 }
 
 export interface Viewer {

@@ -1,13 +1,11 @@
 /** Reduces a report to one finding per root cause. Pure. */
 
-import { listsFailedMachine } from '../../lib/diagnosis/message-compat.ts'
 import {
   type Cause,
   CONTROL_PLANE,
+  concernsOnlyData,
   type FleetReport,
   formatRef,
-  hostOfMemberName,
-  isBackupProblem,
   type ObjectRef,
   type Problem,
 } from '../../lib/diagnosis/report.ts'
@@ -21,6 +19,7 @@ const OUTAGES = ['MachineNotReady', 'CertificateExpired', 'UpdateHalted']
 /** These replace the warning that announced them, which is then not resolved. */
 const ESCALATIONS = ['DiskPressure', 'StoreFull', 'KeyringExpired', 'KubeconfigExpired', 'CertificateUnusable']
 const IMPAIRMENTS = ['NoLeader', 'DiskPressure', 'MemoryPressure', 'DockerNotReady', 'NetworkNotReady']
+const UPDATE_FAILURES = ['UpdateFailed', 'UpdateFellBack']
 const START_FAILURES = ['CreatePodSandboxError', 'Evicted', 'FailedToStart', 'NotStarted']
 /** Covers the eviction of pods that tolerate a lost machine for five minutes. */
 const DISPLACEMENT_MS = 10 * 60_000
@@ -38,7 +37,8 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
     !suspects.some((suspect) => explains(suspect, { ...problem, cause }, () => creationTimeOf(problem.object)))
   // Without the store, the rest of the report is outdated.
   const problems = storeOutage ? [storeOutage] : report.problems.map((problem) => preferOwnCauses(problem, isOwnCause))
-  const owners = new Map(problems.toReversed().map((problem) => [formatRef(problem.object), problem]))
+  const failures = problems.filter((problem) => !concernsOnlyData(problem))
+  const owners = new Map(failures.toReversed().map((problem) => [formatRef(problem.object), problem]))
   const findings = new Map<string, Finding>()
   const escalations = report.problems.filter(({ cause }) => ESCALATIONS.includes(cause.reason))
   const unsettled = new Set(
@@ -48,7 +48,7 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
     const { object, cause } = problem
     // The first input of a pod or unit is its top-level owner, which stays the same while they are replaced.
     const source = formatRef(cause.inputs?.[0] ?? cause.object)
-    const owner = isBackupProblem(problem) || isIndependent(problem) ? problem : (owners.get(source) ?? problem)
+    const owner = isIndependent(problem) ? problem : (owners.get(source) ?? problem)
     if (!isIndependent(problem)) owners.set(source, owner)
     const root = suspects.find((suspect) => explains(suspect, problem, () => creationTimeOf(owner.object))) ?? owner
     const key = toFindingKey(root)
@@ -75,12 +75,12 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
 /** Whether the problem is a finding of its own, even if its object has another. */
 function isIndependent(problem: Problem): boolean {
   const isOwnFailure = isInfrastructure(problem) && formatRef(problem.cause.object) === formatRef(problem.object)
-  return isOwnFailure || problem.isAdvanceWarning === true
+  return isOwnFailure || concernsOnlyData(problem) || problem.isAdvanceWarning === true
 }
 
 /** The reason of a workload alternates during one failure, but a new reason of a machine or a backup is a new failure. */
 function toFindingKey(root: Problem): string {
-  const isKeyedByReason = isInfrastructure(root) || isBackupProblem(root) || root.isAdvanceWarning
+  const isKeyedByReason = isInfrastructure(root) || concernsOnlyData(root) || root.isAdvanceWarning
   return isKeyedByReason ? `${formatRef(root.object)} ${root.cause.reason}` : formatRef(root.object)
 }
 
@@ -92,13 +92,16 @@ function preferOwnCauses(problem: Problem, isOwnCause: (problem: Problem, cause:
   return { ...problem, cause, otherCauses }
 }
 
+function involvesMachine({ related = [] }: Cause, machineName: string): boolean {
+  return related.some(({ kind, name }) => kind === 'Machine' && name === machineName)
+}
+
 /** Whether the second problem follows from the first, although the diagnosis lists it with a cause of its own. */
 function explains({ object: { kind, name }, cause: root }: Problem, { cause }: Problem, creationTime: () => string) {
   if (root.reason === 'UpdateHalted')
-    return /^Update(?:Failed|FellBack)$/.test(cause.reason) && listsFailedMachine(root.message, cause.object.name)
+    return UPDATE_FAILURES.includes(cause.reason) && involvesMachine(root, cause.object.name)
   if (kind === CONTROL_PLANE) return root.reason === 'NoLeader' && cause.reason === 'NotScheduled'
-  if (cause.reason === 'MemberUnreachable' && OUTAGES.includes(root.reason))
-    return cause.message.split(/,? /).some((word) => hostOfMemberName(word) === name)
+  if (cause.reason === 'MemberUnreachable' && OUTAGES.includes(root.reason)) return involvesMachine(cause, name)
   if (cause.reason !== 'Unschedulable') return START_FAILURES.includes(cause.reason) && cause.machine === name
   // A displaced workload existed before the machine failed, and became unschedulable soon afterward.
   const failedMs = Date.parse(root.since ?? '')

@@ -1,12 +1,7 @@
 /** When restore tests are due, and which finished ones are kept. Pure. */
 import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import type { RestoreTest } from '../../crds/backup/restore-test.ts'
-import {
-  findUnresolvedFailure,
-  isTestFinished,
-  testHistory,
-  testTimeMs,
-} from '../../crds/backup/restore-test-history.ts'
+import { findDecisiveTests, isTestFinished, testHistory, testTimeMs } from '../../crds/backup/restore-test-history.ts'
 import type { BackupSource } from '../../crds/backup/volume-backup.ts'
 import { nextRunMs } from '../../lib/backups/schedule.ts'
 
@@ -27,10 +22,10 @@ export function testDueAtMs({ spec }: Readonly<BackupPolicy>, history: readonly 
   return last ? nextRunMs(schedule, testEndMs(last), spec.timeZone) : 0
 }
 
-/** The most recent tests of a source, its last success, and a failure that is still reported. */
+/** The most recent tests of a source, its last success, and those that decide whether a failure is reported. */
 export function selectTestsToKeep(tests: readonly Test[], source: BackupSource): Test[] {
   const finished = testHistory(tests, source).filter(isTestFinished)
   const lastSuccess = finished.find(({ status }) => status?.phase === 'Completed')
-  const failure = findUnresolvedFailure(finished, source)
-  return finished.filter((test, index) => index < RECENT_TESTS_KEPT || test === lastSuccess || test === failure)
+  const decisive = findDecisiveTests(finished, source)
+  return finished.filter((test, index) => index < RECENT_TESTS_KEPT || test === lastSuccess || decisive.includes(test))
 }

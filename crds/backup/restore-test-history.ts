@@ -40,8 +40,21 @@ export function lastTestSuccessTime(tests: readonly Test[], source: BackupSource
   return testHistory(tests, source).find(({ status }) => status?.phase === 'Completed')?.status?.completionTime
 }
 
-/** The newest failure that no success has followed. A request that found no backup has tested nothing. */
+/**
+ * The newest failure that no equivalent success has followed. A test without a command proves only that the files can be
+ * read, so it does not resolve the failure of a test with one.
+ */
 export function findUnresolvedFailure(tests: readonly Test[], source: BackupSource): Test | undefined {
-  const last = testHistory(tests, source).find((test) => isTestFinished(test) && test.status?.backups)
-  return last?.status?.phase === 'Failed' ? last : undefined
+  return findDecisiveTests(tests, source).find(({ status }) => status?.phase === 'Failed')
+}
+
+/** The last finished test, and the last one with a command. A request that found no backup has tested nothing. */
+export function findDecisiveTests(tests: readonly Test[], source: BackupSource): Test[] {
+  const results = testHistory(tests, source).filter((test) => isTestFinished(test) && test.status?.backups)
+  const lastWithCommand = results.find(hasCommand)
+  return results.filter((test, index) => index === 0 || test === lastWithCommand)
+}
+
+export function hasCommand({ status }: Test): boolean {
+  return Boolean(status?.command?.length)
 }

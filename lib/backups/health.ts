@@ -3,7 +3,7 @@ import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import type { BackupRepository } from '../../crds/backup/backup-repository.ts'
 import { acceptEmptyCommand, findSuddenlyEmpty, isDump } from '../../crds/backup/empty-backups.ts'
 import type { RestoreTest } from '../../crds/backup/restore-test.ts'
-import { findUnresolvedFailure } from '../../crds/backup/restore-test-history.ts'
+import { findUnresolvedFailure, hasCommand } from '../../crds/backup/restore-test-history.ts'
 import {
   type BackupSource,
   backupNamePrefix,
@@ -125,6 +125,7 @@ export function checkRestoreTest(
   if (failure === undefined) return undefined
   const { metadata, status = {} } = failure
   const details = `flotilla get restoretest ${metadata.name} -n ${source.namespace} -o yaml`
-  const message = `the restore test failed: ${status.message}; for details, run "${details}"`
+  const condition = hasCommand(failure) ? '; only a test with a command clears this' : ''
+  const message = `the restore test failed: ${status.message}${condition}; for details, run "${details}"`
   return { reason: 'RestoreTestFailed', message, since: status.completionTime, evidence: [failure] }
 }

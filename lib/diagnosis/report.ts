@@ -32,6 +32,11 @@ export interface Explanation {
 /** The deepest failure that the caller may see. */
 export interface Cause {
   readonly object: ObjectRef
+  /**
+   * `Backup`: data may not be restorable. `Data`: the object may not be using its newest data. Absent if the cause
+   * concerns the health of the object itself.
+   */
+  readonly category?: 'Backup' | 'Data' | undefined
   /** Machine-readable, such as `CrashLoopBackOff`, `Unschedulable` or `MachineNotReady`. */
   readonly reason: string
   readonly message: string
@@ -44,6 +49,8 @@ export interface Cause {
   readonly logPath?: string | undefined
   /** The objects whose changes can explain the failure: the top-level owner and its configuration. */
   readonly inputs?: readonly ObjectRef[] | undefined
+  /** Other objects that are involved, such as a DataCopy, a VolumeBackup or the machine of an etcd member. */
+  readonly related?: readonly ObjectRef[] | undefined
   /** Set for an instance of a unit if the unit's current version is healthy in another instance. */
   readonly worksElsewhere?: true | undefined
 }
@@ -181,6 +188,6 @@ export function listReadyEndpoints(slices: readonly Readonly<EndpointSlice>[]): 
 export const hostOfMemberName = (name: string): string => name.replace(/-[0-9a-f]{6}$/, '')
 
 /** Such a problem puts data at risk, but says nothing about the health of a workload. */
-export function isBackupProblem({ object, cause }: Problem): boolean {
-  return object.kind === 'BackupRepository' || /^(?:Backup|RestoreTest|StateLost)/.test(cause.reason)
+export function concernsOnlyData({ cause }: Problem): boolean {
+  return cause.category === 'Backup' || cause.category === 'Data'
 }

@@ -2,7 +2,12 @@
 
 import type { Rejection } from '../../../controllers/scheduler/rules/rule.ts'
 import type { Diagnosis, MachineVerdict } from '../../../controllers/scheduler/simulate.ts'
-import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
+import {
+  hasDurableState,
+  STATE_ROOT,
+  stateDirectories,
+  staysWithState,
+} from '../../../crds/backup/state-directories.ts'
 import { age } from '../../../crds/kind/age.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -49,10 +54,12 @@ export function explainUnit(snapshot: UnitSnapshot): Explanation {
 
 function withStateLocation(explanation: Explanation, unit: Readonly<Unit>): Explanation {
   const paths = stateDirectories(unit).map((name) => `${STATE_ROOT}/${name}`)
-  if (paths.length === 0 || isBoundByOwner(unit)) return explanation
-  const note =
-    `its state (${paths.join(', ')}) stays behind if a plain drain or a failover changes its machine; ` +
-    '"flotilla volume move" and "flotilla drain --move-volumes" move it too'
+  if (!hasDurableState(unit) || isBoundByOwner(unit)) return explanation
+  const machineName = unit.status?.state?.machineName
+  const state = `its state (${paths.join(', ')})${machineName ? ` on ${machineName}` : ''}`
+  const note = staysWithState(unit)
+    ? `it starts only with ${state}; "flotilla volume move" moves both`
+    : `${state} stays behind if a plain drain or a failover changes its machine; to prevent that, set "failover: none"`
   return { ...explanation, because: [...explanation.because, note] }
 }
 
@@ -199,6 +206,7 @@ const VERDICTS: Readonly<Record<string, { readonly tone: Explanation['tone']; re
   Failed: { tone: 'bad', text: 'has failed' },
   Refused: { tone: 'bad', text: 'was refused by systemd' },
   Stopped: { tone: 'warn', text: 'is stopped' },
+  StateMissing: { tone: 'bad', text: 'is waiting for its state' },
   NotSupported: { tone: 'bad', text: 'requires an unsupported feature' },
 }
 

@@ -1,7 +1,7 @@
 /** The health of the backup repository. */
 import { type BackupRepository, findDamage, type RepositoryTask } from '../../../crds/backup/backup-repository.ts'
 import { age } from '../../../crds/kind/age.ts'
-import type { Assessment, Notice, Problem } from '../../../lib/diagnosis/report.ts'
+import type { Assessment, Cause, Notice, Problem } from '../../../lib/diagnosis/report.ts'
 import { READ_ONLY } from '../../../lib/restic/repository.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import type { View } from '../view.ts'
@@ -30,7 +30,7 @@ export function findRepositoryProblems(repository: Readonly<BackupRepository>): 
   const object = toObjectRef(repository)
   const problems: Problem[] = []
   const add = (summary: string, reason: string, details: string, since?: string): void => {
-    const cause = { object, reason, message: `it ${summary}: ${details}`, since, inputs: [] }
+    const cause: Cause = { object, category: 'Backup', reason, message: `it ${summary}: ${details}`, since, inputs: [] }
     problems.push({ object, summary, cause, affected: 1 })
   }
   if (spec.readOnly) add('is read-only, so nothing is backed up', 'BackupRepositoryReadOnly', READ_ONLY)

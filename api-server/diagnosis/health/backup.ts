@@ -1,63 +1,34 @@
 /** Failed, overdue, empty and missing backups. They never make a workload unhealthy, so they cannot fail a rollout. */
 import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
-import { acceptEmptyCommand, findSuddenlyEmpty, isDump } from '../../../crds/backup/empty-backups.ts'
-import { formatReturnCommand, stateDirectories } from '../../../crds/backup/state-directories.ts'
+import { stateDirectories } from '../../../crds/backup/state-directories.ts'
 import {
   type BackupSource,
-  backupNamePrefix,
   backupSourceKey,
-  backupsOf,
   backupTimeMs,
-  isFinished,
   sourceFor,
   sourceKey,
-  sourceOf,
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import {
-  Lease,
-  Machine,
-  PersistentVolume,
-  PersistentVolumeClaim,
-  Pod,
-  Unit,
-  VolumeTransfer,
-} from '../../../crds/index.ts'
+import { Lease, PersistentVolume, PersistentVolumeClaim, Unit } from '../../../crds/index.ts'
 import { age } from '../../../crds/kind/age.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
-import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
-import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
-import { affects } from '../../../crds/machine/volume-transfer.ts'
-import { nextRunMs } from '../../../lib/backups/schedule.ts'
+import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
+import { type BackupHealth, type BackupProblem, judgeBackups } from '../../../lib/backups/health.ts'
+import { expectsBackups } from '../../../lib/backups/schedule.ts'
 import { type Assessment, type Cause, CONTROL_PLANE, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
-import { formatBytes } from '../../../lib/util/quantities.ts'
-import { backupLocation, findOriginalMachine, findTransferLocation } from '../../../lib/workloads/data-location.ts'
-import { describeKeptCopy, findKeptCopy, suggestKeptCopy } from '../../../lib/workloads/kept-copies.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
 import type { Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
 import { assessRepository, findRepositoryNotices, findRepositoryProblems } from './backup-repository.ts'
-import { DAY_MS, isOfKind, toObjectRef } from './result.ts'
+import { isOfKind, toObjectRef } from './result.ts'
 
-const MAX_DELAY_MS = 3_600_000
-const MARGIN_MS = 60_000
-
-type Backup = Readonly<VolumeBackup>
-/** The summary defaults to the age of the last backup. */
-type Finding = Pick<Cause, 'reason' | 'message' | 'since'> & Partial<Pick<Problem, 'summary'>>
+type Finding = Omit<BackupProblem, 'reason'> & Pick<Cause, 'reason'>
 
 /** The backups of one claim or Unit. */
-interface History {
+interface History extends BackupHealth {
   readonly subject: PartialObject
   readonly source: BackupSource
-  /** Newest first. */
-  readonly all: readonly Backup[]
-  /** The newest completed backup. */
-  readonly latest: Backup | undefined
-  /** Set if `latest` is suddenly empty. */
-  readonly lastWithData: Backup | undefined
 }
 
 export const bySource: Indexer = (handle, source) => [backupSourceKey(source.read(handle) as VolumeBackup)]
@@ -71,11 +42,17 @@ export async function checkBackups(view: View): Promise<{ problems: Problem[]; n
   for (const history of await readHistories(view)) {
     const object = toObjectRef(history.subject)
     const findings = checkHistory(history, view)
-    for (const { summary = describeState(history, view), ...finding } of findings)
-      problems.push({ object, summary, cause: { ...finding, object, inputs: [] }, affected: 1 })
+    const summary = describeState(history, view)
+    problems.push(...findings.map((finding) => toBackupProblem(history.subject, summary, finding)))
     if (findings.length === 0) notices.push(...findNotices(history, view).map((message) => ({ object, message })))
   }
   return { problems, notices }
+}
+
+export function toBackupProblem(subject: PartialObject, summary: string, { evidence, ...finding }: Finding): Problem {
+  const object = toObjectRef(subject)
+  const cause: Cause = { ...finding, object, category: 'Backup', inputs: [], related: evidence.map(toObjectRef) }
+  return { object, summary, cause, affected: 1 }
 }
 
 /** The age of the last backup of the control plane, and of each claim and Unit with data, oldest first. */
@@ -100,7 +77,7 @@ function describeServerBackup(view: View): string {
 async function readHistories(view: View): Promise<History[]> {
   const candidates = [...view.list(PersistentVolumeClaim), ...(await view.listGroup<Unit>(Unit, byState, 'stateful'))]
   const histories: History[] = []
-  for (const subject of candidates.filter(needsBackups)) {
+  for (const subject of candidates.filter((candidate) => needsBackups(candidate, view))) {
     const history = await readHistory(subject, view)
     if (history) histories.push(history)
   }
@@ -116,9 +93,13 @@ function findVolume(subject: PartialObject, view: View): Readonly<PersistentVolu
   return view.get<PersistentVolume>(PersistentVolume, undefined, volumeName)
 }
 
-/** False for ephemeral claims, and until there is data. */
-function needsBackups(subject: PartialObject): boolean {
-  if (isOfKind(subject, Unit)) return Boolean((subject as Unit).status?.machineName)
+function findPolicy({ metadata }: PartialObject, view: View): Readonly<BackupPolicy> | undefined {
+  return policyFor(view.list<BackupPolicy>(BackupPolicy), metadata)
+}
+
+/** False for ephemeral claims and disposable state, and until there is data. */
+function needsBackups(subject: PartialObject, view: View): boolean {
+  if (isOfKind(subject, Unit)) return expectsBackups(subject as Unit, findPolicy(subject, view))
   return (subject as PersistentVolumeClaim).status?.phase === 'Bound' && controllerOf(subject.metadata)?.kind !== 'Pod'
 }
 
@@ -131,11 +112,10 @@ function isStoredElsewhere(subject: PartialObject, view: View): boolean {
 async function readHistory(subject: PartialObject, view: View): Promise<History | undefined> {
   const source = sourceFor(subject.metadata)
   if (!view.canList(VolumeBackup, source.namespace)) return undefined
-  const all = backupsOf(await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source)), source)
-  const completed = all.filter(({ status }) => status?.phase === 'Completed')
-  const [latest] = completed
-  const lastWithData = latest ? findSuddenlyEmpty(completed).get(latest) : undefined
-  return { subject, source, all, latest, lastWithData }
+  const backups = await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source))
+  const policy = needsBackups(subject, view) ? findPolicy(subject, view) : undefined
+  const health = judgeBackups(source, { backups, policy, repository: findRepository(view), now: view.now })
+  return { subject, source, ...health }
 }
 
 function describeState({ latest }: History, view: View): string {
@@ -146,106 +126,16 @@ function describeState({ latest }: History, view: View): string {
 function checkHistory(history: History, view: View): Finding[] {
   const repository = findRepository(view)
   if (repository === undefined && view.canList(BackupRepository)) return []
-  const findings = [checkEmpty(history) ?? checkLostState(history, view)]
-  if (!repository?.spec.suspend && !repository?.spec.readOnly) {
-    const policy = policyFor(view.list<BackupPolicy>(BackupPolicy), history.subject.metadata)
-    if (policy === undefined) findings.push(checkUnselected(history, view), checkFailure(history))
-    else findings.push(checkFailure(history) ?? checkUnfinished(history, view) ?? checkSchedule(history, policy, view))
-  }
-  return findings.filter((finding) => finding !== undefined)
+  const isPaused = repository?.spec.suspend || repository?.spec.readOnly
+  return [...history.problems, ...(isPaused ? [] : checkUnselected(history, view))]
 }
 
-function checkEmpty({ source, latest, lastWithData }: History): Finding | undefined {
-  if (latest === undefined || lastWithData === undefined) return undefined
-  const { totalBytes, snapshotTime, snapshotID } = lastWithData.status ?? {}
-  const earlierSize = totalBytes === undefined ? 'is kept' : `has ${formatBytes(totalBytes)}`
-  const message = [
-    `its backup is suddenly empty (${formatBytes(latest.status?.totalBytes ?? 0)}), while that of ${snapshotTime} ${earlierSize}`,
-    `if data was lost, run "${restoreCommand(lastWithData)} --snapshot ${snapshotID}"`,
-    `if it is back, run "flotilla volume backup ${sourceKey(source)}"`,
-    `otherwise run "${acceptEmptyCommand(latest)}"`,
-  ].join('; ')
-  return { reason: 'BackupEmpty', message }
-}
-
-/** A claim keeps its pods on its machine, but a Unit starts on another one with an empty directory. */
-function checkLostState(history: History, view: View): Finding | undefined {
-  const { source, latest } = history
-  if (source.kind !== 'Unit' || latest === undefined || latest.status?.totalBytes === 0) return undefined
-  if (!view.canList(Machine) || !view.canList(VolumeTransfer, source.namespace)) return undefined
-  const transfers = view.list<VolumeTransfer>(VolumeTransfer, source.namespace)
-  const location = findTransferLocation(source, latest, transfers) ?? backupLocation(latest)
-  if (!location.machineName) return undefined
-  const machine = view.get<Machine>(Machine, undefined, location.machineName)
-  const original = findOriginalMachine(location, machine ? [machine] : [])
-  const details = original
-    ? describeLeftState(history, original, transfers)
-    : describeRemovedState(history, location.machineName, view)
-  if (details === undefined) return undefined
-  const message = [
-    ...details,
-    `to continue from the backup: ${restoreCommand(latest)}`,
-    `to keep the current state: flotilla volume backup ${sourceKey(source)}`,
-  ].join('; ')
-  return { reason: 'StateLost', summary: 'has lost its state', message }
-}
-
-function describeRemovedState(history: History, machineName: string, view: View): string[] {
-  const move = findNewerCopy(history, view)
-  const keptCopy = move ? [describeKeptCopy(move, history.latest), suggestKeptCopy(history.source, move)] : []
-  return [`its state was on ${machineName}, which has been removed`, ...keptCopy]
-}
-
-/** Undefined unless a failover or a plain drain has taken the Unit off the machine that has its state. */
-function describeLeftState(
-  { subject, source }: History,
-  original: Readonly<Machine>,
-  transfers: readonly Readonly<VolumeTransfer>[],
-): string[] | undefined {
-  const { name } = original.metadata
-  const current = (subject as Unit).status?.machineName
-  if (current === undefined || current === name) return undefined
-  // A move assigns the Unit to its target shortly before it succeeds.
-  if (transfers.some((transfer) => affects(source, transfer) && transfer.status?.phase === 'Switching'))
-    return undefined
-  const condition =
-    isMachineReady(original) && !original.spec?.unschedulable ? '' : ` once ${name} is ready and uncordoned`
-  return [
-    `it runs on ${current} without its state, which is on ${name}`,
-    `to return${condition}: ${formatReturnCommand(source.name, name)}`,
-  ]
-}
-
-function checkUnselected({ subject }: History, view: View): Finding | undefined {
-  if (!view.canList(BackupPolicy) || !needsBackups(subject) || isStoredElsewhere(subject, view)) return undefined
+function checkUnselected({ subject }: History, view: View): Finding[] {
+  if (!view.canList(BackupPolicy) || findPolicy(subject, view)) return []
+  if (!needsBackups(subject, view) || isStoredElsewhere(subject, view)) return []
   const message =
     'no BackupPolicy selects it, so it is not backed up; add it to a policy, or to one with "suspend: true" if it needs no backups'
-  return { reason: 'BackupPolicyMissing', message }
-}
-
-function checkFailure({ all }: History): Finding | undefined {
-  const { phase, message, completionTime } = all.find(isFinished)?.status ?? {}
-  if (phase !== 'Failed') return undefined
-  return { reason: 'BackupFailed', message: `the backup failed: ${message}`, since: completionTime }
-}
-
-function checkUnfinished({ all }: History, view: View): Finding | undefined {
-  const { name, creationTimestamp: since } = all.findLast((backup) => !isFinished(backup))?.metadata ?? {}
-  if (!since || !view.isOlderThan(since, DAY_MS)) return undefined
-  return { reason: 'BackupOverdue', message: `volumebackup/${name} has not finished in ${age(since, view.now)}`, since }
-}
-
-function checkSchedule(
-  { source, all, latest }: History,
-  { spec }: Readonly<BackupPolicy>,
-  view: View,
-): Finding | undefined {
-  if (latest === undefined || spec.suspend || all.some(({ status }) => status?.phase === 'Running')) return undefined
-  const dueMs = nextRunMs(spec.schedule, backupTimeMs(latest), spec.timeZone)
-  const limitMs = Math.min(nextRunMs(spec.schedule, dueMs, spec.timeZone), dueMs + MAX_DELAY_MS) + MARGIN_MS
-  if (view.now.getTime() < limitMs) return undefined
-  const message = `the next backup is overdue; run "flotilla volume backup ${sourceKey(source)}" to see why`
-  return { reason: 'BackupOverdue', message, since: new Date(dueMs).toISOString() }
+  return [{ reason: 'BackupPolicyMissing', message, evidence: [] }]
 }
 
 function findNotices(history: History, view: View): string[] {
@@ -261,71 +151,23 @@ function describeWarnings({ latest }: History): string[] {
   return (latest?.status?.warnings ?? []).map((warning) => `its last backup has a warning: ${warning}`)
 }
 
-/** Adds the age of the last backup to an explanation, and the restore command if the data is out of reach. */
+/** Adds the age of the last backup and its problems to the explanation of a claim or Unit. */
 export async function explainBackups(object: PartialObject, assessment: Assessment, view: View): Promise<Assessment> {
   if (isOfKind(object, BackupRepository)) return assessRepository(object as BackupRepository, view)
-  const { object: culprit, reason = '' } = assessment.cause ?? {}
-  const blamed = culprit?.kind === Pod.kind ? view.get<Pod>(Pod, culprit.namespace, culprit.name) : undefined
-  const pod = isOfKind(object, Pod) ? (object as Pod) : blamed
-  const isMachineLost = /^Machine|NodeLost/.test(reason) || pod?.status?.reason === 'NodeLost'
-  const because = [...assessment.because]
-  const next = [...assessment.next]
-  for (const subject of pod ? findClaims(pod, view) : [object].filter(hasData)) {
-    const history = await readHistory(subject, view)
-    if (history === undefined) continue
-    const { source, latest } = history
-    const messages = [...checkHistory(history, view).map(({ message }) => message), ...describeWarnings(history)]
-    const isLost = isMachineLost || isOutOfReach(subject, latest, view)
-    const isNotable = subject === object && (latest !== undefined || messages.length > 0)
-    if (isLost || isNotable) because.push(`${sourceKey(source)} ${describeState(history, view)}`, ...messages)
-    if (!isLost) continue
-    const move = findNewerCopy(history, view)
-    if (move) {
-      because.push(`${sourceKey(source)}: ${describeKeptCopy(move, latest)}`)
-      next.push(suggestKeptCopy(source, move))
-    }
-    next.push(...suggestRestore(history))
-  }
-  return { ...assessment, because, next }
+  const history = hasData(object) ? await readHistory(object, view) : undefined
+  if (history === undefined || (!history.latest && checkHistory(history, view).length === 0)) return assessment
+  return { ...assessment, because: [...assessment.because, ...describeHistory(history, view)] }
 }
 
-function findNewerCopy({ source, latest }: History, view: View): Readonly<VolumeTransfer> | undefined {
-  const transfers = view.list<VolumeTransfer>(VolumeTransfer, source.namespace)
-  if (transfers.length === 0) return undefined
-  const machines = view.canList(Machine) ? view.list<Machine>(Machine) : undefined
-  const volumes = transfers.flatMap(
-    ({ status }) => view.get<PersistentVolume>(PersistentVolume, undefined, status?.sourceVolume ?? '') ?? [],
-  )
-  return findKeptCopy(source, latest, { transfers, machines, volumes })
+/** The lines of an explanation about the backups of a claim or Unit. Empty if the caller may not see them. */
+export async function describeBackupState(subject: PartialObject, view: View): Promise<string[]> {
+  const history = await readHistory(subject, view)
+  return history ? describeHistory(history, view) : []
 }
 
-function isOutOfReach(subject: PartialObject, backup: Readonly<VolumeBackup> | undefined, view: View): boolean {
-  const volume = findVolume(subject, view)
-  if (volume && directoryState(volume) === 'Missing') return true
-  const name = (volume && directoryMachine(volume)) ?? backup?.status?.machineName
-  if (name === undefined || !view.canGet(Machine, undefined, name)) return false
-  const machine = view.get<Machine>(Machine, undefined, name)
-  return machine === undefined || !isMachineReady(machine)
-}
-
-function suggestRestore({ latest, lastWithData }: History): string[] {
-  // The finding about an empty backup has its own command.
-  if (latest === undefined || lastWithData) return []
-  const purpose = isDump(latest) ? 'to get that dump in a new claim' : 'to continue from that backup'
-  return [`${purpose}: ${restoreCommand(latest)}`]
-}
-
-/** A dump cannot replace the files from which it was taken, so it is restored to a new claim. */
-function restoreCommand(backup: Backup): string {
-  const source = sourceOf(backup)
-  const target = source.kind === 'Unit' ? `unit/${source.name}` : `pvc/${source.name} -n ${source.namespace}`
-  const command = `flotilla volume restore ${target}`
-  return isDump(backup) ? `${command} --as ${backupNamePrefix(source)}dump` : command
-}
-
-function findClaims({ metadata, spec }: Readonly<Pod>, view: View): PartialObject[] {
-  const { claims } = podSources(spec, metadata.name)
-  return claims.flatMap((name) => view.get(PersistentVolumeClaim, metadata.namespace, name) ?? [])
+function describeHistory(history: History, view: View): string[] {
+  const problems = checkHistory(history, view).map(({ message }) => message)
+  return [`${sourceKey(history.source)} ${describeState(history, view)}`, ...problems, ...describeWarnings(history)]
 }
 
 function hasData(object: PartialObject): boolean {

@@ -9,7 +9,7 @@ import {
 import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease, Machine } from '../../../crds/index.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
-import { type Assessment, CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
+import { type Assessment, type Cause, CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
 import { describeExpiry, needsReplacement } from '../../../lib/pki/expiry.ts'
 import type { CertificateStatus, ServerStatus } from '../../../lib/server-api/server-status.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
@@ -17,11 +17,7 @@ import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.t
 import type { ControlPlaneState } from '../source.ts'
 import type { View } from '../view.ts'
 
-interface Failure {
-  readonly reason: string
-  readonly message: string
-  readonly since?: string | undefined
-}
+type Failure = Omit<Cause, 'object'>
 
 interface CheckResult {
   /** Describes the state if nothing has failed. */
@@ -245,7 +241,14 @@ function checkBackups(view: View): CheckResult | undefined {
   const next = 'on the server: journalctl -u flotilla-server'
   const failures: Failure[] = statuses.flatMap(({ server, lastFailure }) =>
     lastFailure
-      ? [{ reason: 'BackupFailed', message: `on ${server}: ${lastFailure.message}`, since: lastFailure.time }]
+      ? [
+          {
+            category: 'Backup',
+            reason: 'BackupFailed',
+            message: `on ${server}: ${lastFailure.message}`,
+            since: lastFailure.time,
+          },
+        ]
       : [],
   )
   const [newest] = statuses
@@ -259,7 +262,7 @@ function checkBackups(view: View): CheckResult | undefined {
   ]
   if (view.isOlderThan(newest.time, 2 * intervalMs + BACKUP_MARGIN_MS)) {
     const message = `the last backup is ${age} old, but one is due every ${humanDuration(intervalMs)}`
-    failures.push({ reason: 'BackupOverdue', message, since: newest.time })
+    failures.push({ category: 'Backup', reason: 'BackupOverdue', message, since: newest.time })
   }
   return { verdict: `was last taken ${age} ago: ${newest.file}`, failures, next }
 }

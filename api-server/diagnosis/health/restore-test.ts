@@ -3,7 +3,6 @@ import { testDueAtMs } from '../../../controllers/restore-tests/schedule.ts'
 import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import {
-  findUnresolvedFailure,
   isTestFinished,
   lastTestSuccessTime,
   testedSources,
@@ -19,11 +18,12 @@ import {
 } from '../../../crds/backup/volume-backup.ts'
 import { PersistentVolumeClaim, RestoreTest, Unit, VolumeBackup } from '../../../crds/index.ts'
 import { age } from '../../../crds/kind/age.ts'
+import { checkRestoreTest } from '../../../lib/backups/health.ts'
 import type { Assessment, Problem } from '../../../lib/diagnosis/report.ts'
 import type { Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
-import { bySource, byState } from './backup.ts'
-import { isOfKind, toObjectRef } from './result.ts'
+import { bySource, byState, toBackupProblem } from './backup.ts'
+import { isOfKind } from './result.ts'
 
 type Test = Readonly<RestoreTest>
 
@@ -64,25 +64,17 @@ async function findTests(source: BackupSource, view: View): Promise<Test[]> {
   return testHistory(await view.listGroup<RestoreTest>(RestoreTest, byTestedSource, sourceKey(source)), source)
 }
 
-/** The message leaves out the command's output, which may contain data and would be sent to receivers. */
 async function findProblem(subject: PartialObject, view: View): Promise<Problem | undefined> {
   const source = sourceFor(subject.metadata)
   if (!view.canList(RestoreTest, source.namespace)) return undefined
-  const object = toObjectRef(subject)
   const tests = await findTests(source, view)
-  const failure = findUnresolvedFailure(tests, source)
-  if (failure) {
-    const { metadata, status = {} } = failure
-    const details = `flotilla get restoretest ${metadata.name} -n ${source.namespace} -o yaml`
-    const message = `the restore test failed: ${status.message}; for details, run "${details}"`
-    const cause = { object, reason: 'RestoreTestFailed', message, since: status.completionTime, inputs: [] }
-    return { object, summary: 'has failed its restore test', cause, affected: 1 }
-  }
+  const failure = checkRestoreTest(source, tests)
+  if (failure) return toBackupProblem(subject, 'has failed its restore test', failure)
   const deadlineMs = await findDeadlineMs(subject, tests, view)
   if (view.now.getTime() < deadlineMs) return undefined
   const message = `the restore test is overdue; run "flotilla volume check ${sourceKey(source)}" to see why`
-  const cause = { object, reason: 'RestoreTestOverdue', message, since: new Date(deadlineMs).toISOString(), inputs: [] }
-  return { object, summary: 'has missed its restore test', cause, affected: 1 }
+  const finding = { reason: 'RestoreTestOverdue', message, since: new Date(deadlineMs).toISOString(), evidence: [] }
+  return toBackupProblem(subject, 'has missed its restore test', finding)
 }
 
 /** When the scheduled test becomes overdue; infinity if none is expected. */

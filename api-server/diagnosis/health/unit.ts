@@ -166,6 +166,7 @@ function checkProcess(unit: Readonly<Unit>, active: Condition, view: View): Heal
     case 'Refused':
     case 'NotSupported':
       return failed(unit, reason, message, { machine: unit.spec.machineName, since })
+    case 'StateMissing':
     case 'ConfigMissing':
       return afterGrace(failed(unit, reason, message, { machine: unit.spec.machineName, since }), APPLY_GRACE_MS, view)
     case 'Starting':

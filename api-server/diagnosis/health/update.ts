@@ -10,6 +10,7 @@ import {
 } from '../../../crds/update-policy/reboot-locks.ts'
 import { CHANNEL_READY } from '../../../crds/update-policy/release.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { listsFailedMachine } from '../../../lib/diagnosis/message-compat.ts'
 import type { Assessment, Notice } from '../../../lib/diagnosis/report.ts'
 import { explainUpdate, findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
 import { formatTime } from '../../../lib/time/format.ts'
@@ -82,8 +83,11 @@ export function assessUpdatePolicy(policy: Readonly<UpdatePolicy>, view: View): 
   const channel = findCondition(conditions, CHANNEL_READY)
   const next = [`flotilla update status ${policy.metadata.name}`]
   const counts = `${updated} of ${total} machines updated`
-  if (haltedReason !== undefined)
-    return toBriefAssessment(policy, `is halted: ${counts}`, failed(policy, 'UpdateHalted', haltedReason), next)
+  if (haltedReason !== undefined) {
+    const machines = view.list(Machine).filter(({ metadata }) => listsFailedMachine(haltedReason, metadata.name))
+    const failure = failed(policy, 'UpdateHalted', haltedReason, { related: machines.map(toObjectRef) })
+    return toBriefAssessment(policy, `is halted: ${counts}`, failure, next)
+  }
   if (channel?.status === 'False') {
     const failure = failed(policy, 'ChannelNotReady', channel.message, { since: channel.lastTransitionTime })
     return toBriefAssessment(policy, 'cannot read its channel', afterGrace(failure, APPLY_GRACE_MS, view), next)

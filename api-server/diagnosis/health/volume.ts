@@ -20,6 +20,7 @@ import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { byHealthPrecheck, MACHINE_PREFIX } from '../indexers.ts'
 import type { PartialObject, View } from '../view.ts'
+import { findDataFindings, listSuspectOwners } from './data.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
@@ -27,7 +28,9 @@ import {
   failed,
   HEALTHY,
   type HealthResult,
+  isOfKind,
   toBriefAssessment,
+  toObjectRef,
 } from './result.ts'
 
 const PROVISIONING_GRACE_MS = 120_000
@@ -53,10 +56,7 @@ export async function checkClaim(claim: Readonly<PersistentVolumeClaim>, view: V
   const deletion = checkDeletion(claim, view)
   if (deletion) return deletion
   if (status?.phase === 'Lost') return failed(claim, 'ClaimLost', `it has lost its volume ${spec.volumeName}`)
-  if (status?.phase === 'Bound') {
-    const volume = view.get<PersistentVolume>(PersistentVolume, undefined, spec.volumeName ?? '')
-    return volume && !volume.metadata.deletionTimestamp ? checkVolume(volume, view) : HEALTHY
-  }
+  if (status?.phase === 'Bound') return await checkBoundClaim(claim, view)
   const obstacle = whyNotProvisionable(claim)
   if (!spec.volumeName && (isProvisionable(claim) || (isDelayed(claim) && obstacle === undefined))) return HEALTHY
   const message =
@@ -66,6 +66,17 @@ export async function checkClaim(claim: Readonly<PersistentVolumeClaim>, view: V
   const isExternal = metadata.annotations?.[PROVISIONER_ANNOTATION] !== undefined && obstacle === undefined
   const failure = failed(claim, 'ClaimUnbound', message, { since: metadata.creationTimestamp ?? undefined })
   return afterGrace(failure, isExternal ? PROVISIONING_GRACE_MS : APPLY_GRACE_MS, view)
+}
+
+/** Only the DataCopy is visible to a tenant, and has the cause of a loss. */
+async function checkBoundClaim(claim: Readonly<PersistentVolumeClaim>, view: View): Promise<HealthResult> {
+  const volume = view.get<PersistentVolume>(PersistentVolume, undefined, claim.spec.volumeName ?? '')
+  const result = volume && !volume.metadata.deletionTimestamp ? checkVolume(volume, view) : HEALTHY
+  const loss = (await findDataFindings(claim, view)).find(({ kind }) => kind === 'Lost')
+  if (loss === undefined || (result.cause && result.cause.reason !== loss.reason)) return result
+  const related = (volume ? [loss.copy, claim] : [loss.copy]).map(toObjectRef)
+  const details = { machine: loss.copy.spec.machineName, inputs: [], related }
+  return failed(volume ?? claim, loss.reason, loss.message, details)
 }
 
 function findMissingClass({ spec }: Readonly<PersistentVolumeClaim>, view: View): string | undefined {
@@ -103,7 +114,8 @@ export async function findCandidateVolumes(view: View): Promise<PartialObject[]>
   for (const group of [...(await view.index(PersistentVolume, byHealthPrecheck)).groups.keys()])
     if (group.startsWith(MACHINE_PREFIX) && !view.get(Machine, undefined, group.slice(MACHINE_PREFIX.length)))
       found.push(...(await view.listGroup<PersistentVolume>(PersistentVolume, byHealthPrecheck, group)))
-  return found.map((volume) => findBoundClaim(volume, view) ?? volume)
+  const claims = (await listSuspectOwners(view)).filter((owner) => isOfKind(owner, PersistentVolumeClaim))
+  return [...found.map((volume) => findBoundClaim(volume, view) ?? volume), ...claims]
 }
 
 function findBoundClaim({ spec: { claimRef } }: Readonly<PersistentVolume>, view: View): PartialObject | undefined {

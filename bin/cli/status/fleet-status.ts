@@ -5,6 +5,7 @@ import { NAMESPACES, objectPath } from '../../../lib/client/resources.ts'
 import type { Evidence } from '../../../lib/diagnosis/evidence.ts'
 import {
   CONTROL_PLANE,
+  concernsOnlyData,
   type FleetReport,
   formatOperation,
   formatRef,
@@ -130,14 +131,20 @@ function findUnlistedFailure({ problemCount, units, notices, scope }: ScopedRepo
 function groupByCause<T extends Problem>(problems: readonly T[]): [T, ...T[]][] {
   const groups = new Map<string, [T, ...T[]]>()
   for (const problem of problems) {
-    const { object, reason } = problem.cause
-    const isListedByReason = problem.isAdvanceWarning || ['Machine', CONTROL_PLANE].includes(object.kind)
-    const key = isListedByReason ? `${formatRef(object)} ${reason}` : formatRef(object)
+    const key = toGroupKey(problem)
     const group = groups.get(key)
     if (group) group.push(problem)
     else groups.set(key, [problem])
   }
   return [...groups.values()]
+}
+
+function toGroupKey(problem: Problem): string {
+  const { object, reason, related = [] } = problem.cause
+  // Each copy and backup has its own remedy, which another problem of the same object must not hide.
+  if (concernsOnlyData(problem)) return [formatRef(object), reason, ...related.map(formatRef)].join(' ')
+  const isListedByReason = problem.isAdvanceWarning || ['Machine', CONTROL_PLANE].includes(object.kind)
+  return isListedByReason ? `${formatRef(object)} ${reason}` : formatRef(object)
 }
 
 const isOwnCause = ({ object, cause }: Problem): boolean => formatRef(object) === formatRef(cause.object)

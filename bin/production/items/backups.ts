@@ -1,19 +1,12 @@
 /** The items about backups. A schedule is not enough: each needs a result. */
 import { type BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { findDamage } from '../../../crds/backup/backup-repository.ts'
-import { findUnresolvedFailure, lastTestSuccessTime } from '../../../crds/backup/restore-test-history.ts'
-import { stateDirectories } from '../../../crds/backup/state-directories.ts'
-import {
-  type BackupSource,
-  backupsOf,
-  backupTimeMs,
-  isFinished,
-  sourceFor,
-  sourceKey,
-} from '../../../crds/backup/volume-backup.ts'
+import { lastTestSuccessTime } from '../../../crds/backup/restore-test-history.ts'
+import { type BackupSource, sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
-import { parseSchedule } from '../../../crds/kubernetes/cron-schedule.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
+import { checkRestoreTest, judgeBackups } from '../../../lib/backups/health.ts'
+import { expectsBackups } from '../../../lib/backups/schedule.ts'
 import { shellWord } from '../../install/remote/scripts.ts'
 import type { Facts } from '../facts.ts'
 import { about, defineItem, exempt, type Finding, failed, type Item, unknown } from '../item.ts'
@@ -45,7 +38,7 @@ function judgeVolumes(
   const local = volumes.filter((volume) => directoryMachine(volume) ?? volume.spec.local ?? volume.spec.hostPath)
   const localNames = new Set(local.map(({ metadata }) => metadata.name))
   const durable = claims.filter(({ metadata, spec }) => spec.volumeName && controllerOf(metadata)?.kind !== 'Pod')
-  const stateful = units.filter((unit) => unit.status?.machineName && stateDirectories(unit).length > 0)
+  const stateful = units.filter((unit) => expectsBackups(unit, policyFor(backupPolicies, unit.metadata)))
   return [...durable, ...stateful].flatMap(({ metadata, spec }) => {
     const source = sourceFor(metadata)
     const subject = sourceKey(source)
@@ -67,23 +60,14 @@ const volumeBackups = defineItem({
     judgeVolumes(facts, (source, policy) => {
       if (policy === undefined) return failed('not selected by a BackupPolicy', 'flotilla volume schedule --all')
       const backUp = `flotilla volume backup ${shellWord(sourceKey(source))}`
-      const last = backupsOf(facts.backups, source).find(isFinished)
-      if (last === undefined) return failed('no backup yet', backUp)
-      if (last.status?.phase === 'Failed') return failed(`the last backup failed: ${last.status.message}`, backUp)
-      return isOverdue(policy, backupTimeMs(last), facts.now)
-        ? failed('two scheduled backups were missed', backUp)
-        : undefined
+      const { latest, problems } = judgeBackups(source, { backups: facts.backups, policy, now: facts.now })
+      const [problem] = problems
+      if (problem === undefined) return latest ? undefined : failed('no backup yet', backUp)
+      // Another backup would be just as empty, so the user has to decide.
+      const explain = `flotilla why ${shellWord(sourceKey(source))}`
+      return failed(problem.message, problem.reason === 'BackupEmpty' ? explain : backUp)
     }),
 })
-
-/** The backup of one scheduled time may still be running. */
-function isOverdue({ spec }: Readonly<BackupPolicy>, lastMs: number, now: Date): boolean {
-  const schedule = parseSchedule(spec.schedule, spec.timeZone)
-  if (typeof schedule === 'string') return true // an invalid schedule never runs
-  const first = schedule.next(lastMs)
-  const second = first && schedule.next(first)
-  return second !== undefined && second < now.getTime()
-}
 
 const restoreTests = defineItem({
   id: 'restore-tests',
@@ -97,8 +81,8 @@ const restoreTests = defineItem({
           `flotilla volume schedule ${policy?.metadata.name ?? '--all'} --restore-tests '0 5 * * 0'`,
         )
       const check = `flotilla volume check ${shellWord(sourceKey(source))}`
-      const failure = findUnresolvedFailure(facts.restoreTests, source)
-      if (failure) return failed(`the last restore test failed: ${failure.status?.message}`, check)
+      const failure = checkRestoreTest(source, facts.restoreTests)
+      if (failure) return failed(failure.message, check)
       return lastTestSuccessTime(facts.restoreTests, source)
         ? undefined
         : failed('no restore test has passed yet', check)

@@ -13,10 +13,11 @@ import {
 import {
   type Cause,
   CONTROL_PLANE,
+  concernsOnlyData,
   type FleetReport,
   formatRef,
-  isBackupProblem,
   type ObjectRef,
+  type Problem,
 } from '../../../../lib/diagnosis/report.ts'
 import { hasSameContent, specOf } from '../../../../lib/history/content.ts'
 import { fieldEquals } from '../../../../lib/http/query.ts'
@@ -52,9 +53,24 @@ interface Context {
 /** One is enough to fail the apply, and each takes requests in every check. */
 const MAX_REGRESSIONS = 10
 const CAPACITY_REASONS = new Set(['Unschedulable', 'FailedCreate'])
+/** The problems of backups and data that a server of release 0.4.0 reports without a category. */
+const UNCATEGORIZED_REASONS = new Set([
+  'BackupEmpty',
+  'BackupFailed',
+  'BackupOverdue',
+  'BackupPolicyMissing',
+  'RestoreTestFailed',
+  'RestoreTestOverdue',
+  'StateLost',
+])
+
+function isFailure(problem: Problem): boolean {
+  if (concernsOnlyData(problem) || problem.isAdvanceWarning) return false
+  return problem.object.kind !== 'BackupRepository' && !UNCATEGORIZED_REASONS.has(problem.cause.reason)
+}
 
 const findingsOf = ({ problems, progressing }: FleetReport): Finding[] => [
-  ...problems.filter((problem) => !isBackupProblem(problem) && !problem.isAdvanceWarning),
+  ...problems.filter(isFailure),
   ...progressing.filter(({ operation }) => operation?.type !== 'VolumeTransfer'),
 ]
 

@@ -28,7 +28,7 @@ export function ProblemList({ report, isExpanded }: { readonly report: FleetRepo
       <ul>
         {problems.map((problem, at) => (
           <Line
-            key={JSON.stringify([problem.object, problem.cause.reason])}
+            key={JSON.stringify([problem.object, problem.cause.reason, problem.cause.related])}
             problem={problem}
             isDetailed={at < DETAILED}
             offersFix={problem === fixable}

@@ -3,14 +3,16 @@ import * as assert from 'uvu/assert'
 import { observe } from '../../../../api-server/notifications/findings.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { CONTROL_PLANE } from '../../../../lib/diagnosis/report.ts'
-import { completedBackup as backup } from '../../../support/backup-records.ts'
+import { completedBackup as backup, recordedCopy } from '../../../support/backup-records.ts'
 import { manifest } from '../../../support/workload-objects.ts'
-import { assessFirst, createTestDiagnoser, M1, stored } from './fixtures.ts'
+import { assessFirst, createTestDiagnoser, stored } from './fixtures.ts'
 
 const test = suite('diagnosis of backups')
 const singleton = (kind: string, spec: object, status = {}) =>
   stored(manifest('flotilla.dev/v1', kind, 'default', { spec }), status, { namespace: undefined })
-const CLAIM = stored(manifest('v1', 'PersistentVolumeClaim', 'data', { spec: {} }), { phase: 'Bound' })
+const CLAIM = stored(manifest('v1', 'PersistentVolumeClaim', 'data', { spec: { volumeName: 'lost' } }), {
+  phase: 'Bound',
+})
 const REPOSITORY = singleton('BackupRepository', {})
 const POLICY = singleton('BackupPolicy', { claims: {}, suspend: true })
 
@@ -40,36 +42,13 @@ test('empty backups are reported only after one with data, and until the next', 
   assert.equal(await notifiedReasons(...objects, backup('01T00'), backup('04T00')), [])
 })
 
-test('a unit that runs without its state is reported until a restore or a backup', async () => {
-  const inSystem = { namespace: 'kube-system' }
-  const spec = { content: '[Service]\nStateDirectory=db\n', desiredState: 'launched' }
-  const unit = stored(manifest('flotilla.dev/v1', 'Unit', 'db.service', { spec }), { machineName: 'm1' })
-  const backupOn = (machineName: string, time: string, totalBytes = 1_000) => {
-    const { metadata, ...rest } = backup(time, { machineName, totalBytes })
-    return { ...rest, metadata: { ...metadata, ...inSystem }, spec: { source: { kind: 'Unit', name: 'db.service' } } }
+test('an unloaded Unit needs backups, unless its state is disposable', async () => {
+  const unit = (disposableState: boolean): ApiObject => {
+    const spec = { content: '[Service]\nStateDirectory=db\n', desiredState: 'inactive', disposableState }
+    return stored(manifest('flotilla.dev/v1', 'Unit', 'db.service', { spec }), { state: { machineName: 'm1' } })
   }
-  const transferTo = (machineName: string | undefined, phase = 'Succeeded') => {
-    const transfer = manifest('flotilla.dev/v1', 'VolumeTransfer', 't', { spec: { unitName: 'db.service' } })
-    return stored(transfer, { phase, machineName, phaseTime: '2026-03-02T00:00:00Z' }, inSystem)
-  }
-  const isLost = async (...objects: ApiObject[]) =>
-    (await notifiedReasons(unit, REPOSITORY, ...objects)).includes('StateLost')
-
-  assert.is(await isLost(M1, backupOn('m1', '01T00')), false)
-  assert.is(await isLost(M1, backupOn('removed', '01T00')), true)
-  assert.is(await isLost(M1, backupOn('removed', '01T00', 0)), false)
-  assert.is(await isLost(M1, backupOn('removed', '01T00'), transferTo('m1')), false)
-  assert.is(await isLost(M1, backupOn('removed', '01T00'), backupOn('m1', '03T00')), false)
-  assert.is(await isLost(M1, backupOn('m1', '01T00'), transferTo('removed')), true)
-  const successor = { ...M1, metadata: { ...M1.metadata, creationTimestamp: '2026-03-05T00:00:00Z' } }
-  assert.is(await isLost(successor, backupOn('m1', '01T00')), true)
-
-  const left = [M1, { ...M1, metadata: { ...M1.metadata, name: 'm2', uid: 'm2' } }, backupOn('m2', '01T00')]
-  assert.is(await isLost(...left), true)
-  for (const phase of ['Switching', 'Succeeded']) assert.is(await isLost(...left, transferTo('m1', phase)), false)
-  // A move to the machine on which the unit already is delivers no data.
-  assert.is(await isLost(...left, transferTo(undefined)), true)
-  assert.is(await isLost(M1, backupOn('m1', '01T00'), transferTo(undefined)), false)
+  assert.equal(await notifiedReasons(unit(false), REPOSITORY), ['BackupPolicyMissing'])
+  assert.equal(await notifiedReasons(unit(true), REPOSITORY), [])
 })
 
 test('suspension hides neither a read-only repository nor damage that release 0.3.0 found', async () => {
@@ -80,7 +59,13 @@ test('suspension hides neither a read-only repository nor damage that release 0.
 
 test('why shows warnings, and restores a dump to a new claim', async () => {
   const dump = backup('01T00', { method: 'Dump', machineName: 'removed', warnings: ['a disk was skipped'] })
-  const { text } = await assessFirst([CLAIM, REPOSITORY, POLICY, dump])
+  const { text } = await assessFirst([
+    CLAIM,
+    REPOSITORY,
+    POLICY,
+    dump,
+    recordedCopy('lost', { state: 'MachineRemoved' }),
+  ])
   assert.match(text, 'a disk was skipped')
   assert.match(text, 'flotilla volume restore pvc/data -n default --as data-dump')
 })

@@ -5,10 +5,19 @@ import { conditionsOf } from '../../../../api-server/managed-etcd/administration
 
 const test = suite('diagnosis of etcd members')
 
-async function reasonsFor(answering: number, isStoreAnswering: boolean) {
-  const members = ['a', 'b', 'c'].map((name, at) => ({ name, role: 'member', answers: at < answering, alarms: [] }))
+async function findFailures(answering: number, isStoreAnswering: boolean) {
+  const members = ['a-0a1b2c', 'b-0a1b2c', 'c-d-0a1b2c'].map((name, at) => ({
+    name,
+    role: 'member',
+    answers: at < answering,
+    alarms: [],
+  }))
   const plane = { quotaBytes: 2 ** 30, members: async () => ({ members, conditions: conditionsOf(members as never) }) }
-  const failures = await createMemberCheck(plane, async () => isStoreAnswering)()
+  return await createMemberCheck(plane, async () => isStoreAnswering)()
+}
+
+async function reasonsFor(answering: number, isStoreAnswering: boolean): Promise<string[]> {
+  const failures = await findFailures(answering, isStoreAnswering)
   return failures.map(({ reason }) => reason)
 }
 
@@ -17,6 +26,11 @@ test('silent members are a lost quorum only if the store does not answer either'
   assert.equal(await reasonsFor(2, true), ['MemberUnreachable'])
   assert.equal(await reasonsFor(0, true), ['MemberUnreachable'])
   assert.equal(await reasonsFor(0, false), ['QuorumLost'])
+})
+
+test('the cause refers to the machine of a silent member', async () => {
+  const [failure] = await findFailures(2, true)
+  assert.equal(failure?.related, [{ kind: 'Machine', group: 'flotilla.dev', name: 'c-d' }])
 })
 
 test.run()

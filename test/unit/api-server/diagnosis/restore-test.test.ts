@@ -11,7 +11,7 @@ import {
   VolumeBackup,
 } from '../../../../crds/index.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
-import { isBackupProblem } from '../../../../lib/diagnosis/report.ts'
+import { concernsOnlyData } from '../../../../lib/diagnosis/report.ts'
 
 const test = suite('diagnosis of restore tests')
 const START = '2026-03-01T05:00:00Z'
@@ -36,7 +36,7 @@ async function findReasons(phase: string, hours: number, repository: object = {}
     canRead: () => true,
     controlPlane: undefined,
   })
-  const reasons = problems.filter(isBackupProblem).map(({ cause }) => cause.reason)
+  const reasons = problems.filter(concernsOnlyData).map(({ cause }) => cause.reason)
   return reasons.filter((reason) => reason.startsWith('RestoreTest'))
 }
 

@@ -100,12 +100,12 @@ test('an impaired machine includes the pods that it cannot start, but not those 
 
 test('a lost machine includes its own etcd member, and a halted update the machines that halted it', () => {
   const keysOf = (...problems: Problem[]) => [...observed(problems).findings.keys()]
-  const store = (member: string) =>
-    problem('ControlPlane/store', 'MemberUnreachable', { message: `etcd: 2 of 3 are healthy; unreachable: ${member}` })
-  assert.equal(keysOf(store('m1-0a1b2c'), LOST), ['machine/m1 MachineNotReady'])
-  assert.is(keysOf(store('m1-b-0a1b2c'), LOST).length, 2)
+  const store = (host: string) =>
+    problem('ControlPlane/store', 'MemberUnreachable', { related: [ref(`Machine/${host}`)] })
+  assert.equal(keysOf(store('m1'), LOST), ['machine/m1 MachineNotReady'])
+  assert.is(keysOf(store('m1-b'), LOST).length, 2)
   const fellBack = ['m1', 'm2', '1'].map((name) => problem(`Machine/${name}`, 'UpdateFellBack'))
-  const halted = problem('UpdatePolicy/os', 'UpdateHalted', { message: 'm1: it fell back; m2: it fell back' })
+  const halted = problem('UpdatePolicy/os', 'UpdateHalted', { related: [ref('Machine/m1'), ref('Machine/m2')] })
   assert.equal(keysOf(...fellBack, halted), ['updatepolicy/os UpdateHalted', 'machine/1 UpdateFellBack'])
 })
 
@@ -117,7 +117,7 @@ test('an unreadable channel does not hide a halted update, and is not resolved b
 })
 
 test('an open problem hides neither the loss of its machine nor the crash of a unit with a failed backup', () => {
-  const backup = problem('Unit/db', 'BackupFailed', { inputs: [] })
+  const backup = problem('Unit/db', 'BackupFailed', { category: 'Backup', inputs: [] })
   const [before, after] = [
     [problem('Machine/m1', 'DiskPressure'), backup],
     [LOST, problem('Unit/db', 'Failed'), backup],

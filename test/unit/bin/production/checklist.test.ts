@@ -118,7 +118,7 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
   ],
   ['volume-backups', 'schedule --all', STATE],
   ['volume-backups', 'backup failed', { ...SCHEDULED, backups: [backup('Failed', '2026-11-30')] }],
-  ['volume-backups', 'missed', { ...SCHEDULED, backups: [backup('Completed', '2026-11-20')] }],
+  ['volume-backups', 'overdue', { ...SCHEDULED, backups: [backup('Completed', '2026-11-20')] }],
   ['restore-tests', '--restore-tests', STATE],
   ['restore-tests', 'volume check unit/git.service', SCHEDULED],
   ['wireguard', 'network set', {}],

@@ -97,6 +97,15 @@ test('the last success outlasts later failures, and only a success resolves a fa
   assert.is(findUnresolvedFailure([...tests, ran('Completed', '07:00')], SOURCE), undefined)
 })
 
+test('only a test with a command resolves the failure of one, however many tests follow it', () => {
+  const withCommand = (run: RestoreTest): RestoreTest => ({ ...run, status: { ...run.status, command: ['check'] } })
+  const failure = withCommand(ran('Failed', '01:00'))
+  const filesOnly = ['02:00', '03:00', '04:00'].map((time) => ran('Completed', time))
+  const kept = selectTestsToKeep([failure, ...filesOnly, ran('Failed', '05:00')], SOURCE)
+  assert.is(findUnresolvedFailure([...kept, ran('Completed', '06:00')], SOURCE), failure)
+  assert.is(findUnresolvedFailure([...kept, withCommand(ran('Completed', '06:00'))], SOURCE), undefined)
+})
+
 test('the isolated pod has no host namespaces, privileges, tokens or other live volumes', () => {
   const volumes = [
     { name: 'data', persistentVolumeClaim: { claimName: 'data' } },

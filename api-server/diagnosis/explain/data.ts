@@ -1,0 +1,151 @@
+/** Describes a problem of a copy of data, and the commands that resolve it. Pure. */
+import { isDump } from '../../../crds/backup/empty-backups.ts'
+import type { VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import { findLastWithData, listBackupsOfCopy } from '../../../lib/backups/copy-backups.ts'
+import { formatRestoreCommand } from '../../../lib/backups/health.ts'
+import {
+  type Copy,
+  type CopyProblem,
+  findCurrent,
+  findNewerCopy,
+  formatDiscardCommand,
+  formatRevertCommand,
+  isLost,
+  ownerKey,
+} from '../../../lib/data-copies/copies.ts'
+
+type Backup = Readonly<VolumeBackup>
+
+/** The copies and the completed backups of one claim or Unit, newest first. */
+export interface OwnerData {
+  readonly copies: readonly Copy[]
+  readonly backups: readonly Backup[]
+}
+
+export interface DataFinding extends CopyProblem {
+  readonly reason: string
+  /** Completes a sentence that starts with the owner's name. */
+  readonly summary: string
+  readonly message: string
+  readonly since?: string | undefined
+  /** Alternatives, of which the first loses the least data. */
+  readonly remedies: readonly string[]
+}
+
+export function explainCopyProblem(problem: CopyProblem, data: OwnerData): DataFinding {
+  switch (problem.kind) {
+    case 'Abandoned':
+      return explainAbandoned(problem, data)
+    case 'RolledBack':
+      return explainRollback(problem, data)
+    case 'Lost':
+      return explainLost(problem, data)
+    case 'Unreachable':
+      return explainUnreachable(problem, data)
+  }
+}
+
+/** Takes a lost current copy. A claim has the same reasons as its PersistentVolume. */
+function describeLoss({ spec, status }: Copy): Pick<DataFinding, 'reason' | 'message'> {
+  const isUnit = spec.owner.kind === 'Unit'
+  if (status?.state === 'MachineRemoved')
+    return isUnit
+      ? { reason: 'StateMissing', message: `its state was on ${spec.machineName}, which has been removed` }
+      : { reason: 'MachineNotFound', message: `its data is on ${spec.machineName}, which does not exist` }
+  const cause = status?.report?.message ? `: ${status.report.message}` : ''
+  return isUnit
+    ? { reason: 'StateMissing', message: `its state is missing on ${spec.machineName}${cause}` }
+    : { reason: 'DirectoryMissing', message: `its directory is missing on ${spec.machineName}${cause}` }
+}
+
+function explainLost(problem: CopyProblem, data: OwnerData): DataFinding {
+  const { copy } = problem
+  const remedies = [...suggestReplacements(copy, data), `to start empty: flotilla volume reset ${ownerKey(copy)}`]
+  return { ...problem, ...describeLoss(copy), summary: 'is missing its data', remedies }
+}
+
+function explainUnreachable(problem: CopyProblem, data: OwnerData): DataFinding {
+  const message = `its data is on ${problem.copy.spec.machineName}, which is not ready`
+  const remedies = suggestReplacements(problem.copy, data)
+  return { ...problem, reason: 'MachineNotReady', summary: 'cannot reach its data', message, remedies }
+}
+
+function explainRollback(problem: CopyProblem, data: OwnerData): DataFinding {
+  const { copy } = problem
+  const { detectionTime, dataTime } = copy.status?.report?.rollback ?? {}
+  const target = dataTime ? `to about ${dataTime}` : 'to an earlier state'
+  const backup = findLastWithData(listBackupsOfCopy(copy, data.backups))
+  return {
+    ...problem,
+    reason: 'DiskRolledBack',
+    summary: 'may have lost its latest writes',
+    message: `its disk on ${copy.spec.machineName} was rolled back ${target}, so later writes are missing`,
+    since: detectionTime,
+    remedies: [
+      ...(backup ? [suggestRestore(backup, true)] : []),
+      `to keep the data as it is: flotilla volume accept ${ownerKey(copy)}`,
+    ],
+  }
+}
+
+function explainAbandoned(problem: CopyProblem, data: OwnerData): DataFinding {
+  const { copy } = problem
+  const isUnreachable = copy.status?.state === 'Unreachable'
+  const condition = isUnreachable ? ` once ${copy.spec.machineName} is ready` : ''
+  const remedies: string[] = []
+  if (!isLost(copy)) remedies.push(`to bring it back${condition}: ${formatRevertCommand(copy)}`)
+  if (isLost(copy) || isUnreachable) remedies.push(...suggestReplacements(copy, data))
+  remedies.push(`to give it up: ${formatDiscardCommand(copy)}`)
+  const isUnit = copy.spec.owner.kind === 'Unit'
+  return {
+    ...problem,
+    reason: 'StateLost',
+    summary: isUnit ? 'has lost its state' : 'was recreated without its data',
+    message: isUnit ? describeLeftState(copy, data) : describeDeletedClaim(copy),
+    since: copy.status?.lastUsedTime,
+    remedies,
+  }
+}
+
+function describeLeftState(copy: Copy, { copies }: OwnerData): string {
+  const machineName = findCurrent(copies)?.spec.machineName
+  if (copy.status?.report?.wasFound)
+    return `it uses its state on ${machineName}, but other state of it ${describeLocation(copy)}`
+  return `it was started on ${machineName} without its state, which ${describeLocation(copy)}`
+}
+
+function describeDeletedClaim(copy: Copy): string {
+  const keepUntil = copy.spec.keepUntil ?? copy.status?.keepUntil
+  const limit = keepUntil && !isLost(copy) ? ` until ${keepUntil}` : ''
+  return `it was deleted while in use and has a new volume; its previous data ${describeLocation(copy)}${limit}`
+}
+
+function describeLocation({ spec, status }: Copy): string {
+  if (status?.state === 'MachineRemoved') return `was on the removed machine ${spec.machineName}`
+  return status?.state === 'Missing' ? `is missing on ${spec.machineName}` : `is on ${spec.machineName}`
+}
+
+/** The kept copy and the backup that come closest to a copy that is out of reach. */
+function suggestReplacements(copy: Copy, { copies, backups }: OwnerData): string[] {
+  const isCurrent = copy === findCurrent(copies)
+  const ownBackup = findLastWithData(listBackupsOfCopy(copy, backups))
+  const backup = ownBackup ?? (isCurrent ? findLastWithData(backups) : undefined)
+  const candidates = copies.filter(({ status }) => isCurrent || status?.lineage?.id === copy.status?.lineage?.id)
+  const kept = findNewerCopy(candidates, backup?.status?.snapshotTime)
+  const remedies: string[] = []
+  if (kept) {
+    const comparison = backup ? ', which is newer than the backup' : ''
+    remedies.push(`to continue from the copy on ${kept.spec.machineName}${comparison}: ${formatRevertCommand(kept)}`)
+  }
+  if (backup) remedies.push(suggestRestore(backup, !isCurrent || backup !== backups[0]))
+  return remedies
+}
+
+/** The command must name the snapshot if a later backup has other data, or may have by the time that it is run. */
+function suggestRestore(backup: Backup, namesSnapshot: boolean): string {
+  const { snapshotID, snapshotTime } = backup.status ?? {}
+  const purpose = isDump(backup)
+    ? `to get the dump of ${snapshotTime} in a new claim`
+    : `to continue from the backup of ${snapshotTime}`
+  return `${purpose}: ${formatRestoreCommand(backup)}${namesSnapshot ? ` --snapshot ${snapshotID}` : ''}`
+}

@@ -1,0 +1,135 @@
+/**
+ * Claims and Units that may not be using their newest data, according to their DataCopies. These problems leave the
+ * health of a running workload unchanged, so they cannot fail a rollout.
+ */
+import { hasDurableState } from '../../../crds/backup/state-directories.ts'
+import { completedBackups, parseSourceKey, sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { DataCopy, PersistentVolumeClaim, Pod, Unit, VolumeBackup } from '../../../crds/index.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
+import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
+import { heldBy } from '../../../crds/machine/volume-directories.ts'
+import { isParent } from '../../../crds/unit/unit-set.ts'
+import { type Copy, type CopyProblem, findCopyProblems, isKept, ownerKey } from '../../../lib/data-copies/copies.ts'
+import { type Assessment, type Cause, formatRef, type Problem } from '../../../lib/diagnosis/report.ts'
+import { type DataFinding, explainCopyProblem } from '../explain/data.ts'
+import { forEachYielding, type Indexer } from '../object-index.ts'
+import type { PartialObject, View } from '../view.ts'
+import { bySource, describeBackupState } from './backup.ts'
+import { isOfKind, toObjectRef } from './result.ts'
+
+const SUSPECT = 'suspect'
+
+/** Groups the copies by their owner, and those that may have a problem also as `SUSPECT`. */
+const byOwner: Indexer = (handle, source) => {
+  const copy = source.read(handle) as DataCopy
+  const isSuspect = isKept(copy) || findCopyProblems([copy]).length > 0
+  return isSuspect ? [ownerKey(copy), SUSPECT] : [ownerKey(copy)]
+}
+
+/** The claims and Units that may have a problem with their data. */
+export function listSuspectOwners(view: View): Promise<PartialObject[]> {
+  return view.memoize('suspect data owners', async () => {
+    const keys = new Set((await view.listGroup<Copy>(DataCopy, byOwner, SUSPECT)).map(ownerKey))
+    const sources = [...keys].sort().flatMap((key) => parseSourceKey(key) ?? [])
+    return sources.flatMap(({ kind, namespace, name }) => {
+      const owner = kind === 'Unit' ? view.get(Unit, undefined, name) : view.get(PersistentVolumeClaim, namespace, name)
+      return owner ?? []
+    })
+  })
+}
+
+/** Takes a claim or Unit. */
+export async function findDataFindings(owner: PartialObject, view: View): Promise<DataFinding[]> {
+  const source = sourceFor(owner.metadata)
+  const copies = await view.listGroup<Copy>(DataCopy, byOwner, sourceKey(source))
+  const problems = findCopyProblems(copies).filter((problem) => affects(problem, owner))
+  if (problems.length === 0) return []
+  const history = await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source))
+  const backups = completedBackups(history, source)
+  return problems.map((problem) => explainCopyProblem(problem, { copies, backups }))
+}
+
+function affects({ kind, copy }: CopyProblem, owner: PartialObject): boolean {
+  // The record of a claim's new volume follows shortly after the binding.
+  if (!isOfKind(owner, Unit))
+    return kind === 'Abandoned' || copy.spec.volumeName === (owner as PersistentVolumeClaim).spec.volumeName
+  const unit = owner as Unit
+  if (kind === 'Abandoned') return !unit.spec.disposableState
+  // A transfer renames the directories of the Unit that it holds.
+  return hasDurableState(unit) && !heldBy(unit)
+}
+
+/** Adds the data problems to `failures`. An object that has failed because its data is lost is listed once. */
+export async function withDataProblems(failures: readonly Problem[], view: View): Promise<Problem[]> {
+  const problems = [...failures]
+  const positions = new Map(failures.map(({ object }, index) => [formatRef(object), index]))
+  await forEachYielding(await listSuspectOwners(view), async (owner) => {
+    const object = toObjectRef(owner)
+    const position = positions.get(formatRef(object)) ?? -1
+    const failure = failures[position]
+    for (const finding of await findDataFindings(owner, view)) {
+      // The machine is reported instead, unless it is only rebooting.
+      if (finding.kind === 'Unreachable') continue
+      const cause = toCause(owner, finding)
+      if (failure?.cause.reason === cause.reason)
+        problems[position] = { ...failure, cause: { ...failure.cause, message: cause.message, related: cause.related } }
+      else if (finding.kind !== 'Lost' || isOfKind(owner, Unit))
+        problems.push({ object, summary: finding.summary, cause, affected: 1 })
+    }
+  })
+  return problems
+}
+
+function toCause(owner: PartialObject, { reason, message, remedies, since, copy }: DataFinding): Cause {
+  return {
+    object: toObjectRef(owner),
+    category: 'Data',
+    reason,
+    message: [message, ...remedies].join('; '),
+    since,
+    inputs: [],
+    related: [toObjectRef(copy)],
+  }
+}
+
+/** Adds the problems of the data that the object uses, and their remedies. */
+export async function explainData(object: PartialObject, assessment: Assessment, view: View): Promise<Assessment> {
+  const because: string[] = []
+  const next: string[] = []
+  for (const owner of await findDataOwners(object, assessment, view)) {
+    const findings = await findDataFindings(owner, view)
+    if (findings.length === 0) continue
+    const prefix = owner === object ? '' : `${sourceKey(sourceFor(owner.metadata))}: `
+    const messages = findings.map(({ message }) => message).filter((message) => message !== assessment.cause?.message)
+    because.push(...messages.map((message) => prefix + message), ...(await describeBackupState(owner, view)))
+    next.push(...findings.flatMap(({ remedies }) => remedies))
+  }
+  if (because.length + next.length === 0) return assessment
+  return {
+    ...assessment,
+    tone: assessment.tone === 'good' ? 'warn' : assessment.tone,
+    because: [...new Set([...assessment.because, ...because])],
+    next: [...new Set([...assessment.next, ...next])],
+  }
+}
+
+/** The object itself, the instances of a set, or the claims behind a pod or behind the cause of a failure. */
+async function findDataOwners(object: PartialObject, { cause }: Assessment, view: View): Promise<PartialObject[]> {
+  if (isOfKind(object, Unit) && isParent(object as Unit)) {
+    const suspects = await listSuspectOwners(view)
+    return suspects.filter(({ metadata }) => controllerOf(metadata)?.uid === object.metadata.uid)
+  }
+  if (isOfKind(object, Unit) || isOfKind(object, PersistentVolumeClaim)) return [object]
+  if (isOfKind(object, Pod)) return findClaims(object as Pod, view)
+  const suspects = cause ? [cause.object, ...(cause.related ?? [])] : []
+  return suspects.flatMap(({ kind, namespace, name }) => {
+    if (kind === PersistentVolumeClaim.kind) return view.get(PersistentVolumeClaim, namespace, name) ?? []
+    const pod = kind === Pod.kind ? view.get<Pod>(Pod, namespace, name) : undefined
+    return pod ? findClaims(pod, view) : []
+  })
+}
+
+function findClaims({ metadata, spec }: Readonly<Pod>, view: View): PartialObject[] {
+  const { claims } = podSources(spec, metadata.name)
+  return claims.flatMap((name) => view.get(PersistentVolumeClaim, metadata.namespace, name) ?? [])
+}

@@ -1,0 +1,143 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { observe } from '../../../../api-server/notifications/findings.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import type { CopyStatus } from '../../../../crds/machine/data-copy.ts'
+import { CONTROL_PLANE, type Problem } from '../../../../lib/diagnosis/report.ts'
+import { completedBackup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
+import { manifest } from '../../../support/workload-objects.ts'
+import { assessFirst, condition, ownedBy, stored } from './fixtures.ts'
+
+const test = suite('diagnosis of data copies')
+const OWNER = { kind: 'Unit', namespace: 'kube-system', name: 'db.service' } as const
+const CLAIM = stored(manifest('v1', 'PersistentVolumeClaim', 'data', { spec: { volumeName: 'new' } }), {
+  phase: 'Bound',
+})
+const HIDDEN_FROM_TENANTS = ['Machine', 'PersistentVolume', 'Unit']
+const RUNNING = {
+  machineName: 'm1',
+  currentState: 'launched',
+  conditions: [condition('Active', 'True', 600, 'Running')],
+}
+const INACTIVE = { desiredState: 'inactive', machineName: undefined }
+
+function unit(changes: object = {}, status: object = RUNNING, metadata: object = {}): ApiObject {
+  const spec = { content: '[Service]\nStateDirectory=db\n', desiredState: 'launched', machineName: 'm1', ...changes }
+  return stored(manifest('flotilla.dev/v1', 'Unit', OWNER.name, { spec }), status, metadata)
+}
+
+function afterFailover(left: CopyStatus = {}): ApiObject[] {
+  return [
+    recordedCopy('new', {}, { owner: OWNER }),
+    recordedCopy('old', { role: 'Kept', reason: 'LeftBehind', ...left }, { owner: OWNER, machineName: 'm2' }),
+  ]
+}
+
+function unitBackup(time: string, copyName: string): ApiObject {
+  const metadata = { name: time, namespace: OWNER.namespace }
+  return { ...completedBackup(time, takenFrom(copyName)), metadata, spec: { source: OWNER } }
+}
+
+async function findProblems(objects: ApiObject[], hidden: string[] = []): Promise<Problem[]> {
+  const { report } = await assessFirst(objects, hidden)
+  return report.problems.filter(({ object }) => object.kind !== CONTROL_PLANE)
+}
+
+async function assertOneProblem(
+  objects: ApiObject[],
+  reason: string,
+  message: RegExp,
+  hidden?: string[],
+): Promise<void> {
+  const causes = (await findProblems(objects, hidden)).map(({ cause }) => cause)
+  assert.equal(
+    causes.map((cause) => cause.reason),
+    [reason],
+  )
+  assert.match(causes[0]?.message ?? '', message)
+}
+
+test('state that was left behind is a problem without a backup, after one, and while the Unit is inactive', async () => {
+  const commands = /is on m2; .*revert unit\/db.service --copy old; .*discard unit\/db.service --copy old$/
+  await assertOneProblem([unit(), ...afterFailover()], 'StateLost', commands)
+  await assertOneProblem([unit(), ...afterFailover(), unitBackup('02T00', 'new')], 'StateLost', commands)
+  await assertOneProblem([unit(INACTIVE, {}), ...afterFailover()], 'StateLost', commands)
+})
+
+test('disposable, moved and replaced state is no problem', async () => {
+  assert.equal(await findProblems([unit({ disposableState: true }), ...afterFailover()]), [])
+  for (const reason of ['Moved', 'Replaced'] as const)
+    assert.equal(await findProblems([unit(), ...afterFailover({ reason })]), [])
+})
+
+test('a Unit that has left its state behind stays healthy, and the cause names the copy', async () => {
+  const objects = [unit(), ...afterFailover()]
+  const { assessment } = await assessFirst(objects)
+  assert.equal([assessment.health, assessment.tone], ['healthy', 'warn'])
+  const [problem] = await findProblems(objects)
+  assert.equal([problem?.cause.category, problem?.cause.related?.[0]?.name], ['Data', 'old'])
+})
+
+test('the failure of a Unit does not hide its lost state from a receiver', async () => {
+  const failed = unit({}, { ...RUNNING, conditions: [condition('Active', 'False', 600, 'Failed')] })
+  const { report } = await assessFirst([failed, ...afterFailover()])
+  const keys = [...observe(report, () => '').findings.keys()].filter((key) => key.startsWith('unit/'))
+  assert.equal(keys, ['unit/db.service', 'unit/db.service StateLost'])
+})
+
+test('a set explains the lost state of its instance', async () => {
+  const set = unit({ replicas: 1, machineName: undefined }, {}, { name: 'db@.service', uid: 'set' })
+  const { text } = await assessFirst([set, unit({}, RUNNING, ownedBy(set)), ...afterFailover()])
+  assert.match(text, 'flotilla volume revert unit/db.service --copy old')
+})
+
+test('state on a removed machine is restored from its own last backup, not from the newest', async () => {
+  const backups = [unitBackup('01T00', 'old'), unitBackup('02T00', 'old'), unitBackup('03T00', 'new')]
+  const objects = [unit(), ...afterFailover({ state: 'MachineRemoved' }), ...backups]
+  await assertOneProblem(objects, 'StateLost', /removed machine m2; [^;]*restore unit\/db.service --snapshot 02T00;/)
+})
+
+test('missing state is reported once, and fails only a Unit that waits for it', async () => {
+  const missing = recordedCopy('new', { state: 'Missing' }, { owner: OWNER })
+  const conditions = [condition('Active', 'False', 600, 'StateMissing')]
+  const waiting = unit({ failover: 'none' }, { machineName: 'm1', conditions })
+  for (const [subject, health] of [
+    [waiting, 'failed'],
+    [unit(INACTIVE, {}), 'healthy'],
+  ] as const) {
+    await assertOneProblem([subject, missing], 'StateMissing', /volume reset unit\/db.service$/)
+    assert.is((await assessFirst([subject, missing])).assessment.health, health)
+  }
+})
+
+test('a tenant sees why the data is missing, and is offered a kept copy only if it is newer than the backup', async () => {
+  const objects = [
+    CLAIM,
+    recordedCopy('new', { state: 'Missing', report: { message: '/mnt is not mounted' } }),
+    recordedCopy('old', { role: 'Kept', reason: 'Moved', lastUsedTime: '2026-03-02T00:00:00Z' }),
+  ]
+  for (const [time, message] of [
+    ['01T00', /not mounted; [^;]*--copy old; [^;]*volume restore[^;]*; [^;]*volume reset/],
+    ['03T00', /not mounted; [^;]*volume restore[^;]*; [^;]*volume reset/],
+  ] as const)
+    await assertOneProblem([...objects, completedBackup(time)], 'DirectoryMissing', message, HIDDEN_FROM_TENANTS)
+})
+
+test('a rollback is reported with the last backup before it, until it is accepted', async () => {
+  const detectionTime = '2026-03-02T00:00:00Z'
+  const status = { report: { rollback: { detectionTime } } }
+  const backups = ['01T00', '03T00'].map((time) => completedBackup(time, takenFrom('new')))
+  const commands = /--snapshot 01T00; .*volume accept pvc\/default\/data$/
+  await assertOneProblem([CLAIM, recordedCopy('new', status), ...backups], 'DiskRolledBack', commands)
+  assert.equal(await findProblems([CLAIM, recordedCopy('new', status, { acceptedRollback: detectionTime })]), [])
+})
+
+test('a claim that was deleted in use is a problem once it has a new volume', async () => {
+  const objects = [CLAIM, recordedCopy('old', { role: 'Kept', reason: 'DeletedInUse', keepUntil: 'tomorrow' })]
+  assert.equal(await findProblems(objects), [])
+  const recreated = [...objects, recordedCopy('new')]
+  await assertOneProblem(recreated, 'StateLost', /on m1 until tomorrow; .*--copy old/, HIDDEN_FROM_TENANTS)
+  assert.equal(await findProblems(recreated, ['DataCopy']), [])
+})
+
+test.run()
