@@ -33,7 +33,7 @@ import { findTransfer, type Observed, type Transfer } from './observed.ts'
 import { plan } from './plan.ts'
 import { isRecovering } from './recovery.ts'
 
-export const WORKLOAD_INFORMERS = [
+const WORKLOAD_INFORMERS = [
   'statefulSets',
   'deployments',
   'sets',

@@ -2,10 +2,10 @@
 import type { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, isAvailable, isKept } from './copies.ts'
 
-/** An older agent reports no copies, and finds a Unit's replaced state only through the transfer that replaced it. */
+/** An older agent reports no copies, and finds replaced data only through the transfer that replaced it. */
 export function buildRevertSpec(copy: Copy): Pick<VolumeTransfer['spec'], 'copyName' | 'revertTransferName'> {
   const { report, replacedBy } = copy.status ?? {}
-  const isOnOlderAgent = copy.spec.owner.kind === 'Unit' && report === undefined
+  const isOnOlderAgent = report === undefined
   return isOnOlderAgent && replacedBy ? { revertTransferName: replacedBy } : { copyName: copy.metadata.name }
 }
 

@@ -1,136 +1,83 @@
-/** Checks the application that uses a volume, before and after a transfer. */
+/** Reports how a transfer affects the application that uses the data. */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import type { Machine } from '../../../crds/machine/machine.ts'
-import { affects, isFinished, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import type { Unit } from '../../../crds/unit/unit.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { MACHINES, PODS, TRANSFERS, UNITS } from '../../../lib/client/resources.ts'
 import {
-  countAvailable,
-  listClaimReplicas,
-  listUnitReplicas,
-  type Replica,
-} from '../../../lib/workloads/volume-replicas.ts'
+  type Availability,
+  findAvailability,
+  transferOperation,
+  transferTarget,
+  type VolumeTransfer,
+  wasUnnecessary,
+} from '../../../crds/machine/volume-transfer.ts'
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { PODS, UNITS } from '../../../lib/client/resources.ts'
+import { listClaimReplicas, listUnitReplicas, type Replica } from '../../../lib/workloads/volume-replicas.ts'
 import type { Session } from '../client/session.ts'
-import { awaitReplicas, noteUnavailable } from '../workloads/await-replicas.ts'
-import { list, listIfAllowed } from './backups.ts'
-
-/** A Unit, or claims that move together. */
-export type Application = readonly BackupSource[]
-
-/** The number of replicas that must be available after a move. */
-type Expected = number | 'all'
-
-/** An application and its replicas before its data is replaced. */
-export interface Baseline {
-  readonly application: Application
-  readonly replicas: readonly Replica[]
-}
+import { printable } from '../terminal/output.ts'
+import { listIfAllowed } from './backups.ts'
+import { pollTransfer } from './transfers.ts'
 
 /** An application that was down may have a fault that no data repairs, so it does not get the whole timeout. */
 const MAX_WAIT_IF_DOWN_MS = 60_000
-
-/** A pod keeps its last status for a while after its machine has been removed. */
-export async function readBaseline(session: Session, application: Application): Promise<Baseline> {
-  const reported = await readReplicas(session, application)
-  if (countAvailable(reported) === 0) return { application, replicas: reported }
-  const machines = await list<Machine>(session, MACHINES).catch(ignoreApiError(403))
-  const mayExist = (name: string | undefined): boolean =>
-    machines === undefined || machines.some(({ metadata }) => metadata.name === name)
-  const replicas = reported.map((replica) =>
-    mayExist(replica.machineName) ? replica : { ...replica, isAvailable: false },
-  )
-  return { application, replicas }
-}
+/** How long after the timeout the controller may take for its first report, or to confirm a recovery. */
+const VERDICT_GRACE_MS = 10_000
 
 /**
- * Waits for the application after a restore, revert or import. Resolves with false, after printing why, if it is less
- * available than before. One that was down before gets only a warning.
+ * Waits for the condition Available of one application's transfers, which have succeeded. Resolves with false, after
+ * printing why, if the application is less available than before. One that was down before gets only a warning.
  */
-export async function awaitRestart(session: Session, baseline: Baseline, timeoutMs: number): Promise<boolean> {
-  const { application, replicas: before } = baseline
-  const available = countAvailable(before)
-  if (available > 0) return await awaitRecovery(session, application, available, timeoutMs, 'was replaced')
-
-  const read = (): Promise<Replica[]> => readReplicas(session, application)
-  if (before.length === 0 && (await read()).length === 0) return true
-  const isDone = (replicas: readonly Replica[]): boolean =>
-    countAvailable(replicas) >= Math.max(before.length, replicas.length)
-  const hasFailed = (replicas: readonly Replica[]): boolean =>
-    replicas.some(({ hasFailedToStart }) => hasFailedToStart) &&
-    replicas.every(({ isAvailable, hasFailedToStart }) => isAvailable || hasFailedToStart)
-  noteWait(session, application)
-  const wait = { read, isDone, hasFailed, timeoutMs: Math.min(timeoutMs, MAX_WAIT_IF_DOWN_MS) }
-  const replicas = await awaitReplicas(session, wait)
-  if (!isDone(replicas)) {
-    session.out.note(
-      `warning: the application of ${formatVolumes(application)} was down before, and is not available yet`,
-    )
-    noteProblems(session, replicas, before.length)
-  }
-  return true
-}
-
-/** Call it before the move. If a running transfer has already stopped the application, its earlier state is unknown. */
-export async function countExpectedReplicas(session: Session, application: Application): Promise<Expected> {
-  const available = countAvailable(await readReplicas(session, application))
-  const transfers = await list<VolumeTransfer>(session, TRANSFERS, application[0]?.namespace)
-  const isStopped = transfers
-    .filter((transfer) => !isFinished(transfer) && (transfer.status?.phase ?? 'Copying') !== 'Copying')
-    .some((transfer) => application.some((volume) => affects(volume, transfer)))
-  return isStopped ? 'all' : available
-}
-
-/** Resolves with false, after printing why, if the application is less available than before its transfer. */
-export async function awaitRecovery(
+export async function awaitApplication(
   session: Session,
-  application: Application,
-  expected: Expected,
+  transfers: readonly VolumeTransfer[],
   timeoutMs: number,
-  outcome: 'has moved' | 'was replaced' = 'has moved',
 ): Promise<boolean> {
-  const read = (): Promise<Replica[]> => readReplicas(session, application)
-  if (expected === 0) {
-    noteUnavailable(session, 'warning: ', await read())
+  const { out } = session
+  const transfer = transfers.find((member) => !wasUnnecessary(member)) ?? transfers[0]
+  const volumes = transfers.map(transferTarget).map(sourceKey).join(', ')
+  const baseline = transfer?.status?.baseline
+  if (transfer === undefined || baseline === undefined) {
+    out.note(`warning: the controllers are too old to check the application of ${volumes}; run: flotilla status`)
     return true
   }
-  const required = (replicas: readonly Replica[]): number => (expected === 'all' ? replicas.length : expected)
-  const isDone = (replicas: readonly Replica[]): boolean => countAvailable(replicas) >= required(replicas)
-  const hasFailed = (replicas: readonly Replica[]): boolean => {
-    const failed = replicas.filter((replica) => replica.hasFailed).length
-    return failed > 0 && replicas.length - failed < required(replicas)
+
+  const isMove = transferOperation(transfer) === 'Move'
+  const wasDown = baseline.availableReplicas === 0
+  const waitIfDownMs = isMove ? 0 : Math.min(timeoutMs, MAX_WAIT_IF_DOWN_MS)
+  const waitMs = wasDown ? waitIfDownMs : timeoutMs
+  if (baseline.replicas > 0 && waitMs > 0) out.note(`waiting for the application of ${volumes} to become available`)
+  const availability = await pollAvailability(session, transfer, waitMs)
+  if (availability?.status === 'True') return true
+
+  const outcome = isMove ? 'has moved' : 'was replaced'
+  if (wasDown) out.note(`warning: the application of ${volumes} was down before, and is not available yet`)
+  else out.note(`error: the data of ${volumes} ${outcome}, but its application is not available`)
+  const problems = availability?.message ?? 'the controllers have not reported on it; run: flotilla status'
+  for (const problem of problems.split('\n')) out.note(printable(`  ${problem}`))
+  return wasDown
+}
+
+async function pollAvailability(
+  session: Session,
+  finished: VolumeTransfer,
+  timeoutMs: number,
+): Promise<Availability | undefined> {
+  const deadlineMs = performance.now() + timeoutMs
+  for (let transfer = finished; ; transfer = await pollTransfer(session, transfer)) {
+    const availability = findAvailability(transfer)
+    const isDecided = availability?.status === 'True' || availability?.reason === 'StartFailed'
+    const graceMs = availability?.status === 'False' ? 0 : VERDICT_GRACE_MS
+    if (isDecided || performance.now() >= deadlineMs + graceMs) return availability
   }
-
-  noteWait(session, application)
-  const replicas = await awaitReplicas(session, { read, isDone, hasFailed, timeoutMs })
-  if (isDone(replicas)) return true
-  session.out.note(`error: the data of ${formatVolumes(application)} ${outcome}, but its application is not available`)
-  noteProblems(session, replicas, required(replicas))
-  return false
 }
 
-function formatVolumes(application: Application): string {
-  return application.map(sourceKey).join(', ')
-}
-
-function noteWait({ out }: Session, application: Application): void {
-  out.note(`waiting for the application of ${formatVolumes(application)} to become available`)
-}
-
-function noteProblems(session: Session, replicas: readonly Replica[], required: number): void {
-  noteUnavailable(session, '  ', replicas)
-  if (replicas.length < required)
-    session.out.note(`  ${replicas.length} of ${required} replicas exist; run: flotilla status`)
-}
-
-export function warnOfStop(session: Session, { replicas }: Baseline): void {
-  for (const { name, isAvailable } of replicas)
+/** `application` is a Unit, or claims of one namespace. */
+export async function warnOfStop(session: Session, application: readonly BackupSource[]): Promise<void> {
+  for (const { name, isAvailable } of await readReplicas(session, application))
     if (isAvailable) session.out.note(`warning: ${name} will be stopped, even if no other replica is available`)
 }
 
 /** Empty if the user may not list them. */
-async function readReplicas(session: Session, application: Application): Promise<Replica[]> {
+async function readReplicas(session: Session, application: readonly BackupSource[]): Promise<Replica[]> {
   const [first] = application
   if (first?.kind === 'Unit') {
     const units = await listIfAllowed<Unit>(session, UNITS, undefined)

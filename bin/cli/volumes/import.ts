@@ -24,7 +24,6 @@ import { errorMessage } from '../../../lib/util/errors.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { readBaseline } from './application.ts'
 import { type ArchiveSource, openSource } from './archives/source.ts'
 import { list, parseClaim } from './backups.ts'
 import { finishReplacement } from './replaced-data.ts'
@@ -58,7 +57,6 @@ export async function importVolume(outer: Session, word: string, options: Import
   try {
     const source = await openSource(session, options.from, options.allowLive ?? false)
     const settings: ImportSettings = { ...source.settings, owner: options.owner, storage: options.size }
-    const baseline = await readBaseline(session, [claim])
     const created = await createImport(session, claim, settings, options.machine)
     const printProgress = createTransferPrinter(session.out.line)
     const uploaded = await upload(session, created, source, printProgress).catch(async (error: unknown) => {
@@ -69,7 +67,7 @@ export async function importVolume(outer: Session, word: string, options: Import
     const finished = uploaded && (await follow(session, uploaded, printProgress))
     if (finished?.status?.phase === 'Failed') await dismissUnlessClaimExists(session, finished)
     if (finished?.status?.phase !== 'Succeeded') return 1
-    return await finishReplacement(session, { baseline, transfers: [finished] }, timeoutMs)
+    return await finishReplacement(session, [finished], timeoutMs)
   } finally {
     closing.abort()
   }

@@ -18,15 +18,9 @@ import {
 import { mayDelete } from '../../../lib/data-copies/deletion.ts'
 import { findRevertObstacle } from '../../../lib/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
-import { awaitRestart, type Baseline, readBaseline, warnOfStop } from './application.ts'
+import { awaitApplication, warnOfStop } from './application.ts'
 import { pollCopies } from './copies.ts'
-import { runTransfers, type TransferRequest } from './transfers.ts'
-
-/** The finished transfers that have replaced the data of one application. */
-export interface Replacement {
-  readonly baseline: Baseline
-  readonly transfers: readonly VolumeTransfer[]
-}
+import { haveSucceeded, runTransfers, type TransferRequest } from './transfers.ts'
 
 interface Hints {
   readonly revert: string | undefined
@@ -40,32 +34,31 @@ export async function replaceData(
   timeoutMs: number,
 ): Promise<number> {
   const application = requests.map(({ target }) => target)
-  const baseline = await readBaseline(session, application)
-  warnOfStop(session, baseline)
+  await warnOfStop(session, application)
   const transfers = await runTransfers(session, requests)
-  return transfers ? await finishReplacement(session, { baseline, transfers }, timeoutMs) : 1
+  return haveSucceeded(transfers) ? await finishReplacement(session, transfers, timeoutMs) : 1
 }
 
 /** Waits for the application, prints the next commands, and resolves with the exit code. */
 export async function finishReplacement(
   session: Session,
-  { baseline, transfers }: Replacement,
+  transfers: readonly VolumeTransfer[],
   timeoutMs: number,
 ): Promise<number> {
-  const hasRecovered = await awaitRestart(session, baseline, timeoutMs)
+  const hasRecovered = await awaitApplication(session, transfers, timeoutMs)
   if (hasRecovered) await noteReplacedData(session, transfers)
   else await noteRevert(session, transfers)
   return hasRecovered ? 0 : 1
 }
 
 /** Prints the commands for the data that the transfers of one application have replaced. */
-export async function noteReplacedData(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
+async function noteReplacedData(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
   const { revert, discards } = await readHints(session, transfers)
   if (revert) session.out.note(`to switch back: ${revert}`)
   for (const command of discards) session.out.note(`to delete the replaced data: ${command}`)
 }
 
-export async function noteRevert(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
+async function noteRevert(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
   const { revert } = await readHints(session, transfers)
   if (revert) session.out.note(`to switch back: ${revert}`)
 }

@@ -4,6 +4,7 @@ import { type BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/bac
 import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
 import { sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
+import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import {
@@ -21,7 +22,7 @@ import { readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { capture } from '../machines/exec.ts'
 import { printable } from '../terminal/output.ts'
-import { awaitRestart, type Baseline } from './application.ts'
+import { awaitApplication } from './application.ts'
 import { list } from './backups.ts'
 import { BackupNotFoundError, findSet } from './choose-backup.ts'
 import { type Decision, type Inventory, planRecovery } from './lost-volumes.ts'
@@ -39,15 +40,15 @@ export async function restoreAll(session: Session, options: RestoreOptions): Pro
   const inventory = await loadInventory(session, options.namespace)
   const decisions = planRecovery(inventory)
   const outcomes = new Map<string, Outcome>()
-  const restarted: Baseline[] = []
+  const restarted: VolumeTransfer[][] = []
   for (const [key, decision] of decisions) {
     if (decision.do !== 'restore' || outcomes.has(key)) continue
-    const { keys, outcome, baseline } = await restoreApplication(session, decision, inventory, options)
+    const { keys, outcome, transfers } = await restoreApplication(session, decision, inventory, options)
     for (const member of keys) outcomes.set(member, outcome)
-    if (baseline && !options.dryRun) restarted.push(baseline)
+    if (transfers && !options.dryRun) restarted.push(transfers)
   }
   // An application may need another one, so the wait begins when all have their data.
-  const recoveries = await Promise.all(restarted.map((baseline) => awaitRestart(session, baseline, timeoutMs)))
+  const recoveries = await Promise.all(restarted.map((transfers) => awaitApplication(session, transfers, timeoutMs)))
   for (const [key, decision] of decisions) {
     if (decision.do === 'restore' || outcomes.has(key)) continue
     if (decision.do === 'skip') await out.line(printable(`${key} is left unchanged: ${decision.reason}`))
@@ -66,12 +67,12 @@ async function restoreApplication(
   { backup, target }: Extract<Decision, { do: 'restore' }>,
   inventory: Inventory,
   options: RestoreOptions,
-): Promise<{ keys: string[]; outcome: Outcome; baseline?: Baseline | undefined }> {
+): Promise<{ keys: string[]; outcome: Outcome; transfers?: VolumeTransfer[] | undefined }> {
   try {
     const set = findSet(inventory.backups, backup)
-    const replacement = await restoreSet(session, set, target, options)
+    const transfers = await restoreSet(session, set, target, options)
     const keys = set.map(sourceOf).map(sourceKey)
-    return { keys, outcome: replacement ? 'restored' : 'failed', baseline: replacement?.baseline }
+    return { keys, outcome: transfers ? 'restored' : 'failed', transfers }
   } catch (error) {
     if (!(error instanceof BackupNotFoundError)) throw error
     const key = sourceKey(sourceOf(backup))

@@ -9,6 +9,7 @@ import {
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
+import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
@@ -18,13 +19,12 @@ import { readObject, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
-import { readBaseline } from './application.ts'
 import { CONTROLLER_WAIT_MS, list, listBackups, parseSource } from './backups.ts'
 import { BackupNotFoundError, type Choice, chooseBackup, findSet } from './choose-backup.ts'
-import { warnOfKeptCopy } from './kept-copies.ts'
+import { readCopiesIfAllowed } from './copies.ts'
 import { findGlobalInstances } from './lost-volumes.ts'
-import { finishReplacement, type Replacement } from './replaced-data.ts'
-import { runTransfers, type TransferRequest } from './transfers.ts'
+import { finishReplacement } from './replaced-data.ts'
+import { createTransfer, haveSucceeded, runTransfers, type TransferRequest } from './transfers.ts'
 
 export interface RestoreOptions {
   readonly namespace?: string
@@ -56,11 +56,11 @@ export async function restore(session: Session, word: string, options: RestoreOp
   if (note) out.note(printable(`warning: ${note}`))
   const isUnitState = source.kind === 'Unit' && !isDump(backup)
   const target = await (isUnitState ? findTargetUnit : findTargetClaim)(session, backup, options)
-  const replacement = await restoreSet(session, set, target, options)
-  if (replacement === undefined) return 1
+  const transfers = await restoreSet(session, set, target, options)
+  if (transfers === undefined) return 1
   if (options.dryRun) return 0
 
-  const exitCode = await finishReplacement(session, replacement, timeoutMs)
+  const exitCode = await finishReplacement(session, transfers, timeoutMs)
   if (isDump(backup)) out.note(`${sourceKey(target)} has the file "${DUMP_FILE}"; ${describeDumpDownload(backup)}`)
   const { setMembers = [], snapshotTime } = backup.status ?? {}
   for (const name of setMembers.filter((member) => !set.some(({ spec }) => spec.source.name === member))) {
@@ -76,7 +76,7 @@ export async function restoreSet(
   set: readonly Backup[],
   target: BackupSource,
   { to, allowPartial, dryRun }: RestoreOptions,
-): Promise<Replacement | undefined> {
+): Promise<VolumeTransfer[] | undefined> {
   const { out } = session
   const requests: TransferRequest[] = []
   for (const [index, backup] of set.entries()) {
@@ -88,18 +88,22 @@ export async function restoreSet(
     )
     for (const warning of warnings) out.note(printable(`the backup has a warning: ${warning}`))
     if (isFromOwnInstant(backup)) out.note(`warning: ${OWN_INSTANT}`)
-    await warnOfKeptCopy(session, receiver, backup)
-    const spec = {
-      backupName: backup.metadata.name,
-      machineName: receiver.kind === 'Unit' ? undefined : to,
-      allowPartial,
-    }
-    requests.push({ target: receiver, spec })
+    requests.push({ target: receiver, spec: { backupName: backup.metadata.name, machineName: to, allowPartial } })
   }
-  const application = requests.map((request) => request.target)
-  const baseline = await readBaseline(session, application)
-  const transfers = dryRun ? [] : await runTransfers(session, requests)
-  return transfers && { baseline, transfers }
+  if (dryRun) {
+    // The request only fetches the server's warnings. The user may be a viewer, and the namespace may be gone.
+    if (requests[0]) await createTransfer(session, { ...requests[0], isDryRun: true }).catch(ignoreApiError(403, 404))
+    return []
+  }
+  // Controllers that record no copies would restore only the requested claim, so they get the whole group.
+  const needsGroup = requests.length > 1 && !(await readCopiesIfAllowed(session, target))?.length
+  const transfers = await runTransfers(session, needsGroup ? requests : requests.slice(0, 1))
+  if (!haveSucceeded(transfers)) return undefined
+  if (transfers.length < requests.length)
+    throw new Error(
+      `an older controller has restored only ${sourceKey(target)}; finish "flotilla upgrade", then restore it again`,
+    )
+  return transfers
 }
 
 function isFromOwnInstant({ spec, status }: Backup): boolean {
@@ -159,6 +163,8 @@ async function findTargetClaim(
   }
   if (await readObjectIfExists(api, CLAIMS, name, { namespace, signal }))
     throw new Error(`pvc/${name} already exists in the namespace ${namespace}; choose another name for --as`)
+  if (name === source.name && (backup.status?.setMembers?.length ?? 0) > 1)
+    throw new Error(`pvc/${name} is restored together with its application; omit --as, or choose another name`)
   return sourceFor({ namespace, name })
 }
 
@@ -179,9 +185,6 @@ async function findTargetUnit(session: Session, backup: Backup, { as, to }: Rest
   const machines = instances.map(({ spec }) => spec.machineName).join(', ')
   if (machines)
     throw new Error(`choose the machine that receives the state with --to; the Global unit runs on ${machines}`)
-  if (unit)
-    throw new Error(
-      `a Unit is restored on its own machine; omit --to, then run "flotilla volume move unit/${name} --to ${to}"`,
-    )
+  if (unit) return sourceFor({ name })
   throw new Error(`unit/${name} does not exist; apply it first, or name an existing Unit with --as`)
 }

@@ -57,8 +57,8 @@ export function addTransferCommands(volume: Command, io: Io): void {
     'move',
     'move claims or a unit to another machine; the application stops only for the final pass',
     [
-      'flotilla volume move pvc/data-db-0 --to m2',
-      'flotilla volume move pvc/data pvc/logs --to m2      the claims of one pod move together',
+      "flotilla volume move pvc/data-db-0 --to m2      the pod's other claims move too",
+      'flotilla volume move pvc/data pvc/uploads --to m2',
       'flotilla volume move unit/registry.service --to m2',
     ],
   )
@@ -98,13 +98,15 @@ function addCopyCommands(volume: Command, io: Io): void {
     )
   addCommand(volume, 'reset', 'restart an application with empty directories; the replaced data is kept', [
     'flotilla volume reset pvc/data-db-0',
+    'flotilla volume reset pvc/data pvc/wal',
     'flotilla volume reset unit/registry.service --to m2',
   ])
-    .argument('<volume>', 'pvc/NAME or unit/NAME')
+    .argument('<volume...>', 'unit/NAME, or pvc/NAME for each claim of one application')
+    .option('--only', "empty one claim although its application's other claims keep their data")
     .option('--to <machine>', "machine for the directories (default: the volume's own, if it is ready)")
     .addOption(applicationTimeoutOption())
-    .action((word, options) =>
-      runClient(io, options, async (session) => (await import('./reset.ts')).reset(session, word, options)),
+    .action((words, options) =>
+      runClient(io, options, async (session) => (await import('./reset.ts')).reset(session, joinKind(words), options)),
     )
   addCommand(volume, 'accept', 'continue with the data of a disk that was rolled back', [
     'flotilla volume accept pvc/data-db-0',

@@ -3,6 +3,9 @@ import { randomUUID } from 'node:crypto'
 import { type BackupSource, backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import {
   isFinished,
+  listMembers,
+  SOLE_REQUEST,
+  type TransferOperation,
   transferOperation,
   transferTarget,
   type VolumeTransfer,
@@ -12,6 +15,7 @@ import { collectionPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { readObjectIfExists } from '../client/objects.ts'
+import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
@@ -29,6 +33,9 @@ export interface TransferRequest {
     Spec,
     'backupName' | 'revertTransferName' | 'copyName' | 'empty' | 'machineName' | 'allowPartial' | 'import'
   >
+  /** If true, the controller adds no other claims. */
+  readonly isExclusive?: boolean | undefined
+  readonly isDryRun?: boolean
 }
 
 const POLL_MS = 250
@@ -47,32 +54,51 @@ const STEPS: Steps = {
   Switching: 'switching to the new copy',
 }
 const UNIT_STEPS: Steps = { Stopping: 'stopping the unit' }
-const REVERT_STEPS: Steps = {
-  Copying: 'checking the replaced data',
-  Finishing: 'switching back',
-  Switching: 'switching back',
+const OPERATION_STEPS: Partial<Record<TransferOperation, Steps>> = {
+  Revert: { Copying: 'checking the replaced data', Finishing: 'switching back', Switching: 'switching back' },
+  Reset: { Copying: 'creating empty directories', Finishing: 'switching to them', Switching: 'switching to them' },
 }
 
 /**
- * Runs the transfers of one application: a Unit, or claims of one namespace, which succeed or fail together. Resolves
- * with the finished transfers, or with undefined after it has printed the failure. Repeating a command follows the
- * transfers that it has already created.
+ * Runs the transfers of one application, prints their results, and resolves with them. The controller adds the other
+ * claims to a single request, and several requests form a group. Repeating a command follows the transfers that it has
+ * already created.
  */
-export async function runTransfers(
-  session: Session,
-  requests: readonly TransferRequest[],
-): Promise<VolumeTransfer[] | undefined> {
-  const all = await list<VolumeTransfer>(session, TRANSFERS, requests[0]?.target.namespace)
-  const running = requests.map((request) => all.find((one) => !isFinished(one) && isSameRequest(one, request)))
+export async function runTransfers(session: Session, requests: readonly TransferRequest[]): Promise<VolumeTransfer[]> {
+  const earlier = await list<VolumeTransfer>(session, TRANSFERS, requests[0]?.target.namespace)
+  const running = requests.map((request) => earlier.find((one) => !isFinished(one) && isSameRequest(one, request)))
   const claimNames = requests.map(({ target }) => target.name).toSorted()
-  const newGroup = requests.length > 1 ? { name: randomUUID(), claimNames } : undefined
-  const group = running.find(Boolean)?.spec.group ?? newGroup
+  const isGroup = requests.length > 1 || requests.some(({ isExclusive }) => isExclusive)
+  const group = running.find(Boolean)?.spec.group ?? (isGroup ? { name: randomUUID(), claimNames } : undefined)
 
   const started: VolumeTransfer[] = []
   for (const [index, request] of requests.entries())
     started.push(running[index] ?? (await createTransfer(session, request, group)))
-  const finished = await Promise.all(started.map((transfer) => follow(session, transfer)))
-  return finished.every(({ status }) => status?.phase === 'Succeeded') ? finished : undefined
+  const members = started[0] && !isGroup ? await awaitMembers(session, started[0]) : started
+  return await Promise.all(members.map((transfer) => follow(session, transfer)))
+}
+
+export function haveSucceeded(transfers: readonly VolumeTransfer[]): boolean {
+  return transfers.every(({ status }) => status?.phase === 'Succeeded')
+}
+
+/** Resolves with the transfer and its members, once the controller has admitted or refused it. */
+async function awaitMembers(session: Session, created: VolumeTransfer): Promise<VolumeTransfer[]> {
+  const hasPhase = ({ status }: VolumeTransfer): boolean => status?.phase !== undefined
+  const listAll = (): Promise<VolumeTransfer[]> => list(session, TRANSFERS, created.metadata.namespace)
+  try {
+    const admitted = await pollUntil(session, created, createTransferPrinter(session.out.line), hasPhase)
+    // Like the transfer itself, the command outlasts an outage of the server.
+    return listMembers(admitted, await retryTransient(session.signal, listAll))
+  } catch (error) {
+    printCancelHint(session, created)
+    throw error
+  }
+}
+
+function printCancelHint({ out, signal }: Session, { metadata: { name, namespace } }: VolumeTransfer): void {
+  if (signal.aborted)
+    out.note(`the transfer continues; to cancel it: kubectl delete volumetransfer ${name} -n ${namespace}`)
 }
 
 function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferRequest): boolean {
@@ -82,17 +108,25 @@ function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferReque
   return hasSameTarget && hasSameOperation && fields.every((field) => transfer.spec[field] === spec[field])
 }
 
+/** Prints the server's warnings. */
 export async function createTransfer(
-  { api, signal }: Session,
-  { target, spec }: TransferRequest,
+  { api, out, signal }: Session,
+  { target, spec, isDryRun }: TransferRequest,
   group?: Spec['group'],
 ): Promise<VolumeTransfer> {
-  const metadata = { generateName: `${transferOperation({ spec }).toLowerCase()}-${backupNamePrefix(target)}` }
+  const generateName = `${transferOperation({ spec }).toLowerCase()}-${backupNamePrefix(target)}`
+  // Imports that run at the same time may join each other.
+  const metadata = { generateName, annotations: group || spec.import ? {} : { [SOLE_REQUEST]: 'true' } }
   const subject = target.kind === 'Unit' ? { unitName: target.name } : { claimName: target.name }
   const body = { apiVersion: 'flotilla.dev/v1', kind: TRANSFERS.kind, metadata, spec: { ...subject, ...spec, group } }
   // An older server would drop the fields that it does not know, and take a revert for a move.
-  const query = { fieldValidation: 'Strict' }
-  const { value } = await api.request('POST', collectionPath(TRANSFERS, target.namespace), { body, query, signal })
+  const query = { fieldValidation: 'Strict', ...(isDryRun && { dryRun: 'All' }) }
+  const { value, warnings } = await api.request('POST', collectionPath(TRANSFERS, target.namespace), {
+    body,
+    query,
+    signal,
+  })
+  for (const warning of warnings) out.note(printable(`warning: ${warning}`))
   return value as VolumeTransfer
 }
 
@@ -103,9 +137,7 @@ export async function follow(
   printProgress: TransferPrinter = createTransferPrinter(session.out.line),
 ): Promise<VolumeTransfer> {
   const transfer = await pollUntil(session, started, printProgress).catch((error: unknown) => {
-    const { name, namespace } = started.metadata
-    if (session.signal.aborted)
-      session.out.note(`the transfer continues; to cancel it: kubectl delete volumetransfer ${name} -n ${namespace}`)
+    printCancelHint(session, started)
     throw error
   })
   await printProgress(transfer)
@@ -126,7 +158,7 @@ export async function pollUntil(
   let transfer = started
   while (!isFinished(transfer) && !isReached(transfer)) {
     await printProgress(transfer)
-    transfer = await poll(session, transfer)
+    transfer = await pollTransfer(session, transfer)
   }
   return transfer
 }
@@ -152,7 +184,7 @@ export function createTransferPrinter(print: Print): TransferPrinter {
 }
 
 /** Resolves with the same version while the server is unavailable. */
-async function poll({ api, signal }: Session, transfer: VolumeTransfer): Promise<VolumeTransfer> {
+export async function pollTransfer({ api, signal }: Session, transfer: VolumeTransfer): Promise<VolumeTransfer> {
   const { name, namespace } = transfer.metadata
   await sleep(systemClock, POLL_MS, signal)
   signal.throwIfAborted()
@@ -169,7 +201,7 @@ function describeProgress({ spec, status = {} }: VolumeTransfer, elapsedMs: numb
   if (phase === undefined) return elapsedMs > NO_CONTROLLER_AFTER_MS ? (message ?? 'waiting for the controllers') : ''
   const total = totalBytes ? ` of about ${formatBytes(totalBytes)}` : ''
   const copied = progress?.bytes ? `: ${formatBytes(progress.bytes)}${total}` : ''
-  const steps: Steps = { ...STEPS, ...(spec.unitName && UNIT_STEPS), ...(spec.revertTransferName && REVERT_STEPS) }
+  const steps: Steps = { ...STEPS, ...(spec.unitName && UNIT_STEPS), ...OPERATION_STEPS[transferOperation({ spec })] }
   const step = steps[phase] ?? `copying to ${machineName}${copied}`
   return message ? `${step}: ${message}` : step
 }

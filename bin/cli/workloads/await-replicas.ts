@@ -1,6 +1,6 @@
 /** Waits for replicas that were restarted, or have moved to another machine. */
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { type Replica, STABLE_MS } from '../../../lib/workloads/volume-replicas.ts'
+import { describeUnavailable, type Replica, STABLE_MS } from '../../../lib/workloads/volume-replicas.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
@@ -8,13 +8,12 @@ import { printable } from '../terminal/output.ts'
 interface Wait {
   readonly read: () => Promise<Replica[]>
   readonly isDone: (replicas: readonly Replica[]) => boolean
-  readonly hasFailed?: (replicas: readonly Replica[]) => boolean
   readonly timeoutMs: number
 }
 
 const POLL_MS = 500
 
-/** Resolves with the replicas when they have stayed done, have failed, or are not done after the timeout. */
+/** Resolves with the replicas when they have stayed done, or are not done after the timeout. */
 export async function awaitReplicas({ signal }: Session, wait: Wait): Promise<Replica[]> {
   const deadlineMs = performance.now() + wait.timeoutMs
   let doneSinceMs: number | undefined
@@ -29,7 +28,7 @@ export async function awaitReplicas({ signal }: Session, wait: Wait): Promise<Re
       if (nowMs - doneSinceMs >= STABLE_MS) return replicas
     } else {
       doneSinceMs = undefined
-      if (replicas && (nowMs >= deadlineMs || wait.hasFailed?.(replicas))) return replicas
+      if (replicas && nowMs >= deadlineMs) return replicas
     }
     await sleep(systemClock, POLL_MS, signal)
     signal.throwIfAborted()
@@ -37,6 +36,6 @@ export async function awaitReplicas({ signal }: Session, wait: Wait): Promise<Re
 }
 
 export function noteUnavailable({ out }: Session, prefix: string, replicas: readonly Replica[]): void {
-  for (const { name, problem } of replicas.filter(({ isAvailable }) => !isAvailable))
-    out.note(printable(`${prefix}${name} ${problem}; run: flotilla why ${name}`))
+  for (const replica of replicas.filter(({ isAvailable }) => !isAvailable))
+    out.note(printable(prefix + describeUnavailable(replica)))
 }

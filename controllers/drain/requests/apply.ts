@@ -6,7 +6,7 @@ import { Lease } from '../../../crds/kubernetes/index.ts'
 import { isDraining, withDrain, withoutDrain } from '../../../crds/machine/drain.ts'
 import { isMovingVolumes, REQUESTED_BY, requestKey, requestStatus } from '../../../crds/machine/drain-request.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { SOLE_REQUEST, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../../lib/client/client.ts'
 import type { Requests } from '../../../lib/client/transport.ts'
@@ -40,7 +40,7 @@ function perform(action: Action, context: Context): Promise<unknown> {
     case 'report':
       return report(action.progress, context)
     case 'start move':
-      return createTransfers(action.volumes, context)
+      return createTransfer(action.volume, context)
     case 'start drain':
       return patchMachine({ spec: { taints: withDrain(machine, machine.spec?.drain?.parallel) } }, context)
     case 'remove member':
@@ -84,22 +84,17 @@ async function endHeldDrain(context: Context): Promise<Readonly<Machine>> {
   return await patchMachine({ spec: { taints: withoutDrain(machine) } }, context)
 }
 
-/** The names derive from the request, so that a repeated call creates nothing twice. */
-async function createTransfers(volumes: readonly string[], { client, machine, signal }: Context): Promise<void> {
+/** The name derives from the request, so that a repeated call creates nothing twice. */
+async function createTransfer(volume: string, { client, machine, signal }: Context): Promise<void> {
+  const source = parseSourceKey(volume)
+  if (source === undefined) return
+  const { kind, namespace, name } = source
   const key = requestKey(machine)
-  const hash = (text: string): string => createHash('sha256').update(`${key}/${text}`).digest('hex').slice(0, 10)
-  const sources = volumes.flatMap((volume) => parseSourceKey(volume) ?? [])
-  const claimNames = sources.map(({ name }) => name)
-  const group = sources.length > 1 ? { name: hash(volumes.join()), claimNames } : undefined
-  for (const source of sources) {
-    const { kind, namespace, name } = source
-    const metadata = {
-      name: `move-${backupNamePrefix(source)}${hash(kind + name)}`,
-      annotations: { [REQUESTED_BY]: key },
-    }
-    const spec = kind === 'Unit' ? { unitName: name } : { claimName: name, group }
-    await client.create(VolumeTransfer, { metadata, spec }, { namespace, signal }).catch(ignoreApiError(409))
-  }
+  const suffix = createHash('sha256').update(`${key}/${kind}${name}`).digest('hex').slice(0, 10)
+  const annotations = { [REQUESTED_BY]: key, [SOLE_REQUEST]: 'true' }
+  const metadata = { name: `move-${backupNamePrefix(source)}${suffix}`, annotations }
+  const spec = kind === 'Unit' ? { unitName: name } : { claimName: name }
+  await client.create(VolumeTransfer, { metadata, spec }, { namespace, signal }).catch(ignoreApiError(409))
 }
 
 /** The agent would recreate its Lease until the deletion revokes its certificate, so the Lease is only marked here. */

@@ -18,12 +18,12 @@ import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import { isFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { filterSubscription, type Informer, namespaceOf } from '../../../lib/client/informer.ts'
+import { filterSubscription, type Informer } from '../../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { readMembers } from '../../../lib/server-api/member-requests.ts'
 import { machinesOfUnit } from '../../../lib/workloads/unit-state.ts'
-import { type VolumeTransfersOptions, WORKLOAD_INFORMERS } from '../../volume-transfer/index.ts'
+import type { VolumeTransfersOptions } from '../../volume-transfer/index.ts'
 import { apply, REMOVED_MACHINE } from './apply.ts'
 import { plan } from './plan.ts'
 import type { Observed, ObservedEtcd, ObservedImages } from './steps.ts'
@@ -84,7 +84,7 @@ async function observe(
   options: DrainRequestsOptions,
   signal: AbortSignal,
 ): Promise<Observed | undefined> {
-  const { client, machines, claims, volumes, units, pods } = options
+  const { client, machines, claims, volumes, units } = options
   const readMachine = (key: string): Promise<Machine | undefined> =>
     client.get(Machine, key, { signal }).catch(ignoreApiError(404))
   const machine = await readMachine(name)
@@ -105,11 +105,6 @@ async function observe(
     getUnit: (unit) => units.get(unit),
     listVolumesOn: (host) => volumes.inGroup(directoryMachine, host),
     listUnitsOn: (host) => units.inGroup(machinesOfUnit, host),
-    getClaimScope: (namespace) => ({
-      namespace,
-      pods: pods.inGroup(namespaceOf, namespace),
-      workloads: WORKLOAD_INFORMERS.flatMap((kind) => options[kind].list()),
-    }),
     now: new Date(),
   }
 }

@@ -3,14 +3,16 @@ import { parseSourceKey, sourceKey } from '../../../crds/backup/volume-backup.ts
 import type { DrainMove, DrainRequest } from '../../../crds/machine/drain-fields.ts'
 import { hasActiveRequest, REQUESTED_BY, requestKey, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { isFinished, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import { countAvailable, STABLE_MS } from '../../../lib/workloads/volume-replicas.ts'
+import {
+  findAvailability,
+  isFinished,
+  listMembers,
+  transferTarget,
+  type VolumeTransfer,
+} from '../../../crds/machine/volume-transfer.ts'
 import { REBOOT_LOCK_ANNOTATION } from '../../update/reboot-lock.ts'
-import { findApplication, listRemaining, listReplicas } from './applications.ts'
+import { listRemaining } from './applications.ts'
 import { fail, type Incomplete, type Observed } from './steps.ts'
-
-/** A stopped pod that has no replacement after this time was scaled down or deleted. */
-const REPLACEMENT_TIMEOUT_MS = 30_000
 
 export function moveVolumes(request: DrainRequest, observed: Observed): Incomplete | undefined {
   if (!request.moveVolumes) return undefined
@@ -26,18 +28,24 @@ export function moveVolumes(request: DrainRequest, observed: Observed): Incomple
   return incomplete && { ...incomplete, remaining }
 }
 
-function followMove(move: DrainMove, observed: Observed): Incomplete | undefined {
-  const { volumes, state } = move
-  if (state === 'Moved') return awaitReplicas(move, observed)
-  const transfers = volumes.map((volume) => findOwnTransfer(volume, observed))
-  if (state === 'Pending' && transfers.includes(undefined))
-    return { ...describeMove(move), action: { do: 'start move', volumes } }
-  for (const [index, transfer] of transfers.entries()) {
-    if (transfer === undefined) return fail(`${volumes[index]} was not moved: its VolumeTransfer was deleted`)
-    if (transfer.status?.phase === 'Failed') return fail(`${volumes[index]} was not moved: ${transfer.status.message}`)
+/** The drain requests the move of the first volume, and the transfer controller adds the others. */
+function followMove(stored: DrainMove, observed: Observed): Incomplete | undefined {
+  const [volume = ''] = stored.volumes
+  const requested = findOwnTransfer(volume, observed)
+  if (requested === undefined) {
+    if (stored.state === 'Pending') return { ...describeMove(stored), action: { do: 'start move', volume } }
+    const outcome = stored.state === 'Moved' ? 'has moved, but may be unavailable' : 'was not moved'
+    return fail(`${volume} ${outcome}: its VolumeTransfer was deleted`)
   }
-  const hasMoved = transfers.every((transfer) => transfer?.status?.phase === 'Succeeded')
-  return describeMove({ ...move, state: hasMoved ? 'Moved' : 'Started' })
+  const members = listMembers(requested, observed.transfers)
+  const failed = members.find(({ status }) => status?.phase === 'Failed')
+  if (failed) return fail(`${sourceKey(transferTarget(failed))} was not moved: ${failed.status?.message}`)
+  const move: DrainMove = {
+    volumes: members.map(transferTarget).map(sourceKey),
+    state: members.every(isFinished) ? 'Moved' : 'Started',
+    availableReplicas: requested.status?.baseline?.availableReplicas ?? stored.availableReplicas,
+  }
+  return stored.state === 'Moved' ? awaitApplication(move, requested) : describeMove(move)
 }
 
 function describeMove(move: DrainMove): Incomplete {
@@ -50,23 +58,17 @@ function findOwnTransfer(volume: string, { machine, transfers }: Observed): Read
     .find((transfer) => sourceKey(transferTarget(transfer)) === volume)
 }
 
-function awaitReplicas({ availableTime, ...move }: DrainMove, observed: Observed): Incomplete | undefined {
-  if (move.availableReplicas === 0) return undefined
-  const replicas = listReplicas(move.volumes, observed)
-  const unavailable = replicas.filter(({ isAvailable }) => !isAvailable)
-  if (countAvailable(replicas) >= move.availableReplicas)
-    return awaitStability(move, availableTime ?? observed.now.toISOString(), observed)
-  const { phase, phaseTime = '' } = requestStatus(observed.machine) ?? {}
-  const waitedMs = phase === 'Waiting' ? observed.now.getTime() - Date.parse(phaseTime) : 0
-  if (unavailable.length === 0 && waitedMs > REPLACEMENT_TIMEOUT_MS) return undefined
-  const awaited = unavailable[0]?.name ?? `the workload of ${move.volumes.join(', ')}`
-  return { phase: 'Waiting', message: `waiting for ${awaited} to become available after its move`, move }
-}
-
-function awaitStability(move: DrainMove, availableTime: string, { now }: Observed): Incomplete | undefined {
-  if (Math.abs(now.getTime() - Date.parse(availableTime)) >= STABLE_MS) return undefined
-  const message = `checking that the workload of ${move.volumes.join(', ')} stays available`
-  return { phase: 'Waiting', message, move: { ...move, availableTime } }
+/** An application that was down before, or that has been scaled down since, does not delay the drain. */
+function awaitApplication(move: DrainMove, transfer: Readonly<VolumeTransfer>): Incomplete | undefined {
+  const { status, reason, message: problems, lastTransitionTime } = findAvailability(transfer) ?? {}
+  if (move.availableReplicas === 0 || status === 'True' || reason === 'ReplicasMissing') return undefined
+  const workload = `the workload of ${move.volumes.join(', ')}`
+  if (reason === 'Stabilizing') {
+    const message = `checking that ${workload} stays available`
+    return { phase: 'Waiting', message, move: { ...move, availableTime: lastTransitionTime } }
+  }
+  const cause = problems ? `: ${problems.split('\n')[0]}` : ''
+  return { phase: 'Waiting', message: `waiting for ${workload} to become available after its move${cause}`, move }
 }
 
 /** A Unit that fails over or is stopped no longer shows that the machine has its state. */
@@ -117,7 +119,5 @@ function chooseMove(request: DrainRequest, remaining: readonly string[], observe
   const { allowedVolumes = remaining } = request
   if (!allowedVolumes.includes(next)) return fail(`${next} is on ${name}, but is not in spec.drain.allowedVolumes`)
   if (findOwnTransfer(next, observed)) return fail(`${next} has returned to ${name} since it was moved`)
-  const volumes = findApplication(next, observed)
-  const availableReplicas = countAvailable(listReplicas(volumes, observed))
-  return describeMove({ volumes, state: 'Pending', availableReplicas })
+  return describeMove({ volumes: [next], state: 'Pending', availableReplicas: 0 })
 }

@@ -6,7 +6,6 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
-import type { ClaimScope } from '../../../lib/workloads/claim-groups.ts'
 
 export interface ObservedEtcd {
   readonly members: readonly MemberReport[]
@@ -33,7 +32,6 @@ export interface Observed {
   readonly getUnit: (name: string) => Readonly<Unit> | undefined
   readonly listVolumesOn: (machine: string) => readonly Readonly<PersistentVolume>[]
   readonly listUnitsOn: (machine: string) => readonly Readonly<Unit>[]
-  readonly getClaimScope: (namespace: string) => ClaimScope
   readonly now: Date
 }
 
@@ -41,8 +39,8 @@ export type Progress = Omit<DrainStatus, 'id' | 'phaseTime'>
 
 export type Action =
   | { readonly do: 'report'; readonly progress: Progress }
-  /** Creates the transfers that do not exist yet. */
-  | { readonly do: 'start move'; readonly volumes: readonly string[] }
+  /** Creates the transfer unless it exists. */
+  | { readonly do: 'start move'; readonly volume: string }
   | { readonly do: 'remove member'; readonly id: string }
   | { readonly do: 'start drain' | 'delete machine' | 'clear request' | 'clear status' }
 

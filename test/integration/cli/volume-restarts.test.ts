@@ -1,6 +1,9 @@
-/** How the commands that replace data wait for the application. The test writes the statuses, and no data moves. */
+/** How the commands that replace data wait for the application. Only the controller's check runs, and no data moves. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { Observed } from '../../../controllers/volume-transfer/observed.ts'
+import { reportRecovery, withBaseline } from '../../../controllers/volume-transfer/recovery.ts'
+import { report, type Step } from '../../../controllers/volume-transfer/steps.ts'
 import { BackupRepository, Machine, Namespace, Pod, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
 import { type RunningCommand, startCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
@@ -9,13 +12,20 @@ import { until } from '../../support/until.ts'
 
 const test = suite('restarts after a restore or revert')
 const WAITING = /waiting for the application of pvc\/\S+\/data/
-const SUCCEEDED = { phase: 'Succeeded', phaseTime: '2026-01-01T00:00:00Z', message: 'done', hasReplacedData: true }
+const SUCCEEDED = {
+  phase: 'Succeeded',
+  phaseTime: '2026-01-01T00:00:00Z',
+  message: 'done',
+  hasReplacedData: true,
+} as const
 const STATUS = { type: 'merge', subresource: 'status' } as const
 let fleet: ControlPlane
 
 test.before(async () => {
   fleet = await startControlPlane({ controllers: false })
   await fleet.admin.create(Machine, { metadata: { name: 'm1' } })
+  const ready = { type: 'Ready', status: 'True', reason: 'Test', message: '', lastTransitionTime: SUCCEEDED.phaseTime }
+  await fleet.admin.patch(Machine, 'm1', { ...STATUS, body: { status: { conditions: [ready] } } })
 })
 test.after(() => fleet?.[Symbol.asyncDispose]())
 
@@ -53,16 +63,48 @@ async function createApplication(namespace: string, podState?: string, nodeName 
   await setPodState(namespace, podState)
 }
 
+async function observe(namespace: string): Promise<Observed> {
+  const { items: pods } = await fleet.admin.list(Pod, { namespace })
+  const { items: machines } = await fleet.admin.list(Machine)
+  const observed: Partial<Observed> = { machines, listClaimPods: () => pods, now: new Date() }
+  return observed as Observed
+}
+
+async function writeReport(namespace: string, step: Step | undefined): Promise<void> {
+  if (step?.do !== 'report') return
+  await fleet.admin.patch(VolumeTransfer, step.transfer.metadata.name, {
+    ...STATUS,
+    namespace,
+    body: { status: step.status },
+  })
+}
+
+/** Keeps the transfer's condition up to date until the command exits. */
+async function reportUntilExit(namespace: string, name: string, { ended }: RunningCommand): RunningCommand['ended'] {
+  let hasExited = false
+  const result = ended.finally(() => {
+    hasExited = true
+  })
+  const reportOnce = async (): Promise<boolean> => {
+    const transfer = await fleet.admin.get(VolumeTransfer, name, { namespace })
+    await writeReport(namespace, reportRecovery(transfer, await observe(namespace)))
+    return hasExited
+  }
+  await until(reportOnce, { what: 'the command exits', timeoutMs: 30_000 })
+  return await result
+}
+
 /** Starts the command, and completes its transfer while the pod is in `podState`. */
 async function replaceData(namespace: string, command: string, podState?: string): Promise<RunningCommand> {
   const source = command.includes('--all') ? [] : ['pvc/data']
   const running = startCommand(['volume', ...command.split(' '), ...source, '-n', namespace], fleet)
   const findTransfer = async () =>
     (await fleet.admin.list(VolumeTransfer, { namespace })).items.find(({ status }) => !status?.phase)
-  const { metadata } = await until(findTransfer, { what: 'the transfer' })
+  const transfer = await until(findTransfer, { what: 'the transfer' })
+  const success = withBaseline(report(transfer, SUCCEEDED), await observe(namespace))
   if (podState) await setPodState(namespace, podState)
-  await fleet.admin.patch(VolumeTransfer, metadata.name, { ...STATUS, namespace, body: { status: SUCCEEDED } })
-  return running
+  await writeReport(namespace, success)
+  return { ...running, ended: reportUntilExit(namespace, transfer.metadata.name, running) }
 }
 
 for (const verb of ['restore', 'revert'])

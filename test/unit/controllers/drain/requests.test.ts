@@ -4,6 +4,7 @@ import { plan } from '../../../../controllers/drain/requests/plan.ts'
 import { REBOOT_LOCK_ANNOTATION, restoreMachine, UNDO_ANNOTATION } from '../../../../controllers/update/reboot-lock.ts'
 import { withDrain } from '../../../../crds/machine/drain.ts'
 import type { DrainMove, DrainRequest, DrainStatus } from '../../../../crds/machine/drain-fields.ts'
+import { REQUESTED_BY, requestKey } from '../../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { TransferStatus, VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
@@ -20,7 +21,7 @@ interface State {
   readonly annotations?: Record<string, string>
   /** The machine of the Unit with state, which is not available. */
   readonly unitOn?: string
-  /** A transfer that a user has created. */
+  /** The transfer of `status.move`, or else one that a user has created. */
   readonly transfer?: TransferStatus
   readonly other?: State
   /** See `etcdMembers`. */
@@ -53,7 +54,12 @@ function describePlan(state: State): string {
   const db = unit('db.service', {
     spec: { content: '[Service]\nStateDirectory=db\n', machineName: state.unitOn ?? 'm2' },
   })
-  const transfer = { metadata: { name: 'manual' }, spec: { unitName: 'db.service' }, status: state.transfer }
+  const annotations = state.status?.move ? { [REQUESTED_BY]: requestKey(buildMachine('m1', state)) } : {}
+  const transfer = {
+    metadata: { name: 'manual', annotations },
+    spec: { unitName: 'db.service' },
+    status: state.transfer,
+  }
   const others = state.other ? [buildMachine('m3', state.other)] : []
   const action = plan({
     machine: buildMachine('m1', state),
@@ -65,14 +71,14 @@ function describePlan(state: State): string {
     getUnit: () => db,
     listVolumesOn: () => [],
     listUnitsOn: (name): Unit[] => (db.spec.machineName === name ? [db] : []),
-    getClaimScope: (namespace) => ({ namespace, pods: [], workloads: [] }),
     now: new Date(3_600_000),
   })
   return action?.do === 'report' ? `${action.progress.phase}: ${action.progress.message}` : (action?.do ?? 'nothing')
 }
 
 function moving(state: DrainMove['state'], availableReplicas = 1): State {
-  return { status: { phase: 'Waiting', move: { volumes: [DB], state, availableReplicas } } }
+  const status = { phase: 'Waiting' as const, move: { volumes: [DB], state, availableReplicas } }
+  return state === 'Moved' ? { status, transfer: { phase: 'Succeeded' } } : { status }
 }
 
 const moved: TransferStatus = { phase: 'Succeeded', sourceMachine: 'm1', units: ['db.service'] }
@@ -91,7 +97,7 @@ const CASES: readonly (readonly [string, State, RegExp])[] = [
   ['a deleted transfer is not recreated', { ...moving('Started'), unitOn: 'm1' }, /^Failed.*was deleted/],
   ['a failure is not retried', { status: { phase: 'Failed' }, unitOn: 'm1' }, /^nothing/],
   ['a new id retries it', { status: { phase: 'Failed' }, request: { id: 'b' }, unitOn: 'm1' }, /moving unit/],
-  ['a moved application must become available', moving('Moved'), /^Waiting: waiting for unit\/db/],
+  ['a moved application must become available', moving('Moved'), /^Waiting: waiting for the workload of unit\/db/],
   ['an application that was unavailable before need not', moving('Moved', 0), /^Removing/],
   ['one move runs in the fleet at a time', { unitOn: 'm1', other: moving('Moved') }, /from machine\/m3/],
   ['moves wait for a reboot', { unitOn: 'm1', annotations: REBOOTING }, /^Waiting.*reboot/],
