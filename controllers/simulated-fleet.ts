@@ -149,7 +149,8 @@ export class SimulatedFleet {
   bind(workload: Workload, machineName: string, isPending = false): void {
     const { name, unit } = workload
     workload.machine = machineName
-    if (machineName || isPending) this.cache.setUnit({ ...unit, spec: { ...unit.spec, machineName }, status: {} })
+    const status = { state: unit.status?.state }
+    if (machineName || isPending) this.cache.setUnit({ ...unit, spec: { ...unit.spec, machineName }, status })
     else this.cache.removeUnit(name)
     this.cache.forget(name)
   }

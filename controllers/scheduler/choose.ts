@@ -2,6 +2,7 @@
 import { type Eligible, TOO_MANY } from './cache/eligible.ts'
 import { FILTERS, PREFERENCES, SCORES } from './rules/index.ts'
 import type { Cluster, Filter, Host, PlacementRequest, Rejection, Rule, Score } from './rules/rule.ts'
+import { findStateHosts } from './rules/state.ts'
 
 interface Candidates extends Cluster {
   /** The machines that pass the filters that depend only on the machine. */
@@ -59,6 +60,8 @@ export function selectBestHost(request: PlacementRequest, cluster: Candidates): 
   const filters = prepareFilters(request, cluster, DYNAMIC_FILTERS)
   const accepts = (host: Host) => !filters.some(({ rejects }) => rejects(host))
   const eligible = cluster.eligible(request)
+  const stateHost = findStateHosts([request], cluster).find((host) => eligible.has(host) && accepts(host))
+  if (stateHost) return stateHost
   for (const rule of NARROWING) {
     const candidates = rule.preFilter?.(rule.constraintOf(request), cluster)
     if (candidates) return scan(request, cluster, sortHosts(candidates).filter(eligible.has), accepts)

@@ -5,11 +5,12 @@ import { findReturnRejection, firstRejection, prepareFilters, scoresFor } from '
 import { machineOf } from './rules/machine-of.ts'
 import { getPlacementRequest } from './rules/placement-request.ts'
 import type { Host, PlacementRequest, Rejection, Score } from './rules/rule.ts'
+import { findStateHosts } from './rules/state.ts'
 
 /** The previous machines of evicted units. A unit may return to a machine that would reject it as a new unit. */
 export type PreviousHosts = ReadonlyMap<string, Host>
 
-/** Places the group and returns its machine. Previous machines are tried first to minimize moves. */
+/** Places the group and returns its machine. It tries the machines with its state first, then its previous ones. */
 export function placeTogether(
   group: readonly PlacementRequest[],
   from: PreviousHosts,
@@ -83,9 +84,10 @@ function candidates(group: readonly PlacementRequest[], from: PreviousHosts, clu
   const rows = cluster.hosts
     .filter(mayTake)
     .map((host) => ({ host, row: sums(scores, host), isHome: previousHosts.has(host) ? 0 : 1 }))
-  return rows
+  const ranked = rows
     .toSorted((a, b) => a.isHome - b.isHome || compare(a.row, b.row) || a.host.index - b.host.index)
     .map(({ host }) => host)
+  return [...new Set([...findStateHosts(group, cluster).filter(mayTake), ...ranked])]
 }
 
 /** Sums the units' scores by position, aligned at the last score, which every unit has. */

@@ -18,7 +18,6 @@ export interface ClusterCache extends Cluster {
   /** Must be called before the unit is placed or evaluated. */
   addRequest(request: PlacementRequest): void
   removeRequest(request: PlacementRequest): void
-  getHost(name: string): Host | undefined
   hostOf(request: PlacementRequest): Host | undefined
   place(request: PlacementRequest, host: Host): void
   remove(request: PlacementRequest): void

@@ -3,6 +3,8 @@
  * to succeed, and its unit is skipped, until the informer reports a different version of the unit. The write is
  * conditional on the version that was decided on, so any later version is authoritative.
  */
+
+import { hasDurableState } from '../../../crds/backup/state-directories.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { heldBy } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
@@ -68,6 +70,7 @@ interface Entry {
 }
 
 interface State {
+  readonly awaitsStateLocation: boolean
   readonly cluster: ClusterCache
   readonly entries: Map<string, Entry>
   readonly workLists: Readonly<Record<WorkList, Map<string, Readonly<Unit>>>>
@@ -78,10 +81,19 @@ interface State {
   changes: number
 }
 
-export function createCache(): Cache {
+/** With `awaitsStateLocation`, a unit with durable state is not placed until it has `status.state`. */
+export function createCache({ awaitsStateLocation = false } = {}): Cache {
   const cluster = createCluster()
   const workLists = { pending: new Map(), unbinding: new Map(), unexplained: new Map() }
-  const state: State = { cluster, workLists, entries: new Map(), missing: new Map(), isDue: true, changes: 0 }
+  const state: State = {
+    awaitsStateLocation,
+    cluster,
+    workLists,
+    entries: new Map(),
+    missing: new Map(),
+    isDue: true,
+    changes: 0,
+  }
   const boundUnit = (name: string) => findSchedulerBoundUnit(state, name)
   return {
     cluster,
@@ -138,9 +150,9 @@ function setUnit(state: State, unit: Readonly<Unit>): void {
   state.entries.set(name, entry)
   entry.unit = unit
   if (entry.assumed && entry.assumed.version !== resourceVersion) endAssumption(state, name, entry)
-  else if (before && workListOf(unit) === 'pending' && !hasSameScheduledCondition(unit, before)) markDue(state)
+  else if (before && workListOf(state, unit) === 'pending' && !hasSameScheduledCondition(unit, before)) markDue(state)
   if (isBoundByScheduler(unit) && !(before && isBoundByScheduler(before))) state.cluster.rechecks.add(name)
-  if (workListOf(unit) !== (before && workListOf(before))) markDue(state)
+  if (workListOf(state, unit) !== (before && workListOf(state, before))) markDue(state)
   const request = before ? reusePlacementRequest(unit, before) : getPlacementRequest(unit)
   setRequest(state, entry, isActiveUnit(unit) ? request : undefined)
   place(state, name, entry)
@@ -188,7 +200,7 @@ function endAssumption(state: State, name: string, entry: Entry): void {
   }
   // No new round is needed if the conditions were written and nothing has changed since.
   const isStored = assumed?.conditions?.every((each) => hasSameCondition(unit.status?.conditions, each)) ?? false
-  if (workListOf(unit) !== undefined && !(isStored && assumed?.changes === state.changes)) markDue(state)
+  if (workListOf(state, unit) !== undefined && !(isStored && assumed?.changes === state.changes)) markDue(state)
   entry.assumed = undefined
 }
 
@@ -237,24 +249,31 @@ function setMissing({ missing }: State, name: string, entry: Entry, machine: str
   entry.missingMachine = machine
 }
 
-function updateWorkLists({ workLists }: State, name: string, entry: Entry | undefined): void {
-  const need = entry && !entry.assumed ? workListOf(entry.unit) : undefined
+function updateWorkLists(state: State, name: string, entry: Entry | undefined): void {
+  const { workLists } = state
+  const need = entry && !entry.assumed ? workListOf(state, entry.unit) : undefined
   for (const each of ['pending', 'unbinding', 'unexplained'] as const) {
     if (entry && each === need) workLists[each].set(name, entry.unit)
     else workLists[each].delete(name)
   }
 }
 
-function workListOf(unit: Readonly<Unit>): WorkList | undefined {
+function workListOf({ awaitsStateLocation }: State, unit: Readonly<Unit>): WorkList | undefined {
   const { metadata, spec } = unit
   if (metadata.deletionTimestamp) return undefined
   if (!isBoundByOwner(unit)) {
     const isPlaced = isActiveUnit(unit) && !isParent(unit)
     if (!isPlaced && spec.machineName) return 'unbinding'
     if (!isActiveUnit(unit)) return undefined
-    if (isPlaced && !spec.machineName && !isTemplate(spec.unitName ?? metadata.name)) return 'pending'
+    if (isPlaced && !spec.machineName && !isTemplate(spec.unitName ?? metadata.name))
+      return awaitsStateLocation && isStateLocationUnknown(unit) ? undefined : 'pending'
   }
   return isSupportConditionStale(unit) ? 'unexplained' : undefined
+}
+
+/** A new unit may inherit the state of a deleted one. The data-copies controller reports that in `status.state`. */
+function isStateLocationUnknown(unit: Readonly<Unit>): boolean {
+  return unit.status?.state === undefined && hasDurableState(unit)
 }
 
 /** Whether the unit should be on a machine. */

@@ -21,6 +21,7 @@ import type { Rule } from './rule.ts'
 import { runsPods } from './runs-pods.ts'
 import { schedulable } from './schedulable.ts'
 import { spread } from './spread.ts'
+import { state } from './state.ts'
 import { noExecute, noSchedule, preferNoSchedule } from './taints.ts'
 import { unitPorts } from './unit-ports.ts'
 
@@ -32,6 +33,7 @@ export const FILTERS: readonly Rule[] = [
   resourceClaims,
   pressure,
   podNetwork,
+  state,
   machineId,
   machineMetadata,
   machineSelector,

@@ -39,6 +39,17 @@ export const machineOf = createRule<readonly string[]>({
   },
 })
 
+/** The units, and those that follow one of them directly or through a chain. */
+export function withFollowers(requests: readonly PlacementRequest[], cluster: Cluster): PlacementRequest[] {
+  const peers = cluster.index(createPeers)
+  const found = new Set(requests)
+  for (const { name, alias } of found) {
+    for (const follower of peers.followersOf(name)) found.add(follower)
+    for (const follower of peers.followersOf(alias)) found.add(follower)
+  }
+  return [...found]
+}
+
 /** `optionName`: the option or annotation to name in the message. */
 function explainMissingPeer(
   peers: readonly string[],
@@ -68,6 +79,7 @@ function explainMissingPeer(
 /** The machines of the units named in MachineOf. Several objects can share one name on their machines. */
 interface Peers extends Index {
   hostsOf(name: string): ReadonlySet<Host>
+  followersOf(name: string): Iterable<PlacementRequest>
   /** Increases whenever the named unit moves. */
   version(name: string): number
 }
@@ -120,6 +132,7 @@ function createPeers({ findByName, hostOf, recheck }: IndexContext): Peers {
       if (alias !== name) move(alias, host, by, isTrial)
     },
     hostsOf: (name) => entries.get(name)?.hosts ?? NOWHERE,
+    followersOf: (name) => entries.get(name)?.followers ?? [],
     version: (name) => entries.get(name)?.version ?? 0,
   }
 }

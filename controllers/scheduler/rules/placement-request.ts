@@ -5,6 +5,7 @@ import { readXFleet } from '../../../crds/unit/x-fleet.ts'
 import { groupOf } from './groups.ts'
 import { RULES } from './index.ts'
 import type { PlacementRequest, RuleInput } from './rule.ts'
+import { readStateLocation } from './state.ts'
 
 const memo = new WeakMap<Readonly<Unit>, PlacementRequest>()
 
@@ -28,11 +29,12 @@ export function reusePlacementRequest(unit: Readonly<Unit>, before: Readonly<Uni
 
 /** Must compare every field that `buildPlacementRequest` reads. */
 function hasSameConstraints(
-  { metadata: a, spec }: Readonly<Unit>,
-  { metadata: b, spec: before }: Readonly<Unit>,
+  { metadata: a, spec, status }: Readonly<Unit>,
+  { metadata: b, spec: before, status: statusBefore }: Readonly<Unit>,
 ): boolean {
   const isSameUnit = a.name === b.name && isSame(a.labels, b.labels) && isSame(a.ownerReferences, b.ownerReferences)
-  return isSameUnit && isSameSpec(spec, before) && isSameSpec(before, spec)
+  const isSameState = status?.state?.machineName === statusBefore?.state?.machineName
+  return isSameUnit && isSameState && isSameSpec(spec, before) && isSameSpec(before, spec)
 }
 
 type Spec = Readonly<Unit['spec']>
@@ -56,11 +58,13 @@ function isSame(a: unknown, b: unknown): boolean {
 const MACHINE_RULES = RULES.filter(({ isMachineOnly }) => isMachineOnly)
 const NOTHING: readonly unknown[] = RULES.map(() => undefined)
 
-function buildPlacementRequest({ metadata, spec }: Readonly<Unit>): PlacementRequest {
+function buildPlacementRequest(unit: Readonly<Unit>): PlacementRequest {
+  const { metadata, spec } = unit
   const { name, labels = {} } = metadata
   const { placement = {}, unitName: alias = name } = spec
   const group = groupOf(metadata, alias, placement.countBy)
-  const input: RuleInput = { alias, xFleet: readXFleet(spec.content, alias), placement, spec, group }
+  const stateLocation = readStateLocation(unit)
+  const input: RuleInput = { alias, xFleet: readXFleet(spec.content, alias), placement, spec, group, stateLocation }
   const constraints = readConstraints(input)
   const isFree = MACHINE_RULES.every(({ constraintIndex }) => constraints[constraintIndex] === undefined)
   const signature = isFree

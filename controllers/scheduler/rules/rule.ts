@@ -20,6 +20,15 @@ export interface RuleInput {
   readonly spec: Omit<Spec, 'machineName' | 'desiredState'>
   /** The key of the unit's group (groups.ts). */
   readonly group: string
+  readonly stateLocation: StateLocation | undefined
+}
+
+/** Where the current copy of a unit's state directories is. */
+export interface StateLocation {
+  readonly unitName: string
+  readonly machineName: string
+  /** If false, the unit only prefers that machine. */
+  readonly isRequired: boolean
 }
 
 /** A unit's identity and its constraints for each rule. */
@@ -142,6 +151,7 @@ export interface Host {
 export interface Cluster {
   /** Sorted by name. */
   readonly hosts: readonly Host[]
+  getHost(name: string): Host | undefined
   getRequest(name: string): PlacementRequest | undefined
   /** The values of a label on the unit's eligible machines. Returns the same array until a machine changes. */
   domains(request: PlacementRequest, topologyKey: string): readonly string[]
