@@ -7,6 +7,7 @@ import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
 import { limitRange } from './limit-range.ts'
+import { machineDataWarnings } from './machine-data.ts'
 import { podResourcesSupport } from './pod-resources.ts'
 import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index.ts'
 import { validatingPolicies } from './policies/index.ts'
@@ -17,6 +18,7 @@ import { runtimeClass } from './runtime-class.ts'
 import { INACTIVE_POLICIES_MIGRATION, inactivePolicyAdmission } from './stored-policies.ts'
 import { TEMPLATE_DEFAULTS } from './template-defaults.ts'
 import { unitPortWarnings } from './unit-ports.ts'
+import { UNIT_STATE_ADMISSION } from './unit-state.ts'
 import { mutatingWebhooks } from './webhooks/mutating.ts'
 import { validatingWebhooks } from './webhooks/validating.ts'
 import { wireguardAdmission } from './wireguard.ts'
@@ -46,6 +48,8 @@ export async function startAdmission(
     retentionWarnings(context),
     unitPortWarnings(registry),
     restoreWarnings(context),
+    UNIT_STATE_ADMISSION,
+    machineDataWarnings(context),
     podResourcesSupport(registry),
     podSecurity(registry, namespaceMarking),
     mutatingWebhooks(context, webhooks),

@@ -1,14 +1,14 @@
 /** Reads the consequences of an outage off the simulated fleet: for workloads, Services, budgets and data. */
 import type { SimulatedFleet, Workload } from '../../controllers/simulated-fleet.ts'
-import { stateDirectories } from '../../crds/backup/state-directories.ts'
-import { completedBackups, sourceFor } from '../../crds/backup/volume-backup.ts'
-import { EndpointSlice, Machine, PersistentVolume, VolumeBackup } from '../../crds/index.ts'
+import { completedBackups } from '../../crds/backup/volume-backup.ts'
+import { DataCopy, EndpointSlice, VolumeBackup } from '../../crds/index.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
 import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
-import { findLocalVolumes, writableVolumes } from '../../crds/machine/local-volumes.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { keyOf } from '../../lib/client/informer.ts'
+import { findSoleDataCopies } from '../../lib/data-copies/on-machine.ts'
 import type { Finding } from '../../lib/workloads/simulation.ts'
+import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
 import { isPerMachine, type Outage } from './outage.ts'
 
 /** Best first. */
@@ -78,18 +78,8 @@ function findEndpointLoss(fleet: SimulatedFleet, { origins }: Outage, isUp: (eac
   ]
 }
 
-/** The claims, volumes, pods and Units that store their data on the machine. Call it before anything has moved. */
-export async function findData(fleet: SimulatedFleet, from: string): Promise<Finding[]> {
-  const { units, pods } = fleet.current(fleet.on(from))
-  const local = await findLocalVolumes(
-    fleet.get(Machine, from) as Machine,
-    fleet.list(PersistentVolume),
-    async () => pods,
-  )
-  const volumes = local.map(({ name, claim }) =>
-    refOf(claim ? 'PersistentVolumeClaim' : 'PersistentVolume', claim ?? name),
-  )
-  const states = units.flatMap((unit) => (stateDirectories(unit)[0] ? refOf('Unit', unit.metadata.name) : []))
+/** The claims, pods and Units that store their data on the machine. Call it before anything has moved. */
+export function findData(fleet: SimulatedFleet, from: string): Finding[] {
   const hostPaths = fleet.on(from).flatMap((each): Finding[] => {
     const paths = each.pod && !isPerMachine(each) ? writableVolumes(each.pod).flatMap((it) => it.hostPath ?? []) : []
     const stored = paths.filter(({ type = '' }) => !/Socket|Device/.test(type))
@@ -97,8 +87,11 @@ export async function findData(fleet: SimulatedFleet, from: string): Promise<Fin
     return stored.map(({ path }) => ({ effect: 'onlyCopy', object, from, message: `its hostPath ${path}` }))
   })
   const backups = fleet.list(VolumeBackup)
-  const sources = [...volumes, ...states].map((object): Finding => {
-    const time = completedBackups(backups, sourceFor(object))[0]?.status?.snapshotTime
+  const sources = findSoleDataCopies(from, fleet.list(DataCopy)).map(({ copy, isCurrent }): Finding => {
+    const { owner } = copy.spec
+    const object = owner.kind === 'Unit' ? refOf(owner.kind, owner.name) : owner
+    if (!isCurrent) return { effect: 'onlyCopy', object, from, message: `its kept copy ${copy.metadata.name}` }
+    const time = completedBackups(backups, owner)[0]?.status?.snapshotTime
     const notes = [object.kind === 'Unit' && 'its state stays behind', time && `last backed up at ${time}`]
     const message = notes.filter(Boolean).join('; ') || undefined
     return { effect: time ? 'backedUp' : 'onlyCopy', object, from, message }

@@ -2,7 +2,7 @@
 import { hostname, networkInterfaces } from 'node:os'
 import { FLEET_KINDS, SimulatedFleet } from '../../controllers/simulated-fleet.ts'
 import { sortForUpdate } from '../../controllers/update/rollout.ts'
-import { EndpointSlice, Machine, UpdatePolicy, VolumeBackup } from '../../crds/index.ts'
+import { DataCopy, EndpointSlice, Machine, UpdatePolicy, VolumeBackup } from '../../crds/index.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
 import { strategyOf } from '../../crds/update-policy/reboot-locks.ts'
 import { releaseOf } from '../../crds/update-policy/release.ts'
@@ -29,7 +29,7 @@ export async function simulate(query: SimulationQuery, store: StoreView, etcd: E
   const parse = function* (handles: readonly Stored[]) {
     for (const handle of handles) yield store.read(handle)
   }
-  const kinds = [...FLEET_KINDS, EndpointSlice, Ingress, VolumeBackup, UpdatePolicy]
+  const kinds = [...FLEET_KINDS, DataCopy, EndpointSlice, Ingress, VolumeBackup, UpdatePolicy]
   const objects = kinds.map((kind) => [kind, parse([...store.list(kind)])] as const)
   const fleet = await new SimulatedFleet().load(objects, signal)
   const outage = new Outage(fleet)
@@ -40,12 +40,12 @@ export async function simulate(query: SimulationQuery, store: StoreView, etcd: E
   await fleet.forEach<Step>(steps, async ({ names, policy, blocker }) => {
     if (blocker)
       return results.push({ machines: names, ok: false, findings: [{ effect: 'blocked', message: blocker }] })
-    const data = policy ? [] : await Promise.all(names.map((name) => findData(fleet, name)))
+    const data = policy ? [] : names.flatMap((name) => findData(fleet, name))
     if (policy ? strategyOf(policy) === 'coordinated' : scenario === 'drain') await outage.drain(names)
     const goesDown = scenario !== 'drain' && (outage.blocked.size === 0 || policy?.spec.drain?.onTimeout === 'force')
     const servers = goesDown ? [checkServers(names)] : []
     if (goesDown) await outage.lose(names, !servers.some(isOutage))
-    const findings = [...findEffects(fleet, outage, names, !servers.some(isOutage)), ...data.flat(), ...servers]
+    const findings = [...findEffects(fleet, outage, names, !servers.some(isOutage)), ...data, ...servers]
     results.push({ machines: names, ok: !findings.some(isOutage), findings })
     return outage.end(names, policy === undefined)
   })

@@ -4,11 +4,15 @@ import { isDeepStrictEqual } from 'node:util'
 import { isActiveUnit } from '../../controllers/scheduler/cache/index.ts'
 import { getPlacementRequest } from '../../controllers/scheduler/rules/placement-request.ts'
 import { type Instance, instancesOf, withBinding } from '../../controllers/unit-set/instances.ts'
+import { hasDurableState } from '../../crds/backup/state-directories.ts'
+import { sourceFor } from '../../crds/backup/volume-backup.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
+import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { maxUnavailableOf } from '../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { readRestartStamp, withRestartStamp } from '../../crds/unit/unit-restart.ts'
 import { INSTANCE_OF, isBoundByOwner, isGlobal, isParent } from '../../crds/unit/unit-set.ts'
+import { copiesOf } from '../../lib/data-copies/copies.ts'
 import { ownerReference } from '../../lib/workloads/owner-references.ts'
 import { describeEffects, effectOf, type Pair } from './effects.ts'
 import type { StoreView } from './predictor.ts'
@@ -27,7 +31,20 @@ export function predictUnitWrite(
     after: after && !isParent(after) ? after : undefined,
   }
   const pairs = [...(single.before || single.after ? [single] : []), ...pairsOf(after, children, places)]
-  return describePairs(pairs, places, paceOf(after, pairs.length))
+  return describePairs(withInheritedState(pairs, store), places, paceOf(after, pairs.length))
+}
+
+/** A new Unit returns to the state of a deleted one with the same name. */
+function withInheritedState(pairs: readonly Pair[], store: StoreView): Pair[] {
+  let copies: DataCopy[] | undefined
+  return pairs.map((pair) => {
+    const { before, after } = pair
+    if (before || !after || !hasDurableState(after)) return pair
+    copies ??= [...store.list(DataCopy)].map((stored) => store.read(stored) as DataCopy)
+    const [newest] = copiesOf(copies, sourceFor(after.metadata))
+    if (newest?.status?.reason !== 'OwnerDeleted') return pair
+    return { before, after: { ...after, status: { state: { machineName: newest.spec.machineName } } } }
+  })
 }
 
 /** At most this many instances are simulated. */

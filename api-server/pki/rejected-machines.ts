@@ -8,9 +8,8 @@
 import type { TLSSocket } from 'node:tls'
 import { MACHINES_GROUP, machineOf } from '../../crds/access/identity.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
-import { ConfigMap, Machine, PersistentVolume, Pod } from '../../crds/index.ts'
+import { ConfigMap, Machine } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import { describeLocalVolumes, findLocalVolumes, type LocalVolume } from '../../crds/machine/local-volumes.ts'
 import { CERTIFICATE_EXPIRED, MACHINE_DELETED, REJOIN_HINT } from '../../crds/machine/machine-removal.ts'
 import { findCondition, hasSameCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { isPeerCertificateExpired } from '../../lib/http/serve.ts'
@@ -20,7 +19,7 @@ import { readSubject } from '../../lib/pki/subject.ts'
 import { checkClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { compileFilter, type Entry, objectOf } from '../registry/entry.ts'
+import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus, StatusError, unauthorized } from '../registry/errors.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'
 import type { WriteResult } from '../registry/writes.ts'
@@ -39,16 +38,14 @@ export async function deleteWithTombstone(
   registry: Registry,
   place: ObjectLocation,
   options: Parameters<Registry['delete']>[1] = {},
-  mayListVolumes = () => true,
 ): Promise<WriteResult> {
   const { kind, name } = place
   const entry =
     (kind.view?.of ?? kind) === Machine && registry.find({ kind: Machine as Kind, namespace: undefined, name })
   if (!entry) return await registry.delete(place, options)
   const machine = objectOf(entry) as Machine
-  const volumes = mayListVolumes() ? await localVolumesOf(registry, machine) : undefined
   const written = await registry.delete(place, options)
-  const warnings = [...written.warnings, ...describeLocalVolumes(name, volumes)]
+  const { warnings } = written
   try {
     if (!options.dryRun) await writeTombstones(registry, machine)
     return { ...written, warnings: [...warnings, ...deletionWarnings(machine)] }
@@ -57,14 +54,6 @@ export async function deleteWithTombstone(
     const warning = `the deletion cannot be reported to ${name} (${cause}): stop its units and pods on the host`
     return { ...written, warnings: [...warnings, warning] }
   }
-}
-
-function localVolumesOf({ feed }: Registry, machine: Machine): Promise<LocalVolume[]> {
-  const list = <T>(kind: Kind, matches = (_: Entry) => true) =>
-    [...feed.cache(kind).entries.from('')].filter(matches).map((entry) => objectOf(entry) as T)
-  const fields = [{ path: 'spec.nodeName', value: machine.metadata.name, equal: true }]
-  const listPods = async () => list<Pod>(Pod, compileFilter(Pod, { fields }))
-  return findLocalVolumes(machine, list<PersistentVolume>(PersistentVolume), listPods)
 }
 
 function deletionWarnings({ metadata: { name }, status }: Machine): string[] {

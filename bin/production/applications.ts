@@ -1,17 +1,17 @@
 /** One view of the long-running workloads: Deployments, StatefulSets, DaemonSets and service Units. Pure. */
 
-import { stateDirectories } from '../../crds/backup/state-directories.ts'
+import { hasDurableState } from '../../crds/backup/state-directories.ts'
 import type { DaemonSet, Deployment, Pod, StatefulSet, Unit } from '../../crds/index.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { podLevelResources } from '../../crds/kubernetes/pod/pod-resources.ts'
-import { writableVolumes } from '../../crds/machine/local-volumes.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { isGlobal, isParent, parentUid } from '../../crds/unit/unit-set.ts'
 import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
-import { readXFleet } from '../../crds/unit/x-fleet.ts'
 import { formatRef, type ObjectRef } from '../../lib/diagnosis/report.ts'
 import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
+import { isPinnedToMachine, mayLeaveState } from '../../lib/workloads/unit-failover.ts'
+import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
 import type { Facts } from './facts.ts'
 
 export const APPLICATION_FACTS = ['deployments', 'statefulSets', 'daemonSets', 'units', 'pods', 'services'] as const
@@ -38,6 +38,8 @@ export interface Application {
   readonly spreadsOverMachines: boolean
   /** A second replica would not share the data, or would corrupt it. */
   readonly hasData: boolean
+  /** Whether a failover would start it without its data. */
+  readonly mayLeaveState: boolean
   readonly isExclusive: boolean
   /** Whether its spec ties it to one machine. */
   readonly isPinned: boolean
@@ -90,6 +92,7 @@ function describeWorkload(
       kind === 'StatefulSet' ||
       writableVolumes(template).some((volume) => volume.persistentVolumeClaim ?? volume.hostPath),
     spreadsOverMachines: hasMachineRule(template.spec.topologySpreadConstraints),
+    mayLeaveState: false,
     isExclusive: false,
     isPinned: Boolean(template.spec.nodeName ?? template.spec.nodeSelector?.['kubernetes.io/hostname']),
   }
@@ -118,10 +121,11 @@ function describeUnit(unit: Readonly<Unit>, facts: ApplicationFacts): Applicatio
     services: findServices(UNITS_NAMESPACE, labels, facts),
     missingRequests: RESOURCES.filter((resource) => spec.resources?.requests?.[resource] === undefined),
     hasProbe: spec.readinessProbe !== undefined,
-    hasData: instances.some((instance) => stateDirectories(instance).length > 0),
+    hasData: instances.some(hasDurableState),
+    mayLeaveState: mayLeaveState(unit),
     spreadsOverMachines: hasMachineRule(spec.placement?.spread),
     isExclusive: spec.failover === 'exclusive',
-    isPinned: spec.failover === 'none' || Boolean(spec.placement?.machineID ?? readXFleet(spec.content).machineId),
+    isPinned: spec.failover === 'none' || isPinnedToMachine(unit),
   }
 }
 

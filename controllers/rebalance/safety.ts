@@ -1,8 +1,8 @@
 /** Decides whether a move is safe. A rebalance is optional, so it risks neither data nor availability. */
-import { stateDirectories } from '../../crds/backup/state-directories.ts'
+import { hasDurableState } from '../../crds/backup/state-directories.ts'
 import { Deployment, PersistentVolume, PersistentVolumeClaim, type Pod } from '../../crds/index.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
-import { writableVolumes } from '../../crds/machine/local-volumes.ts'
+import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { isWorkloadAvailable, type SimulatedFleet, type Workload } from '../simulated-fleet.ts'
 import type { Move } from './move.ts'
@@ -54,7 +54,7 @@ function desiredReplicas(fleet: SimulatedFleet, workload: Workload): number {
 }
 
 function hasLocalData(fleet: SimulatedFleet, { unit, pod }: Workload): boolean {
-  if (pod === undefined) return stateDirectories(unit).length > 0
+  if (pod === undefined) return hasDurableState(unit)
   return writesToHostDisk(pod) || claimKeysOf(pod).some((key) => !isNfsClaim(fleet, key))
 }
 

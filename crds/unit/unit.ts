@@ -12,10 +12,11 @@ import { checkPlacement, PLACEMENT_CEL, Placement } from './unit-placement.ts'
 import { applyReadinessDefaults, checkPorts, Ports, Probe } from './unit-ports.ts'
 import { checkResources, Resources } from './unit-resources.ts'
 import { RestartStatus, RolloutStatus } from './unit-rollout.ts'
-import { isGlobal, isParent } from './unit-set.ts'
+import { INSTANCE_OF, isGlobal, isParent } from './unit-set.ts'
 import { SYSTEMD_STATUS_FIELDS, type SystemdStatus } from './unit-systemd.ts'
 import { warnAboutTemplate } from './unit-template.ts'
 import { TriggerStatus } from './unit-trigger.ts'
+import { FAILOVER_MODES, readFailoverOptions } from './x-fleet.ts'
 
 const SystemdState = z.strictObject(
   Object.fromEntries(
@@ -100,7 +101,7 @@ export const Unit = defineKind({
         'Services route to the unit, and rollouts count it as available, only while this probe succeeds. Without a probe, the unit is ready while it is active.',
       ),
       failover: z
-        .enum(['reschedule', 'exclusive', 'none'])
+        .enum(FAILOVER_MODES)
         .default('reschedule')
         .describe(
           'Action when the machine is lost. reschedule: move the unit. exclusive: move it, but never run two copies at once. none: leave it assigned, and start it only where its state is.',
@@ -177,6 +178,8 @@ interface SpecLike {
   dropIns?: readonly { readonly name: string }[]
   resources?: Resources
   template?: object
+  failover?: string
+  disposableState?: boolean
 }
 
 /**
@@ -191,6 +194,19 @@ function completeUnit(object: ApiObject, previous: ApiObject | undefined): void 
   applyReadinessDefaults(object)
   const binding = (previous?.spec as SpecLike | undefined)?.machineName
   if (spec.machineName === undefined && binding !== undefined) spec.machineName = binding
+  // An instance gets these fields from its parent before the rollout gives it the parent's content.
+  const isDerived = object.metadata.annotations?.[INSTANCE_OF] !== undefined || isMirror(object)
+  if (!isDerived) applyFailoverOptions(spec, previous?.spec as SpecLike | undefined)
+}
+
+/** The options of the unit file override the fields. Removing a line never puts the state at risk. */
+function applyFailoverOptions(spec: SpecLike, before: SpecLike | undefined): void {
+  if (typeof spec.content !== 'string') return
+  const options = readFailoverOptions(spec.content)
+  const previousOptions = readFailoverOptions(before?.content ?? '')
+  if (options.failover) spec.failover = options.failover
+  if (options.disposableState) spec.disposableState = true
+  else if (previousOptions.disposableState) delete spec.disposableState
 }
 
 /** Warns about unit file content only when it changes, so that labeling or binding does not repeat the warnings. */

@@ -60,6 +60,23 @@ export function readXFleet(content: string, unitName?: string): XFleet {
   }
 }
 
+export const FAILOVER_MODES = ['reschedule', 'exclusive', 'none'] as const
+
+/** Flotilla's own options, with which a plain unit file sets the fields of the same names. */
+interface FailoverOptions {
+  readonly failover: (typeof FAILOVER_MODES)[number] | undefined
+  readonly disposableState: boolean
+}
+
+export function readFailoverOptions(content: string): FailoverOptions {
+  const options = content.includes('[X-Fleet]') ? readSection(content) : undefined
+  const lastValue = (name: string): string => options?.get(name)?.at(-1)?.toLowerCase() ?? ''
+  return {
+    failover: FAILOVER_MODES.find((mode) => mode === lastValue('Failover')),
+    disposableState: TRUE.has(lastValue('DisposableState')),
+  }
+}
+
 export interface IgnoredOption {
   /** Undefined if the option is effective. */
   readonly why?: string
@@ -67,7 +84,7 @@ export interface IgnoredOption {
   readonly options?: readonly string[]
 }
 
-const OPTIONS: readonly string[] = Object.values(SPELLINGS).flat()
+const OPTIONS: readonly string[] = [...Object.values(SPELLINGS).flat(), 'Failover', 'DisposableState']
 const FALSE = new Set(['false', 'no', '0', 'off', 'f', ''])
 
 /** Detects [X-Fleet] settings that fleet silently ignores. The reason is appended to `KEY=`. */
@@ -75,7 +92,10 @@ export function ignoredInXFleet(key: string, value: string): IgnoredOption {
   if (!OPTIONS.includes(key)) return { why: ' is ignored: unknown option', options: OPTIONS }
   const isGiven = (option: keyof typeof SPELLINGS): boolean => SPELLINGS[option].some((spelling) => spelling === key)
   const values = unquote(value)
-  const isNeither = isGiven('Global') && !TRUE.has(value.toLowerCase()) && !FALSE.has(value.toLowerCase())
+  if (key === 'Failover' && !FAILOVER_MODES.some((mode) => mode === values.at(-1)?.toLowerCase()))
+    return { why: `${value} is ignored: use one of ${FAILOVER_MODES.join(', ')}` }
+  const isBoolean = isGiven('Global') || key === 'DisposableState'
+  const isNeither = isBoolean && !TRUE.has(value.toLowerCase()) && !FALSE.has(value.toLowerCase())
   if (isNeither) return { why: `${value} is treated as false; use true or false` }
   const pattern = isGiven('MachineOf') ? values.find((each) => /[*?[]/.test(each)) : undefined
   if (pattern !== undefined) return { why: `${pattern} matches no unit: use a full unit name, not a pattern` }

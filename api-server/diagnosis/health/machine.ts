@@ -1,10 +1,9 @@
 /** The health of machines. */
 
-import { Machine, PersistentVolume, Pod, Subnet, Unit, UpdatePolicy } from '../../../crds/index.ts'
+import { DataCopy, Machine, Pod, Subnet, Unit, UpdatePolicy } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { DRAINED } from '../../../crds/machine/drain.ts'
-import { describeLocalVolumes, findLocalVolumes } from '../../../crds/machine/local-volumes.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import { CERTIFICATE_EXPIRED } from '../../../crds/machine/machine-removal.ts'
 import {
@@ -14,6 +13,7 @@ import {
   PEERS_UNREACHABLE,
 } from '../../../crds/machine/network-isolation.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { describeMachineData } from '../../../lib/data-copies/on-machine.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
 import { FIREWALL_BLOCKED } from '../../../lib/ingress/machines.ts'
@@ -135,21 +135,16 @@ export async function assessMachine(machine: Readonly<Machine>, view: View): Pro
   const policy = view.query && findUpdatePolicy(machine, view.list<UpdatePolicy>(UpdatePolicy))
   const snapshot = { machine, policy, units: await bound<Unit>(Unit), pods: await bound<Pod>(Pod) }
   const explanation = explainMachine(snapshot)
-  const volumes = isMachineReady(machine) || !view.canList(PersistentVolume) ? [] : await describeVolumesOn(name, view)
+  const isInService = isMachineReady(machine) && !machine.spec?.unschedulable
+  const volumes = isInService || !view.canList(DataCopy) ? [] : await describeVolumesOn(name, view)
   // The lease of a machine that is down shows its last report.
   const peers = view.query && isMachineReady(machine) ? describePeers(name, view.list<Subnet>(Subnet)) : []
   const because = [...explanation.because, ...volumes, ...peers]
   return explainDrain(machine, toAssessment(machine, { ...explanation, because }, checkMachine(machine, view)))
 }
 
-/** Names the volumes whose only copy is on the machine. Empty in a report about the fleet. */
+/** Names the claims and Units whose only copy is on the machine. Empty in a report about the fleet. */
 export async function describeVolumesOn(name: string, view: View): Promise<string[]> {
   if (view.query === undefined) return []
-  if (!view.canList(PersistentVolume)) return describeLocalVolumes(name, undefined)
-  const machine = view.get<Machine>(Machine, undefined, name) ?? ({ metadata: { name } } as Machine)
-  const volumes = view.list<PersistentVolume>(PersistentVolume)
-  return describeLocalVolumes(
-    name,
-    await findLocalVolumes(machine, volumes, () => view.listGroup<Pod>(Pod, byMachine, name)),
-  )
+  return describeMachineData(name, view.canList(DataCopy) ? await view.scan<DataCopy>(DataCopy) : undefined)
 }

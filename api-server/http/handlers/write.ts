@@ -171,12 +171,11 @@ export async function remove(call: Call): Promise<void> {
   if (await evictMirror(call, options.dryRun === true)) return sendStatus(call.reply, SUCCESS)
   const entry = registry.get(place)
   rejectProtectedNamespace(target.kind, place.name)
-  const { bytes, isRemoved, warnings } = await deleteWithTombstone(
-    registry,
-    place,
-    { guard, ...options, ...requesterOf(call) },
-    () => mayListVolumes(call),
-  )
+  const { bytes, isRemoved, warnings } = await deleteWithTombstone(registry, place, {
+    guard,
+    ...options,
+    ...requesterOf(call),
+  })
   recordWrite(call, { bytes, name: place.name })
   const predictsEffects = options.dryRun && options.propagation !== 'Orphan'
   const effects = predictsEffects
@@ -195,12 +194,6 @@ export async function remove(call: Call): Promise<void> {
     ...(uid && { uid }),
   }
   sendStatus(call.reply, { ...SUCCESS, details })
-}
-
-function mayListVolumes({ access, request }: Call): boolean {
-  const attributes = { verb: 'list', group: '', resource: 'persistentvolumes' }
-  const decision = access.authorizer.decide(access.caller(request.raw).identity, attributes)
-  return decision.allowed && decision.condition === undefined
 }
 
 function appendWarnings({ reply }: Call, warnings: readonly string[]): void {
@@ -226,9 +219,7 @@ export async function removeAll(call: Call): Promise<void> {
   const warnings: string[] = []
   call.request.record.deleted = deleted
   const remove = ({ namespace, name }: Entry) =>
-    deleteWithTombstone(registry, { kind, namespace, name }, { ...options, guard, ...requester }, () =>
-      mayListVolumes(call),
-    ).then((written) => {
+    deleteWithTombstone(registry, { kind, namespace, name }, { ...options, guard, ...requester }).then((written) => {
       deleted.push(namespace === undefined ? name : `${namespace}/${name}`)
       warnings.push(...written.warnings)
     }, ignoreStatus(404))

@@ -15,7 +15,7 @@ import { printable } from '../terminal/output.ts'
 import { warnOfCopiesAfterRemoval } from '../volumes/kept-copies.ts'
 import { trackUnits, warnOfUnavailableUnits } from './drain-progress.ts'
 import { followDrain } from './follow-drain.ts'
-import { checkDeletedClaims, findMovableData, type MovableData, warnOfLocalData } from './local-data.ts'
+import { findMovableData, type MovableData, warnOfLocalData } from './local-data.ts'
 import { changeSpec, requestDrain } from './request-drain.ts'
 import { chooseMember, removeMember, reportMember, retryWhileSettling } from './server-removal.ts'
 
@@ -81,8 +81,6 @@ async function requestAndFollow(session: Session, name: string, options: Options
     if (!isJson) await out.line(printable(line))
   }
 
-  const refusal = await checkDeletedClaims(session, name)
-  if (refusal) throw new Error(refusal)
   const units = await trackUnits(session, name)
   const joined = activeRequest((await readObject(api, MACHINES, name, { signal })) as Machine)
   const findMovable = (): Promise<MovableData> => findMovableData(session, name, remove || joined?.remove === true)

@@ -1,31 +1,37 @@
 /** Warns of the data that a drain or a removal leaves on a machine. */
-import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
+import { hasDurableState, STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
-import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
-import { findDrainGroups } from '../../../crds/machine/drain.ts'
-import { describeOnlyCopy, findLocalVolumes, type LocalVolume } from '../../../crds/machine/local-volumes.ts'
+import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
+import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import {
-  CLAIMS,
-  LOADED_IMAGES,
-  MACHINES,
-  PODS,
-  type ResourceType,
-  UNITS,
-  VOLUMES,
-} from '../../../lib/client/resources.ts'
-import { fieldEquals } from '../../../lib/http/query.ts'
+import { LOADED_IMAGES, MACHINES, type ResourceType, UNITS, VOLUMES } from '../../../lib/client/resources.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
+import { ownerKey } from '../../../lib/data-copies/copies.ts'
+import { claimsOn, findStatefulGroups, homeOfUnit } from '../../../lib/data-copies/movable.ts'
+import { describeOnlyCopy, findSoleDataCopies, type SoleCopy } from '../../../lib/data-copies/on-machine.ts'
 import { findSoleCopies } from '../../../lib/images/holders.ts'
-import { claimsOn, selectStatefulUnits } from '../../../lib/workloads/machine-data.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { mayLeaveState } from '../../../lib/workloads/unit-failover.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
+
+interface LocalVolume {
+  readonly name: string
+  /** `NAMESPACE/NAME` */
+  readonly claim: string
+  /** Set if another machine keeps a copy of the claim. */
+  readonly hasOlderCopy?: true
+}
+
+interface KeptCopy {
+  /** Name of the DataCopy. */
+  readonly name: string
+  readonly owner: string
+  readonly reason: string | undefined
+}
 
 interface UnitState {
   readonly unit: string
@@ -36,6 +42,7 @@ interface UnitState {
 interface LocalData {
   readonly volumes?: readonly LocalVolume[]
   readonly unitState?: readonly UnitState[]
+  readonly keptCopies?: readonly KeptCopy[]
 }
 
 export interface MovableData {
@@ -48,77 +55,97 @@ export interface MovableData {
 /** The data that `--move-volumes` takes off the machine. */
 export async function findMovableData(session: Session, machine: string, isRemoval: boolean): Promise<MovableData> {
   const claims = claimsOn(machine, await select<PersistentVolume>(session, VOLUMES))
-  const units = await select<Unit>(session, UNITS, fieldEquals('spec.machineName', machine))
-  const stateful = selectStatefulUnits(machine, units, isRemoval)
-  const groups = findDrainGroups(machine, units).map((group) => group.units.map(({ metadata }) => metadata.name))
+  const groups = findStatefulGroups(machine, await select<Unit>(session, UNITS), isRemoval)
   return {
-    volumes: [...claims, ...stateful].map(sourceKey),
-    units: groups.filter((names) => stateful.some(({ name }) => names.includes(name))).flat(),
+    volumes: [...claims, ...groups.map(({ subject }) => subject)].map(sourceKey),
+    units: groups.flatMap(({ unitNames }) => unitNames),
   }
 }
 
 export async function warnOfLocalData(session: Session, machine: string, moving?: MovableData): Promise<LocalData> {
-  const { out } = session
-  const listOrWarn = async <T>(kind: string, listing: Promise<T[]>): Promise<T[]> => {
-    const found = await listing.catch(ignoreApiError(403))
-    if (!found) out.note(`warning: you may not list ${kind}; ${machine} may store the only copy of their data`)
-    return found ?? []
-  }
-  const allVolumes = await listOrWarn('PersistentVolumes', findVolumes(session, machine))
-  const allUnitState = await listOrWarn('Units', findUnitState(session, machine))
-  const volumes = allVolumes.filter(({ claim }) => !moving?.volumes.includes(`pvc/${claim}`))
-  const unitState = allUnitState.filter(({ unit }) => !moving?.units.includes(unit))
-
-  if (volumes.length > 0)
-    out.note(
-      `warning: ${machine} stores ${describeOnlyCopy(volumes)} of these volumes. They do not move, and their pods cannot run elsewhere:`,
+  const copies = await readSoleCopies(session, machine)
+  const staying = copies.filter(({ copy, isCurrent }) => !isCurrent || !moving?.volumes.includes(ownerKey(copy)))
+  const volumes = warnOfVolumes(session, machine, staying.filter(isInVolumeList))
+  const unitState = await warnOfUnitState(session, machine, moving)
+  const keptCopies = warnOfKeptCopies(
+    session,
+    machine,
+    staying.filter((each) => !each.isCurrent && !isInVolumeList(each)),
+  )
+  if (volumes.length + unitState.length + keptCopies.length > 0)
+    session.out.note(`copy their data before you erase ${machine} or run "apt purge flotilla" on it`)
+  if (volumes.length + unitState.length > 0)
+    session.out.note(
+      '--move-volumes moves provisioned volumes, and the state of units that are not tied to the machine',
     )
-  for (const { name, claim } of volumes)
-    out.note(printable(`  persistentvolume/${name}${claim ? ` (claim ${claim})` : ''}`))
-  if (unitState.length > 0)
-    out.note(`warning: the state of these units stays behind on ${machine}. On another machine, they start without it:`)
-  for (const { unit, directories } of unitState) out.note(printable(`  unit/${unit} (${directories.join(', ')})`))
-  if (volumes.length > 0 || unitState.length > 0) {
-    out.note(`copy their data before you erase ${machine} or run "apt purge flotilla" on it`)
-    out.note('--move-volumes moves provisioned volumes, and the state of units that are not tied to the machine')
-  }
   await warnOfSoleImageCopies(session, machine).catch(ignoreApiError(403, 404))
-  return { ...(volumes.length > 0 && { volumes }), ...(unitState.length > 0 && { unitState }) }
+  return {
+    ...(volumes.length > 0 && { volumes }),
+    ...(unitState.length > 0 && { unitState }),
+    ...(keptCopies.length > 0 && { keptCopies }),
+  }
 }
 
-/** Why a drain must be refused, if it would erase the data of a claim. */
-export async function checkDeletedClaims(session: Session, machine: string): Promise<string | undefined> {
+/** Warns, and returns none, if the records cannot be read. */
+async function readSoleCopies({ api, out, signal }: Session, machine: string): Promise<SoleCopy[]> {
   try {
-    return await describeErasedClaim(session, machine)
+    const { items } = await typedClient(api).list(DataCopy, { signal })
+    return findSoleDataCopies(machine, items)
   } catch (error) {
-    if (!isApiError(error, 403)) throw error
-    session.out.note('warning: you may not list claims, pods or volumes; a deleted claim loses its data with its pod')
-    return undefined
+    if (!isApiError(error, 403, 404)) throw error
+    const isOldServer = error.code === 404
+    const cause = isOldServer ? 'the server is too old to list copies of data' : 'you may not list DataCopies'
+    out.note(`warning: ${cause}; ${machine} may store the only copy of a volume`)
+    if (isOldServer) out.note('warning: until you run "flotilla upgrade", a drain erases claims that are Terminating')
+    return []
   }
 }
 
-/** A deleted claim remains, with its data, only while a pod uses it. */
-async function describeErasedClaim(session: Session, machine: string): Promise<string | undefined> {
-  const claims = await select<PersistentVolumeClaim>(session, CLAIMS)
-  const deleted = claims.filter(({ metadata }) => metadata.deletionTimestamp)
-  if (deleted.length === 0) return undefined
-  const pods = await select<Pod>(session, PODS, fieldEquals('spec.nodeName', machine))
-  const running = pods.filter((pod) => !pod.metadata.deletionTimestamp && !isTerminal(pod))
-  const volumes = await select<PersistentVolume>(session, VOLUMES)
-  for (const { metadata, spec } of deleted) {
-    const { name, namespace } = metadata
-    const user = running.find(
-      (pod) => pod.metadata.namespace === namespace && podSources(pod.spec).claims.includes(name),
+/** The volume of a claim, or the retained volume of a deleted one. */
+function isInVolumeList({ copy, isCurrent }: SoleCopy): boolean {
+  return copy.spec.volumeName !== undefined && (isCurrent || copy.status?.reason === 'OwnerDeleted')
+}
+
+function warnOfVolumes({ out }: Session, machine: string, copies: readonly SoleCopy[]): LocalVolume[] {
+  if (copies.length > 0)
+    out.note(
+      `warning: ${machine} stores ${describeOnlyCopy(copies)} of these volumes. They do not move, and their pods cannot run elsewhere:`,
     )
-    const volume = volumes.find((each) => each.metadata.name === spec.volumeName)
-    if (user === undefined || volume === undefined || !isErasedWithClaim(volume)) continue
-    return [
-      `pvc/${namespace}/${name} is being deleted, so evicting pod/${user.metadata.name} would erase its data`,
-      `to keep the data: ${formatRetainCommand(volume.metadata.name)}`,
-      `to erase it: kubectl delete pod ${user.metadata.name} -n ${namespace}`,
-    ].join('\n')
+  const volumes = copies.map(({ copy, hasOlderCopy }): LocalVolume => {
+    const { volumeName = '', owner } = copy.spec
+    return { name: volumeName, claim: `${owner.namespace}/${owner.name}`, ...(hasOlderCopy && { hasOlderCopy }) }
+  })
+  for (const { name, claim } of volumes) out.note(printable(`  persistentvolume/${name} (claim ${claim})`))
+  return volumes
+}
+
+async function warnOfUnitState(session: Session, machine: string, moving?: MovableData): Promise<UnitState[]> {
+  const { out } = session
+  const units = await select<Unit>(session, UNITS).catch(ignoreApiError(403))
+  if (!units) out.note(`warning: you may not list Units; ${machine} may store the only copy of their data`)
+  const staying = (units ?? []).filter(
+    (unit) => homeOfUnit(unit) === machine && hasDurableState(unit) && !moving?.units.includes(unit.metadata.name),
+  )
+  if (staying.length > 0) out.note(`warning: the state of these units stays behind on ${machine}:`)
+  const states: UnitState[] = []
+  for (const unit of staying) {
+    const directories = stateDirectories(unit).map((name) => `${STATE_ROOT}/${name}`)
+    const effect = mayLeaveState(unit) ? 'starts without it on another machine' : 'cannot run elsewhere'
+    out.note(printable(`  unit/${unit.metadata.name} (${directories.join(', ')}) ${effect}`))
+    states.push({ unit: unit.metadata.name, directories })
   }
-  return undefined
+  return states
+}
+
+function warnOfKeptCopies({ out }: Session, machine: string, copies: readonly SoleCopy[]): KeptCopy[] {
+  const kept = copies.map(({ copy }) => ({
+    name: copy.metadata.name,
+    owner: ownerKey(copy),
+    reason: copy.status?.reason,
+  }))
+  if (kept.length > 0) out.note(`warning: these kept copies stay on ${machine}, and their data may exist nowhere else:`)
+  for (const { name, owner, reason } of kept) out.note(printable(`  ${owner} (copy ${name}, ${reason})`))
+  return kept
 }
 
 async function warnOfSoleImageCopies(session: Session, name: string): Promise<void> {
@@ -132,21 +159,6 @@ async function warnOfSoleImageCopies(session: Session, name: string): Promise<vo
   session.out.note('other machines copy them while it is drained and running; check with "flotilla image list"')
 }
 
-async function findVolumes(session: Session, name: string): Promise<LocalVolume[]> {
-  const [machine] = await select<Machine>(session, MACHINES, fieldEquals('metadata.name', name))
-  const volumes = await select<PersistentVolume>(session, VOLUMES)
-  const listPods = (): Promise<Pod[]> => select(session, PODS, fieldEquals('spec.nodeName', name))
-  return findLocalVolumes(machine ?? ({ metadata: { name } } as Machine), volumes, listPods)
-}
-
-async function findUnitState(session: Session, machine: string): Promise<UnitState[]> {
-  const units = await select<Unit>(session, UNITS, fieldEquals('spec.machineName', machine))
-  return units.flatMap((unit) => {
-    const directories = stateDirectories(unit).map((name) => `${STATE_ROOT}/${name}`)
-    return directories.length > 0 ? [{ unit: unit.metadata.name, directories }] : []
-  })
-}
-
-async function select<T>({ api, signal }: Session, type: ResourceType, fieldSelector?: string): Promise<T[]> {
-  return (await listObjects(api, type, { fieldSelector, signal })).items as T[]
+async function select<T>({ api, signal }: Session, type: ResourceType): Promise<T[]> {
+  return (await listObjects(api, type, { signal })).items as T[]
 }

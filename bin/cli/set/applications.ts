@@ -1,8 +1,9 @@
-/** `flotilla set requests`, `probe`, `replicas`, `spread` and `budget`. The server validates the values. */
+/** `flotilla set requests`, `probe`, `replicas`, `spread`, `failover` and `budget`. The server validates the values. */
 import { DaemonSet, Deployment, type Pod, PodDisruptionBudget, StatefulSet, Unit } from '../../../crds/index.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
 import { isParent, parentName } from '../../../crds/unit/unit-set.ts'
+import { readFailoverOptions } from '../../../crds/unit/x-fleet.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
 import { objectPath } from '../../../lib/client/resources.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
@@ -114,6 +115,16 @@ export async function setSpread(session: Session, word: string): Promise<void> {
         spec: { topologySpreadConstraints: withRule((template as Pod).spec.topologySpreadConstraints, group) },
       },
     }
+  })
+}
+
+export async function setFailover(session: Session, word: string, failover: string): Promise<void> {
+  await patchSpec(session, await resolveApplication(session, word), (application) => {
+    if (!isUnit(application)) throw new Error(`${word} is not a unit; a pod always stays with its volumes`)
+    const inFile = readFailoverOptions(application.spec.content).failover
+    if (inFile !== undefined && inFile !== failover)
+      throw new Error(`the unit file of ${word} has Failover=${inFile}; change that line, and apply the file`)
+    return { failover }
   })
 }
 

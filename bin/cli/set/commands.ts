@@ -52,7 +52,19 @@ export function addSetCommands(program: Command, io: Io): void {
         (await import('./applications.ts')).setBudget(session, word, options.maxUnavailable),
       ),
     )
+  addFailover(set, io)
   addIsolation(set, io)
+}
+
+function addFailover(set: Command, io: Io): void {
+  const command = withKubeconfig(set.command('failover'))
+    .description('set what happens to a unit when its machine is lost')
+    .argument('<unit>', 'name of the unit')
+    .argument('<mode>', 'reschedule, exclusive, or none, which keeps the unit with its state')
+    .action((word, mode, options) =>
+      runClient(io, options, async (session) => (await import('./applications.ts')).setFailover(session, word, mode)),
+    )
+  withExamples(command, ['flotilla set failover db.service none'])
 }
 
 function addIsolation(set: Command, io: Io): void {

@@ -1,6 +1,10 @@
 /** The items about each application. Probes, replicas and budgets matter to those that a Service sends traffic to. */
+
+import { isTemplate } from '../../../crds/unit/unit-name.ts'
+import { isParent, parentUid } from '../../../crds/unit/unit-set.ts'
 import { formatRef } from '../../../lib/diagnosis/report.ts'
 import { budgetSelects } from '../../../lib/workloads/disruption.ts'
+import { mayLeaveState } from '../../../lib/workloads/unit-failover.ts'
 import { shellWord } from '../../install/remote/scripts.ts'
 import { APPLICATION_FACTS, type Application, type ApplicationFacts, listApplications } from '../applications.ts'
 import type { Facts } from '../facts.ts'
@@ -93,6 +97,7 @@ function scaleUpCommands(application: Application): string[] {
 }
 
 function judgeSingleReplica(application: Application): Finding {
+  if (application.mayLeaveState) return reportUnprotectedState(formatRef(application.object))
   if (application.hasData)
     return exempt('one replica with its own data, which is unavailable while its machine is down')
   if (application.isExclusive) return exempt('an exclusive unit, which restarts on another machine')
@@ -131,4 +136,25 @@ function judgeBudget(application: Application, all: Facts['budgets']): Finding |
     : failed(`the budget ${metadata.name} never allows an eviction, so it blocks reboots`, fix)
 }
 
-export const APPLICATION_ITEMS: readonly Item[] = [requests, probes, replicas, budgets]
+const unitState = defineItem({
+  id: 'unit-state',
+  title: 'Units stay with their state',
+  needs: ['units'],
+  judge: ({ units }) =>
+    units.flatMap((unit) => {
+      const { name } = unit.metadata
+      const isPlainTemplate = isTemplate(unit.spec.unitName ?? name) && !isParent(unit)
+      if (isPlainTemplate || parentUid(unit) || !mayLeaveState(unit)) return []
+      const subject = formatRef({ kind: 'Unit', name })
+      return about(subject, reportUnprotectedState(subject))
+    }),
+})
+
+function reportUnprotectedState(subject: string): Finding {
+  return failed(
+    'a failover or a drain starts it without its state; add "failover: none", or "disposableState: true" if that is harmless',
+    `flotilla set failover ${shellWord(subject)} none`,
+  )
+}
+
+export const APPLICATION_ITEMS: readonly Item[] = [requests, probes, replicas, budgets, unitState]

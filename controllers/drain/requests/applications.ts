@@ -1,7 +1,7 @@
 /** Finds the data that must leave a machine. Volumes are named by `sourceKey`. Pure. */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { DrainRequest } from '../../../crds/machine/drain-fields.ts'
-import { selectStatefulUnits } from '../../../lib/workloads/machine-data.ts'
+import { findStatefulGroups } from '../../../lib/data-copies/movable.ts'
 import type { Observed } from './steps.ts'
 
 /** Sorted. Omits ephemeral claims, which are deleted with their pod. */
@@ -14,6 +14,6 @@ export function listRemaining({ remove = false }: DrainRequest, observed: Observ
     const isEphemeral = claim?.metadata.ownerReferences?.some(({ kind }) => kind === 'Pod')
     return isBound && !isEphemeral ? [{ kind: 'PersistentVolumeClaim', namespace, name }] : []
   })
-  const units = selectStatefulUnits(machine, observed.listUnitsOn(machine), remove)
+  const units = findStatefulGroups(machine, observed.residentUnits, remove).map(({ subject }) => subject)
   return [...claims, ...units].map(sourceKey).sort()
 }

@@ -6,6 +6,7 @@
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
+import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import {
   activeRequest,
   hasActiveRequest,
@@ -21,6 +22,7 @@ import type { ApiClient } from '../../../lib/client/client.ts'
 import { filterSubscription, type Informer } from '../../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { homeOfUnit } from '../../../lib/data-copies/movable.ts'
 import { readMembers } from '../../../lib/server-api/member-requests.ts'
 import { machinesOfUnit } from '../../../lib/workloads/unit-state.ts'
 import type { VolumeTransfersOptions } from '../../volume-transfer/index.ts'
@@ -98,6 +100,8 @@ async function observe(
     machine,
     others: others.filter((other) => other !== undefined),
     transfers,
+    copies: activeRequest(machine)?.moveVolumes ? (await client.list(DataCopy, { signal })).items : [],
+    residentUnits: units.inGroup(homeOfUnit, name),
     etcd: activeRequest(machine)?.etcdMember ? await observeEtcd(client, signal) : undefined,
     images: await observeImages(machine, options, signal),
     getClaim: (namespace, claim) => claims.get(`${namespace}/${claim}`),

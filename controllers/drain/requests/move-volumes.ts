@@ -1,5 +1,5 @@
 /** The step that moves a machine's data: one application at a time in the whole fleet, until it is available. Pure. */
-import { parseSourceKey, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { DrainMove, DrainRequest } from '../../../crds/machine/drain-fields.ts'
 import { hasActiveRequest, REQUESTED_BY, requestKey, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -12,6 +12,7 @@ import {
 } from '../../../crds/machine/volume-transfer.ts'
 import { REBOOT_LOCK_ANNOTATION } from '../../update/reboot-lock.ts'
 import { listRemaining } from './applications.ts'
+import { checkFailovers } from './kept-data.ts'
 import { fail, type Incomplete, type Observed } from './steps.ts'
 
 export function moveVolumes(request: DrainRequest, observed: Observed): Incomplete | undefined {
@@ -21,7 +22,7 @@ export function moveVolumes(request: DrainRequest, observed: Observed): Incomple
   const current = move && followMove(move, observed)
   if (current?.phase === 'Failed') return current
   const incomplete =
-    checkAbandonedState(observed) ??
+    checkFailovers(observed) ??
     current ??
     awaitOtherWork(remaining, observed) ??
     chooseMove(request, remaining, observed)
@@ -69,25 +70,6 @@ function awaitApplication(move: DrainMove, transfer: Readonly<VolumeTransfer>): 
   }
   const cause = problems ? `: ${problems.split('\n')[0]}` : ''
   return { phase: 'Waiting', message: `waiting for ${workload} to become available after its move${cause}`, move }
-}
-
-/** A Unit that fails over or is stopped no longer shows that the machine has its state. */
-function checkAbandonedState({ machine, transfers, getUnit }: Observed): Incomplete | undefined {
-  const { name } = machine.metadata
-  for (const volume of requestStatus(machine)?.remaining ?? []) {
-    const source = parseSourceKey(volume)
-    const unit = source?.kind === 'Unit' ? getUnit(source.name) : undefined
-    if (unit === undefined || unit.metadata.deletionTimestamp) continue
-    const { machineName, desiredState } = unit.spec
-    if (machineName === name && desiredState !== 'inactive') continue
-    const latestMove = transfers
-      .filter(({ status }) => status?.units?.includes(unit.metadata.name) && status.phase !== 'Failed')
-      .toSorted((a, b) => Date.parse(a.status?.phaseTime ?? '') - Date.parse(b.status?.phaseTime ?? ''))
-      .at(-1)
-    if (latestMove?.status?.sourceMachine === name) continue
-    return fail(`${volume} has left ${name} without its state; copy that yourself, because a retry leaves it behind`)
-  }
-  return undefined
 }
 
 function awaitOtherWork(

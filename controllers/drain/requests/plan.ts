@@ -12,6 +12,7 @@ import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { canReceiveCopy, findSoleCopies } from '../../../lib/images/holders.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { checkQuorum, isLostServer, removeMember, removeUnreachableMember } from './etcd-member.ts'
+import { checkKeptData } from './kept-data.ts'
 import { moveVolumes } from './move-volumes.ts'
 import { type Action, fail, type Incomplete, type Observed, type Step } from './steps.ts'
 
@@ -19,6 +20,7 @@ const STEPS: readonly Step[] = [
   checkQuorum,
   moveVolumes,
   awaitTransfers,
+  checkKeptData,
   removeUnreachableMember,
   drain,
   awaitImageCopies,

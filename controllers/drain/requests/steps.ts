@@ -5,6 +5,7 @@ import type { DrainRequest, DrainStatus } from '../../../crds/machine/drain-fiel
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import type { Copy } from '../../../lib/data-copies/copies.ts'
 import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
 
 export interface ObservedEtcd {
@@ -23,6 +24,10 @@ export interface Observed {
   /** The other machines whose volumes are moving. */
   readonly others: readonly Readonly<Machine>[]
   readonly transfers: readonly Readonly<VolumeTransfer>[]
+  /** Those of the whole fleet. Empty unless the request moves volumes. */
+  readonly copies: readonly Copy[]
+  /** The Units whose `homeOfUnit` is this machine. */
+  readonly residentUnits: readonly Readonly<Unit>[]
   /** Only for a request that names a member, and only if the servers manage etcd. */
   readonly etcd?: ObservedEtcd | undefined
   /** Only for the removal of a machine that stores loaded images. */

@@ -109,7 +109,7 @@ test('simulate reports moves and outages, within the permissions of the reader, 
   const [limited, stranger] = [await kubeconfigWith('ann', 'machines'), await kubeconfigWith('bob', 'pods')]
   const { ok, results } = await until(() => json('simulate failure m1', limited), { what: 'the role applies', ...WAIT })
   assert.equal([ok, results[0].findings.map(({ effect }: Finding) => effect)], [false, ['controlPlane', 'hidden']])
-  assert.match((await flotilla('drain m1 --dry-run', limited)).stderr, 'warning: you may not list claims')
+  assert.match((await flotilla('drain m1 --dry-run', limited)).stderr, 'warning: you may not list volumes')
   assert.match((await flotilla('simulate failure m1', stranger)).stderr, 'requires permission to list machines')
   for (const [args, message] of [
     ['m9', '"m9" not found'],

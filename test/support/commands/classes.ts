@@ -25,7 +25,18 @@ export const NAMESPACED_ACTIONS = [
 /** They change or run something, and their objects have no namespace. */
 export const FLEET_ACTIONS = [
   ...['up', 'down', 'console', 'server', 'controllers', 'agent', 'dns'],
-  ...['start', 'stop', 'load', 'unload', 'reload', 'kill', 'set isolation', 'image load', 'image remove'],
+  ...[
+    'start',
+    'stop',
+    'load',
+    'unload',
+    'reload',
+    'kill',
+    'set failover',
+    'set isolation',
+    'image load',
+    'image remove',
+  ],
   ...['ingress add-class', 'ingress exclude', 'ingress include'],
   ...['acme enable', 'acme disable', 'acme zone set', 'acme zone remove', 'notify add', 'notify test', 'notify remove'],
   ...['cordon', 'uncordon', 'drain', 'rebalance', 'reboot', 'upgrade', 'network set'],

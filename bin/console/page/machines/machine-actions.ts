@@ -54,7 +54,7 @@ export function uncordon(name: string): Action {
 
 function drain(name: string, units: number): Action {
   const what = units === 1 ? '1 unit' : `${units} units`
-  const effect = `The machine's ${what} and its pods move to other machines, a few at a time. It stays unschedulable until it is uncordoned.`
+  const effect = `The machine's ${what} and its pods move to other machines, a few at a time. Volumes and unit state do not move. The machine stays unschedulable until it is uncordoned.`
   const buildPatch: PatchBuilder = (machine) => ({
     spec: { unschedulable: true, taints: withDrain(machine), ...(!hasActiveRequest(machine) && { drain: null }) },
   })

@@ -110,6 +110,7 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
   ],
   ['budgets', 'no budget', web(2)],
   ['budgets', 'overlap', { ...web(2), budgets: [budget('a'), budget('b')] }],
+  ['unit-state', 'set failover unit/git.service none', STATE],
   ['backups', 'not enabled', {}],
   [
     'backups',

@@ -325,7 +325,7 @@ for (const [rule, rows] of Object.entries(TABLES))
     test(`${rule}: ${title}`, () => assert.equal(plan({ units, machines, assumed: new Map() }).map(brief), expect))
 
 /** Rules for pods are tested in pod-rules.test.ts, pod-network.test.ts, pressure.test.ts and resource-claims.test.ts. */
-const POD_RULES = [
+const TESTED_SEPARATELY = [
   'claims',
   'hostPorts',
   'nodeAffinity',
@@ -335,10 +335,11 @@ const POD_RULES = [
   'pressure',
   'resourceClaims',
   'runsPods',
+  'state',
 ]
 
 test('every scheduling rule has a table of test cases', () => {
-  assert.equal([...Object.keys(TABLES), ...POD_RULES].toSorted(), RULES.map(({ name }) => name).toSorted())
+  assert.equal([...Object.keys(TABLES), ...TESTED_SEPARATELY].toSorted(), RULES.map(({ name }) => name).toSorted())
 })
 
 test('scores that depend only on the machine come first, because machines are cached in that order', () => {

@@ -1,0 +1,42 @@
+/** Warns every client of the data that a drain, a removal or a deletion leaves on a machine. */
+import { DataCopy, Machine } from '../../crds/index.ts'
+import { isDraining } from '../../crds/machine/drain.ts'
+import { activeRequest } from '../../crds/machine/drain-request.ts'
+import { describeMachineData } from '../../lib/data-copies/on-machine.ts'
+import type { AdmissionPlugin, AdmissionRequest } from '../registry/admission.ts'
+import { objectOf } from '../registry/entry.ts'
+import type { PluginContext } from './dynamic/context.ts'
+
+const LIST_COPIES = { verb: 'list', group: DataCopy.group, resource: DataCopy.plural }
+
+export function machineDataWarnings(context: PluginContext): AdmissionPlugin {
+  return {
+    handles: (kind) => kind.key === Machine.key,
+    validate: (object, request) => {
+      const previous = request.previous as Machine | undefined
+      if (previous === undefined || !startsLeavingData(object as Machine, previous)) return
+      const { name } = object.metadata
+      const warnings = describeMachineData(name, listCopies(request, context))
+      for (const warning of warnings) request.warn(warning)
+      if (warnings.length > 0)
+        request.warn(`to move volumes and unit state with their workloads, use "flotilla drain ${name} --move-volumes"`)
+    },
+    validateDelete: ({ metadata }, request) => {
+      for (const warning of describeMachineData(metadata.name, listCopies(request, context))) request.warn(warning)
+    },
+  }
+}
+
+function startsLeavingData(machine: Readonly<Machine>, previous: Readonly<Machine>): boolean {
+  const request = activeRequest(machine)
+  if (request?.moveVolumes) return false
+  const startsRemoval = request?.remove === true && !activeRequest(previous)?.remove
+  return startsRemoval || (isDraining(machine) && !isDraining(previous))
+}
+
+/** Undefined if the author may not list them all. */
+function listCopies({ author }: AdmissionRequest, { registry, authorizer }: PluginContext): DataCopy[] | undefined {
+  const decision = author && authorizer.decide(author, LIST_COPIES)
+  if (!decision?.allowed || decision.condition !== undefined) return undefined
+  return [...registry.feed.cache(DataCopy).entries.from('')].map((entry) => objectOf(entry) as DataCopy)
+}

@@ -1,0 +1,86 @@
+/** The copies whose data the fleet would lose with a machine. Pure. */
+import { groupBy } from '../util/group-by.ts'
+import { abbreviateList } from '../util/text.ts'
+import {
+  type Copy,
+  findCurrent,
+  formatDiscardCommand,
+  formatRevertCommand,
+  isKept,
+  isLost,
+  ownerKey,
+} from './copies.ts'
+import { type DeletionRequest, mayDelete } from './deletion.ts'
+
+const MAX_NAMED = 10
+
+export interface SoleCopy {
+  readonly copy: Copy
+  readonly isCurrent: boolean
+  /** Whether another machine keeps a copy of the same owner. */
+  readonly hasOlderCopy: boolean
+  /** Whether it is a kept copy that the user has not given up, by replacing it or by deleting its owner. */
+  readonly needsDecision: boolean
+}
+
+/** The machine's current copies, and its kept ones that may have unique data. Sorted by owner. */
+export function findSoleDataCopies(machine: string, copies: readonly Copy[]): SoleCopy[] {
+  const byOwner = groupBy(copies, ownerKey)
+  const stored = copies.filter((copy) => copy.spec.machineName === machine && !isLost(copy))
+  const found = stored.flatMap((copy): SoleCopy[] => {
+    const siblings = byOwner.get(ownerKey(copy)) ?? []
+    const current = findCurrent(siblings)
+    const isCurrent = copy === current
+    if (!isCurrent && !hasUniqueData(copy, siblings, 'IfSafe')) return []
+    const hasOlderCopy = siblings.some((other) => isKept(other) && !isLost(other) && other.spec.machineName !== machine)
+    const hasOwner = current !== undefined && copy.status?.reason !== 'OwnerDeleted'
+    const needsDecision = hasOwner && hasUniqueData(copy, siblings, 'Transfer')
+    return [{ copy, isCurrent, hasOlderCopy, needsDecision }]
+  })
+  return found.sort((a, b) => ownerKey(a.copy).localeCompare(ownerKey(b.copy)))
+}
+
+/** Losing a kept copy with its machine is as safe as deleting it, except that no reclaim policy prevents it. */
+function hasUniqueData(copy: Copy, siblings: readonly Copy[], request: DeletionRequest): boolean {
+  if (!isKept(copy) || copy.spec.discard === 'Force' || copy.status?.report?.isEmpty) return false
+  const unprotected: Copy = { ...copy, status: { ...copy.status, isRetained: false } }
+  return !mayDelete(unprotected, siblings, request).isAllowed
+}
+
+export function describeOnlyCopy(copies: readonly SoleCopy[]): string {
+  return copies.some(({ hasOlderCopy }) => hasOlderCopy) ? 'the only current copy' : 'the only copy'
+}
+
+/** One sentence for the current copies, and one for the kept ones. `copies` is undefined if the reader may not list them. */
+export function describeMachineData(machine: string, copies: readonly Copy[] | undefined): string[] {
+  if (copies === undefined)
+    return [`${machine} may store the only copy of volumes and unit state, which you may not list`]
+  const sole = findSoleDataCopies(machine, copies)
+  const current = sole.filter(({ isCurrent }) => isCurrent)
+  const kept = sole.filter(({ isCurrent }) => !isCurrent)
+  const sentences: string[] = []
+  if (current.length > 0)
+    sentences.push(
+      `${machine} stores ${describeOnlyCopy(current)} of ${listOwners(current)}; that data does not move to another machine`,
+    )
+  if (kept.length > 0)
+    sentences.push(
+      `${machine} keeps data of ${listOwners(kept)} that may exist nowhere else; see "flotilla volume list"`,
+    )
+  return sentences
+}
+
+function listOwners(copies: readonly SoleCopy[]): string {
+  const names = copies.map(({ copy, isCurrent }) => {
+    const { kind, namespace, name } = copy.spec.owner
+    if (kind !== 'Unit') return `claim ${namespace}/${name}`
+    return isCurrent ? `the state of unit/${name}` : `unit/${name}`
+  })
+  return abbreviateList([...new Set(names)], MAX_NAMED)
+}
+
+/** The commands that bring a kept copy back or delete it, if its machine is cordoned. */
+export function describeChoices(copy: Copy): string {
+  const revert = `to use it, run "flotilla uncordon ${copy.spec.machineName}" and "${formatRevertCommand(copy)}"`
+  return copy.status?.isRetained ? revert : `${revert}; to delete it, run "${formatDiscardCommand(copy)}"`
+}
