@@ -1,6 +1,8 @@
 /** Stored objects of a running fleet, with their statuses, for simulations that need no server. */
 import type { StoreView } from '../../api-server/dry-run/predictor.ts'
+import { type BackupSource, parseSourceKey } from '../../crds/backup/volume-backup.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { type CopyStatus, DataCopy } from '../../crds/machine/data-copy.ts'
 import { machine, unit } from './objects.ts'
 
 type Fields = Record<string, unknown>
@@ -70,3 +72,15 @@ export const storeOf = (objects: readonly object[]): StoreView => ({
   find: () => undefined,
   read: (stored) => stored as never,
 })
+
+/** The record of a copy, which is current by default. `ownerKey` is `unit/NAME` or `pvc/NAMESPACE/NAME`. */
+export function copyOn(machineName: string, ownerKey: string, status: CopyStatus = {}): DataCopy {
+  const owner = parseSourceKey(ownerKey) as BackupSource
+  return {
+    apiVersion: DataCopy.apiVersion,
+    kind: DataCopy.kind,
+    metadata: { name: `${owner.name}-${machineName}`, namespace: owner.namespace },
+    spec: { owner, machineName },
+    status: { role: 'Current', state: 'Present', generation: 2, ...status },
+  }
+}

@@ -164,7 +164,7 @@ test('the CLI finds the same problems client-side, as it must with an older serv
   assert.equal(namesIn(local), namesIn(await report()))
 })
 
-test('deleting a machine names the claims whose only copy it stores, to users who may list volumes', async () => {
+test('deleting a machine names the claims whose only copy it stores, to users who may list copies', async () => {
   const spec = {
     capacity: { storage: '1Gi' },
     accessModes: ['ReadWriteOnce'],
@@ -176,6 +176,9 @@ test('deleting a machine names the claims whose only copy it stores, to users wh
   }
   const objects = [
     manifest('v1', 'PersistentVolume', 'disk', { spec }),
+    manifest('v1', 'PersistentVolumeClaim', 'orders', {
+      spec: { accessModes: spec.accessModes, storageClassName: '', resources: { requests: spec.capacity } },
+    }),
     manifest(`${RBAC}/v1`, 'ClusterRole', 'remover', {
       rules: [{ apiGroups: [''], resources: ['nodes'], verbs: ['delete'] }],
     }),
@@ -189,7 +192,8 @@ test('deleting a machine names the claims whose only copy it stores, to users wh
     withApi(kubeconfig, async (api) =>
       (await api.request('DELETE', '/api/v1/nodes/m1', { query: { dryRun: 'All' } })).warnings.join(),
     )
-  assert.match(await warningsFor(fleet.kubeconfig), 'm1 stores the only copy of claim default/orders')
+  const expected = 'm1 stores the only copy of claim default/orders'
+  await until(async () => (await warningsFor(fleet.kubeconfig)).includes(expected), { what: expected })
   const restricted = await until(() => warningsFor(viewer), { what: 'the binding to take effect' })
   assert.match(restricted, 'which you may not list')
   assert.not.match(restricted, 'orders')

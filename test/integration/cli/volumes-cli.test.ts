@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
+import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER } from '../../../crds/machine/volume-directories.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
@@ -41,6 +42,9 @@ async function machineWithVolumes(machine: string): Promise<void> {
     const spec = { ...COMMON, volumeName: name, resources: { requests: SIZE } }
     await client.create(PersistentVolumeClaim, { metadata: { name }, spec }, { namespace: 'default' })
     await volumeWhere(name, ({ status }) => status?.phase === 'Bound')
+    await until(async () => (await client.get(DataCopy, name, { namespace: 'default' })).status?.role, {
+      what: `the record of ${name}`,
+    })
   }
 }
 

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { IMAGE_HEALTH_CHECK } from '../../../../crds/kubernetes/docker-annotations.ts'
-import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER } from '../../../../crds/machine/volume-directories.ts'
+import { copyOn } from '../../../support/running-objects.ts'
 import { manifest } from '../../../support/workload-objects.ts'
 import {
   ago,
@@ -95,20 +95,15 @@ test('a NetworkPolicy is named only if it selects a failing pod and the reader m
 })
 
 test('the advice to delete a machine names the claims whose only copy it stores', async () => {
-  const spec = { csi: { driver: DIRECTORY_PROVISIONER }, claimRef: { namespace: 'shop', name: 'orders' } }
-  const volume = stored(
-    manifest('v1', 'PersistentVolume', 'v', { spec }),
-    {},
-    { annotations: { [DIRECTORY_MACHINE]: 'm1' } },
-  )
+  const copy = copyOn('m1', 'pvc/shop/orders', { state: 'Unreachable' })
   const ownerReferences = [{ apiVersion: 'apps/v1', kind: 'StatefulSet', name: 'db', uid: 'db', controller: true }]
-  const objects = [pod(running(600), { metadata: { ownerReferences } }), machine(LOST), volume]
+  const objects = [pod(running(600), { metadata: { ownerReferences } }), machine(LOST), copy]
   assert.match(
     (await assessFirst(objects)).text,
     /machine remove m1.*\n {2}warning: m1 stores the only copy of claim shop\/orders/,
   )
   assert.match((await assessFirst(objects.slice(1))).text, 'shop/orders')
-  const { text } = await assessFirst(objects, ['PersistentVolume'])
+  const { text } = await assessFirst(objects, ['DataCopy'])
   assert.match(text, 'which you may not list')
   assert.not.match(text, 'orders')
 })

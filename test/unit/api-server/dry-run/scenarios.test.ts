@@ -6,6 +6,7 @@ import type { Impact, SimulationQuery } from '../../../../lib/workloads/simulati
 import {
   apartFrom,
   budget,
+  copyOn,
   host,
   inDefault,
   ownedBy,
@@ -68,6 +69,7 @@ const onM1 = {
   required: { nodeSelectorTerms: [{ matchExpressions: [{ key: 'zone', operator: 'In', values: ['a'] }] }] },
 }
 const claimed = [
+  copyOn('m1', 'pvc/default/data'),
   web(['m1'], { volumes: [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }] }),
   inDefault('v1', 'PersistentVolumeClaim', 'data', { spec: { volumeName: 'pv' } }),
   {
@@ -155,7 +157,7 @@ const FAILURES: [what: string, objects: object[], expected: string[], reason?: s
   ['a writable host path', web(['m1'], hostPath), ['web-0 moves m2', 'web-0 onlyCopy'], 'its hostPath /srv'],
   [
     'the state of a unit',
-    [runningUnit('a.service', 'm1', { content: '[Service]\nStateDirectory=a\n' })],
+    [runningUnit('a.service', 'm1', { content: '[Service]\nStateDirectory=a\n' }), copyOn('m1', 'unit/a.service')],
     ['a.service moves m2', 'a.service onlyCopy'],
     'its state stays behind',
   ],

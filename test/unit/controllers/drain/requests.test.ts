@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/drain/requests/plan.ts'
 import { REBOOT_LOCK_ANNOTATION, restoreMachine, UNDO_ANNOTATION } from '../../../../controllers/update/reboot-lock.ts'
+import type { CopyStatus, DataCopy } from '../../../../crds/machine/data-copy.ts'
 import { withDrain } from '../../../../crds/machine/drain.ts'
 import type { DrainMove, DrainRequest, DrainStatus } from '../../../../crds/machine/drain-fields.ts'
 import { REQUESTED_BY, requestKey } from '../../../../crds/machine/drain-request.ts'
@@ -10,6 +11,7 @@ import type { TransferStatus, VolumeTransfer } from '../../../../crds/machine/vo
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { etcdMembers } from '../../../support/etcd-members.ts'
 import { machine, unit } from '../../../support/objects.ts'
+import { copyOn } from '../../../support/running-objects.ts'
 
 const test = suite('plan of a drain request')
 const DB = 'unit/db.service'
@@ -23,6 +25,9 @@ interface State {
   readonly unitOn?: string
   /** The transfer of `status.move`, or else one that a user has created. */
   readonly transfer?: TransferStatus
+  /** The Unit is inactive, and only its state is on that machine. */
+  readonly isUnloaded?: boolean
+  readonly copies?: readonly DataCopy[]
   readonly other?: State
   /** See `etcdMembers`. */
   readonly members?: string
@@ -51,8 +56,11 @@ function buildMachine(name: string, { request, status, annotations = {} }: State
 }
 
 function describePlan(state: State): string {
+  const machineName = state.unitOn ?? 'm2'
+  const binding = state.isUnloaded ? { desiredState: 'inactive' as const } : { machineName }
   const db = unit('db.service', {
-    spec: { content: '[Service]\nStateDirectory=db\n', machineName: state.unitOn ?? 'm2' },
+    spec: { content: '[Service]\nStateDirectory=db\n', ...binding },
+    status: { state: { machineName } },
   })
   const annotations = state.status?.move ? { [REQUESTED_BY]: requestKey(buildMachine('m1', state)) } : {}
   const transfer = {
@@ -66,6 +74,8 @@ function describePlan(state: State): string {
     others,
     etcd: { members: etcdMembers(state.members ?? ''), machines: others },
     transfers: state.transfer ? [transfer as VolumeTransfer] : [],
+    copies: state.copies ?? [],
+    residentUnits: machineName === 'm1' ? [db] : [],
     getClaim: () => undefined,
     getVolume: () => undefined,
     getUnit: () => db,
@@ -82,6 +92,11 @@ function moving(state: DrainMove['state'], availableReplicas = 1): State {
 }
 
 const moved: TransferStatus = { phase: 'Succeeded', sourceMachine: 'm1', units: ['db.service'] }
+const keptCopy = (status: CopyStatus): DataCopy => copyOn('m1', DB, { role: 'Kept', generation: 1, ...status })
+const keeps = (kept: CopyStatus, current?: CopyStatus): State => ({
+  copies: [keptCopy(kept), copyOn('m2', DB, current)],
+})
+const leftBehind = keeps({ reason: 'LeftBehind' })
 const incoming: TransferStatus = { phase: 'Copying', machineName: 'm1' }
 const accepted: State = { request: { etcdMember: '1' } }
 const unseen: State = { request: { id: 'b', etcdMember: '1' } }
@@ -90,8 +105,20 @@ const CASES: readonly (readonly [string, State, RegExp])[] = [
   ['without a removal, the request succeeds', { request: { remove: false } }, /^Succeeded/],
   ['data that appears before the deletion moves first', { unitOn: 'm1' }, /^MovingVolumes: moving/],
   ['data that the author may not move fails it', { unitOn: 'm1', request: { allowedVolumes: [] } }, /^Failed/],
-  ['a Unit that has left without its state fails it', { status: { remaining: [DB] } }, /^Failed.*without its state/],
+  [
+    'a Unit that has left without its state fails it',
+    { ...leftBehind, status: { remaining: [DB] } },
+    /^Failed.*without its state/,
+  ],
   ['a Unit that a user has moved does not', { status: { remaining: [DB] }, transfer: moved }, /^Removing/],
+  ['the state of an unloaded Unit moves', { unitOn: 'm1', isUnloaded: true }, /moving unit.db/],
+  ['left-behind state fails a removal', leftBehind, /^Failed.*revert unit.db.service --copy.*discard/],
+  ['it does not fail a drain', { ...leftBehind, request: { remove: false } }, /^Succeeded/],
+  ['it does not fail a removal without moves', { ...leftBehind, request: { moveVolumes: false } }, /^delete/],
+  ['the source of a move may leave', keeps({ reason: 'Moved' }), /^delete/],
+  ['a source whose target is lost may not', keeps({ reason: 'Moved' }, { state: 'Missing' }), /^Failed/],
+  ['data that a restore has replaced may leave', keeps({ reason: 'Replaced', newerThanBackup: '2026' }), /^delete/],
+  ['the state of a deleted Unit may leave', { copies: [keptCopy({ reason: 'OwnerDeleted' })] }, /^delete/],
   ['incoming data is awaited', { transfer: incoming }, /waiting for volumetransfer\/manual/],
   ['incoming data fails a removal without moves', { transfer: incoming, request: { moveVolumes: false } }, /^Failed/],
   ['a deleted transfer is not recreated', { ...moving('Started'), unitOn: 'm1' }, /^Failed.*was deleted/],

@@ -324,7 +324,7 @@ for (const [rule, rows] of Object.entries(TABLES))
   for (const [title, units, machines, expect] of rows)
     test(`${rule}: ${title}`, () => assert.equal(plan({ units, machines, assumed: new Map() }).map(brief), expect))
 
-/** Rules for pods are tested in pod-rules.test.ts, pod-network.test.ts, pressure.test.ts and resource-claims.test.ts. */
+/** These rules have their own test files, such as pod-rules.test.ts and state.test.ts. */
 const TESTED_SEPARATELY = [
   'claims',
   'hostPorts',
