@@ -24,7 +24,6 @@ import { createController, createTrigger, DONE, type Reconcile } from '../../../
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { homeOfUnit } from '../../../lib/data-copies/movable.ts'
 import { readMembers } from '../../../lib/server-api/member-requests.ts'
-import { machinesOfUnit } from '../../../lib/workloads/unit-state.ts'
 import type { VolumeTransfersOptions } from '../../volume-transfer/index.ts'
 import { apply, REMOVED_MACHINE } from './apply.ts'
 import { plan } from './plan.ts'
@@ -106,9 +105,7 @@ async function observe(
     images: await observeImages(machine, options, signal),
     getClaim: (namespace, claim) => claims.get(`${namespace}/${claim}`),
     getVolume: (volume) => volumes.get(volume),
-    getUnit: (unit) => units.get(unit),
     listVolumesOn: (host) => volumes.inGroup(directoryMachine, host),
-    listUnitsOn: (host) => units.inGroup(machinesOfUnit, host),
     now: new Date(),
   }
 }

@@ -34,9 +34,7 @@ export interface Observed {
   readonly images?: ObservedImages | undefined
   readonly getClaim: (namespace: string, name: string) => Readonly<PersistentVolumeClaim> | undefined
   readonly getVolume: (name: string) => Readonly<PersistentVolume> | undefined
-  readonly getUnit: (name: string) => Readonly<Unit> | undefined
   readonly listVolumesOn: (machine: string) => readonly Readonly<PersistentVolume>[]
-  readonly listUnitsOn: (machine: string) => readonly Readonly<Unit>[]
   readonly now: Date
 }
 

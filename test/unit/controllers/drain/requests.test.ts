@@ -8,7 +8,6 @@ import type { DrainMove, DrainRequest, DrainStatus } from '../../../../crds/mach
 import { REQUESTED_BY, requestKey } from '../../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { TransferStatus, VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
-import type { Unit } from '../../../../crds/unit/unit.ts'
 import { etcdMembers } from '../../../support/etcd-members.ts'
 import { machine, unit } from '../../../support/objects.ts'
 import { copyOn } from '../../../support/running-objects.ts'
@@ -78,9 +77,7 @@ function describePlan(state: State): string {
     residentUnits: machineName === 'm1' ? [db] : [],
     getClaim: () => undefined,
     getVolume: () => undefined,
-    getUnit: () => db,
     listVolumesOn: () => [],
-    listUnitsOn: (name): Unit[] => (db.spec.machineName === name ? [db] : []),
     now: new Date(3_600_000),
   })
   return action?.do === 'report' ? `${action.progress.phase}: ${action.progress.message}` : (action?.do ?? 'nothing')
