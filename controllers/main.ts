@@ -40,6 +40,7 @@ import { aborted, sleep, systemClock } from '../lib/time/clock.ts'
 import { createAcme } from './acme/index.ts'
 import { createAutoscalers } from './autoscaler/index.ts'
 import { createBackups } from './backups/index.ts'
+import { createDataCopies } from './data-copies/index.ts'
 import { createDisruption } from './disruption/index.ts'
 import { createStaleTargetCleaner } from './disruption/stale-targets.ts'
 import { createDrain } from './drain/index.ts'
@@ -179,6 +180,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     createStaleTargetCleaner(all),
     createPersistentVolumes(all),
     copies,
+    createDataCopies(all),
     createVolumeTransfers(all),
     createDrainRequests(all),
     createUpdates(all),

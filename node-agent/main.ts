@@ -42,6 +42,7 @@ import type { ActionEvent } from './server/action.ts'
 import { createDelegatedAccess } from './server/delegated-access.ts'
 import { type AgentEndpoint, type ServeSettings, serveAgent } from './server/server.ts'
 import { type MachineServices, servicesRunnable } from './services/index.ts'
+import { openStateCopies } from './state-copies/index.ts'
 import { type ManifestState, openStaticObjects, type StaticObjects } from './static/index.ts'
 import { createMachineStats } from './stats/index.ts'
 import type { UnitDriver } from './units/driver.ts'
@@ -106,6 +107,8 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const traffic = new Traffic(dataDir)
   const uploads = createUploads()
   const loadedImages = openLoadedImages({ ...options, machineName: name })
+  const copies = createDataCopies({ ...options, machineName: name })
+  const stateCopies = await openStateCopies({ ...options, machineName: name, records: copies.informer })
   const serving = {
     driver,
     load,
@@ -116,6 +119,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     dataDir,
     upgrades: new Map([...createVolumeStreams(options, uploads), ...createImageSessions(loadedImages)]),
     log,
+    checkRestart: stateCopies.checkRestart,
     onAction: (actionEvent: ActionEvent) => recordManualAction(actionEvent, events, log),
     signal: stopping.signal,
     ...(renewal && { onTlsRenewal: renewal.subscribe }),
@@ -132,11 +136,10 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const membership = createMembership(client, log)
   const asMember = { ...options, client: membership.client }
   const services = createServicesRunnable(options, network, manager, register)
-  const copies = createDataCopies({ ...options, machineName: name })
-  const unitDeps = { events, exclusive, staticUnits: own.units, isInRotation: services.isInRotation }
+  const unitDeps = { events, exclusive, stateCopies, staticUnits: own.units, isInRotation: services.isInRotation }
   const units = await createUnitsRunnable(asMember, manager, register, unitDeps)
   const policies = createPolicies({ ...options, machineName: name, network })
-  const transfers = createVolumeReceiver({ ...options, machineName: name, uploads })
+  const transfers = createVolumeReceiver({ ...options, machineName: name, uploads, stateCopies })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
   const pods = createPodsRunnable(asMember, manager, register, podDeps)
   const lease = { client, machineName: name, leaseDurationMs, log }
@@ -157,6 +160,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     ...(endpoint ? [load.recorder] : []),
     ...work,
     copies,
+    stateCopies,
     restoreTestsRunnable({ ...options, network, services, loadedImages }),
   ]
   try {
@@ -174,7 +178,7 @@ async function createUnitsRunnable(
   {
     events,
     ...others
-  }: Pick<UnitsOptions, 'exclusive' | 'staticUnits' | 'isInRotation'> & { readonly events: EventRecorder },
+  }: Pick<UnitsOptions, 'exclusive' | 'stateCopies' | 'staticUnits' | 'isInRotation'> & { events: EventRecorder },
 ): Promise<Runnable> {
   return unitsRunnable({
     client,

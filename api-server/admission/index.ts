@@ -3,6 +3,7 @@ import type { Logger } from 'pino'
 import type { WebhookClient } from '../backends/webhook-client.ts'
 import { startMigration } from '../migrations/migration.ts'
 import { retentionWarnings } from './backup-retention.ts'
+import { discardAdmission } from './discards.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
@@ -46,6 +47,7 @@ export async function startAdmission(
     ingressAdmission(registry, ingressMarking),
     wireguardAdmission(registry),
     retentionWarnings(context),
+    discardAdmission(registry),
     unitPortWarnings(registry),
     restoreWarnings(context),
     UNIT_STATE_ADMISSION,

@@ -89,7 +89,10 @@ function removed(unit: Readonly<Unit>, machine: string, { expired }: LeaseVerdic
 function expire(unit: Readonly<Unit>, machine: string): Action[] {
   const { failover } = unit.spec
   const reason = `machine ${machine} is lost: its lease ran out`
-  const stays = failover === 'none' || (failover === 'exclusive' && isUnconfirmed(unit, machine))
+  // A restore or revert has given the unit its state on another machine.
+  const hasStateElsewhere = (unit.status?.state?.machineName ?? machine) !== machine
+  const stays =
+    (failover === 'none' && !hasStateElsewhere) || (failover === 'exclusive' && isUnconfirmed(unit, machine))
   if (!stays) return [{ do: 'release', unit, machine, reason }]
   return hasKnownState(unit) ? [{ do: 'doubt', unit, machine, reason }] : []
 }

@@ -10,7 +10,7 @@ import {
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
-import { isFinished, KEEP_UNTIL, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, type Informer, keyOf, namespaceOf } from '../../lib/client/informer.ts'
@@ -28,7 +28,7 @@ import { createBudgetLookups, type FindBudgets, indexBudgets } from '../drain/bu
 import { asUnits } from '../scheduler/pods.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { apply, type Context } from './apply.ts'
-import { endOrphanedHold, expireSource } from './clean-up.ts'
+import { endOrphanedHold } from './clean-up.ts'
 import { findTransfer, type Observed, type Transfer } from './observed.ts'
 import { plan } from './plan.ts'
 import { isRecovering } from './recovery.ts'
@@ -101,7 +101,7 @@ function byOpenWork(transfer: Transfer): string {
 }
 
 function byTransferMark(object: ApiObject): string[] {
-  return heldBy(object) || object.metadata.annotations?.[KEEP_UNTIL] ? ['marked'] : []
+  return heldBy(object) ? ['marked'] : []
 }
 
 function advance(sources: Sources): Reconcile {
@@ -117,12 +117,12 @@ function advance(sources: Sources): Reconcile {
   }
 }
 
-/** Handles the holds and kept sources, which can outlive their transfers. */
+/** Ends the holds that have outlived their transfers. */
 function sweep(sources: Sources): Reconcile {
   return async (_, { signal }) => {
     for (const volume of sources.volumes.inGroup(byTransferMark, 'marked')) {
       const context = observe(volume.spec.claimRef?.namespace ?? '', sources, signal)
-      const step = endOrphanedHold(PersistentVolume, volume, context.observed) ?? expireSource(volume, context.observed)
+      const step = endOrphanedHold(PersistentVolume, volume, context.observed)
       if (step) await apply(step, context)
     }
     for (const unit of sources.units.inGroup(byTransferMark, 'marked')) {

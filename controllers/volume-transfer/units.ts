@@ -1,39 +1,45 @@
 /**
  * Plans the phases of a Unit's transfer. Pure.
  *
- * Units that change machines are held: their agent stops, uninstalls and releases them, and no other claims them. The
+ * The units are held: their agent stops, uninstalls and releases them, and no other claims them. The
  * transfer can fail until the target reports that the state is in place. Only then does the source set its state aside.
  */
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
+import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import {
+  hasInstalledState,
   isAwaitingMachine,
+  readsFromSource,
   replacedStateMachine,
   replacedStateSuffix,
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { findDataRefusal } from './admit-unit.ts'
 import { awaitReplicas } from './availability.ts'
 import { CANCELED, findMachineFailure } from './failures.ts'
 import { hasMachine, hasReadyMachine, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { endHold, fail, firstStep, hold, patch, report, type Step, WAIT } from './steps.ts'
+import { findCurrentCopy, homeOf, isStateful } from './unit-groups.ts'
 
 const STOP_TIMEOUT_MS = 600_000
 /** How long the source may take to set its state aside, and the target to claim the units. */
 const HANDOVER_TIMEOUT_MS = 60_000
 
 export function planUnit(transfer: Transfer, observed: Observed): Step {
-  return transfer.status?.sourceMachine ? planRelocation(transfer, observed) : planInPlace(transfer, observed)
+  return transfer.status?.units ? planHeld(transfer, observed) : planUnheld(transfer, observed)
 }
 
 /** The agent stops and starts the unit itself, in Finishing, which therefore cannot be canceled. */
-function planInPlace(transfer: Transfer, observed: Observed): Step {
+function planUnheld(transfer: Transfer, observed: Observed): Step {
   const { unitName } = transfer.spec
   const { phase, machineName, progress } = transfer.status ?? {}
   if (phase === 'Finishing') {
     if (progress?.error) return fail(transfer, `${machineName}: ${progress.error}`)
     if (!hasMachine(machineName, observed)) return fail(transfer, `${machineName} was removed`)
-    if (isAwaitingMachine(transfer)) return WAIT
+    if (isAwaitingMachine(transfer) || awaitsRecord(transfer, observed)) return WAIT
     const hasReplacedData = hasReplacedState(transfer, observed)
     const message = progress?.note ?? `the data is on ${machineName}`
     return report(transfer, { phase: 'Succeeded', message, hasReplacedData })
@@ -45,9 +51,9 @@ function planInPlace(transfer: Transfer, observed: Observed): Step {
   return isAwaitingMachine(transfer) ? WAIT : report(transfer, { phase: 'Finishing' })
 }
 
-function planRelocation(transfer: Transfer, observed: Observed): Step {
-  const { phase, progress, sourceMachine } = transfer.status ?? {}
-  if (phase === 'Switching' && progress?.completed === phase) return handOver(transfer, observed)
+function planHeld(transfer: Transfer, observed: Observed): Step {
+  const phase = transfer.status?.phase
+  if (hasInstalledState(transfer)) return handOver(transfer, observed)
   if (transfer.metadata.deletionTimestamp && phase !== 'Switching') return fail(transfer, CANCELED)
   const failure = findMachineFailure(transfer, observed) ?? findUnitFailure(transfer, observed)
   if (failure) return fail(transfer, failure)
@@ -62,28 +68,49 @@ function planRelocation(transfer: Transfer, observed: Observed): Step {
   const unheld = units.findLast((unit) => heldBy(unit) !== transfer.metadata.uid)
   if (unheld) return hold(Unit, unheld, transfer)
   if (phase === 'Copying') return report(transfer, { phase: 'Stopping' })
-  const running = units.find(({ status }) => status?.machineName)
+  const running = units.find((unit) => isStillInstalled(unit, observed))
   if (running === undefined) return report(transfer, { phase: 'Finishing' })
   if (phaseAgeMs(transfer, observed) < STOP_TIMEOUT_MS) return WAIT
-  return fail(transfer, `unit/${running.metadata.name} did not stop on ${sourceMachine}`)
+  return fail(transfer, `unit/${running.metadata.name} did not stop on ${homeOf(running)}`)
+}
+
+/**
+ * The report that follows the stop also shows whether the directories still exist. A lost machine is not awaited: a unit
+ * that still runs there can write only to the replaced state.
+ */
+function isStillInstalled(unit: Readonly<Unit>, observed: Observed): boolean {
+  const current = findCurrentCopy(unit, observed)
+  const machine = observed.machines.find(({ metadata }) => metadata.name === current?.spec.machineName)
+  const isReporting = machine !== undefined && isMachineReady(machine) && hasAgentFeature(machine, DATA_COPY_REPORTS)
+  return hasReadyMachine(unit.status?.machineName, observed) || (isReporting && current?.status?.report?.inUse === true)
+}
+
+/** Whether the installed state has yet to be recorded as the current copy of a unit. */
+function awaitsRecord({ metadata, spec, status }: Transfer, observed: Observed): boolean {
+  const units = (status?.units ?? [spec.unitName]).flatMap((name) => observed.getUnit(name) ?? [])
+  return units.filter(isStateful).some((unit) => unit.status?.state?.transferUID !== metadata.uid)
 }
 
 function listMovingUnits({ status }: Transfer, { getUnit }: Observed): Readonly<Unit>[] {
   return (status?.units ?? []).flatMap((name) => getUnit(name) ?? [])
 }
 
-function findUnitFailure({ metadata, status }: Transfer, observed: Observed): string | undefined {
-  const { phase, sourceMachine, units = [], stateDirectories: copied = [] } = status ?? {}
+function findUnitFailure(transfer: Transfer, observed: Observed): string | undefined {
+  const { phase, sourceMachine, units = [], stateDirectories: copied = [] } = transfer.status ?? {}
+  const isMove = transferOperation(transfer) === 'Move'
   const isCopied = (directory: string): boolean => copied.some((parent) => `${directory}/`.startsWith(`${parent}/`))
   for (const name of units) {
     const unit = observed.getUnit(name)
     if (unit === undefined || unit.metadata.deletionTimestamp) return `unit/${name} was deleted`
-    const isHeld = heldBy(unit) === metadata.uid
-    if (!isHeld && unit.spec.machineName !== sourceMachine) return `unit/${name} has left ${sourceMachine}`
+    const isHeld = heldBy(unit) === transfer.metadata.uid
+    const locations = [unit.status?.state?.machineName, isHeld ? undefined : unit.spec.machineName]
+    const hasLeft = locations.some((machine) => machine && machine !== sourceMachine)
+    if (isMove && hasLeft && phase !== 'Switching') return `unit/${name} has left ${sourceMachine}`
     const hasLostHold = !isHeld && phase !== 'Copying'
-    if (hasLostHold || !stateDirectories(unit).every(isCopied)) return `unit/${name} was changed meanwhile; try again`
+    const hasNewDirectory = isMove && !stateDirectories(unit).every(isCopied)
+    if (hasLostHold || hasNewDirectory) return `unit/${name} was changed meanwhile; try again`
   }
-  return undefined
+  return phase === 'Switching' ? undefined : findDataRefusal(transfer, listMovingUnits(transfer, observed), observed)
 }
 
 function handOver(transfer: Transfer, observed: Observed): Step {
@@ -92,12 +119,19 @@ function handOver(transfer: Transfer, observed: Observed): Step {
   if (mayWait && progress?.replacedState === undefined && hasReadyMachine(sourceMachine, observed)) return WAIT
   // Without the hold, the units would fail over to a machine that lacks their state.
   if (hasMachine(machineName, observed) && !hasReadyMachine(machineName, observed)) return WAIT
+  if (awaitsRecord(transfer, observed)) {
+    const unrecorded = `${machineName} has not reported the new state; "flotilla volume list" shows the copies`
+    return phaseAgeMs(transfer, observed) < STOP_TIMEOUT_MS ? WAIT : fail(transfer, unrecorded)
+  }
   const resuming = resumeUnits(transfer, machineName, observed)
   if (resuming) return resuming
-  const absent = listMovingUnits(transfer, observed).find(({ status }) => status?.machineName !== machineName)
+  const absent = listMovingUnits(transfer, observed).find(
+    ({ spec, status }) => spec.desiredState !== 'inactive' && status?.machineName !== machineName,
+  )
   if (mayWait && absent) return WAIT
 
-  const parts = [`the data is on ${machineName}`, describeSource(transfer)]
+  const parts = [`the data is on ${machineName}`]
+  if (sourceMachine) parts.push(describeSource(transfer))
   if (progress?.note) parts.push(progress.note)
   if (absent) parts.push(`the unit is not there yet: run "flotilla why unit/${absent.metadata.name}"`)
   const hasReplacedData = hasReplacedState(transfer, observed)
@@ -107,7 +141,7 @@ function handOver(transfer: Transfer, observed: Observed): Step {
 function describeSource(transfer: Transfer): string {
   const { sourceMachine, progress } = transfer.status ?? {}
   if (progress?.replacedState !== 'Kept') return `nothing was set aside or deleted on ${sourceMachine}`
-  const duration = transferOperation(transfer) === 'Move' ? ' for a day' : ''
+  const duration = readsFromSource(transfer) ? ' for a day' : ''
   return `the state on ${sourceMachine} is kept${duration}, with the suffix ${replacedStateSuffix(transfer)}`
 }
 

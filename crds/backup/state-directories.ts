@@ -46,6 +46,11 @@ export function stateDirectories(unit: Readonly<Unit>): string[] {
   }
 }
 
+/** Whether two paths are the same, or one contains the other. */
+export function overlaps(path: string, other: string): boolean {
+  return `${path}/`.startsWith(`${other}/`) || other.startsWith(`${path}/`)
+}
+
 /** Whether the unit has state directories whose loss matters. */
 export function hasDurableState(unit: Readonly<Unit>): boolean {
   return !unit.spec.disposableState && stateDirectories(unit).length > 0

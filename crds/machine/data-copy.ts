@@ -18,6 +18,7 @@ const Spec = z.strictObject({
     .describe('The claim or Unit. The copy also belongs to a later object of the same name. Immutable.'),
   machineName: z.string().min(1).max(253).describe('Machine that stores the copy. Immutable.'),
   volumeName: text("PersistentVolume of a claim's copy. Immutable."),
+  inferred: flag("Whether the controller has recorded a Unit's copy for an older agent. Immutable."),
   discard: z
     .enum(['IfSafe', 'Force'])
     .optional()
@@ -33,7 +34,6 @@ const Report = z.strictObject({
   suffix: text("Suffix with which a transfer has renamed a Unit's directories."),
   inUse: flag('Whether the Unit is installed on the machine and has these directories.'),
   isEmpty: flag("Whether a Unit's copy that is not in use contains no files."),
-  wasFound: flag("Whether the agent has found a Unit's directories without the Unit, when it was upgraded."),
   installedBy: text("UID of the VolumeTransfer that last put a Unit's directories in place."),
   generation: z.int().min(0).optional().describe("Generation that the machine has stored for a Unit's copy."),
   isSuperseded: flag('Whether the machine has stored that another copy replaced that generation.'),
@@ -48,7 +48,7 @@ const Report = z.strictObject({
     .describe('Set if the disk has returned to an earlier state, as after the rollback of a snapshot.'),
 })
 
-const ORIGINS = ['Creation', 'Failover', 'Move', 'Restore', 'Revert', 'Import', 'Reset'] as const
+const ORIGINS = ['Creation', 'Failover', 'Move', 'Restore', 'Revert', 'Import', 'Reset', 'Recovery'] as const
 
 const Status = z.strictObject({
   role: z
@@ -117,12 +117,12 @@ export type CopyReport = z.infer<typeof Report>
 
 function checkCopy(object: ApiObject, previous: ApiObject | undefined): Violation[] {
   const identity = ({ spec }: ApiObject): unknown[] => {
-    const { owner, machineName, volumeName } = spec as z.infer<typeof Spec>
-    return [owner.kind, owner.namespace, owner.name, machineName, volumeName]
+    const { owner, machineName, volumeName, inferred } = spec as z.infer<typeof Spec>
+    return [owner.kind, owner.namespace, owner.name, machineName, volumeName, inferred]
   }
   const invalid = (message: string): Violation[] => [{ path: ['spec'], message }]
   if (previous && !isDeepStrictEqual(identity(previous), identity(object)))
-    return invalid('owner, machineName and volumeName are immutable')
+    return invalid('owner, machineName, volumeName and inferred are immutable')
   const { owner, volumeName } = object.spec as z.infer<typeof Spec>
   if ((owner.kind === 'Unit') === (volumeName !== undefined)) return invalid("only a claim's copy has a volumeName")
   if (owner.kind === 'Unit' && owner.namespace !== UNIT_BACKUP_NAMESPACE)

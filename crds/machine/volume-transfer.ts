@@ -101,8 +101,10 @@ const Status = z.strictObject({
   members: list('UIDs of the transfers that switch together. The others follow the phase of the first.'),
   backupTime: text('Time of the backup that is restored.'),
   setID: text('Set of the backup that is restored.'),
-  units: list('Units that change machines: the named one, and those that MachineOf ties to it.'),
+  units: list('Units that are stopped: the named one, and those that share its state or are tied to it.'),
   stateDirectories: list('State directories of the Units, relative to /var/lib.'),
+  keptSuffix: text('Suffix of the state directories that a revert puts back.'),
+  copiesKeptState: z.boolean().optional().describe("Whether a revert copies a Unit's kept state from sourceMachine."),
   hasReplacedData: z.boolean().optional().describe('Whether the data that the transfer has replaced is still kept.'),
   totalBytes: z.number().optional().describe('Estimated size of the data.'),
   pods: z.array(StoppedPod).optional().describe('Pods that are stopped for the switchover.'),
@@ -239,9 +241,26 @@ export function replacedStateMachine({ status }: Readonly<VolumeTransfer>): stri
   return status?.sourceMachine ?? status?.machineName
 }
 
+/** Whether the data is copied from `status.sourceMachine`. */
+export function readsFromSource(transfer: Readonly<VolumeTransfer>): boolean {
+  return transferOperation(transfer) === 'Move' || transfer.status?.copiesKeptState === true
+}
+
+/** Whether an unfinished transfer has put a Unit's state in place on the receiving machine. */
+export function hasInstalledState({ status }: Readonly<VolumeTransfer>): boolean {
+  const lastPhase = status?.units ? 'Switching' : 'Finishing'
+  return status?.phase === lastPhase && status.progress?.completed === lastPhase
+}
+
+export const REPLACED_STATE_PREFIX = '.replaced-'
+
 /** Appended to the name of a state directory that the transfer sets aside. */
-export function replacedStateSuffix({ metadata }: Readonly<VolumeTransfer>): string {
-  return `.replaced-${metadata.uid?.slice(0, 8)}`
+export function replacedStateSuffix({
+  metadata,
+}: {
+  readonly metadata: { readonly uid?: string | undefined }
+}): string {
+  return REPLACED_STATE_PREFIX + metadata.uid?.slice(0, 8)
 }
 
 /** The name of the PersistentVolume that the transfer creates, and of its directory. */

@@ -20,6 +20,7 @@ export type ActiveReason =
   | 'Stopped'
   | 'NotSupported'
   | 'ConfigMissing'
+  | 'StateMissing'
 
 /** Whether the readiness probe succeeds. Set by the agent, and only on units that have a probe. */
 export const READY = 'Ready'

@@ -40,6 +40,11 @@ export function isKept({ status }: Copy): boolean {
   return status?.role === 'Kept'
 }
 
+/** Undefined for a copy that is kept until it is discarded. */
+export function expiryTime({ spec, status }: Copy): string | undefined {
+  return status?.keepUntil && (spec.keepUntil ?? status.keepUntil)
+}
+
 /** Whether a ready machine has the data. */
 export function isAvailable({ status }: Copy): boolean {
   const reported = status?.report?.state ?? 'Present'
@@ -49,6 +54,12 @@ export function isAvailable({ status }: Copy): boolean {
 /** Whether the directory or its machine is gone. A copy on a machine that is merely not ready is not lost. */
 export function isLost({ status }: Copy): boolean {
   return status?.state === 'Missing' || status?.state === 'MachineRemoved'
+}
+
+/** Whether the machine knows of a transfer or failover that the record lacks, as after a restore of the server. */
+export function isDisowned(copy: Copy): boolean {
+  const { suffix, isSuperseded = false, generation = 0 } = copy.status?.report ?? {}
+  return suffix !== undefined || (isSuperseded && generation >= generationOf(copy))
 }
 
 /** Whether the copy's disk has returned to an earlier state, and the user has not accepted that. */

@@ -1,5 +1,5 @@
 /** Decides whether a copy of data may be deleted. Admission, the controller and the clients all use it. Pure. */
-import { type Copy, findCurrent, generationOf, isAvailable, isKept, isRolledBack } from './copies.ts'
+import { type Copy, findCurrent, generationOf, isAvailable, isDisowned, isKept, isRolledBack } from './copies.ts'
 
 /**
  * - `Expiry`: the copy's time is up.
@@ -21,7 +21,8 @@ export function mayDelete(copy: Copy, copies: readonly Copy[], request: Deletion
   const { reason, state } = copy.status ?? {}
   // Deleting a claim names its data, and the data on a removed machine is out of reach.
   const isNamed = request === 'Force' || (request === 'Expiry' && reason === 'DeletedInUse')
-  if (isNamed || (state === 'MachineRemoved' && reason !== 'LeftBehind')) return { isAllowed: true }
+  if (isNamed || isEmptyLeftover(copy) || (state === 'MachineRemoved' && reason !== 'LeftBehind'))
+    return { isAllowed: true }
 
   const refuse = (refusal: string): DeletionVerdict => ({ isAllowed: false, refusal, canForce: true })
   const current = findCurrent(copies)
@@ -30,11 +31,20 @@ export function mayDelete(copy: Copy, copies: readonly Copy[], request: Deletion
   return risk ? refuse(risk) : { isAllowed: true, reliesOn: current }
 }
 
+/** Whether a Unit has left only empty directories, which are not worth a record. */
+export function isEmptyLeftover(copy: Copy): boolean {
+  const { reason, report } = copy.status ?? {}
+  const wasLeft = reason === 'LeftBehind' || reason === 'OwnerDeleted'
+  return wasLeft && isAvailable(copy) && report?.isEmpty === true
+}
+
 /** The reasons that no request overrides. */
 function findObstacle(copy: Copy): string | undefined {
   if (copy.status?.role === 'Current') return 'it is the current copy'
   if (copy.status?.role === 'Discarded') return 'it is already being deleted'
   if (!isKept(copy)) return 'it may be about to become the current copy'
+  if (copy.spec.inferred && !copy.status?.replacedBy && copy.status?.state !== 'MachineRemoved')
+    return `the agent on ${copy.spec.machineName} is too old to delete it; upgrade Flotilla there`
   if (copy.status?.isRetained)
     return `Flotilla does not delete persistentvolume/${copy.spec.volumeName}; an administrator must delete it and its files`
   return undefined
@@ -46,6 +56,7 @@ function describeDamage(current: Copy): string | undefined {
   if (state === 'MachineRemoved') return `it may be the only copy, because ${machineName} was removed`
   if (state === 'Unreachable') return `it may be the only copy, because ${machineName} is not ready`
   if (!isAvailable(current)) return `it may be the only copy, because the current one is missing on ${machineName}`
+  if (isDisowned(current)) return `${machineName} reports that the current copy has been replaced`
   return isRolledBack(current) ? `the disk of the current copy on ${machineName} was rolled back` : undefined
 }
 
@@ -66,7 +77,7 @@ function findUniqueData(
     other.status?.lineage?.id === lineage?.id && generationOf(other) > generationOf(copy) && isAvailable(other)
   if (continuesCopy(current)) return undefined
   const wasReplacedOnRequest =
-    current.status?.lineage?.operation === 'Restore' ||
+    current.status?.lineage?.backupTime !== undefined ||
     copies.some((other) => other.status?.reason === 'Replaced' && continuesCopy(other))
   return request !== 'Expiry' && wasReplacedOnRequest ? undefined : 'the current copy does not continue its data'
 }

@@ -103,6 +103,9 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 4096
+                inferred:
+                  description: Whether the controller has recorded a Unit's copy for an older agent. Immutable.
+                  type: boolean
                 discard:
                   description: Deletes a kept copy. IfSafe is refused if the copy may have data that no other copy has.
                   type: string
@@ -174,6 +177,7 @@ spec:
                         - Revert
                         - Import
                         - Reset
+                        - Recovery
                       description: Operation that made the copy current.
                     time:
                       type: string
@@ -208,6 +212,7 @@ spec:
                         - Revert
                         - Import
                         - Reset
+                        - Recovery
                       description: Operation that began the lineage.
                     backupTime:
                       description: Time of the backup, if that operation was a restore.
@@ -278,9 +283,6 @@ spec:
                       type: boolean
                     isEmpty:
                       description: Whether a Unit's copy that is not in use contains no files.
-                      type: boolean
-                    wasFound:
-                      description: Whether the agent has found a Unit's directories without the Unit, when it was upgraded.
                       type: boolean
                     installedBy:
                       description: UID of the VolumeTransfer that last put a Unit's directories in place.

@@ -124,7 +124,8 @@ spec:
                   description: If true, a restore of a damaged backup keeps what is readable.
                   type: boolean
                 group:
-                  description: Transfers that go to one machine, and succeed or fail together. None starts until all exist.
+                  description: Transfers that go to one machine, and succeed or fail together. None starts until all exist. If unset, the
+                    controller adds the application's other claims.
                   type: object
                   properties:
                     name:
@@ -198,7 +199,7 @@ spec:
                   type: string
                   minLength: 1
                 units:
-                  description: "Units that change machines: the named one, and those that MachineOf ties to it."
+                  description: "Units that are stopped: the named one, and those that share its state or are tied to it."
                   type: array
                   items:
                     type: string
@@ -207,6 +208,13 @@ spec:
                   type: array
                   items:
                     type: string
+                keptSuffix:
+                  description: Suffix of the state directories that a revert puts back.
+                  type: string
+                  minLength: 1
+                copiesKeptState:
+                  description: Whether a revert copies a Unit's kept state from sourceMachine.
+                  type: boolean
                 hasReplacedData:
                   description: Whether the data that the transfer has replaced is still kept.
                   type: boolean
@@ -232,6 +240,60 @@ spec:
                     required:
                       - name
                       - uid
+                baseline:
+                  description: State of the application when the transfer began.
+                  type: object
+                  properties:
+                    replicas:
+                      type: integer
+                      description: Number of pods or Units that used the data.
+                      format: int64
+                    availableReplicas:
+                      type: integer
+                      description: Number of those that were available.
+                      format: int64
+                  required:
+                    - replicas
+                    - availableReplicas
+                conditions:
+                  description: Available is true once the application has returned on the new data.
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      type:
+                        type: string
+                        minLength: 1
+                        description: Type of the condition, for example Ready.
+                      status:
+                        type: string
+                        enum:
+                          - "True"
+                          - "False"
+                          - Unknown
+                        description: Whether the condition currently applies.
+                      reason:
+                        type: string
+                        description: Machine-readable cause of the status, in CamelCase.
+                      message:
+                        type: string
+                        description: Human-readable explanation of the status.
+                      lastTransitionTime:
+                        type: string
+                        description: Time at which the status last changed.
+                      observedGeneration:
+                        description: Generation of the spec that the condition refers to.
+                        type: integer
+                        format: int64
+                    required:
+                      - type
+                      - status
+                      - reason
+                      - message
+                      - lastTransitionTime
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys:
+                    - type
                 progress:
                   description: Reported by the machine that receives the data.
                   type: object

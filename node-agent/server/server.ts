@@ -67,6 +67,8 @@ interface ServeOptions extends ServeSettings {
   readonly upgrades?: ReadonlyMap<string, UpgradeHandler>
   /** Default: /run/docker.sock. */
   readonly dockerSocket?: string | undefined
+  /** Resolves with the reason why a unit must not be restarted, if there is one. */
+  readonly checkRestart?: (unitName: string) => Promise<string | undefined>
   /** Called after a manual action on a unit. */
   readonly onAction?: (event: ActionEvent) => void
   readonly log: Logger
@@ -162,7 +164,7 @@ async function handleRequest(request: IncomingMessage, response: ServerResponse,
 async function route(
   request: IncomingMessage,
   response: ServerResponse,
-  { driver, load, traffic, pods, access, containers, sessions, onAction = () => {} }: Endpoint,
+  { driver, load, traffic, pods, access, containers, sessions, checkRestart, onAction = () => {} }: Endpoint,
   signal: AbortSignal,
 ): Promise<void> {
   const denial = isApiServer(request) ? undefined : await checkOtherClient(request, access)
@@ -180,7 +182,7 @@ async function route(
   if (typeof handle === 'function' && sessions.open > MAX_SESSIONS)
     return sendStatus(response, ...tooMany(MAX_SESSIONS))
   if (typeof handle !== 'function') return sendStatus(response, handle.code, handle.message)
-  await handle({ driver, onAction, request, response, signal })
+  await handle({ driver, checkRestart, onAction, request, response, signal })
 }
 
 async function checkOtherClient(
@@ -249,6 +251,7 @@ function isApiServer(request: IncomingMessage): boolean {
 
 interface Call {
   readonly driver: UnitDriver
+  readonly checkRestart: ServeOptions['checkRestart']
   readonly onAction: (event: ActionEvent) => void
   readonly request: IncomingMessage
   readonly response: ServerResponse
@@ -296,8 +299,9 @@ function statusHandler(unitName: string): Handler {
 function actionHandler(unitName: string, query: URLSearchParams): Handler | Refusal {
   const action = parseAction(query)
   if (typeof action === 'string') return { code: 400, message: action }
-  return async ({ driver, onAction, request, response, signal }) => {
-    const refused = await checkInstalled(driver, unitName)
+  return async ({ driver, checkRestart, onAction, request, response, signal }) => {
+    const obstacle = action.do === 'restart' ? await checkRestart?.(unitName) : undefined
+    const refused = obstacle ?? (await checkInstalled(driver, unitName))
     if (refused !== undefined) return sendStatus(response, 409, refused)
     await handleAction(driver, subjectOf(request, unitName), action, onAction, response, signal)
   }

@@ -11,6 +11,7 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
 import type { IsInRotation } from '../services/departures.ts'
+import type { StateGate } from '../state-copies/gate.ts'
 import type { StaticObjectSource } from '../static/index.ts'
 import { reconcileMirrors } from '../static/mirrors.ts'
 import { type AgentState, createAgentState, openRecords } from './agent-state.ts'
@@ -40,6 +41,7 @@ export interface UnitsOptions extends Pick<ListenerTrackerOptions, 'isPodContain
   readonly onEvent: (unit: Readonly<Unit>, event: UnitEvent, message: string) => void
   /** Lets exclusive units run while the lease is renewed. */
   readonly exclusive: Exclusive
+  readonly stateCopies: StateGate
   readonly isInRotation: IsInRotation
   /** Static Units, which run regardless of the API server. */
   readonly staticUnits: StaticObjectSource<Unit>
@@ -110,6 +112,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
       isDriverUp = problem === undefined
       onDriverError(problem)
     },
+    stateCopies: options.stateCopies,
     isInRotation: options.isInRotation,
     isOnline: () => isOnline,
     sources: sources.resolve,

@@ -24,6 +24,8 @@ export interface ObserveInput {
   readonly sources: Sources
   /** Whether the unit references a template that may still be created. */
   readonly isWaiting: (unit: Readonly<Unit>) => boolean
+  /** Resolves with the reason why a unit must wait for its state, by UID. */
+  readonly checkState?: () => Promise<ReadonlyMap<string, string>>
   readonly exclusive: Pick<Exclusive, 'gates' | 'refusal' | 'term' | 'dropIns'>
 }
 
@@ -34,7 +36,10 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
   // A claim that completes while the manager is queried is not in `now.units`, and must not be planned again.
   const busy = [...state.inFlight]
   if (state.needsResync) await readInstalled(driver, state)
-  const desired = now.units.map((unit) => desiredUnit(unit, driver, state, now))
+  const obstacles = await now.checkState?.()
+  const desired = now.units.map((unit) =>
+    awaitState(desiredUnit(unit, driver, state, now), obstacles?.get(uidOf(unit))),
+  )
   await skipNeedlessRestarts(desired, state.records, driver)
   await readStates(driver, state, desired, now.nowMs)
   const gates = await now.exclusive.gates(desired.filter(({ exclusive }) => exclusive).map(({ uid }) => uid))
@@ -57,6 +62,11 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
     hasLease: now.exclusive.term() !== undefined,
     waiting: new Set([...busy, ...state.inFlight, ...unitsInBackoff(desired, state, now.nowMs)]),
   }
+}
+
+function awaitState(unit: DesiredUnit, message: string | undefined): DesiredUnit {
+  if (message === undefined) return unit
+  return { ...unit, missing: { reason: 'StateMissing', message, isPending: false } }
 }
 
 function forget(name: string, { observed, hints }: AgentState): void {

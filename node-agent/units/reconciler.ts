@@ -8,6 +8,7 @@
 import type { Result } from '../../lib/controller/controller.ts'
 import { AGAIN, type Loop } from '../../lib/controller/loop.ts'
 import { DEPARTURE_POLL_MS, type IsInRotation } from '../services/departures.ts'
+import type { StateGate } from '../state-copies/gate.ts'
 import type { AgentState } from './agent-state.ts'
 import { type ApplyDeps, apply } from './apply.ts'
 import type { BoundUnits } from './bound-units.ts'
@@ -30,6 +31,7 @@ export interface ReconcilerDeps extends Omit<ApplyDeps, 'unit'> {
   readonly claims: Claims
   readonly sources: UnitSources['resolve']
   readonly exclusive: Exclusive
+  readonly stateCopies: StateGate
   readonly isInRotation: IsInRotation
   /** Called after each pass with the desired units. */
   readonly onReconciled: (desired: readonly DesiredUnit[]) => void
@@ -59,7 +61,10 @@ function handleFailure(error: unknown, { state, onDriverError, log }: Reconciler
 
 async function runPass(deps: ReconcilerDeps): Promise<Result> {
   const { driver, state, units, templates, claims, isOnline, onDriverError, onReconciled } = deps
-  const observation = await observe(driver, state, observeInput(deps))
+  const input = observeInput(deps)
+  const installed = new Set([...state.records.values()].map(({ name }) => name))
+  const checkState = (): Promise<ReadonlyMap<string, string>> => deps.stateCopies.check({ ...input, installed })
+  const observation = await observe(driver, state, { ...input, checkState })
   onDriverError(undefined)
   const actions = plan(observation)
   for (const action of actions) if (action.do === 'claim' || action.do === 'release') claims.begin(action)

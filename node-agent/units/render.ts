@@ -81,6 +81,8 @@ type EnvironmentVariable = NonNullable<Unit['spec']['environment']>[number]
 type Credential = NonNullable<Unit['spec']['credentials']>[number]
 
 export interface MissingSource {
+  /** The reason of the Active condition. Defaults to ConfigMissing. */
+  readonly reason?: 'StateMissing'
   /** Names the missing source and the next step. */
   readonly message: string
   /** The lookup is still in progress. */

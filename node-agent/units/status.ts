@@ -125,7 +125,7 @@ function verdict(facts: UnitReportInput, isHere: boolean): ActiveVerdict {
   if (conflictingUnit !== undefined)
     return activeFalse('Refused', `the name ${unit.unitName} belongs to the older Unit ${conflictingUnit} here`)
   if (refusal !== undefined) return activeFalse('Refused', appendStillRunning(withHint(refusal, unit.unitName), facts))
-  if (isBlockedBySource(facts)) return activeFalse('ConfigMissing', missingText(facts))
+  if (isBlockedBySource(facts)) return activeFalse(unit.missing?.reason ?? 'ConfigMissing', missingText(facts))
   if (!isHere || observed === undefined) return activeFalse('Stopped', isHere ? 'not running' : 'not installed yet')
   if (BAD_LOAD_STATES.has(observed.loadState)) return activeFalse('Refused', `the unit file is ${observed.loadState}`)
   if (facts.isDeparting) return activeFalse('Stopped', 'stopping (leaving its Services)')
@@ -233,6 +233,7 @@ export interface UnitEvent {
   readonly reason:
     | ('Started' | 'Stopped' | 'Skipped' | 'UnitFailed' | 'UnitRefused' | 'NotSupported' | 'ConfigMissing')
     | 'Unhealthy'
+    | 'StateMissing'
 }
 
 const EVENTS: Readonly<Record<ActiveReason, UnitEvent | undefined>> = {
@@ -245,6 +246,7 @@ const EVENTS: Readonly<Record<ActiveReason, UnitEvent | undefined>> = {
   Refused: { type: 'Warning', reason: 'UnitRefused' },
   Stopped: { type: 'Normal', reason: 'Stopped' },
   NotSupported: { type: 'Warning', reason: 'NotSupported' },
+  StateMissing: { type: 'Warning', reason: 'StateMissing' },
   ConfigMissing: { type: 'Warning', reason: 'ConfigMissing' },
 }
 

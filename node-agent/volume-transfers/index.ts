@@ -20,7 +20,8 @@ import { receiveClaim, removeUnusedCopy } from './receive-claim.ts'
 import { receiveUnit } from './receive-unit.ts'
 import { createReplacedState } from './replaced-state.ts'
 import { stagingRoots } from './staging.ts'
-import { REMOVAL_TIMEOUT_MS, type ReceiverOptions, reportProgress } from './work.ts'
+import { REMOVAL_TIMEOUT_MS } from './state-paths.ts'
+import { type ReceiverOptions, reportProgress } from './work.ts'
 
 interface Job {
   readonly phase: string | undefined

@@ -1,8 +1,9 @@
 /** Puts a Unit's state in place, and sets aside the state that was there. Every step can be repeated after a crash. */
 import { mkdir, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { formatReturnCommand, STATE_ROOT } from '../../crds/backup/state-directories.ts'
+import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import {
+  readsFromSource,
   replacedStateSuffix,
   type TransferProgress,
   transferOperation,
@@ -11,75 +12,58 @@ import {
 import { Unit } from '../../crds/unit/unit.ts'
 import { isRunning } from '../../lib/agent-api/observed-unit.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
-import { formatBytes } from '../../lib/util/quantities.ts'
-import { directoryBytes } from '../pods/pressure/usage.ts'
+import { listMountPoints } from '../../lib/os/mount-points.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
+import { containsFiles } from '../state-copies/locate.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import { fillStaging, stagedData } from './staging.ts'
 import { findSetAside, listSetAside, type Rename, renameAll, resolveStatePath } from './state-paths.ts'
-import { retryStep, type Work } from './work.ts'
+import { readUnits, retryStep, type Work } from './work.ts'
 
 const STOP_TIMEOUT_MS = 600_000
-const MEASURE_TIMEOUT_MS = 1_800_000
+const MISSING = 'the replaced state is missing; restore a backup instead'
 
-/** Does the work of the transfer's phase. A unit that comes from another machine is held by the controller. */
+/** Does the work of the transfer's phase. The controller holds the units that the transfer lists. */
 export async function receiveUnit(work: Work): Promise<TransferProgress> {
-  const { phase, sourceMachine } = work.transfer.status ?? {}
-  if (phase === 'Switching') {
-    await install(work)
-    const displaced = await describeSetAside(work)
-    return { note: displaced && `the state of an earlier run is kept ${displaced}, until you delete it` }
-  }
-  if (phase === 'Finishing' && !sourceMachine) return replaceInPlace(work)
-  switch (transferOperation(work.transfer)) {
-    case 'Move':
-      return stageMove(work)
-    case 'Restore':
-    case 'Reset':
-      return fillStaging(work)
-    case 'Revert':
-      if ((await listReverted(work)).length > 0) return {}
-      throw new Error('the replaced state is missing; restore a backup instead')
-    case 'Import':
-      throw new Error('files can be imported only into a claim')
-  }
+  const { transfer } = work
+  const { phase, units } = transfer.status ?? {}
+  if (phase === 'Switching') return install(work)
+  if (phase === 'Finishing' && units === undefined) return stopAndInstall(work)
+  if (readsFromSource(transfer)) return stageMove(work)
+  if (transfer.spec.backupName) return fillStaging(work)
+  if (transfer.spec.import) throw new Error('files can be imported only into a claim')
+  if (transfer.spec.empty) await checkReplaceable(work)
+  else if ((await listReverted(work)).length === 0 && !transfer.spec.copyName) throw new Error(MISSING)
+  return {}
+}
+
+function listPaths({ transfer }: Work): string[] {
+  return (transfer.status?.stateDirectories ?? []).map((name) => join(STATE_ROOT, name))
 }
 
 async function stageMove(work: Work): Promise<TransferProgress> {
-  const paths = (work.transfer.status?.stateDirectories ?? []).map((name) => join(STATE_ROOT, name))
   const { dev } = await stat(STATE_ROOT)
-  for (const path of paths) {
+  for (const path of listPaths(work)) {
     const existing = await statIfExists(path)
     if (existing && existing.dev !== dev)
       throw new Error(`${path} cannot be replaced, because it is not on the file system of ${STATE_ROOT}`)
   }
   const progress = await fillStaging(work)
   // A directory that the source lacks must not be taken over from an earlier run on this machine.
-  for (const path of paths) await mkdir(join(stagedData(work), encodeURIComponent(path)), { recursive: true })
-  if (work.transfer.status?.phase === 'Copying') for (const path of paths) await refuseToDisplace(path, work)
+  for (const path of listPaths(work)) await mkdir(join(stagedData(work), encodeURIComponent(path)), { recursive: true })
   return progress
 }
 
-/** After a failover or a plain drain, the real state is the one that the unit has left on this machine. */
-async function refuseToDisplace(path: string, work: Work): Promise<void> {
-  const { transfer, machineName, signal } = work
-  // Small files of different sizes occupy the same number of blocks.
-  const measure = (directory: string): Promise<number> =>
-    directoryBytes(directory, signal, MEASURE_TIMEOUT_MS, 'apparent')
-  const existing = await resolveStatePath(path)
-  const existingBytes = await measure(existing)
-  if (existingBytes === 0) return
-  const incoming = join(stagedData(work), encodeURIComponent(path))
-  const incomingBytes = await measure(incoming)
-  if (existingBytes <= incomingBytes) return
-  const sizes = `${formatBytes(existingBytes)}, while the unit now has ${formatBytes(incomingBytes)}`
-  throw new Error(
-    `${existing} has more data from an earlier run (${sizes}); to move anyway, rename it; ` +
-      `to return to it: ${formatReturnCommand(transfer.spec.unitName ?? '', machineName)}`,
-  )
+/** Fails a reset before the unit is stopped. */
+async function checkReplaceable(work: Work): Promise<void> {
+  const mountPoints = await listMountPoints()
+  for (const path of await Promise.all(listPaths(work).map(resolveStatePath)))
+    if (mountPoints.includes(path) && (await containsFiles([path])))
+      throw new Error(`${path} is a mount point, so its files cannot be set aside; move them yourself, then try again`)
 }
 
-async function replaceInPlace(work: Work): Promise<TransferProgress> {
+/** A static Unit cannot be held, so the agent stops and starts it. */
+async function stopAndInstall(work: Work): Promise<TransferProgress> {
   const { client, driver, transfer, signal } = work
   const unit = await retryStep(work, () => client.get(Unit, transfer.spec.unitName ?? '', { signal }))
   const name = unitNameOf(unit)
@@ -88,51 +72,84 @@ async function replaceInPlace(work: Work): Promise<TransferProgress> {
   try {
     await driver.stop([name])
     await waitFor(isStopped, { timeoutMs: STOP_TIMEOUT_MS, everyMs: 100, what: `stopping ${name}`, signal })
-    await install(work)
+    return await install(work)
   } finally {
     // A timer or socket may have started the service on the replaced directories.
     if (!(await isStopped())) await driver.restart([name])
     else if (unit.spec.desiredState === 'launched') await driver.start([name])
   }
-  const location = await describeSetAside(work)
-  const replaced = location && `the replaced data is kept ${location}`
-  const note = [transfer.status?.progress?.note, replaced].filter(Boolean).join('; ')
-  return { note: note || undefined, replacedState: replaced ? 'Kept' : 'Absent' }
 }
 
-async function install(work: Work): Promise<void> {
-  const suffix = replacedStateSuffix(work.transfer)
-  const incoming = work.transfer.spec.revertTransferName ? await listReverted(work) : await listStaged(work)
+async function install(work: Work): Promise<TransferProgress> {
+  const { transfer, machineName, stateCopies } = work
+  const { sourceMachine, stateDirectories = [], progress } = transfer.status ?? {}
+  const suffix = replacedStateSuffix(transfer)
+  const units = await retryStep(work, () => readUnits(work))
+  const incoming = transfer.spec.empty ? undefined : await listIncoming(work)
+  const replace = (): Promise<void> => (incoming ? putInPlace(incoming, suffix) : createEmpty(listPaths(work), suffix))
+  await stateCopies.rename(units, replace, transfer.metadata.uid)
+
+  const paths = await listSetAside(stateDirectories, suffix)
+  const subject = transferOperation(transfer) === 'Move' ? 'the state of an earlier run' : 'the replaced data'
+  const kept = paths.length > 0 ? `${subject} is kept on ${machineName}, in ${paths.join(', ')}` : undefined
+  const note = [progress?.note, kept].filter(Boolean).join('; ') || undefined
+  // The machine that the units leave reports the state that it keeps.
+  return sourceMachine ? { note } : { note, replacedState: kept ? 'Kept' : 'Absent' }
+}
+
+async function putInPlace(incoming: readonly Rename[], suffix: string): Promise<void> {
   const renames: Rename[] = []
   for (const { from, to } of incoming) {
     const destination = await resolveStatePath(to)
-    // After a crash between the renames, the unit may have created the directory again.
-    const freeSuffix = (await statIfExists(destination + suffix)) ? `${suffix}-${Date.now()}` : suffix
-    if (await statIfExists(destination)) renames.push({ from: destination, to: destination + freeSuffix })
+    if (await statIfExists(destination)) renames.push(await planSetAside(destination, suffix))
     renames.push({ from, to: destination })
   }
   await renameAll(renames)
 }
 
-async function listStaged(work: Work): Promise<Rename[]> {
+/** An empty directory stays, because it may be the mount point of a new disk. systemd sets its owner and mode. */
+async function createEmpty(paths: readonly string[], suffix: string): Promise<void> {
+  const destinations = await Promise.all(paths.map(resolveStatePath))
+  const renames: Rename[] = []
+  for (const path of destinations) if (await containsFiles([path])) renames.push(await planSetAside(path, suffix))
+  await renameAll(renames)
+  for (const path of destinations) await mkdir(path, { recursive: true })
+}
+
+async function planSetAside(path: string, suffix: string): Promise<Rename> {
+  // After a crash between the renames, the unit may have created the directory again.
+  const freeSuffix = (await statIfExists(path + suffix)) ? `${suffix}-${Date.now()}` : suffix
+  return { from: path, to: path + freeSuffix }
+}
+
+async function listIncoming(work: Work): Promise<Rename[]> {
+  if (!readsFromSource(work.transfer) && !work.transfer.spec.backupName) return listReverted(work)
   const data = stagedData(work)
   const entries = await readdir(data)
   return entries.map((entry) => ({ from: join(data, entry), to: decodeURIComponent(entry) }))
 }
 
+/** State that was left behind is already in place. */
 async function listReverted(work: Work): Promise<Rename[]> {
-  const { metadata, spec, status } = work.transfer
-  const call = { namespace: metadata.namespace ?? '', signal: work.signal }
-  const reverted = await retryStep(work, () => work.client.get(VolumeTransfer, spec.revertTransferName ?? '', call))
+  const suffix = await findRevertedSuffix(work)
+  if (suffix === undefined) return []
   const renames: Rename[] = []
-  for (const name of status?.stateDirectories ?? []) {
-    const from = await findSetAside(name, replacedStateSuffix(reverted))
+  for (const name of work.transfer.status?.stateDirectories ?? []) {
+    const from = await findSetAside(name, suffix)
     if (from) renames.push({ from, to: join(STATE_ROOT, name) })
   }
   return renames
 }
 
-async function describeSetAside({ transfer, machineName }: Work): Promise<string | undefined> {
-  const paths = await listSetAside(transfer.status?.stateDirectories ?? [], replacedStateSuffix(transfer))
-  return paths.length > 0 ? `on ${machineName}, in ${paths.join(', ')}` : undefined
+async function findRevertedSuffix(work: Work): Promise<string | undefined> {
+  const { metadata, spec, status } = work.transfer
+  if (spec.copyName) {
+    const copy = await work.stateCopies.find(spec.copyName)
+    if (copy === undefined || copy.missing) throw new Error(MISSING)
+    // After a crash, this copy may be in place while those of the other units are not.
+    return copy.suffix ?? status?.keptSuffix
+  }
+  const call = { namespace: metadata.namespace ?? '', signal: work.signal }
+  const reverted = await retryStep(work, () => work.client.get(VolumeTransfer, spec.revertTransferName ?? '', call))
+  return replacedStateSuffix(reverted)
 }

@@ -11,8 +11,11 @@ export interface Rename {
   readonly to: string
 }
 
+/** Removing a directory takes as long as it has files. */
+export const REMOVAL_TIMEOUT_MS = 1_800_000
+
 /** Where systemd stores the state directory with DynamicUser=. */
-function privatePath(path: string): string {
+export function privatePath(path: string): string {
   return join(STATE_ROOT, 'private', relative(STATE_ROOT, path))
 }
 

@@ -1,10 +1,12 @@
 import type { Logger } from 'pino'
 import { type TransferProgress, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { Unit } from '../../crds/unit/unit.ts'
 import { createBackoff } from '../../lib/async/backoff.ts'
 import { retry } from '../../lib/async/retry.ts'
-import { isApiError } from '../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { TerminalError } from '../../lib/controller/controller.ts'
+import type { StateCopies } from '../state-copies/index.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import type { Uploads } from './import/uploads.ts'
 
@@ -13,6 +15,7 @@ export interface ReceiverOptions {
   readonly machineName: string
   readonly dataDir: string
   readonly driver: Pick<UnitDriver, 'start' | 'stop' | 'restart' | 'observe'>
+  readonly stateCopies: Pick<StateCopies, 'find' | 'rename' | 'subscribe'>
   readonly uploads: Uploads
   readonly log: Logger
 }
@@ -23,8 +26,6 @@ export interface Work extends ReceiverOptions {
   readonly signal: AbortSignal
 }
 
-/** Removing a directory takes as long as it has files. */
-export const REMOVAL_TIMEOUT_MS = 1_800_000
 /** The attempts span about 30 s, enough for the source's agent or the API server to restart. */
 const RETRY = { attempts: 12, firstMs: 100, maxMs: 5_000 }
 
@@ -47,4 +48,15 @@ export async function reportProgress(
   const { name, namespace = '', uid } = transfer.metadata
   const body = { metadata: { uid }, status: { progress } }
   await client.patch(VolumeTransfer, name, { namespace, subresource: 'status', type: 'merge', body, signal })
+}
+
+/** The transfer's Units that still exist. */
+export async function readUnits({
+  client,
+  transfer,
+  signal,
+}: Pick<Work, 'client' | 'transfer' | 'signal'>): Promise<Unit[]> {
+  const names = transfer.status?.units ?? [transfer.spec.unitName ?? '']
+  const units = await Promise.all(names.map((name) => client.get(Unit, name, { signal }).catch(ignoreApiError(404))))
+  return units.filter((unit) => unit !== undefined)
 }

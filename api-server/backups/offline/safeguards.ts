@@ -6,6 +6,7 @@
 import { BackupRepository, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
 import { isFinished as isBackupFinished, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { EndpointSlice, PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
+import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { withoutDrain } from '../../../crds/machine/drain.ts'
 import { activeRequest, isMovingVolumes } from '../../../crds/machine/drain-request.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
@@ -56,6 +57,7 @@ export class Safeguards {
     if (item.key.startsWith(kindPrefix(PersistentVolume))) return edit(item, this.#markRestored)
     if (item.key.startsWith(kindPrefix(VolumeBackup))) return edit(item, this.#cancelBackup)
     if (item.key.startsWith(kindPrefix(VolumeTransfer))) return edit(item, this.#cancelTransfer)
+    if (item.key.startsWith(kindPrefix(DataCopy))) return edit(item, this.#cancelDiscard)
     if (item.key.startsWith(kindPrefix(Upgrade))) return edit(item, this.#cancelUpgrade)
     if (item.key.startsWith(kindPrefix(Machine))) return edit(item, this.#cancelDrainRequest)
     if (item.key.startsWith(SERVER_SLICES_PREFIX)) return edit(item, this.#forgetServers)
@@ -90,6 +92,12 @@ export class Safeguards {
     const [leaderUid] = transfer.status?.members ?? []
     if (leaderUid !== undefined && leaderUid !== transfer.metadata.uid) return
     transfer.status = { ...transfer.status, phase: 'Failed', message: INTERRUPTED, phaseTime: this.#time }
+  }
+
+  /** The copy may have become current since, and the machine's check of the current copy is outdated. */
+  readonly #cancelDiscard = ({ spec, status }: DataCopy): void => {
+    if (status?.role !== 'Discarded') spec.discard = undefined
+    if (status) status.checkID = undefined
   }
 
   /** The package may be the reason for the restore, and the hosts may run a later build by now. */

@@ -109,7 +109,7 @@ function explainAbandoned(problem: CopyProblem, data: OwnerData): DataFinding {
 
 function describeLeftState(copy: Copy, { copies }: OwnerData): string {
   const machineName = findCurrent(copies)?.spec.machineName
-  if (copy.status?.report?.wasFound)
+  if (copy.status?.generation === undefined)
     return `it uses its state on ${machineName}, but other state of it ${describeLocation(copy)}`
   return `it was started on ${machineName} without its state, which ${describeLocation(copy)}`
 }

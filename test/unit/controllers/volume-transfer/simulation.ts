@@ -5,7 +5,7 @@ import { createBudgetLookups, type LookupSources } from '../../../../controllers
 import { directoryFor } from '../../../../controllers/persistent-volumes/plan.ts'
 import { claimNames } from '../../../../controllers/scheduler/volume-claims.ts'
 import { apply, type Context } from '../../../../controllers/volume-transfer/apply.ts'
-import { endOrphanedHold, expireSource } from '../../../../controllers/volume-transfer/clean-up.ts'
+import { endOrphanedHold } from '../../../../controllers/volume-transfer/clean-up.ts'
 import { boundVolume, type Observed } from '../../../../controllers/volume-transfer/observed.ts'
 import { plan } from '../../../../controllers/volume-transfer/plan.ts'
 import {
@@ -23,8 +23,9 @@ import type { ApiObject, Kind, ObjectOf } from '../../../../crds/kind/kind.ts'
 import { directoryMachine, heldBy, isToBeRemoved } from '../../../../crds/machine/volume-directories.ts'
 import { isAwaitingMachine, TRANSFER_VERSION, type TransferStatus } from '../../../../crds/machine/volume-transfer.ts'
 import { createObjectCache } from '../../../../lib/client/informer.ts'
+import { listCopyActions } from '../data-copies/actions.ts'
 
-type Action = () => unknown
+export type Action = () => unknown
 
 export const DAY_MS = 86_400_000
 const MAX_STEPS = 500
@@ -64,6 +65,15 @@ export class Simulation {
     if (object.metadata.deletionTimestamp && !object.metadata.finalizers?.length) this.#objects.delete(key)
     else this.#objects.set(key, object)
     return object
+  }
+
+  /** Returns a function that puts the present objects back, as a restore of the server does. */
+  snapshot(): () => void {
+    const saved = [...this.#objects]
+    return () => {
+      this.#objects.clear()
+      for (const [key, object] of saved) this.#objects.set(key, object)
+    }
   }
 
   delete(kind: Kind, name: string): void {
@@ -139,7 +149,12 @@ export class Simulation {
   async run(beforeStep: (step: number) => void = () => {}, seed = 0): Promise<number> {
     for (let step = 0; step < MAX_STEPS; step++) {
       beforeStep(step)
-      const actions = [...this.#controllerActions(), ...this.#agentActions(), ...this.#volumeActions()]
+      const actions = [
+        ...listCopyActions(this),
+        ...this.#controllerActions(),
+        ...this.agentActions(),
+        ...this.#volumeActions(),
+      ]
       if (actions.length === 0) return step
       await actions[((seed * (step + 1) ** 2) % 101) % actions.length]?.()
     }
@@ -159,14 +174,12 @@ export class Simulation {
     const context = { client, observed, events: { record: () => {} }, call: {} } as unknown as Context
     const steps = [
       ...observed.transfers.map((transfer) => plan(transfer, observed)),
-      ...this.list(PersistentVolume).map(
-        (volume) => endOrphanedHold(PersistentVolume, volume, observed) ?? expireSource(volume, observed),
-      ),
+      ...this.list(PersistentVolume).map((volume) => endOrphanedHold(PersistentVolume, volume, observed)),
     ]
     return steps.flatMap((step) => (step && step.do !== 'wait' ? () => apply(step, context) : []))
   }
 
-  *#agentActions(): Iterable<Action> {
+  protected *agentActions(): Iterable<Action> {
     for (const transfer of this.list(VolumeTransfer)) {
       const { phase, progress } = transfer.status ?? {}
       const report = (change: object) => () =>
@@ -187,9 +200,13 @@ export class Simulation {
     for (const volume of this.list(PersistentVolume)) {
       const { name } = volume.metadata
       const phase = this.get(PersistentVolumeClaim, volume.spec.claimRef?.uid) ? 'Bound' : 'Released'
-      if (isToBeRemoved(volume)) yield () => this.#objects.delete(`PersistentVolume/${name}`)
+      if (isToBeRemoved(volume)) yield () => this.removeVolume(name)
       else if (volume.status?.phase !== phase) yield () => this.put(PersistentVolume, name, { status: { phase } })
     }
+  }
+
+  protected removeVolume(name: string): void {
+    this.#objects.delete(`PersistentVolume/${name}`)
   }
 
   #observe(): Observed {

@@ -17,12 +17,13 @@ const GLOBAL_INSTANCE = { metadata: { annotations: { [INSTANCE_OF]: 'x' } }, spe
 const REFUSALS: Record<string, (fleet: Simulation) => unknown> = {
   'has no StateDirectory=': (fleet) => addUnit(fleet, 'db.service', ''),
   'each instance': (fleet) => addUnit(fleet, 'db.service', 'db', { replicas: 2 }),
-  'flotilla load': (fleet) => addUnit(fleet, 'db.service', 'db', { desiredState: 'inactive' }),
+  'no state on any machine': (fleet) =>
+    addUnit(fleet, 'db.service', 'db', { desiredState: 'inactive', machineName: '' }),
   'not machine 1234': (fleet) => addUnit(fleet, 'db.service', 'db', { placement: { machineID: '12345678' } }),
   'a Global unit cannot leave': (fleet) => fleet.put(Unit, 'db.service', GLOBAL_INSTANCE),
   'also uses /var/lib/db/logs on m1': (fleet) => addUnit(fleet, 'other.service', 'db/logs'),
   'also uses /var/lib/db on m2': (fleet) => addUnit(fleet, 'other.service', 'db', { machineName: 'm2' }),
-  'not on a machine that is ready': (fleet) => fleet.setReady('m1', false),
+  'is on m1, which is not ready': (fleet) => fleet.setReady('m1', false),
 }
 
 for (const [message, prepare] of Object.entries(REFUSALS))
@@ -47,7 +48,7 @@ test('a move avoids the machine on which another unit declares the same port', a
   assert.is(status.machineName, 'm3')
 })
 
-test('the last transfer of a unit outlives its day, because nothing else records where the state is', async () => {
+test('the location of the state outlives the transfer', async () => {
   const fleet = new Simulation()
   fleet.progress = { replacedState: 'Absent' }
   addUnit(fleet, 'db.service', 'db')
@@ -58,11 +59,8 @@ test('the last transfer of a unit outlives its day, because nothing else records
     return fleet.list(VolumeTransfer).map(({ metadata }) => metadata.name)
   }
   await fleet.transfer('first', MOVE)
-  assert.equal(await listAfterTwoDays(), ['first'])
-  await fleet.transfer('second', { ...MOVE, machineName: 'm3' })
-  assert.equal(await listAfterTwoDays(), ['second'])
-  fleet.delete(Unit, 'db.service')
   assert.equal(await listAfterTwoDays(), [])
+  assert.is(fleet.get(Unit, 'db.service')?.status?.state?.machineName, 'm2')
 })
 
 test('units that are tied together run only where their state is, whenever the move is canceled', async () => {

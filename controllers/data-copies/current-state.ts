@@ -1,0 +1,138 @@
+/** Decides which copy of a Unit's state is current. Pure. */
+import { hasDurableState, staysWithState } from '../../crds/backup/state-directories.ts'
+import { heldBy } from '../../crds/machine/volume-directories.ts'
+import { hasInstalledState, replacedStateSuffix, wasUnnecessary } from '../../crds/machine/volume-transfer.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
+import { type Copy, findCurrent, generationOf, isDisowned } from '../../lib/data-copies/copies.ts'
+import { withInferredCopy } from './inferred.ts'
+import { findLatest, findMachine, type Observed, reportsCopies, type Transfer } from './observed.ts'
+import { buildCurrentStatus, nextGeneration, patchSpec, promote, record, type Step } from './steps.ts'
+
+type StatefulUnit = Readonly<Unit>
+
+export function chooseCurrent(unit: StatefulUnit, observed: Observed): Step | undefined {
+  const delivered = observed.transfers.find(hasInstalledState)
+  if (delivered) return promoteDelivered(delivered, observed)
+  if (isSwitching(observed) || !hasDurableState(unit)) return undefined
+  return (
+    replaceInferred(observed) ??
+    promoteSuccessor(unit, observed) ??
+    promoteUsed(unit, observed) ??
+    promoteUnused(unit, observed)
+  )
+}
+
+/** Whether a transfer may be renaming directories, so that the reports show only a part of its result. */
+export function isSwitching({ transfers }: Observed): boolean {
+  return transfers.some(({ status }) => status?.phase === 'Finishing' || status?.phase === 'Switching')
+}
+
+function isInPlace({ status }: Copy): boolean {
+  return status?.report?.state === 'Present' && status.report.suffix === undefined
+}
+
+function promoteDelivered(transfer: Transfer, observed: Observed): Step | undefined {
+  const { uid = '' } = transfer.metadata
+  const { machineName = '' } = transfer.status ?? {}
+  if (findCurrent(observed.copies)?.status?.origin?.transferUID === uid) return undefined
+  const installed = observed.copies.find(
+    ({ spec, status }) => spec.machineName === machineName && status?.report?.installedBy === uid,
+  )
+  if (installed) return promote(installed, transfer, observed)
+  if (reportsCopies(machineName, observed)) return undefined
+  return withInferredCopy(machineName, uid, observed, (copy) => promote(copy, transfer, observed))
+}
+
+/** An upgraded agent reports the directories that the controller has recorded for it. */
+function replaceInferred(observed: Observed): Step | undefined {
+  const current = findCurrent(observed.copies)
+  if (!current?.spec.inferred || !reportsCopies(current.spec.machineName, observed)) return undefined
+  const reported = observed.copies.find((copy) => copy.spec.machineName === current.spec.machineName && isInPlace(copy))
+  const { origin, lineage } = current.status ?? {}
+  return reported && record(reported, { ...buildCurrentStatus(reported, 'Creation', observed), origin, lineage })
+}
+
+/**
+ * Finds the copy that became current after the backup from which the server was restored. The machine of the recorded
+ * copy must agree, so that no machine can attract a Unit on its own.
+ */
+function promoteSuccessor(unit: StatefulUnit, observed: Observed): Step | undefined {
+  const current = findCurrent(observed.copies)
+  const recordedGeneration = Math.max(0, ...observed.copies.map(generationOf))
+  const storedGeneration = ({ status }: Copy): number => status?.report?.generation ?? 0
+  const [successor] = observed.copies
+    .filter((copy) => isInPlace(copy) && !copy.status?.report?.isSuperseded)
+    .filter((copy) => storedGeneration(copy) > recordedGeneration || hasDisplaced(copy, current))
+    .sort((a, b) => storedGeneration(b) - storedGeneration(a))
+  if (successor === undefined) return undefined
+  const isStillValid = current && !isDisowned(current) && current.status?.report?.state !== 'Missing'
+  if (isStillValid && current !== successor) return undefined
+
+  // The scheduler moves only a Unit that stays with its state. Another one would start empty where it is bound.
+  const { machineName } = successor.spec
+  const isMisplaced = Boolean(unit.spec.machineName) && unit.spec.machineName !== machineName
+  const canRebind = !staysWithState(unit) && !isBoundByOwner(unit) && successor.status?.state === 'Present'
+  if (current && isMisplaced && canRebind) return patchSpec(Unit, unit, { machineName })
+  return promote(successor, 'Recovery', observed)
+}
+
+/** Whether one transfer has installed `copy` and set `other` aside. */
+function hasDisplaced(copy: Copy, other: Copy | undefined): boolean {
+  const uid = copy.status?.report?.installedBy
+  return uid !== undefined && other?.status?.report?.suffix === replacedStateSuffix({ metadata: { uid } })
+}
+
+function findHolder(unit: StatefulUnit): string | undefined {
+  const holder = unit.status?.machineName
+  const isWanted = unit.spec.desiredState !== 'inactive' && !heldBy(unit)
+  return holder && isWanted && holder === unit.spec.machineName ? holder : undefined
+}
+
+/** The directories on which the Unit runs are current, on its first start and after a failover. */
+function promoteUsed(unit: StatefulUnit, observed: Observed): Step | undefined {
+  const holder = findHolder(unit)
+  if (holder === undefined || findMachine(holder, observed) === undefined) return undefined
+  const current = findCurrent(observed.copies)
+  if (current === undefined && findOrphan(observed)) return undefined
+  if (current && current.spec.machineName !== holder && staysWithState(unit)) return undefined
+  const promoteCopy = (copy: Copy): Step | undefined =>
+    promote(copy, current ? 'Failover' : findFirstOrigin(copy, observed), observed)
+
+  const local = observed.copies.filter(({ spec }) => spec.machineName === holder)
+  if (reportsCopies(holder, observed)) {
+    const used = local.filter((copy) => isInPlace(copy) && copy.status?.report?.inUse)
+    return used[0] && !used.some((copy) => copy === current) ? promoteCopy(used[0]) : undefined
+  }
+  if (current?.spec.machineName === holder) return undefined
+  const earlier = local.find(({ status }) => status?.reason === 'LeftBehind' && !status.report?.suffix)
+  if (earlier) return promoteCopy(earlier)
+  return withInferredCopy(holder, String(nextGeneration(observed)), observed, promoteCopy)
+}
+
+/** The copy that was current when an earlier Unit of this name was deleted. */
+function findOrphan({ copies }: Observed): Copy | undefined {
+  return copies.find(({ spec, status }) => status?.role === 'Kept' && status.reason === 'OwnerDeleted' && !spec.discard)
+}
+
+/** A Unit that has no current copy takes over that of its predecessor, or directories that an agent has found. */
+function promoteUnused(unit: StatefulUnit, observed: Observed): Step | undefined {
+  if (findCurrent(observed.copies)) return undefined
+  const orphan = findOrphan(observed)
+  if (orphan) {
+    const status = buildCurrentStatus(orphan, 'Creation', observed)
+    const { origin = status.origin, lineage = status.lineage } = orphan.status ?? {}
+    return record(orphan, { ...status, origin, lineage })
+  }
+  // The machine that holds the Unit is about to report its own directories.
+  if (findHolder(unit)) return undefined
+  const found = observed.copies.find((copy) => isInPlace(copy) && copy.status?.role === undefined)
+  return found && promote(found, findFirstOrigin(found, observed), observed)
+}
+
+/** State from before the records may have been delivered by a transfer whose source is still kept. */
+function findFirstOrigin({ spec }: Copy, { copies, transfers }: Observed): Transfer | 'Creation' {
+  const last = findLatest(transfers.filter((one) => one.status?.phase === 'Succeeded' && !wasUnnecessary(one)))
+  const isFirstRecord = copies.every((copy) => generationOf(copy) === 0)
+  return isFirstRecord && last?.status?.machineName === spec.machineName ? last : 'Creation'
+}

@@ -1,0 +1,56 @@
+/** The state from which the copies of one claim or Unit are planned, and queries on it. Pure. */
+import type { BackupSource } from '../../crds/backup/volume-backup.ts'
+import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { isFinished, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import type { Copy } from '../../lib/data-copies/copies.ts'
+
+export type Transfer = Readonly<VolumeTransfer>
+export type Volume = Readonly<PersistentVolume>
+
+export interface Observed {
+  readonly owner: BackupSource
+  /** The namespace in which the records belong. */
+  readonly namespace: string
+  /** Newest first. */
+  readonly copies: readonly Copy[]
+  /** The transfers that affect the owner. */
+  readonly transfers: readonly Transfer[]
+  readonly machines: readonly Readonly<Machine>[]
+  readonly unit?: Readonly<Unit> | undefined
+  readonly claim?: Readonly<PersistentVolumeClaim> | undefined
+  /** The volumes whose claimRef names the claim. */
+  readonly volumes: readonly Volume[]
+  /** The pods that use the claim. */
+  readonly pods: readonly Readonly<Pod>[]
+  readonly now: Date
+}
+
+export function findMachine(name: string | undefined, { machines }: Observed): Readonly<Machine> | undefined {
+  return machines.find(({ metadata }) => metadata.name === name)
+}
+
+/** False for a machine with an older agent, and for one that was removed. */
+export function reportsCopies(machineName: string | undefined, observed: Observed): boolean {
+  const machine = findMachine(machineName, observed)
+  return machine !== undefined && hasAgentFeature(machine, DATA_COPY_REPORTS)
+}
+
+export function findVolume({ spec }: Copy, { volumes }: Observed): Volume | undefined {
+  return volumes.find(({ metadata }) => metadata.name === spec.volumeName)
+}
+
+export function findReplacingTransfer({ status }: Copy, { transfers }: Observed): Transfer | undefined {
+  return transfers.find(({ metadata }) => metadata.name === status?.replacedBy)
+}
+
+export function isBeingTransferred({ transfers }: Observed): boolean {
+  return transfers.some((transfer) => !isFinished(transfer))
+}
+
+export function findLatest(transfers: readonly Transfer[]): Transfer | undefined {
+  const phaseMs = ({ status }: Transfer): number => Date.parse(status?.phaseTime ?? '')
+  return transfers.toSorted((a, b) => phaseMs(b) - phaseMs(a))[0]
+}

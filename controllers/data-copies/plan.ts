@@ -1,0 +1,70 @@
+/** Decides the next write for the copies of one claim or Unit. Pure. */
+import type { CopyStatus } from '../../crds/machine/data-copy.ts'
+import { directoryState } from '../../crds/machine/volume-directories.ts'
+import { type Copy, expiryTime, findCurrent, isKept, mayBeNewerThan } from '../../lib/data-copies/copies.ts'
+import { mayDelete } from '../../lib/data-copies/deletion.ts'
+import { firstResult } from '../../lib/util/first-result.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { planClaim } from './claims.ts'
+import { planDeletion } from './deletion.ts'
+import { findMachine, findVolume, type Observed } from './observed.ts'
+import { record, type Step } from './steps.ts'
+import { planUnit } from './units.ts'
+
+const REASON_TEXTS = {
+  Moved: 'it is the source of a move',
+  Replaced: 'other data has replaced it',
+  LeftBehind: 'the unit has continued without it',
+  DeletedInUse: 'its claim was deleted while in use',
+  OwnerDeleted: 'its owner was deleted or no longer uses it',
+} as const
+
+/** Each stage relies on the records that the earlier ones have completed. Returns undefined if nothing is due. */
+export function plan(observed: Observed): Step | undefined {
+  const { owner, copies } = observed
+  return (
+    firstResult(copies, (copy) => record(copy, { state: findState(copy, observed) })) ??
+    (owner.kind === 'Unit' ? planUnit(observed) : planClaim(observed)) ??
+    firstResult(copies.filter(isKept), (copy) => relateToCurrent(copy, observed)) ??
+    firstResult(copies, (copy) => record(copy, { message: explain(copy, observed) })) ??
+    planDeletion(observed)
+  )
+}
+
+function findState(copy: Copy, observed: Observed): CopyStatus['state'] {
+  const machine = findMachine(copy.spec.machineName, observed)
+  if (machine === undefined) return 'MachineRemoved'
+  if (!isMachineReady(machine)) return 'Unreachable'
+  const volume = findVolume(copy, observed)
+  // An older agent reports a missing directory only on the volume.
+  const isMissing = copy.status?.report?.state === 'Missing' || (volume && directoryState(volume) === 'Missing')
+  return isMissing ? 'Missing' : 'Present'
+}
+
+/** Records the facts that a deletion depends on, because later transfers change the current copy. */
+function relateToCurrent(copy: Copy, { copies }: Observed): Step | undefined {
+  const { origin, lineage } = findCurrent(copies)?.status ?? {}
+  const own = copy.status ?? {}
+  if (lineage === undefined || own.lineage?.id === lineage.id) return undefined
+  // The source of a move that preceded the records has never been recorded as current.
+  const isSource = own.reason === 'Moved' && own.replacedBy !== undefined && own.replacedBy === origin?.transferName
+  if (isSource && own.lineage === undefined) return record(copy, { lineage })
+  const { backupTime } = lineage
+  const isNewer = backupTime !== undefined && !own.newerThanBackup && mayBeNewerThan(copy, backupTime)
+  return isNewer ? record(copy, { newerThanBackup: backupTime }) : undefined
+}
+
+function explain(copy: Copy, { copies }: Observed): string | undefined {
+  const { role, reason, newerThanBackup, isRetained, report } = copy.status ?? {}
+  if (role === 'Discarded') return report?.message ?? `waiting for ${copy.spec.machineName} to delete it`
+  if (role !== 'Kept' || reason === undefined) return report?.message
+  const cause = REASON_TEXTS[reason]
+  if (isRetained) return `${cause}; kept until an administrator deletes its volume and files`
+  const expiry = expiryTime(copy)
+  if (expiry === undefined) {
+    const comparison = newerThanBackup ? `, and it is newer than the restored backup of ${newerThanBackup}` : ''
+    return `${cause}${comparison}; kept until it is discarded`
+  }
+  const verdict = mayDelete(copy, copies, 'Expiry')
+  return verdict.isAllowed ? `${cause}; kept until ${expiry}` : `${cause}, and does not expire: ${verdict.refusal}`
+}

@@ -1,0 +1,57 @@
+/** Finds another machine on which Units can run with the state that a transfer brings. Pure. */
+import { isMirror } from '../../crds/machine/mirror.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { isGlobal } from '../../crds/unit/unit-set.ts'
+import { getPlacementRequest } from '../scheduler/rules/placement-request.ts'
+import { sharesPort } from '../scheduler/rules/unit-ports.ts'
+import { buildCluster, diagnoseIn } from '../scheduler/simulate.ts'
+import { chooseMachine, type Placement, type Refusal } from './choose-machine.ts'
+import { hasReadyMachine, type Observed } from './observed.ts'
+import { findSharedState, findTiedUnits, homeOf, type Units } from './unit-groups.ts'
+
+/** `units` are those that the transfer holds, including `unit`. */
+export function placeUnits(
+  unit: Readonly<Unit>,
+  units: Units,
+  requested: string | undefined,
+  observed: Observed,
+): Placement {
+  const home = homeOf(unit)
+  if (isMirror(unit)) return { refusal: `the unit is defined by a file on ${home}, and cannot leave it` }
+  if (isGlobal(unit.spec)) return { refusal: 'an instance of a Global unit cannot leave its machine' }
+  const shared = home && hasReadyMachine(home, observed) ? findSharedState(units, home, observed) : undefined
+  if (shared) return shared
+
+  const tied = findTiedUnits(unit, observed)
+  const unsuitable = findUnsuitableMachines(unit, [...new Set([...tied, ...units])], observed)
+  const check = (machine: string): Refusal | undefined =>
+    unsuitable.get(machine) ?? findSharedState(units, machine, observed)
+  const avoided = findMachinesWithPortConflict(units, observed)
+  // Units that have lost their machine are restored one at a time, and the others follow the first.
+  return chooseMachine({ requested, excluded: home, preferred: tied.map(homeOf), avoided, check }, observed)
+}
+
+function findMachinesWithPortConflict(units: Units, observed: Observed): string[] {
+  const requests = units.map(getPlacementRequest)
+  return observed
+    .listUnits()
+    .filter((other) => requests.some((request) => sharesPort(request, getPlacementRequest(other))))
+    .flatMap(({ spec }) => spec.machineName ?? [])
+}
+
+function findUnsuitableMachines(unit: Readonly<Unit>, units: Units, observed: Observed): Map<string, Refusal> {
+  const names = new Set(units.map(({ metadata }) => metadata.name))
+  const others = observed.listScheduled().filter(({ metadata }) => !names.has(metadata.name))
+  // Without their status, the units are not tied to the machine that their state is about to leave.
+  const unbound = units.map(
+    (one): Unit => ({ ...one, spec: { ...one.spec, desiredState: 'launched', machineName: '' }, status: {} }),
+  )
+  const cluster = buildCluster({ machines: observed.machines, units: [...others, ...unbound], now: observed.now })
+  const request = getPlacementRequest(unbound[units.indexOf(unit)] ?? unit)
+  const unsuitable = new Map<string, Refusal>()
+  for (const { machine, refusals } of diagnoseIn(cluster, request, unbound.map(getPlacementRequest)).machines) {
+    const [first] = refusals
+    if (first) unsuitable.set(machine, { refusal: `${machine} is unsuitable: ${first.reason}` })
+  }
+  return unsuitable
+}

@@ -1,0 +1,61 @@
+/** The copies of Unit state on this machine, and the Units that use them. */
+import { randomBytes } from 'node:crypto'
+import type { Logger } from 'pino'
+import { stateDirectories } from '../../crds/backup/state-directories.ts'
+import { backupNamePrefix, sourceFor } from '../../crds/backup/volume-backup.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import type { Directory, Entry, Ledger } from './ledger.ts'
+import { identify, type LocatedCopy, locate, resolveDirectory } from './locate.ts'
+import { findActive } from './plan.ts'
+
+export interface Inventory {
+  readonly client: ApiClient
+  readonly machineName: string
+  readonly ledger: Ledger
+  /** The stateful Units that are installed here or about to be, by name. */
+  readonly users: Map<string, User>
+  /** Serializes access to the ledger and the directories, so that no check sees half of a transfer's renames. */
+  readonly exclusively: <T>(work: () => Promise<T>) => Promise<T>
+  readonly log: Logger
+}
+
+export interface User {
+  readonly unit: Readonly<Unit>
+  /** Undefined while the unit waits for its state, and if that state is disposable. */
+  readonly copyName?: string | undefined
+}
+
+export function locateCopiesOf(unitName: string, { ledger }: Inventory): Promise<LocatedCopy[]> {
+  const entries = ledger.list().filter((entry) => entry.unitName === unitName)
+  return Promise.all(entries.map(locate))
+}
+
+export function resolveDirectories(unit: Readonly<Unit>): Promise<string[]> {
+  return Promise.all(stateDirectories(unit).map(resolveDirectory))
+}
+
+/** The directories of all Units that are installed here. */
+export async function listUsedPaths({ users }: Inventory): Promise<string[]> {
+  const paths = await Promise.all([...users.values()].map(({ unit }) => resolveDirectories(unit)))
+  return paths.flat()
+}
+
+export function createEntry(unitName: string, directories: Directory[]): Entry {
+  const name = backupNamePrefix(sourceFor({ name: unitName })) + randomBytes(4).toString('hex')
+  return { name, unitName, directories }
+}
+
+/** Stores the directories that are in place as a copy of the unit's state, unless they already are one. */
+export async function recordInPlace(unit: Readonly<Unit>, inventory: Inventory, installedBy?: string): Promise<Entry> {
+  const unitName = unit.metadata.name
+  const known = findActive(await locateCopiesOf(unitName, inventory))?.entry ?? createEntry(unitName, [])
+  const directories: Directory[] = []
+  for (const name of stateDirectories(unit)) {
+    const identified = known.directories.find((directory) => directory.name === name && directory.id !== undefined)
+    directories.push(identified ?? (await identify(name, await resolveDirectory(name))))
+  }
+  const entry = { ...known, directories, ...(installedBy && { installedBy }) }
+  await inventory.ledger.put(entry)
+  return entry
+}

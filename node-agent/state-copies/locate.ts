@@ -1,0 +1,104 @@
+/** Finds the directories of a ledger entry by their identity: in place, set aside by a transfer, or nowhere. */
+import { opendir, readdir, stat } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
+import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
+import { syncDirectory } from '../../lib/os/durable-file.ts'
+import { findMountPoint, listMountPoints } from '../../lib/os/mount-points.ts'
+import { ignoreErrno } from '../../lib/util/errors.ts'
+import { privatePath, resolveStatePath } from '../volume-transfers/state-paths.ts'
+import type { Directory, Entry } from './ledger.ts'
+
+export interface LocatedCopy {
+  readonly entry: Entry
+  /** The directories that exist. */
+  readonly paths: readonly string[]
+  /** Set if a transfer has set a directory aside. */
+  readonly suffix?: string | undefined
+  /** Set if a directory was created, and is not found. */
+  readonly missing?: { readonly message: string; readonly isUnmounted: boolean } | undefined
+}
+
+interface Candidate {
+  readonly path: string
+  readonly suffix?: string | undefined
+}
+
+/** An agent that is not root cannot enter /var/lib/private. */
+const ignoreAbsent = ignoreErrno('ENOENT', 'ENOTDIR', 'EACCES')
+
+export async function locate(entry: Entry): Promise<LocatedCopy> {
+  const found: Candidate[] = []
+  let missing: LocatedCopy['missing']
+  for (const directory of entry.directories) {
+    if (directory.id === undefined) continue
+    const candidate = await findDirectory(directory)
+    if (candidate) found.push(candidate)
+    else missing ??= await describeMissing(directory)
+  }
+  const suffix = found.find((candidate) => candidate.suffix)?.suffix
+  return { entry, paths: found.map(({ path }) => path), suffix, missing }
+}
+
+async function findDirectory({ name, id }: Directory): Promise<Candidate | undefined> {
+  const path = await resolveDirectory(name)
+  if ((await readIdentity(path)) === id) return { path }
+  for (const candidate of await listSetAsideVersions(name))
+    if ((await readIdentity(candidate.path)) === id) return candidate
+  return undefined
+}
+
+async function describeMissing({ name, mountPoint = '/' }: Directory): Promise<LocatedCopy['missing']> {
+  const path = join(STATE_ROOT, name)
+  if (mountPoint !== '/' && !(await listMountPoints()).includes(mountPoint))
+    return { message: `the disk of ${path} is not mounted at ${mountPoint}`, isUnmounted: true }
+  const exists = (await readIdentity(path)) !== undefined
+  return { message: exists ? `${path} was replaced by another directory` : `${path} was deleted`, isUnmounted: false }
+}
+
+/** The directory that a unit gets for this StateDirectory=. */
+export async function resolveDirectory(name: string): Promise<string> {
+  const path = join(STATE_ROOT, name)
+  return (await resolveStatePath(path).catch(ignoreAbsent)) ?? path
+}
+
+/** A nested directory may have been set aside with one of its parents. */
+export async function listSetAsideVersions(name: string): Promise<Candidate[]> {
+  const segments = name.split('/')
+  const versions: Candidate[] = []
+  for (let depth = segments.length; depth > 0; depth--) {
+    const renamed = segments.slice(0, depth).join('/')
+    const publicPath = join(STATE_ROOT, renamed)
+    for (const base of new Set([await resolveDirectory(renamed), publicPath, privatePath(publicPath)])) {
+      const siblings = (await readdir(dirname(base)).catch(ignoreAbsent)) ?? []
+      for (const sibling of siblings.filter((one) => one.startsWith(basename(base) + REPLACED_STATE_PREFIX))) {
+        const suffix = sibling.slice(basename(base).length)
+        versions.push({ path: join(base + suffix, ...segments.slice(depth)), suffix })
+      }
+    }
+  }
+  return versions
+}
+
+/** A recreated directory often gets the same inode, so the inode serves only on a file system without birth times. */
+async function readIdentity(path: string): Promise<string | undefined> {
+  const stats = await stat(path, { bigint: true }).catch(ignoreAbsent)
+  if (stats === undefined) return undefined
+  return stats.birthtimeNs > 0n ? `born ${stats.birthtimeNs}` : `inode ${stats.ino}`
+}
+
+/** Flushes the directory first, so that a power cut cannot leave the ledger with one that the disk lacks. */
+export async function identify(name: string, path: string): Promise<Directory> {
+  const id = await readIdentity(path)
+  if (id === undefined) return { name }
+  await syncDirectory(dirname(path)).catch(ignoreErrno('EINVAL', 'EACCES'))
+  return { name, id, mountPoint: findMountPoint(path, await listMountPoints()) }
+}
+
+export async function containsFiles(paths: readonly string[]): Promise<boolean> {
+  for (const path of paths) {
+    const entries = (await opendir(path).catch(ignoreAbsent)) ?? []
+    for await (const { name } of entries) if (name !== 'lost+found') return true
+  }
+  return false
+}

@@ -1,0 +1,50 @@
+/** Finds the Unit state that an agent without a ledger has left on this machine. */
+import { hasDurableState, overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
+import { Unit } from '../../crds/unit/unit.ts'
+import { isTemplate } from '../../crds/unit/unit-name.ts'
+import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
+import { unitNameOf } from '../units/bound-units.ts'
+import {
+  createEntry,
+  type Inventory,
+  listUsedPaths,
+  locateCopiesOf,
+  recordInPlace,
+  resolveDirectories,
+} from './inventory.ts'
+import type { Directory } from './ledger.ts'
+import { containsFiles, identify, listSetAsideVersions } from './locate.ts'
+
+export async function searchForState(inventory: Inventory, signal: AbortSignal): Promise<void> {
+  const { client, machineName, exclusively } = inventory
+  const { items: units } = await client.list(Unit, { signal })
+  for (const unit of units) {
+    const belongsElsewhere = isBoundByOwner(unit) && unit.spec.machineName !== machineName
+    if (!hasDurableState(unit) || isTemplate(unitNameOf(unit)) || belongsElsewhere) continue
+    await exclusively(async () => {
+      await adoptUnused(unit, inventory)
+      await adoptSetAside(unit, inventory)
+    })
+  }
+}
+
+/** Replicas often have the same StateDirectory=, so a directory that a Unit uses here belongs to that Unit. */
+async function adoptUnused(unit: Readonly<Unit>, inventory: Inventory): Promise<void> {
+  const used = await listUsedPaths(inventory)
+  const unused = (await resolveDirectories(unit)).filter((path) => !used.some((other) => overlaps(path, other)))
+  if (await containsFiles(unused)) await recordInPlace(unit, inventory)
+}
+
+async function adoptSetAside(unit: Readonly<Unit>, inventory: Inventory): Promise<void> {
+  const unitName = unit.metadata.name
+  const knownPaths = (await locateCopiesOf(unitName, inventory)).flatMap(({ paths }) => paths)
+  const bySuffix = new Map<string | undefined, Directory[]>()
+  for (const name of stateDirectories(unit)) {
+    for (const { path, suffix } of await listSetAsideVersions(name)) {
+      if (knownPaths.includes(path)) continue
+      const directory = await identify(name, path)
+      if (directory.id) bySuffix.set(suffix, [...(bySuffix.get(suffix) ?? []), directory])
+    }
+  }
+  for (const directories of bySuffix.values()) await inventory.ledger.put(createEntry(unitName, directories))
+}
