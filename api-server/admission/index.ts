@@ -9,6 +9,7 @@ import type { PluginContext } from './dynamic/context.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
 import { limitRange } from './limit-range.ts'
 import { machineDataWarnings } from './machine-data.ts'
+import { loadedImageProtection } from './loaded-images.ts'
 import { podResourcesSupport } from './pod-resources.ts'
 import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index.ts'
 import { validatingPolicies } from './policies/index.ts'
@@ -52,6 +53,7 @@ export async function startAdmission(
     restoreWarnings(context),
     UNIT_STATE_ADMISSION,
     machineDataWarnings(context),
+    loadedImageProtection(registry),
     podResourcesSupport(registry),
     podSecurity(registry, namespaceMarking),
     mutatingWebhooks(context, webhooks),

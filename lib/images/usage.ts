@@ -3,12 +3,21 @@ import { normalizeReference } from '../../crds/image/reference.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { isRecord, recordAt } from '../../crds/kind/record.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { abbreviateList } from '../util/text.ts'
+
+interface ConfigMapKey {
+  readonly name: string
+  readonly key: string
+}
 
 export interface ImageUser {
   /** Such as `deployment/shop/web`. */
   readonly name: string
   /** Normalized. */
   readonly references: ReadonlySet<string>
+  /** The sources of a Unit's variables, which may name further images. */
+  readonly configMapKeys: readonly ConfigMapKey[]
   /** True for an earlier revision of a workload. */
   readonly isRevision: boolean
   /** True for an object that a controller generated from another one. */
@@ -19,13 +28,31 @@ export function toImageUser(object: ApiObject): ImageUser {
   const { kind, metadata } = object
   const isOwned = controllerOf(metadata) !== undefined
   const isEmptyReplicaSet = kind === 'ReplicaSet' && recordAt(object, 'spec')?.replicas === 0
-  const names = kind === 'Unit' ? listUnitWords(object) : listImageFields(object)
+  const unitSpec = kind === 'Unit' ? (object as Unit).spec : undefined
+  const names = unitSpec ? listUnitWords(unitSpec) : listImageFields(object)
   return {
     name: [kind.toLowerCase(), metadata.namespace, metadata.name].filter(Boolean).join('/'),
     references: new Set(names.map(normalizeReference)),
+    configMapKeys: (unitSpec?.environment ?? []).flatMap(({ configMapKeyRef }) => configMapKeyRef ?? []),
     isRevision: kind === 'ControllerRevision' || (isEmptyReplicaSet && isOwned),
     isOwned,
   }
+}
+
+/** Adds the images that the current values of the user's `configMapKeys` name. */
+export function resolveConfigMaps(user: ImageUser, read: (key: ConfigMapKey) => string | undefined): ImageUser {
+  if (user.configMapKeys.length === 0) return user
+  const added = user.configMapKeys.map(read).flatMap(splitWords).map(normalizeReference)
+  return { ...user, references: new Set([...user.references, ...added]) }
+}
+
+/** Why the image must not be removed. Undefined if none of `allUsers` names it. */
+export function describeImageNeed(reference: string, allUsers: readonly ImageUser[]): string | undefined {
+  const users = allUsers.filter(({ references }) => references.has(reference))
+  if (users.length === 0) return undefined
+  const active = users.filter(({ isRevision }) => !isRevision)
+  if (active.length > 0) return `${reference} is in use by ${abbreviateList(nameUsers(active), 3)}`
+  return `${reference} is needed to roll back ${abbreviateList(nameUsers(users), 3)}`
 }
 
 /** Omits generated objects, such as the pods of a Deployment, if there is a user that was not generated. */
@@ -45,8 +72,12 @@ function listImageFields(value: unknown): string[] {
   })
 }
 
-/** A Unit may pass an image to `docker run` anywhere in its file, so every word counts. */
-function listUnitWords(unit: ApiObject): string[] {
-  const content = recordAt(unit, 'spec')?.content
-  return typeof content === 'string' ? content.split(/[\s"'=;\\]+/) : []
+/** A Unit may pass an image to `docker run` anywhere in its files or through a variable, so every word counts. */
+function listUnitWords({ content, dropIns = [], environment = [] }: Unit['spec']): string[] {
+  const texts = [content, ...dropIns.map((dropIn) => dropIn.content), ...environment.map(({ value }) => value)]
+  return texts.flatMap(splitWords)
+}
+
+function splitWords(text: string | undefined): string[] {
+  return text?.split(/[\s"'=;\\]+/) ?? []
 }

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { LoadedImage, WANTED_IMAGES } from '../../../crds/image/loaded-image.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { ConfigMap } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { DONE, type Result } from '../../../lib/controller/controller.ts'
 import type { ImageUser } from '../../../lib/images/usage.ts'
@@ -14,7 +15,7 @@ import { ignoreStatus } from '../../registry/errors.ts'
 import { runReconciler } from '../../registry/reconciler.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { isExpired, planCopies, planStatus } from './plan.ts'
-import { IMAGE_USER_KINDS, listHistoricalUsers, listStoredUsers } from './users.ts'
+import { IMAGE_USER_KINDS, listImageUsers } from './users.ts'
 
 const DEBOUNCE_MS = 1_000
 /** For retention periods, and for history that expires. */
@@ -27,7 +28,9 @@ export async function runLoadedImages(registry: Registry, log: Logger, signal: A
   const deliver = (): void => {
     if (watch.entries.size > 0) trigger()
   }
-  const unwatchers = [Machine, ...IMAGE_USER_KINDS].map((kind) => feed.cache(kind).watchers.add({ deliver }, undefined))
+  const unwatchers = [Machine, ConfigMap, ...IMAGE_USER_KINDS].map((kind) =>
+    feed.cache(kind).watchers.add({ deliver }, undefined),
+  )
   const subscribe = (enqueue: () => void): void => {
     trigger = enqueue
   }
@@ -51,9 +54,7 @@ async function reconcileLoadedImages(registry: Registry, now: Date): Promise<voi
 }
 
 async function updateUsage(registry: Registry, now: Date): Promise<void> {
-  await registry.cacheSync.ensure()
-  const historicalUsers = await listHistoricalUsers(registry)
-  const users = [...listStoredUsers(registry), ...historicalUsers]
+  const users = await listImageUsers(registry)
   const images = listAll<LoadedImage>(registry, LoadedImage)
   for (const image of images) {
     const { name, resourceVersion = '' } = image.metadata

@@ -1,11 +1,13 @@
 /** Lists the objects that name images, and their earlier revisions that `flotilla undo` can restore. */
 import { Unit } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
-import { APPS, CronJob, Job, Pod } from '../../../crds/kubernetes/index.ts'
-import { type ImageUser, toImageUser } from '../../../lib/images/usage.ts'
+import { APPS, ConfigMap, CronJob, Job, Pod } from '../../../crds/kubernetes/index.ts'
+import { type ImageUser, resolveConfigMaps, toImageUser } from '../../../lib/images/usage.ts'
+import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { type Entry, kindPrefix, objectOf } from '../../registry/entry.ts'
 import { contentKey, type Log } from '../../registry/history/records.ts'
 import type { Registry } from '../../registry/registry.ts'
+import { createRelatedLookup } from '../../registry/related-objects.ts'
 
 export const IMAGE_USER_KINDS: readonly Kind[] = [Pod, ...APPS, Job, CronJob, Unit]
 
@@ -13,7 +15,16 @@ export const IMAGE_USER_KINDS: readonly Kind[] = [Pod, ...APPS, Job, CronJob, Un
 const usersByEntry = new WeakMap<Entry, ImageUser>()
 const usersByLog = new WeakMap<Log, readonly ImageUser[]>()
 
-export function listStoredUsers({ feed }: Registry): ImageUser[] {
+export async function listImageUsers(registry: Registry): Promise<ImageUser[]> {
+  await registry.cacheSync.ensure()
+  const historicalUsers = await listHistoricalUsers(registry)
+  const { find } = createRelatedLookup(registry, UNITS_NAMESPACE)
+  return [...listStoredUsers(registry), ...historicalUsers].map((user) =>
+    resolveConfigMaps(user, ({ name, key }) => (find(ConfigMap, name) as ConfigMap | undefined)?.data?.[key]),
+  )
+}
+
+function listStoredUsers({ feed }: Registry): ImageUser[] {
   const entries = IMAGE_USER_KINDS.flatMap((kind) => [...feed.cache(kind).entries.from('')])
   return entries.map((entry) => {
     const user = usersByEntry.get(entry) ?? toImageUser(objectOf(entry))
@@ -22,7 +33,7 @@ export function listStoredUsers({ feed }: Registry): ImageUser[] {
   })
 }
 
-export async function listHistoricalUsers(registry: Registry): Promise<ImageUser[]> {
+async function listHistoricalUsers(registry: Registry): Promise<ImageUser[]> {
   const kindsByPrefix = IMAGE_USER_KINDS.map((kind) => ({ kind, prefix: kindPrefix(kind) }))
   const users: ImageUser[] = []
   for (const log of [...registry.feed.logs.values()]) {

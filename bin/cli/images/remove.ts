@@ -4,7 +4,7 @@ import { normalizeReference } from '../../../crds/image/reference.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
 import { holdsImage } from '../../../lib/images/holders.ts'
-import { type ImageUser, nameUsers } from '../../../lib/images/usage.ts'
+import { describeImageNeed, type ImageUser } from '../../../lib/images/usage.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import type { Session } from '../client/session.ts'
 import { awaitMachines, listImageUsers, requireRecords } from './fleet.ts'
@@ -22,8 +22,9 @@ export async function removeImages(
     const users = await listImageUsers(session)
     for (const record of selected) requireUnused(record, users)
   }
+  const body = { propagationPolicy: 'Background', ...(force && { gracePeriodSeconds: 0 }) }
   for (const { metadata } of selected)
-    await api.request('DELETE', objectPath(LOADED_IMAGES, metadata.name), { signal }).catch(ignoreApiError(404))
+    await api.request('DELETE', objectPath(LOADED_IMAGES, metadata.name), { body, signal }).catch(ignoreApiError(404))
 
   const keptIds = new Set(records.filter((record) => !selected.has(record)).map(({ spec }) => spec.id))
   const removedIds = [...selected].map(({ spec }) => spec.id).filter((id) => !keptIds.has(id))
@@ -43,15 +44,16 @@ function findImages(records: readonly LoadedImage[], word: string): LoadedImage[
   return identified
 }
 
-function requireUnused(record: LoadedImage, allUsers: readonly ImageUser[]): void {
-  const { reference } = record.spec
-  const users = allUsers.filter(({ references }) => references.has(reference))
-  const active = nameUsers(users.filter(({ isRevision }) => !isRevision))
-  const remedy = 'pass --force to remove it anyway, after which new pods pull it from a registry'
-  if (active.length > 0) throw new Error(`${reference} is in use by ${abbreviateList(active, 3)}; ${remedy}`)
-  // Only the server knows the history, and the other kinds.
-  const reported = currentImageStatus(record)?.usedBy ?? []
-  const needing = reported.length > 0 ? reported : nameUsers(users)
-  if (needing.length > 0)
-    throw new Error(`${reference} is needed to roll back ${abbreviateList(needing, 3)}; ${remedy}`)
+/** A server of release 0.4.0 deletes any image. */
+function requireUnused(record: LoadedImage, users: readonly ImageUser[]): void {
+  const need = describeImageNeed(record.spec.reference, users) ?? describeReportedNeed(record)
+  if (need) throw new Error(`${need}; pass --force to remove it anyway, after which new pods pull it from a registry`)
+}
+
+/** Only the server knows the history, the ConfigMaps and the other kinds. */
+function describeReportedNeed(record: LoadedImage): string | undefined {
+  const { usage, usedBy = [] } = currentImageStatus(record) ?? {}
+  if (usedBy.length === 0) return undefined
+  const need = usage === 'InUse' ? 'is in use by' : 'is needed to roll back'
+  return `${record.spec.reference} ${need} ${abbreviateList(usedBy, 3)}`
 }
