@@ -3,9 +3,9 @@ import { isDeepStrictEqual } from 'node:util'
 import { BackupPolicy, serverRetention, volumeRetention } from '../../crds/backup/backup-policy.ts'
 import { isShorter, type Retention } from '../../crds/backup/retention.ts'
 import { backupSourceKey, parseSourceKey, sourceFor, sourceKey, VolumeBackup } from '../../crds/backup/volume-backup.ts'
-import { BackupRepository, PersistentVolumeClaim, Unit } from '../../crds/index.ts'
+import { BackupRepository, DataCopy, PersistentVolumeClaim, Unit } from '../../crds/index.ts'
 import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
-import { findExpired } from '../../lib/restic/expiry.ts'
+import { explainRetention, selectExpired } from '../../lib/restic/expiry.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import type { AdmissionPlugin, AdmissionRequest } from '../registry/admission.ts'
@@ -77,11 +77,15 @@ function checkSubject({ metadata }: ApiObject, request: AdmissionRequest, contex
 function warnOfDeletions(
   { backups, before, after }: RetentionChange,
   { author, warn }: AdmissionRequest,
-  { authorizer }: PluginContext,
+  { authorizer, registry }: PluginContext,
 ): void {
   const completed = backups.filter(({ status }) => status?.phase === 'Completed')
-  const alreadyExpired = new Set(findExpired(completed, before))
-  const expiring = findExpired(completed, after).filter((backup) => !alreadyExpired.has(backup))
+  if (completed.length === 0) return
+  const copies = listAll<DataCopy>(registry, DataCopy)
+  const findExpired = (findRetention: RetentionChange['before']): Readonly<VolumeBackup>[] =>
+    selectExpired(explainRetention(completed, { findRetention, copies }))
+  const alreadyExpired = new Set(findExpired(before))
+  const expiring = findExpired(after).filter((backup) => !alreadyExpired.has(backup))
   const sources = [...groupBy(expiring, backupSourceKey)]
   for (const [source, own] of sources.slice(0, MAX_NAMED_SOURCES)) {
     const access = {

@@ -23,6 +23,7 @@ import {
 } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { nextRunMs } from '../../lib/backups/schedule.ts'
+import { type Copy, generationOf, isLost } from '../../lib/data-copies/copies.ts'
 import { BINDING_MODE } from '../persistent-volumes/matching.ts'
 
 /** The machine and volume of a backup, or why it cannot be taken. */
@@ -37,30 +38,49 @@ const BINDING_KEYS = [BINDING_MODE, REPLACED_VOLUME, USED_BYTES]
 const MAX_ANNOTATION_BYTES = 8 * 1024
 const HOUR_MS = 3_600_000
 
-export function locateUnit(unit: Readonly<Unit>): Location {
+/** `current` is the Unit's current copy. It has none if its state is disposable, or has only just been created. */
+export function locateUnit(unit: Readonly<Unit>, current: Copy | undefined): Location {
   if (stateDirectories(unit).length === 0)
     return 'the unit has no StateDirectory=; for a replicated or Global unit, name one of its instances'
-  return unit.status?.machineName ? { machineName: unit.status.machineName } : 'the unit is not on any machine'
+  if (heldBy(unit)) return BEING_TRANSFERRED
+  const machineName = unit.status?.machineName
+  // The record of disposable state does not follow a failover.
+  if (current && !(unit.spec.disposableState && machineName)) return locateCopy(current)
+  return machineName ? { machineName } : 'the unit is not on any machine, and no copy of its state is recorded'
 }
 
-/** `findUser` returns the machine on which the claim is or was used. */
+function locateCopy(copy: Copy): Location {
+  const { metadata, spec, status } = copy
+  const { machineName } = spec
+  const remedy = 'if it was lost, run "flotilla volume restore"'
+  if (status?.state === 'MachineRemoved') return `the data was on ${machineName}, which has been removed; ${remedy}`
+  if (isLost(copy)) return `${status?.report?.message ?? `the data does not exist on ${machineName}`}; ${remedy}`
+  return { machineName, copy: { name: metadata.name, generation: generationOf(copy), lineage: status?.lineage?.id } }
+}
+
+/** For a volume whose copy has not been recorded yet. */
+function locateVolume(volume: Readonly<PersistentVolume>, machines: readonly Readonly<Machine>[]): Location {
+  const machineName = directoryMachine(volume)
+  if (machineName) return { machineName }
+  if (!volume.spec.local && !volume.spec.hostPath)
+    return 'the volume is not stored on a machine; back it up on its server'
+  const [only, other] = machines.filter((machine) => isReachableFrom(volume, machine))
+  if (only === undefined || other) return 'the machine of the volume is unknown until a pod uses it'
+  return { machineName: only.metadata.name }
+}
+
 export function locateClaim(
   { metadata, spec }: Readonly<PersistentVolumeClaim>,
   volume: Readonly<PersistentVolume> | undefined,
   machines: readonly Readonly<Machine>[],
-  findUser: () => string | undefined,
+  current: Copy | undefined,
 ): Location {
   if (!volume || volume.spec.claimRef?.uid !== metadata.uid || directoryState(volume) === 'Pending')
     return 'the claim has no data yet'
   if (heldBy(volume)) return BEING_TRANSFERRED
-  let machineName = directoryMachine(volume)
-  if (machineName === undefined) {
-    if (!volume.spec.local && !volume.spec.hostPath)
-      return 'the volume is not stored on a machine; back it up on its server'
-    const [only, other] = machines.filter((machine) => isReachableFrom(volume, machine))
-    machineName = findUser() ?? (other ? undefined : only?.metadata.name)
-  }
-  if (machineName === undefined) return 'the machine of the volume is unknown until a pod uses it'
+  const isRecorded = current?.spec.volumeName === volume.metadata.name
+  const location = isRecorded ? locateCopy(current) : locateVolume(volume, machines)
+  if (typeof location === 'string') return location
   const { storageClassName, accessModes = [], resources } = spec
   const claim = {
     storage: String(resources?.requests?.storage),
@@ -69,7 +89,7 @@ export function locateClaim(
     labels: metadata.labels,
     annotations: selectAnnotations(metadata.annotations),
   }
-  return { machineName, volumeName: volume.metadata.name, claim }
+  return { ...location, volumeName: volume.metadata.name, claim }
 }
 
 /** The annotations that a restored claim gets. If they are too large, the largest are left out. */

@@ -4,7 +4,7 @@ import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
-import { nextRunMs } from '../../lib/backups/schedule.ts'
+import { expectsBackups, nextRunMs } from '../../lib/backups/schedule.ts'
 import { ignoreApiError, isApiError, isNamespaceTerminating } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { draftBackup, dueAtMs, MAX_FAILED_KEPT, pauseBackoffEndMs } from './plan.ts'
@@ -47,6 +47,7 @@ function findDueTime(subject: Subject, context: Context): number {
   const { namespace, deletionTimestamp, creationTimestamp } = subject.metadata
   const policy = findPolicy(subject, context)
   if (!policy || deletionTimestamp) return Number.POSITIVE_INFINITY
+  if (namespace === undefined && !expectsBackups(subject as Unit, policy)) return Number.POSITIVE_INFINITY
   const dueMs = dueAtMs(policy, findHistory(subject, context))
   // A unit that has not started yet has no state directory.
   if (dueMs === 0 && namespace === undefined && !hasStarted(subject as Unit))

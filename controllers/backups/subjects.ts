@@ -12,17 +12,19 @@ import {
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
-import { podSources } from '../../crds/kubernetes/pod/sources.ts'
+import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
+import { type Copy, findCurrent, isLost, ownerKey } from '../../lib/data-copies/copies.ts'
 import { findClaimGroup, type Workload } from '../../lib/workloads/claim-groups.ts'
 import { BEING_TRANSFERRED, type Location, locateClaim, locateUnit, usesPause } from './plan.ts'
 
 const WORKLOAD_CACHES = ['statefulSets', 'deployments', 'sets', 'controllers', 'daemons', 'jobs', 'cronJobs'] as const
 
 export interface FleetCaches extends Record<(typeof WORKLOAD_CACHES)[number], { list(): readonly Workload[] }> {
+  readonly copies: Informer<DataCopy>
   readonly machines: Informer<Machine>
   readonly units: Informer<Unit>
   readonly pods: Informer<Pod>
@@ -71,18 +73,16 @@ export function findHistory({ metadata }: Subject, { backups }: Context): Readon
   return all.filter((backup) => isFinished(backup) || isActive(backup))
 }
 
+export function findCurrentCopy(source: BackupSource, { copies }: FleetCaches): Copy | undefined {
+  return findCurrent(copies.inGroup(ownerKey, sourceKey(source)))
+}
+
 export function locate(subject: Subject, context: Context): Location {
-  const { volumes, machines, pods } = context
-  const { namespace, name } = subject.metadata
-  if (namespace === undefined) return locateUnit(subject as Unit)
+  const { volumes, machines } = context
+  const current = findCurrentCopy(sourceFor(subject.metadata), context)
+  if (subject.metadata.namespace === undefined) return locateUnit(subject as Unit, current)
   const claim = subject as PersistentVolumeClaim
-  const { volumeName = '' } = claim.spec
-  const isUser = ({ metadata, spec }: Readonly<Pod>): boolean =>
-    metadata.namespace === namespace && Boolean(spec.nodeName) && podSources(spec, metadata.name).claims.includes(name)
-  const findUser = (): string | undefined =>
-    pods.list().find(isUser)?.spec.nodeName ??
-    findHistory(subject, context).find(({ status }) => status?.volumeName === volumeName)?.status?.machineName
-  return locateClaim(claim, volumes.get(volumeName), machines.list(), findUser)
+  return locateClaim(claim, volumes.get(claim.spec.volumeName ?? ''), machines.list(), current)
 }
 
 /** The subject, followed by the claims that are saved in the same pause. Returns the reason if they cannot be saved. */
@@ -106,6 +106,9 @@ export function findSet(subject: Subject, context: Context): BackupSet | string 
     }
     if (!usesPause(policy)) return leaveOut(`backuppolicy/${policy?.metadata.name} has a dump or "freeze: false"`)
     if (found === BEING_TRANSFERRED) obstacle = `pvc/${claimName} of the same pod is being moved or restored`
+    // A backup of the remaining claims would become the newest, and could not be restored with the lost one.
+    const copy = findCurrentCopy(sourceFor(claim.metadata), context)
+    if (copy && isLost(copy)) obstacle = `the data of pvc/${claimName} of the same pod is missing`
     if (typeof found === 'string') return leaveOut(found)
     if (found.machineName !== location.machineName) return leaveOut(`it is stored on ${found.machineName}`)
     members.push({ subject: claim, location: found })

@@ -20,7 +20,6 @@ import {
   sourceOf,
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
-import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
@@ -34,7 +33,7 @@ import {
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { NOT_ENABLED } from '../../lib/restic/repository.ts'
-import { type Context as BackupContext, findSubject } from '../backups/subjects.ts'
+import { type Context as BackupContext, findCurrentCopy, findSubject } from '../backups/subjects.ts'
 import { addIsolatedPod } from './application.ts'
 import { failed, type Observed, pending, planTest, superviseTest } from './plan.ts'
 import { selectTestsToKeep, testDueAtMs, testEndMs } from './schedule.ts'
@@ -92,7 +91,7 @@ function findTests(source: BackupSource, { restoreTests }: Context): Test[] {
 }
 
 function observe(context: Context): Observed {
-  const { machines, units, claims, volumes, policies } = context
+  const { machines, units, policies } = context
   return {
     nowMs: Date.now(),
     machines: machines.list(),
@@ -101,11 +100,11 @@ function observe(context: Context): Observed {
       const metadata = findSubject(source, context)?.metadata
       return metadata && policyFor(policies.list(), metadata)?.spec.restoreTest
     },
-    locate: ({ kind, namespace, name }) => {
-      if (kind === 'Unit') return units.get(name)?.status?.machineName
-      const volume = volumes.get(claims.get(`${namespace}/${name}`)?.spec.volumeName ?? '')
-      return volume && directoryMachine(volume)
-    },
+    // The command of a Unit runs where the Unit is loaded.
+    locate: (source) =>
+      source.kind === 'Unit'
+        ? units.get(source.name)?.status?.machineName
+        : findCurrentCopy(source, context)?.spec.machineName,
   }
 }
 

@@ -5,6 +5,7 @@ import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-r
 import { parseSourceKey, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import type { Metadata } from '../../../crds/kind/kind.ts'
 import type { Namespace, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
+import type { DataCopy } from '../../../crds/machine/data-copy.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
@@ -20,6 +21,7 @@ export interface RepositoryDeps {
   readonly backups: Informer<VolumeBackup>
   readonly namespaces: Informer<Namespace>
   readonly claims: Informer<PersistentVolumeClaim>
+  readonly copies: Informer<DataCopy>
   readonly units: Informer<Unit>
   /** Whether no backup is assigned to a machine. */
   readonly isIdle: () => boolean

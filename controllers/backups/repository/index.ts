@@ -23,6 +23,7 @@ import { loadRepository } from '../../../lib/restic/repository.ts'
 import { aborted } from '../../../lib/time/clock.ts'
 import type { Catalog } from './catalog.ts'
 import type { RepositoryDeps, Session } from './context.ts'
+import { createKeptReasonWriter } from './kept-reasons.ts'
 import { maintain } from './maintenance.ts'
 import { type Readers, watchReaders } from './readers.ts'
 import { measureImports, syncRecords } from './records.ts'
@@ -85,6 +86,7 @@ export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked()
     cache,
     readers,
     createRetentionTracker(deps),
+    createKeptReasonWriter(deps),
     catalog,
     maintenance,
     ...triggers,

@@ -12,7 +12,7 @@ import { batches } from '../../../lib/util/batches.ts'
 import type { Catalog } from './catalog.ts'
 import { observe, patchRepositoryStatus, type Session } from './context.ts'
 import type { Readers } from './readers.ts'
-import { currentRetentions, planDeletions } from './retention.ts'
+import { type Deletion, observeRetention, planDeletions } from './retention.ts'
 import { verificationDueMs, verify } from './verification.ts'
 
 export interface MaintenanceSession extends Session {
@@ -91,9 +91,8 @@ function pruneDueMs({ metadata, status }: Readonly<BackupRepository>): number {
   return Date.parse(lastAttemptTime ?? '') + (error ? PRUNE_RETRY_MS : PRUNE_INTERVAL_MS)
 }
 
-function findDeletions(catalog: Catalog, session: Session): string[] {
-  const nowMs = Date.now()
-  return planDeletions(catalog, currentRetentions(session, nowMs), nowMs)
+function findDeletions(catalog: Catalog, session: Session): Deletion[] {
+  return planDeletions(catalog, observeRetention(session))
 }
 
 async function saveVerdicts(session: MaintenanceSession): Promise<void> {
@@ -104,11 +103,16 @@ async function saveVerdicts(session: MaintenanceSession): Promise<void> {
 }
 
 async function forgetExpired(session: MaintenanceSession): Promise<void> {
-  const ids = findDeletions((await observe(session)).catalog, session)
-  for (const batch of batches(ids, FORGET_BATCH)) await runDeletion(['forget', ...batch], session)
+  const deletions = findDeletions((await observe(session)).catalog, session)
+  for (const batch of batches(deletions, FORGET_BATCH)) {
+    // Logged first, because an interrupted restic may have deleted any of them.
+    for (const deletion of batch) session.log.info(deletion, 'deleting a snapshot')
+    await runDeletion(['forget', ...batch.map(({ snapshotID }) => snapshotID)], session)
+  }
   // restic 0.18 exits with 0 even if it could not delete a snapshot.
-  const remaining = new Set(findDeletions((await observe(session)).catalog, session))
-  if (ids.some((id) => remaining.has(id))) throw new Error(DELETION_REFUSED)
+  const remaining = findDeletions((await observe(session)).catalog, session)
+  const remainingIDs = new Set(remaining.map(({ snapshotID }) => snapshotID))
+  if (deletions.some(({ snapshotID }) => remainingIDs.has(snapshotID))) throw new Error(DELETION_REFUSED)
   session.onSnapshotsChanged()
 }
 

@@ -35,7 +35,7 @@ export async function syncRecords(session: Session): Promise<Catalog> {
     if (rejectedSnapshotIDs.some((id) => unsavedRejections.has(id))) continue
     if (phase !== 'Failed' && !desiredKeys.has(recordKey(record)))
       await client.delete(VolumeBackup, name, { namespace, uid, signal }).catch(ignoreApiError(404, 409))
-    else if (rejectedSnapshotIDs.length > 0) await patchStatus(record, { rejectedSnapshotIDs: null }, session)
+    else if (rejectedSnapshotIDs.length > 0) await patchBackupStatus(record, { rejectedSnapshotIDs: null }, session)
   }
   return observation.catalog
 }
@@ -64,11 +64,11 @@ async function importMissing(desired: readonly Backup[], { records }: Observatio
     const { metadata, spec, status = {} } = backup
     const record = existing.get(recordKey(backup))
     if (record) {
-      if (record.status?.series !== status.series) await patchStatus(record, { series: status.series }, session)
+      if (record.status?.series !== status.series) await patchBackupStatus(record, { series: status.series }, session)
     } else if (!busySources.has(backupSourceKey(backup))) {
       // A namespace that is being deleted, or has a quota, must not hold up the others.
       await client.create(VolumeBackup, { metadata, spec }, { signal }).catch(ignoreApiError(403, 404, 409, 422))
-      await patchStatus(backup, status, session)
+      await patchBackupStatus(backup, status, session)
     }
   }
 }
@@ -88,7 +88,7 @@ export async function measureImports(session: Session): Promise<void> {
     if (!/^[0-9a-f]+$/.test(snapshotID)) continue
     try {
       const output = await restic(repository, ['stats', '--json', '--no-lock', snapshotID], { cacheDir, signal })
-      await patchStatus(record, { totalBytes: Statistics.parse(JSON.parse(output)).total_size }, session)
+      await patchBackupStatus(record, { totalBytes: Statistics.parse(JSON.parse(output)).total_size }, session)
     } catch (error) {
       signal.throwIfAborted()
       log.warn({ err: error, snapshotID }, 'failed to read the size of a backup')
@@ -96,7 +96,11 @@ export async function measureImports(session: Session): Promise<void> {
   }
 }
 
-async function patchStatus({ metadata }: Backup, status: object, { client, signal }: Session): Promise<void> {
+export async function patchBackupStatus(
+  { metadata }: Backup,
+  status: object,
+  { client, signal }: Pick<Session, 'client' | 'signal'>,
+): Promise<void> {
   const { name, namespace = '' } = metadata
   const patch = { namespace, type: 'merge', subresource: 'status', body: { status }, signal } as const
   await client.patch(VolumeBackup, name, patch).catch(ignoreApiError(404))

@@ -13,14 +13,17 @@ import {
   type TrackedRetention,
   trackRetention,
 } from '../../../crds/backup/retention.ts'
-import { backupSourceKey, backupTimeMs } from '../../../crds/backup/volume-backup.ts'
+import { backupSourceKey, backupTimeMs, type VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { distinctChanges } from '../../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
-import { applyRules, findExpired } from '../../../lib/restic/expiry.ts'
+import type { Copy } from '../../../lib/data-copies/copies.ts'
+import { applyRules, explainRetention, selectExpired } from '../../../lib/restic/expiry.ts'
 import { SERVER_SOURCE } from '../../../lib/restic/snapshots.ts'
 import type { Catalog } from './catalog.ts'
 import { findSourceMetadata, patchRepositoryStatus, type RepositoryDeps } from './context.ts'
+
+type Backup = Readonly<VolumeBackup>
 
 const POLL_MS = 600_000
 /** Tracking begins together with a volume's first backup, whose time comes from another clock. */
@@ -52,7 +55,7 @@ export function createRetentionTracker(deps: RepositoryDeps): Runnable {
 }
 
 /** Includes the changes that the tracker has not stored yet. */
-export function currentRetentions(deps: RepositoryDeps, nowMs: number): TrackedRetention[] {
+function currentRetentions(deps: RepositoryDeps, nowMs: number): TrackedRetention[] {
   const stored = indexBySource(deps.repositories.get(REPOSITORY_NAME)?.status?.retention?.sources ?? [])
   const sources = [SERVER_SOURCE, ...deps.backups.groups(backupSourceKey).keys()].sort()
   return sources.map((source) => {
@@ -72,28 +75,60 @@ function indexBySource(retentions: readonly TrackedRetention[]): Map<string, Tra
   return new Map(retentions.map((tracked) => [tracked.source, tracked]))
 }
 
-/** Returns the IDs of the snapshots to delete. Pure. */
-export function planDeletions(catalog: Catalog, retentions: readonly TrackedRetention[], nowMs: number): string[] {
-  const bySource = indexBySource(retentions)
-  const findRetention = (source: string): Retention => {
-    const tracked = bySource.get(source)
-    return tracked ? effectiveRetention(tracked) : KEEP_ALL
+export interface RetentionState {
+  /** By source. */
+  readonly retentions: ReadonlyMap<string, TrackedRetention>
+  readonly copies: readonly Copy[]
+  readonly nowMs: number
+}
+
+export interface Deletion {
+  readonly snapshotID: string
+  readonly reason: string
+  readonly source?: string
+  readonly snapshotTime?: string | undefined
+}
+
+export function observeRetention(deps: RepositoryDeps): RetentionState {
+  const nowMs = Date.now()
+  return { retentions: indexBySource(currentRetentions(deps, nowMs)), copies: deps.copies.list(), nowMs }
+}
+
+/** Maps each completed backup to the reasons why it is kept. Pure. */
+export function planKeptBackups(completed: readonly Backup[], state: RetentionState): Map<Backup, string[]> {
+  return explainRetention(completed, {
+    copies: state.copies,
+    findRetention: (source) => findRetention(source, state),
+    findProtection: (backup) =>
+      isNewlyFound(backupSourceKey(backup), backupTimeMs(backup), state) ? 'found less than a day ago' : undefined,
+  })
+}
+
+/** The snapshots to delete. Pure. */
+export function planDeletions(catalog: Catalog, state: RetentionState): Deletion[] {
+  const expire = (source: string, snapshotID: string, snapshotTime: string | undefined): Deletion => {
+    const rules = Object.entries(findRetention(source, state)).map(([rule, count]) => `${rule}=${count}`)
+    return { snapshotID, source, snapshotTime, reason: `expired under ${rules.join(', ')}` }
   }
-  // A backup from before the tracking, such as another fleet's, may have had any retention.
-  const isProtected = (source: string, timeMs: number): boolean => {
-    const sinceMs = Date.parse(bySource.get(source)?.sinceTime ?? '')
-    return timeMs < sinceMs - CLOCK_SKEW_MS && nowMs < sinceMs + RETENTION_DELAY_MS
-  }
-  const volumes = findExpired(catalog.backups, findRetention, (backup) =>
-    isProtected(backupSourceKey(backup), backupTimeMs(backup)),
-  )
-  const keptServers = applyRules(catalog.serverSnapshots, findRetention(SERVER_SOURCE), ({ timeMs }) => timeMs)
-  const servers = catalog.serverSnapshots.filter(
-    (each) => !keptServers.has(each) && !isProtected(SERVER_SOURCE, each.timeMs),
-  )
-  return [
-    ...volumes.flatMap(({ status }) => status?.snapshotID ?? []),
-    ...servers.map(({ id }) => id),
-    ...catalog.leftoverIDs,
-  ]
+  const volumes = selectExpired(planKeptBackups(catalog.backups, state)).flatMap((backup) => {
+    const { snapshotID, snapshotTime } = backup.status ?? {}
+    return snapshotID ? [expire(backupSourceKey(backup), snapshotID, snapshotTime)] : []
+  })
+  const keptServers = applyRules(catalog.serverSnapshots, findRetention(SERVER_SOURCE, state), ({ timeMs }) => timeMs)
+  const servers = catalog.serverSnapshots
+    .filter((snapshot) => !keptServers.has(snapshot) && !isNewlyFound(SERVER_SOURCE, snapshot.timeMs, state))
+    .map(({ id, timeMs }) => expire(SERVER_SOURCE, id, new Date(timeMs).toISOString()))
+  const leftovers = catalog.leftoverIDs.map((snapshotID) => ({ snapshotID, reason: 'not part of a valid backup' }))
+  return [...volumes, ...servers, ...leftovers]
+}
+
+function findRetention(source: string, { retentions }: RetentionState): Retention {
+  const tracked = retentions.get(source)
+  return tracked ? effectiveRetention(tracked) : KEEP_ALL
+}
+
+/** A backup from before the tracking, such as another fleet's, may have had any retention. */
+function isNewlyFound(source: string, timeMs: number, { retentions, nowMs }: RetentionState): boolean {
+  const sinceMs = Date.parse(retentions.get(source)?.sinceTime ?? '')
+  return timeMs < sinceMs - CLOCK_SKEW_MS && nowMs < sinceMs + RETENTION_DELAY_MS
 }

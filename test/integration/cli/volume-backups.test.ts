@@ -136,6 +136,8 @@ step('a shorter retention deletes the older backup when its delay is over', asyn
   await fleet.admin.patch(BackupRepository, 'default', { type: 'merge', subresource: 'status', body })
   await until(async () => (await completed()).length === 1, { what: 'one backup', ...SLOW })
   assert.is((await completed())[0]?.status?.snapshotID, newest?.status?.snapshotID)
+  const hasReason = async () => (await completed())[0]?.status?.keptBecause?.join() === 'keepLast'
+  await until(hasReason, { what: 'the reason for the remaining backup', ...SLOW })
 })
 
 step('a missing directory fails the backup, and status reports it', async () => {
@@ -156,6 +158,8 @@ step('the backups of a deleted namespace return with it', async () => {
   })
   const after = await until(async () => (await completed())[0], { what: 'the import', ...SLOW })
   assert.equal([after.status?.snapshotID, after.status?.claim], [before?.status?.snapshotID, before?.status?.claim])
+  assert.is(before?.status?.copy?.name, 'data')
+  assert.equal(after.status?.copy, before?.status?.copy)
   assert.match((await flotilla('volume list -n shop')).stdout, /pvc\/shop\/data +Deleted/)
 })
 

@@ -10,12 +10,15 @@ import {
   trackRetention,
 } from '../../../../crds/backup/retention.ts'
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
-import { findExpired } from '../../../../lib/restic/expiry.ts'
-import { completedBackup as backup } from '../../../support/backup-records.ts'
+import type { Copy } from '../../../../lib/data-copies/copies.ts'
+import { explainRetention, selectExpired } from '../../../../lib/restic/expiry.ts'
+import { completedBackup as backup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
 
 const test = suite('backup retention')
 const EMPTY = { totalBytes: 0 }
 const TRACKED = { source: 'pvc/default/data', sinceTime: '2026-03-05T00:00:00Z', requested: { keepLast: 10 } }
+const findExpired = (backups: VolumeBackup[], findRetention: (source: string) => Retention) =>
+  selectExpired(explainRetention(backups, { findRetention, copies: [] }))
 const expired = (backups: VolumeBackup[], retention: Retention) =>
   findExpired(backups, () => retention).map(({ status }) => status?.snapshotID)
 
@@ -97,9 +100,46 @@ test('the first policy of a volume is a reduction', () => {
 test('backups that a fleet finds in the repository stay for a day', () => {
   const backups = ['05T02', '05T01', '01T00'].map((time) => backup(time))
   const catalog = { backups, serverSnapshots: [], leftoverIDs: [], unsavedVerdicts: [] }
-  const plan = (time: string) => planDeletions(catalog, [{ ...TRACKED, requested: { keepLast: 1 } }], Date.parse(time))
+  const retentions = new Map([[TRACKED.source, { ...TRACKED, requested: { keepLast: 1 } }]])
+  const plan = (time: string) =>
+    planDeletions(catalog, { retentions, copies: [], nowMs: Date.parse(time) }).map(({ snapshotID }) => snapshotID)
   assert.equal(plan('2026-03-05T23:00:00Z'), ['05T01'])
   assert.equal(plan('2026-03-06T00:00:00Z'), ['05T01', '01T00'])
+})
+
+function listReasons(backups: VolumeBackup[], retention: Retention, ...copies: Copy[]): string[] {
+  const reasons = explainRetention(backups, { findRetention: () => retention, copies })
+  return [...reasons.values()].map((own) => own.join())
+}
+
+test('each kept backup has its reasons', () => {
+  const set = { setID: 'set' }
+  const backups = [backup('03T12'), backup('03T06'), backup('02T00'), backup('01T00', set), backup('01T00', set, 'wal')]
+  assert.equal(listReasons(backups, { keepLast: 1, keepDaily: 2 }), [
+    'keepLast,keepDaily',
+    '',
+    'keepDaily',
+    'another backup of its set is kept',
+    'keepLast,keepDaily',
+  ])
+})
+
+test('the last backup of data that was left behind stays until the copy is discarded, also one of release 0.4.0', () => {
+  const left = recordedCopy('old', { role: 'Kept', reason: 'LeftBehind', lastUsedTime: '2026-03-02T06:00:00Z' })
+  for (const origin of [takenFrom('old'), { machineName: 'm1' }]) {
+    const backups = [backup('03T00', takenFrom('new')), backup('02T00', origin), backup('01T00', origin)]
+    assert.equal(listReasons(backups, { keepLast: 1 }, left), ['keepLast', 'last backup of the data left on m1', ''])
+    assert.equal(listReasons(backups, { keepLast: 1 }), ['keepLast', '', ''])
+  }
+})
+
+test('the last backup before a rollback stays until the rollback is accepted', () => {
+  const detectionTime = '2026-03-01T06:00:00Z'
+  const status = { report: { rollback: { detectionTime } } }
+  const backups = ['03T00', '02T00', '01T00'].map((time) => backup(time, takenFrom('disk')))
+  const reasons = (spec = {}): string[] => listReasons(backups, { keepLast: 1 }, recordedCopy('disk', status, spec))
+  assert.equal(reasons(), ['keepLast', '', 'last backup before the rollback on m1'])
+  assert.equal(reasons({ acceptedRollback: detectionTime }), ['keepLast', '', ''])
 })
 
 test.run()
