@@ -103,7 +103,7 @@ export function createCacheSync({ machines, units, clock, log, checkEveryMs }: C
   const make = (): Cache => {
     changedMachines.clear()
     changedUnits.clear()
-    const created = createCache()
+    const created = createCache({ awaitsStateLocation: true })
     created.setTime(clock.monotonicMs(), clock.now().getTime())
     for (const machine of machines.list()) created.setMachine(machine)
     for (const unit of units.list()) created.setUnit(unit)
