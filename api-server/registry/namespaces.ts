@@ -12,6 +12,7 @@ import { type ApiObject, type Kind, qualifiedResource } from '../../crds/kind/ki
 import { NODE_LEASES } from '../../crds/kubernetes/lease.ts'
 import { batches } from '../../lib/util/batches.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { markVolumesInUse } from './claims-in-use.ts'
 import { isDeleting } from './deletion.ts'
 import { type Entry, objectOf } from './entry.ts'
 import { forbidden, ignoreStatus, notFound, StatusError } from './errors.ts'
@@ -126,7 +127,8 @@ async function emptyNamespace(registry: Registry, namespace: string): Promise<vo
 /** Deletes nothing else while a pod exists, because it still needs its NetworkPolicies, Secrets and permissions. */
 async function deleteContent(registry: Registry, namespace: string, failures: string[]): Promise<Remaining> {
   const pods = registry.feed.cache(Pod)
-  await deleteAll(registry, pods, namespace, failures)
+  await markVolumesInUse(registry, namespace).catch((error: unknown) => failures.push(errorMessage(error)))
+  if (failures.length === 0) await deleteAll(registry, pods, namespace, failures)
   const remainingPods = remaining([pods], namespace, undefined)
   if (remainingPods.resources.size > 0) return remainingPods
   const caches = [...registry.feed.collections].filter(({ kind }) => kind.scope === 'Namespaced')

@@ -2,8 +2,16 @@
  * Binds PersistentVolumeClaims to volumes, and owns the status and the protection finalizers of both. A volume that it
  * provisions is a directory on the machine of the claim's first pod; the agent there creates and removes the directory.
  */
+
 import type { Logger } from 'pino'
-import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/kubernetes/index.ts'
+import {
+  PersistentVolume,
+  PersistentVolumeClaim,
+  type Pod,
+  StatefulSet,
+  StorageClass,
+} from '../../crds/kubernetes/index.ts'
+import { DELETED_IN_USE } from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, directoryMachine, supersededBy } from '../../crds/machine/volume-directories.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
@@ -16,7 +24,16 @@ import { aborted } from '../../lib/time/clock.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { createEphemeralClaims, hasEphemeralVolume } from './ephemeral.ts'
 import { bindingOf, claimGroupOf, claimKeyOf, isDelayed, isUnclaimed, volumesAvailableTo } from './matching.ts'
-import { type Consumer, claimReference, DEFAULT_CLASS, firstMachine, planClaim, planVolume } from './plan.ts'
+import {
+  type ClaimStep,
+  type Consumer,
+  claimReference,
+  DEFAULT_CLASS,
+  firstMachine,
+  planClaim,
+  planVolume,
+  type RetainStep,
+} from './plan.ts'
 import { reconcileSuperseded } from './superseded.ts'
 
 export interface PersistentVolumesOptions {
@@ -154,36 +171,80 @@ function claimRounds(
   return async ({ name: key }, { signal }) => {
     const claim = claims.get(key)
     if (claim === undefined) return DONE
-    const { name, namespace = '', resourceVersion } = claim.metadata
     const { volumeName } = claim.spec
     const relevant = volumeName ? [volumes.get(volumeName) ?? []].flat() : volumesAvailableTo(claim, volumes)
-    const step = planClaim({ claim, volumes: relevant, classes: classes.list(), pods: users(key), consumers })
+    const step = planClaim({
+      claim,
+      volumes: relevant,
+      classes: classes.list(),
+      pods: users(key),
+      consumers,
+      now: new Date(),
+    })
     if ((step?.do === 'wait' || step?.do === 'report') && step.event)
       events.record({ apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: claim.metadata }, step.event)
     if (step?.do === 'wait') return { requeueAfterMs: REPEAT_MS }
-    const call = { namespace, type: 'merge', signal } as const
-    await writeUnlessChanged(async () => {
-      if (step?.do === 'change') {
-        const { metadata, ...rest } = step.body
-        await client.patch(PersistentVolumeClaim, name, {
-          ...call,
-          body: { ...rest, metadata: { ...metadata, resourceVersion } },
-        })
-      } else if (step?.do === 'report') {
-        const body = { metadata: { resourceVersion }, status: step.status }
-        await client.patch(PersistentVolumeClaim, name, { ...call, subresource: 'status', body })
-      } else if (step?.do === 'create') await client.create(PersistentVolume, step.draft, { signal })
-      else if (step?.do === 'take' || step?.do === 'expand') {
-        const { metadata } = step.volume
-        const body = {
-          metadata: { resourceVersion: metadata.resourceVersion },
-          spec: step.do === 'take' ? { claimRef: claimReference(claim) } : { capacity: claim.spec.resources?.requests },
-        }
-        await client.patch(PersistentVolume, metadata.name, { type: 'merge', body, signal })
-      }
-    })
+    if (step) await writeUnlessChanged(() => applyClaimStep(step, claim, client, signal))
     return DONE
   }
+}
+
+async function applyClaimStep(
+  step: ClaimStep,
+  claim: Readonly<PersistentVolumeClaim>,
+  client: PersistentVolumesOptions['client'],
+  signal: AbortSignal,
+): Promise<void> {
+  const { name, namespace = '', resourceVersion } = claim.metadata
+  const call = { namespace, type: 'merge', signal } as const
+  if (step.do === 'retain') return retain(step, client, signal)
+  if (step.do === 'mark') return markDeletedInUse(claim, step.volume, client, signal)
+  if (step.do === 'change') {
+    const { metadata, ...rest } = step.body
+    await client.patch(PersistentVolumeClaim, name, {
+      ...call,
+      body: { ...rest, metadata: { ...metadata, resourceVersion } },
+    })
+  } else if (step.do === 'report') {
+    const body = { metadata: { resourceVersion }, status: step.status }
+    await client.patch(PersistentVolumeClaim, name, { ...call, subresource: 'status', body })
+  } else if (step.do === 'create') await client.create(PersistentVolume, step.draft, { signal })
+  else if (step.do === 'take' || step.do === 'expand') {
+    const { metadata } = step.volume
+    const body = {
+      metadata: { resourceVersion: metadata.resourceVersion },
+      spec: step.do === 'take' ? { claimRef: claimReference(claim) } : { capacity: claim.spec.resources?.requests },
+    }
+    await client.patch(PersistentVolume, metadata.name, { type: 'merge', body, signal })
+  }
+}
+
+/** Does nothing for a claim that is deleted with its StatefulSet, as that set's retention policy requests. */
+async function markDeletedInUse(
+  claim: Readonly<PersistentVolumeClaim>,
+  { metadata }: Readonly<PersistentVolume>,
+  client: PersistentVolumesOptions['client'],
+  signal: AbortSignal,
+): Promise<void> {
+  const { namespace = '', uid, ownerReferences } = claim.metadata
+  const owner = ownerReferences?.find(({ kind }) => kind === StatefulSet.kind)
+  if (owner) {
+    const set = await client.get(StatefulSet, owner.name, { namespace, signal }).catch(ignoreApiError(404))
+    if (set?.metadata.uid !== owner.uid || set.metadata.deletionTimestamp) return
+  }
+  // It has no resourceVersion, because the pods may be gone before a retry.
+  const body = { metadata: { uid: metadata.uid, annotations: { [DELETED_IN_USE]: uid } } }
+  await client.patch(PersistentVolume, metadata.name, { type: 'merge', body, signal })
+}
+
+async function retain(
+  { volume, annotations }: RetainStep,
+  client: PersistentVolumesOptions['client'],
+  signal: AbortSignal,
+): Promise<void> {
+  const { name, resourceVersion } = volume.metadata
+  const body = { metadata: { resourceVersion, annotations }, spec: { persistentVolumeReclaimPolicy: 'Retain' } }
+  await client.patch(PersistentVolume, name, { type: 'merge', body, signal })
 }
 
 function volumeRounds({ client, claims, volumes, machines }: PersistentVolumesOptions): Reconcile {
@@ -197,13 +258,16 @@ function volumeRounds({ client, claims, volumes, machines }: PersistentVolumesOp
     const claim = isReleasing
       ? await client.get(PersistentVolumeClaim, claimName, { namespace, signal }).catch(ignoreApiError(404))
       : cached
-    const step = planVolume({ volume, claim, hasMachine: (machine) => machines.get(machine) !== undefined })
+    const hasMachine = (machine: string): boolean => machines.get(machine) !== undefined
+    const step = planVolume({ volume, claim, hasMachine, now: new Date() })
     const { uid: ownUid = '', resourceVersion } = volume.metadata
     await writeUnlessChanged(async () => {
       if (step?.do === 'delete') await client.delete(PersistentVolume, name, { uid: ownUid, signal })
       else if (step?.do === 'finalize') {
         const body = { metadata: { resourceVersion, finalizers: step.finalizers } }
         await client.patch(PersistentVolume, name, { type: 'merge', body, signal })
+      } else if (step?.do === 'retain') {
+        await retain(step, client, signal)
       } else if (step?.do === 'report') {
         const { phase, reason = null, message = null } = step
         const body = { metadata: { resourceVersion }, status: { phase, reason, message } }

@@ -1,5 +1,7 @@
 /** Decides how a PersistentVolumeClaim gets its volume, and what happens to a volume without a claim. Pure. */
+
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
+import { DELETED_IN_USE, isDeletedInUse, needsDeletionMark } from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import {
@@ -9,11 +11,14 @@ import {
   type DirectoryState,
   directoryMachine,
   directoryState,
+  isErasedWithClaim,
   isToBeRemoved,
   mayContainData,
   PROVISIONER_ANNOTATION,
+  REPLACED_BY,
   USED_BYTES,
 } from '../../crds/machine/volume-directories.ts'
+import { KEEP_UNTIL, PREVIOUS_RECLAIM_POLICY, SOURCE_RETENTION_MS } from '../../crds/machine/volume-transfer.ts'
 import type { Draft } from '../../lib/client/client.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
@@ -51,6 +56,14 @@ export interface ObservedClaim {
   readonly pods: readonly Readonly<Pod>[]
   /** All claims that compete for volumes with delayed binding, this one included, in a stable order. */
   readonly consumers: () => readonly Consumer[]
+  readonly now: Date
+}
+
+/** Sets the policy Retain, and changes the annotations that make a volume expire. */
+export interface RetainStep {
+  readonly do: 'retain'
+  readonly volume: Volume
+  readonly annotations: Readonly<Record<string, string | null>>
 }
 
 /** One step at a time: its write triggers the next. */
@@ -66,6 +79,9 @@ export type ClaimStep =
   | { readonly do: 'take'; readonly volume: Volume }
   /** Raises the volume's capacity to the claim's request. */
   | { readonly do: 'expand'; readonly volume: Volume }
+  /** Records on the volume that its claim was deleted while in use. */
+  | { readonly do: 'mark'; readonly volume: Volume }
+  | RetainStep
   | { readonly do: 'wait'; readonly event: EventDetails }
 
 /** Keeps a claim while pods use it. */
@@ -80,13 +96,9 @@ const wait = (event: EventDetails): ClaimStep => ({ do: 'wait', event })
 const without = (finalizers: readonly string[], one: string) => finalizers.filter((each) => each !== one)
 
 export function planClaim(observed: ObservedClaim): ClaimStep | undefined {
-  const { claim, volumes, pods } = observed
+  const { claim, volumes } = observed
   const { metadata, spec, status } = claim
-  const { finalizers = [] } = metadata
-  if (metadata.deletionTimestamp) {
-    const isFree = finalizers.includes(PROTECTION) && pods.every((pod) => isTerminal(pod) || !pod.spec.nodeName)
-    return isFree ? { do: 'change', body: { metadata: { finalizers: without(finalizers, PROTECTION) } } } : undefined
-  }
+  if (metadata.deletionTimestamp) return planDeletion(observed)
   const accepted = accept(observed)
   if (accepted) return accepted
   if (!spec.volumeName) return find(observed)
@@ -97,6 +109,19 @@ export function planClaim(observed: ObservedClaim): ClaimStep | undefined {
   const message = `cannot bind volume ${spec.volumeName}: ${refusal}. Create a matching volume of that name, or restore a backup: flotilla volume restore pvc/${keyOf(claim)}`
   if (status?.phase !== 'Bound') return wait(warning('FailedBinding', message))
   return { do: 'report', status: { ...status, phase: 'Lost' }, event: warning('ClaimLost', message) }
+}
+
+function planDeletion({ claim, volumes, pods, now }: ObservedClaim): ClaimStep | undefined {
+  const { finalizers = [] } = claim.metadata
+  if (firstMachine(pods) !== undefined) {
+    const volume = volumes.find((each) => needsDeletionMark(claim, each))
+    return volume && { do: 'mark', volume }
+  }
+  if (!finalizers.includes(PROTECTION)) return undefined
+  const bound = volumes.find(({ spec }) => spec.claimRef?.uid === claim.metadata.uid)
+  const retention = bound && keepForADay(bound, now)
+  if (retention) return retention
+  return { do: 'change', body: { metadata: { finalizers: without(finalizers, PROTECTION) } } }
 }
 
 /** Adds the finalizer, the default class, and the annotations that describe the class to the scheduler. */
@@ -251,21 +276,26 @@ export interface ObservedVolume {
   /** The claim that `claimRef` names. */
   readonly claim: Claim | undefined
   readonly hasMachine: (name: string) => boolean
+  readonly now: Date
 }
 
 export type VolumeStep =
   | { readonly do: 'report'; readonly phase: string; readonly reason?: string; readonly message?: string }
   | { readonly do: 'finalize'; readonly finalizers: readonly string[] }
+  | RetainStep
   /** The machine that would remove the directory no longer exists. */
   | { readonly do: 'delete' }
 
-export function planVolume({ volume, claim, hasMachine }: ObservedVolume): VolumeStep | undefined {
+export function planVolume({ volume, claim, hasMachine, now }: ObservedVolume): VolumeStep | undefined {
   const { metadata, spec, status } = volume
   const { finalizers = [], deletionTimestamp } = metadata
   const isProtected = finalizers.includes(VOLUME_PROTECTION)
   if (!deletionTimestamp && !isProtected) return { do: 'finalize', finalizers: [...finalizers, VOLUME_PROTECTION] }
   const { uid } = spec.claimRef ?? {}
   const phase = !uid ? 'Available' : claim?.metadata.uid === uid ? 'Bound' : 'Released'
+  // The claim's finalizer may have been removed by hand.
+  const retention = phase === 'Released' ? keepForADay(volume, now) : cancelExpiry(volume, claim)
+  if (retention) return retention
   const machine = directoryMachine(volume)
   const isStranded = machine !== undefined && !hasMachine(machine)
   const problem = problemOf(volume, isStranded)
@@ -275,6 +305,24 @@ export function planVolume({ volume, claim, hasMachine }: ObservedVolume): Volum
   const awaitsAgent = isToBeRemoved(volume) && mayContainData(volume) && !isStranded
   if (!isProtected || phase === 'Bound' || awaitsAgent) return undefined
   return { do: 'finalize', finalizers: without(finalizers, VOLUME_PROTECTION) }
+}
+
+/** Precedes the phase Released, in which the agent would erase the directory. Deleting the volume too overrides it. */
+function keepForADay(volume: Volume, now: Date): RetainStep | undefined {
+  const { metadata, status } = volume
+  if (status?.phase === 'Released' || metadata.deletionTimestamp) return undefined
+  if (!isDeletedInUse(volume) || !isErasedWithClaim(volume)) return undefined
+  const expiry = new Date(now.getTime() + SOURCE_RETENTION_MS).toISOString()
+  const annotations = { [DELETED_IN_USE]: null, [KEEP_UNTIL]: expiry, [PREVIOUS_RECLAIM_POLICY]: 'Delete' }
+  return { do: 'retain', volume, annotations }
+}
+
+/** For a kept volume that an administrator has given to a claim. The policy stays, because they may rely on it. */
+function cancelExpiry(volume: Volume, claim: Claim | undefined): RetainStep | undefined {
+  const { annotations = {} } = volume.metadata
+  if (claim?.metadata.deletionTimestamp) return undefined
+  if (annotations[KEEP_UNTIL] === undefined || annotations[REPLACED_BY] !== undefined) return undefined
+  return { do: 'retain', volume, annotations: { [KEEP_UNTIL]: null, [PREVIOUS_RECLAIM_POLICY]: null } }
 }
 
 function problemOf(volume: Volume, isStranded: boolean): { reason: string; message: string } | undefined {

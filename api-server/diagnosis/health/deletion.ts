@@ -4,6 +4,7 @@ import { claimNames } from '../../../controllers/scheduler/volume-claims.ts'
 import { Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
 import { qualifiedResource } from '../../../crds/kind/kind.ts'
 import { CustomResourceDefinition } from '../../../crds/kubernetes/index.ts'
+import { isDeletedInUse } from '../../../crds/machine/deleted-claims.ts'
 import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
 import { type Assessment, formatRef } from '../../../lib/diagnosis/report.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
@@ -67,22 +68,25 @@ export async function assessDeletion(object: PartialObject, view: View): Promise
   const hasOtherCause = result.cause !== undefined && result.cause.reason !== STUCK_TERMINATING
   const removal = hasOtherCause ? [] : suggestFinalizerRemoval(stuckObject ?? object, view)
   const next = removal.length > 0 ? removal : others
-  const volumeName = await findVolumeToBeErased(object, view)
-  if (volumeName === undefined)
+  const volume = await findVolumeToBeErased(object, view)
+  if (volume === undefined)
     return toAssessment(object, { verdict: 'is being deleted', tone: 'warn', because, next }, result)
-  const verdict = 'is being deleted, and its data is erased when its pods stop'
-  const rescue = `to keep the data: ${formatRetainCommand(volumeName)}`
+  const isKept = isDeletedInUse(volume) && !volume.metadata.deletionTimestamp
+  const verdict = `is being deleted, and its data is erased ${isKept ? 'a day after' : 'when'} its pods stop`
+  const rescue = isKept
+    ? `to get it back after they have stopped: flotilla volume revert pvc/${object.metadata.namespace}/${object.metadata.name}`
+    : `to keep the data: ${formatRetainCommand(volume.metadata.name)}`
   return toAssessment(object, { verdict, tone: 'warn', because, next: [rescue, ...next] }, result)
 }
 
 /** The volume of a claim that remains only because a running pod uses it. */
-async function findVolumeToBeErased(object: PartialObject, view: View): Promise<string | undefined> {
+async function findVolumeToBeErased(object: PartialObject, view: View): Promise<PersistentVolume | undefined> {
   if (!isOfKind(object, PersistentVolumeClaim)) return undefined
   const { volumeName = '' } = (object as PersistentVolumeClaim).spec
   const volume = view.get<PersistentVolume>(PersistentVolume, undefined, volumeName)
   if (volume === undefined || !isErasedWithClaim(volume)) return undefined
   const pods = await findBlockers(object, view)
-  return pods.some(({ metadata }) => !metadata.deletionTimestamp) ? volumeName : undefined
+  return pods.some(({ metadata }) => !metadata.deletionTimestamp) ? volume : undefined
 }
 
 function describeBlocker(blocker: PartialObject): string {

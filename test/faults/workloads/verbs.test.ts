@@ -111,7 +111,7 @@ test('why names the pod that blocks a corrected StatefulSet, and undo replaces i
   await whyMatches(/has 1 of 1 pods available/)
 })
 
-test('a drain does not erase a deleted claim that is in use, and the manual rescues its data', async () => {
+test('a claim that is deleted while in use is kept, and the manual rescues its data', async () => {
   const claim = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Mi' } } }
   const script = `echo start >>/data/log; echo $(cat /data/log); ${IDLE}`
   const volumes = [{ name: 'v', persistentVolumeClaim: { claimName: 'data' } }]
@@ -120,15 +120,12 @@ test('a drain does not erase a deleted claim that is in use, and the manual resc
     untilMatches(async () => (await start('logs deployment/db -o cat').ended).stdout, expected, SLOW)
   await deploy(core('PersistentVolumeClaim', 'data', { spec: claim }), workload('Deployment', 'db', pod))
   await logMatches(/^start$/m)
-  const { volumeName = '' } = (await fleet.product.admin.get(PersistentVolumeClaim, 'data', IN_DEFAULT)).spec
   await fleet.kubectl('delete', 'pvc', 'data', '--wait=false')
 
   const rescue = commandsBelow('applications/volumes.md', 'A claim that was deleted by mistake')
-  const commands = rescue.map(({ text }) => text.replace('VOLUME', volumeName))
-  const advice = `to keep the data: ${commands[0]}`
-  for (const drain of ['drain m1 --dry-run', 'drain m1']) assert.match((await flotilla(1, drain)).stderr, advice)
-  assert.match((await flotilla(0, 'why pvc/data')).stdout.replace(/\s+/g, ' '), advice)
-  for (const command of commands) {
+  const why = async (): Promise<string> => (await flotilla(0, 'why pvc/data')).stdout.replace(/\s+/g, ' ')
+  await untilMatches(why, /a day after its pods stop.*flotilla volume revert pvc\/default\/data/, SLOW)
+  for (const { text: command } of rescue) {
     const [program, ...args] = command.replaceAll("'", '').split(' ')
     await (program === 'kubectl' ? fleet.kubectl(...args) : flotilla(0, args.join(' ')))
   }

@@ -84,6 +84,7 @@ const brief = (step: ClaimStep | undefined): string => {
   if (step?.do === 'report') return `is ${step.status.phase}`
   if (step?.do === 'expand') return `expand ${step.volume.metadata.name}`
   if (step?.do === 'wait') return step.event.reason
+  if (step?.do === 'mark' || step?.do === 'retain') return step.do
   return step ? JSON.stringify(step.body) : ''
 }
 
@@ -245,7 +246,10 @@ for (const { title, claim = claimWith(), volumes = [], pods = [], rival, expect 
   test(title, () => {
     const placed = pods.some(({ spec }) => spec.nodeName) ? [claim, ...(rival ? [rival] : [])] : []
     const consumers = () => placed.map((one) => ({ claim: one, machine: machine('m2') }))
-    assert.is(brief(planClaim({ claim, volumes, classes: [own, foreign, local], pods, consumers })), expect)
+    assert.is(
+      brief(planClaim({ claim, volumes, classes: [own, foreign, local], pods, consumers, now: new Date(0) })),
+      expect,
+    )
   })
 
 const FREED = { do: 'finalize', finalizers: [] }
@@ -303,7 +307,12 @@ for (const [title, given, claim, machines, expect] of [
 ] as const)
   test(`a volume ${title}`, () =>
     assert.equal(
-      planVolume({ volume: given, claim, hasMachine: (name) => machines.some((one: string) => one === name) }),
+      planVolume({
+        volume: given,
+        claim,
+        now: new Date(0),
+        hasMachine: (name) => machines.some((one: string) => one === name),
+      }),
       expect,
     ))
 

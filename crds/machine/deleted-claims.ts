@@ -1,0 +1,22 @@
+/** The rule for claims whose data is kept for a day, because they were deleted while a pod used them. */
+import type { PersistentVolume, PersistentVolumeClaim } from '../kubernetes/index.ts'
+import { isErasedWithClaim } from './volume-directories.ts'
+
+type Volume = Readonly<PersistentVolume>
+
+/** Volume annotation: the uid of its claim, which was deleted while in use. The binder acts on it at the release. */
+export const DELETED_IN_USE = 'flotilla.dev/deleted-in-use'
+
+export function isDeletedInUse({ metadata, spec }: Volume): boolean {
+  const uid = spec.claimRef?.uid
+  return uid !== undefined && metadata.annotations?.[DELETED_IN_USE] === uid
+}
+
+/**
+ * Whether the volume of a claim that is deleted while in use still needs that annotation. A claim that a pod owns is
+ * ephemeral, or belongs to a replica that its StatefulSet has removed.
+ */
+export function needsDeletionMark({ metadata }: Readonly<PersistentVolumeClaim>, volume: Volume): boolean {
+  if (metadata.ownerReferences?.some(({ kind }) => kind === 'Pod')) return false
+  return volume.spec.claimRef?.uid === metadata.uid && isErasedWithClaim(volume) && !isDeletedInUse(volume)
+}
