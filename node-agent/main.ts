@@ -141,7 +141,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const policies = createPolicies({ ...options, machineName: name, network })
   const transfers = createVolumeReceiver({ ...options, machineName: name, uploads, stateCopies })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
-  const pods = createPodsRunnable(asMember, manager, register, podDeps)
+  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, copies })
   const lease = { client, machineName: name, leaseDurationMs, log }
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
@@ -153,6 +153,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers, loadedImages]
   const parts = [
     ...createAuxiliaryRunnables(options, manager),
+    backupsRunnable({ ...options, copies }),
     ...(await openCompatUnits(options, network)),
     events,
     beat,
@@ -268,7 +269,6 @@ function createAuxiliaryRunnables(options: AgentOptions, manager: SubsystemState
   return [
     ...(servers ? [servers.follow(client)] : []),
     ...(renewal ? [renewal] : []),
-    backupsRunnable(options),
     ...(etcdV2 ? legacyListeners({ ...etcdV2, onTlsRenewal: renewal?.subscribe, machine, log }) : []),
   ]
 }

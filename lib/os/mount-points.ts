@@ -1,12 +1,59 @@
 /** Finds the file system on which a path is stored. */
-import { readFile } from 'node:fs/promises'
+import { readFile, readlink, realpath } from 'node:fs/promises'
+import { basename, dirname, join, relative, resolve } from 'node:path'
+import { ignoreErrno } from '../util/errors.ts'
+
+export interface Mount {
+  readonly mountPoint: string
+  readonly type: string
+  /** A directory that is bound onto itself, as by systemd's sandboxing. The same files are there without the mount. */
+  readonly isSelfBind: boolean
+}
+
+const MAX_LINKS = 40
+
+function unescapePath(path: string): string {
+  return path.replace(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)))
+}
+
+/** The mounts that this process sees, oldest first. */
+export async function listMounts(): Promise<Mount[]> {
+  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n').filter(Boolean)
+  const entries = lines.map((line) => {
+    const [id, parentID, device, root = '', mountPoint = '', ...rest] = line.split(' ')
+    const type = rest[rest.indexOf('-') + 1] ?? ''
+    return { id, parentID, device, type, root: unescapePath(root), mountPoint: unescapePath(mountPoint) }
+  })
+  const byID = new Map(entries.map((entry) => [entry.id, entry]))
+  return entries.map(({ parentID, device, root, mountPoint, type }) => {
+    const parent = byID.get(parentID)
+    const coveredPath = parent && join(parent.root, relative(parent.mountPoint, mountPoint))
+    return { mountPoint, type, isSelfBind: parent?.device === device && coveredPath === root }
+  })
+}
+
+/** The mount points in the text of an fstab. */
+export function parseFstab(text: string): string[] {
+  return text.split('\n').flatMap((line) => {
+    const [source = '', target = '', type] = line.trim().split(/\s+/)
+    const isMount = !source.startsWith('#') && target.startsWith('/') && type !== 'swap'
+    return isMount ? [resolve(unescapePath(target))] : []
+  })
+}
+
+/** Like `realpath`, but the path may be missing, or lead through a link to a disk that is not mounted. */
+export async function resolveLinks(path: string, linksLeft = MAX_LINKS): Promise<string> {
+  const existing = await realpath(path).catch(ignoreErrno('ENOENT', 'ENOTDIR', 'ENODEV'))
+  if (existing !== undefined) return existing
+  const parent = await resolveLinks(dirname(path), linksLeft)
+  const entry = join(parent, basename(path))
+  const target = await readlink(entry).catch(ignoreErrno('ENOENT', 'ENOTDIR', 'ENODEV', 'EINVAL'))
+  return target === undefined || linksLeft === 0 ? entry : resolveLinks(resolve(parent, target), linksLeft - 1)
+}
 
 /** The mount points that this process sees. */
 export async function listMountPoints(): Promise<string[]> {
-  const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n')
-  const escaped = lines.flatMap((line) => line.split(' ')[4] ?? [])
-  const decode = (_: string, octal: string): string => String.fromCharCode(Number.parseInt(octal, 8))
-  return escaped.map((path) => path.replace(/\\([0-7]{3})/g, decode))
+  return (await listMounts()).map(({ mountPoint }) => mountPoint)
 }
 
 /** The innermost mount point that contains `path`, which must have no symbolic links. */

@@ -1,4 +1,5 @@
 /** Sends the files of a claim to a client as a tar archive. Like those of a backup, they are from one instant. */
+
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -8,6 +9,7 @@ import { CONSISTENT_RECORD, CREATE_FLAGS } from '../../lib/archive/volume-archiv
 import { countRelayedBytes } from '../../lib/http/relayed-buffers.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { formatBytes } from '../../lib/util/quantities.ts'
+import { withoutAttributeWrites } from '../data-copies/counters.ts'
 import { directoryBytes } from '../pods/pressure/usage.ts'
 import { CHANNEL, EXEC_PROTOCOL, frame, openWebSocket, runSession, send } from '../server/channels.ts'
 import { refuseUpgrade } from '../server/reply.ts'
@@ -61,7 +63,7 @@ async function exportVolume(job: Export): Promise<void> {
   for (const path of mountPoints) await note(`warning: ${JSON.stringify(path)} is another file system and is left out`)
 
   const { probeTargets: containers } = await target.findWriters()
-  if (request.allowLive || containers.length === 0) return await sendInPlace(job)
+  if (request.allowLive || containers.length === 0) return await withoutAttributeWrites(() => sendInPlace(job))
   const scratchOptions = { directories: [directory], entries, dataDir: host.dataDir, signal }
   let isCopied = false
   try {

@@ -1,6 +1,7 @@
 /** Takes the VolumeBackups that are assigned to this machine, one set at a time, and reports their results. */
+
 import type { Logger } from 'pino'
-import { type BackupStatus, isFinished, VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { type BackupStatus, isFinished, sourceKey, sourceOf, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
@@ -8,6 +9,7 @@ import { createController, DONE, type Reconcile } from '../../lib/controller/con
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { aborted } from '../../lib/time/clock.ts'
+import type { DataCopies } from '../data-copies/index.ts'
 import { attemptSet, failedStatus, reportStatus } from './attempt.ts'
 import { thawRecorded } from './freezer.ts'
 import { frozenRecord } from './pause.ts'
@@ -15,7 +17,7 @@ import { removeScratch } from './staging/scratch.ts'
 import type { Host } from './target.ts'
 
 type Backup = Readonly<VolumeBackup>
-type Options = Host & { readonly client: ApiClient; readonly log: Logger }
+type Options = Host & { readonly client: ApiClient; readonly copies: Pick<DataCopies, 'advance'>; readonly log: Logger }
 
 const BACKUP_TIMEOUT_MS = 48 * 3_600_000
 const ASSIGNMENT_POLL_MS = 1_000
@@ -58,6 +60,7 @@ export function backupsRunnable(options: Options): Runnable {
       const cancel = new AbortController()
       running = { keys: members.map(backupKey), cancel }
       signal.addEventListener('abort', () => cancel.abort(signal.reason), { once: true })
+      await options.copies.advance(members.map((backup) => sourceKey(sourceOf(backup))))
       for (const [backup, status] of await attemptSet(members, options, cancel.signal)) results.set(backup, status)
     }
     signal.throwIfAborted()

@@ -1,8 +1,10 @@
 /** Pauses the writers of all members of a set, and checks that nothing else has written meanwhile. */
+
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { DEFAULT_MAX_PAUSE_SECONDS } from '../../crds/backup/backup-policy.ts'
 import { limiter } from '../../lib/async/limiter.ts'
+import { withoutAttributeWrites } from '../data-copies/counters.ts'
 import { pauseProbes } from '../pods/probes/pauses.ts'
 import { freeze, isFrozen } from './freezer.ts'
 import { formatSnapshotTime, type Job } from './job.ts'
@@ -80,13 +82,17 @@ async function runPause(job: PausedJob, work: PausedWork): Promise<Pause> {
     frozen ??= await freezeWriters(job, (error) => stop.abort(error))
     await delay(TICK_MS) // from now on, a write gets a ctime after `frozenAtMs`
   }
-  try {
+  const runPaused = async (): Promise<Frozen> => {
     await work(begin, stop.signal)
     if (frozen === undefined) throw new Error('the application was not paused')
     await delay(Math.max(0, frozen.startMs + Math.min(MIN_PAUSE_MS, frozen.limitMs / 2) - Date.now()))
     const directories = job.members.flatMap(({ target }) => target.directories)
     const changed = await findChange(directories, frozen.frozenAtMs, stop.signal)
     if (changed !== undefined) throw new OutsideWriteError(changed)
+    return frozen
+  }
+  try {
+    frozen = await withoutAttributeWrites(runPaused)
   } finally {
     job.signal.removeEventListener('abort', cancel)
     stop.abort()

@@ -1,4 +1,5 @@
 /** Resolves the source of a backup to its directories on this machine, and to the processes that write to them. */
+
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { mkdir, realpath, writeFile } from 'node:fs/promises'
@@ -18,7 +19,9 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
+import { requireMountedDisk } from '../data-copies/disks.ts'
 import { DOCKER_SOCKET, LABEL, openEngine } from '../pods/engine.ts'
+import { findMissingData, volumePath } from '../pods/volumes/presence.ts'
 import { runCommand } from '../server/command.ts'
 import { parseProcCgroup } from '../stats/cgroups.ts'
 import type { UnitDriver } from '../units/driver.ts'
@@ -84,12 +87,14 @@ export async function findClaimTarget(claim: BoundClaim, host: Host, signal: Abo
     const owner = current.spec.claimRef
     const isReplaced = heldBy(current) || current.metadata.annotations?.[REPLACED_BY]
     if (owner?.namespace !== namespace || owner.name !== name || isReplaced) throw new Error(REPLACED)
+    await requireMountedDisk(volumePath(current, host.dataDir), host)
     return current
   }
   const volume = await readVolume()
-  const { claimRef, hostPath, local } = volume.spec
-  const path = (hostPath ?? local)?.path ?? join(host.dataDir, 'agent', 'volumes', volume.metadata.name)
-  const directories = await resolveAll([path], host)
+  const { claimRef } = volume.spec
+  const directories = await resolveAll([volumePath(volume, host.dataDir)], host)
+  const problem = await findMissingData(volume, { dataDir: host.dataDir, machineName: host.name })
+  if (problem) throw new Error(problem)
   const findPods = async () => {
     const selection = { namespace, fieldSelector: fieldEquals('spec.nodeName', host.name), signal }
     return (await host.client.list(Pod, selection)).items.flatMap((pod) => {

@@ -1,4 +1,5 @@
 /** Runs the informer of the pods bound to this machine, and their reconciler. */
+
 import { setMaxListeners } from 'node:events'
 import { Pod } from '../../crds/kubernetes/index.ts'
 import { createInformer } from '../../lib/client/informer.ts'
@@ -8,6 +9,7 @@ import type { Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { boundObjects } from '../bound-objects.ts'
+import type { DataCopies } from '../data-copies/index.ts'
 import { openObjectCache } from '../object-cache.ts'
 import type { StaticObjectSource } from '../static/index.ts'
 import { reconcileMirrors } from '../static/mirrors.ts'
@@ -23,6 +25,7 @@ export interface PodsOptions extends Omit<ReconcilerOptions, 'pods' | 'claimed' 
   readonly staticPods: StaticObjectSource<Pod>
   /** Reports changes of the transfers that create volume directories on this machine. */
   readonly transfers?: Source
+  readonly copies?: DataCopies
   /** The capacity and the units against which a resize is checked. */
   readonly room: () => MachineRoom
   /** How long to wait for the API server before starting from the checkpoints. Default 5,000. */

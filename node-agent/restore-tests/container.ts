@@ -111,6 +111,7 @@ function claimCopies(copies: Copies): ClaimedVolumes {
   return {
     sync: () => {},
     release: () => {},
+    requireDisk: async () => {},
     acquire: async (_pod, claimName) => {
       const [copy] = copies.get(claimName) ?? []
       if (copy === undefined) throw new Error(`the backup does not include the claim ${claimName}`)

@@ -1,4 +1,5 @@
 /** Prepares the directory that a claim is switched to. Every step can be repeated after a crash. */
+
 import { rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
@@ -7,6 +8,7 @@ import { newVolumeName, type TransferProgress, transferOperation } from '../../c
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
+import { findMissingData } from '../pods/volumes/presence.ts'
 import { hasVolumeRecord } from '../pods/volumes/records.ts'
 import { fillStaging, stagedData } from './staging.ts'
 import { type ReceiverOptions, retryStep, type Work } from './work.ts'
@@ -34,8 +36,9 @@ async function checkKeptVolume(work: Work): Promise<TransferProgress> {
   const { client, transfer, signal } = work
   const name = transfer.status?.targetVolume ?? ''
   const volume = await retryStep(work, () => client.get(PersistentVolume, name, { signal }))
-  const path = directoryMachine(volume) ? volumePath(work, name) : (volume.spec.local ?? volume.spec.hostPath)?.path
-  if (path && !(await statIfExists(path))) throw new Error(`${path} is missing; restore a backup instead`)
+  const isOnMachine = directoryMachine(volume) ?? volume.spec.local ?? volume.spec.hostPath
+  const problem = isOnMachine && (await findMissingData(volume, work))
+  if (problem) throw new Error(problem)
   return {}
 }
 

@@ -1,9 +1,11 @@
 /** The directories in which copies are prepared. They survive a restart of the agent, so a copy can be resumed. */
+
 import { chmod, mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { newVolumeName, type TransferProgress } from '../../crds/machine/volume-transfer.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
+import { requireMountedDisk } from '../data-copies/disks.ts'
 import { receiveImport } from './import/receive.ts'
 import { copyVolume } from './move.ts'
 import { restoreBackup } from './restore.ts'
@@ -31,6 +33,7 @@ export async function fillStaging(work: Work): Promise<TransferProgress> {
   const staging = dirname(data)
   const isFinal = work.transfer.status?.phase === 'Finishing'
   const progress: TransferProgress = {}
+  await requireMountedDisk(staging, work)
   await mkdir(staging, { recursive: true, mode: 0o700 })
   if (work.transfer.spec.import) {
     Object.assign(progress, await receiveImport(staging, data, work))

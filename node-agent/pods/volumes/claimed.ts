@@ -1,5 +1,5 @@
 /** Resolves a pod's PersistentVolumeClaim to a path on this machine or an NFS export, and enforces ReadWriteOncePod. */
-import { realpath } from 'node:fs/promises'
+
 import { PersistentVolume, type PersistentVolumeClaim, type Pod } from '../../../crds/kubernetes/index.ts'
 import { volumeClaimName } from '../../../crds/kubernetes/pod/sources.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
@@ -15,11 +15,14 @@ import type { Source } from '../../../lib/controller/controller.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { uidOf } from '../../bound-objects.ts'
+import { volumeOfCopy } from '../../data-copies/claim-reports.ts'
+import { findDiskProblem } from '../../data-copies/disks.ts'
 import { ContainerError } from '../start-failure.ts'
 import { createDirectories, type Directories, type DirectoriesOptions } from './directories.ts'
-import { statIfExists } from './host-path.ts'
 import { hasMounted } from './mount-paths.ts'
 import type { NfsExport } from './nfs.ts'
+import { adoptHostPaths } from './types/host-path.ts'
+import { createDataWaits } from './waits.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
 type Volume = Readonly<PersistentVolume>
@@ -50,17 +53,21 @@ export interface ClaimedVolumes {
   sync(pods: readonly Readonly<Pod>[]): void
   /** Rejects while the claim is unbound, its volume is elsewhere or missing, or another pod has exclusive use of it. */
   acquire(pod: Readonly<Pod>, claimName: string, claim: Claim | undefined): Promise<AcquiredVolume>
+  /** Rejects while the disk of a pod's own hostPath is missing. */
+  requireDisk(path: string): Promise<void>
   /** The pod's containers have stopped for good. */
   release(uid: string): void
 }
 
 const SERVER_MS = 10_000
 
-/** Watches PersistentVolumes only once the machine has a pod or a volume directory. */
+/** Watches PersistentVolumes only once the machine has a pod, a volume directory or a claim's DataCopy. */
 export function watchClaimedVolumes(options: Options): ClaimedVolumes {
   const { client, log, signal } = options
   const volumes = createInformer({ client, kind: PersistentVolume, log, onChange: options.onChange })
-  const directories = createDirectories(volumes, options)
+  const requireData = createDataWaits(options.onChange, signal)
+  const directories = createDirectories(volumes, requireData, options)
+  const adopt = createAdoption(options)
   const exclusive = createExclusiveUse()
   let isFollowing = false
   const follow = () => {
@@ -69,9 +76,20 @@ export function watchClaimedVolumes(options: Options): ClaimedVolumes {
   }
   if (directories.exist()) follow()
   options.transfers?.subscribe(follow)
+  const followForCopies = (): void => {
+    if (options.copies?.informer.groups(volumeOfCopy).size) follow()
+  }
+  options.copies?.informer.subscribe(followForCopies)
+  followForCopies()
   return {
+    requireDisk: (path) =>
+      requireData(path, async () => {
+        const problem = await findDiskProblem(path, options)
+        return problem && `hostPath ${path} is missing on machine ${options.machineName}: ${problem}`
+      }),
     sync: (pods) => {
       exclusive.keep(pods)
+      adopt(pods)
       if (pods.length > 0) follow()
     },
     acquire: async (pod, name, claim) => {
@@ -107,6 +125,17 @@ export function watchClaimedVolumes(options: Options): ClaimedVolumes {
   }
 }
 
+/** Records the disks of each started pod once. Those of persistent volumes are recorded with their reports. */
+function createAdoption(options: Options): (pods: readonly Readonly<Pod>[]) => void {
+  let adopted = new Set<string>()
+  return (pods) => {
+    const started = pods.filter(({ status }) => status?.phase === 'Running')
+    for (const pod of started.filter((each) => !adopted.has(uidOf(each))))
+      adoptHostPaths(pod, options).catch((err: unknown) => options.log.warn({ err }, 'failed to record a disk'))
+    adopted = new Set(started.map(uidOf))
+  }
+}
+
 /** A volume is named after the claim that it was provisioned for, or after the transfer that created it. */
 function findOrigin(volume: Volume, claim: Claim): VolumeOrigin {
   if (directoryMachine(volume) === undefined) return 'external'
@@ -116,11 +145,9 @@ function findOrigin(volume: Volume, claim: Claim): VolumeOrigin {
 async function pathOf(volume: Volume, isNew: boolean, directories: Directories, options: Options): Promise<string> {
   const { name } = volume.metadata
   const { hostPath, local } = volume.spec
-  if (hostPath || local) await checkAffinity(volume, options)
-  if (hostPath) return directories.hostPathOf(volume, hostPath)
-  if (local) {
-    if ((await statIfExists(local.path))?.isDirectory()) return realpath(local.path)
-    throw new Error(`${local.path} of volume ${name} is not a directory on this machine; mount the disk or restore it`)
+  if (hostPath || local) {
+    await checkAffinity(volume, options)
+    return directories.userPathOf(volume)
   }
   const machine = directoryMachine(volume)
   if (machine === undefined) throw new Error(`volume ${name} is of a type that is not supported`)

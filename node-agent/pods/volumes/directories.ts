@@ -3,6 +3,7 @@
  * PersistentVolume before any container uses it, so that a lost directory is never replaced by an empty one. It is
  * removed only when the server reports its volume as released; a directory without a volume is reported and kept.
  */
+
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, readFile, realpath, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -35,11 +36,16 @@ import { syncDirectory } from '../../../lib/os/durable-file.ts'
 import { aborted } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
+import { createClaimReports } from '../../data-copies/claim-reports.ts'
+import { findUnmountedDisk, forgetPath, recordDisk } from '../../data-copies/disks.ts'
+import type { DataCopies } from '../../data-copies/index.ts'
 import { directoryBytes } from '../pressure/usage.ts'
 import { ContainerError } from '../start-failure.ts'
 import { fillStateDirectory } from './fill.ts'
 import { ensureHostPath, statIfExists } from './host-path.ts'
-import { createVolumeRecords, type VolumeRecord, type VolumeRecords } from './records.ts'
+import { inspectVolume, usedHostPathsDirectory, volumePath, volumesRoot } from './presence.ts'
+import { createVolumeRecords, readVolumeRecord, type VolumeRecord, type VolumeRecords } from './records.ts'
+import type { RequireData } from './waits.ts'
 
 type Volume = Readonly<PersistentVolume>
 
@@ -48,6 +54,8 @@ export interface DirectoriesOptions {
   readonly machineName: string
   readonly dataDir: string
   readonly events: Pick<EventRecorder, 'record'>
+  /** Without it, the agent does not report on the volumes' DataCopies. */
+  readonly copies?: DataCopies
   readonly log: Logger
   readonly signal: AbortSignal
 }
@@ -59,11 +67,12 @@ export interface Directories extends Runnable {
   findSuccessor(volume: Volume): Promise<Successor | undefined>
   /** The directory of a provisioned volume. Creates it only if `isNew`, and rejects if it is missing otherwise. */
   pathOf(volume: Volume, isNew: boolean): Promise<string>
-  /** The path of a hostPath volume. Without a `type`, it is created only on its first use on this machine. */
-  hostPathOf(volume: Volume, hostPath: NonNullable<Volume['spec']['hostPath']>): Promise<string>
+  /** The path of a `local` or `hostPath` volume. A hostPath without a `type` is created only on its first use here. */
+  userPathOf(volume: Volume): Promise<string>
 }
 
 const CHECK_MS = 60_000
+const DISK_POLL_MS = 5_000
 /** Events expire after an hour. */
 const REPORT_MS = 1_800_000
 const WRITE_MS = 30_000
@@ -73,16 +82,19 @@ const MEASURE_TIMEOUT_MS = 1_800_000
 /** Measuring a volume takes at most 1% of the time, and a change of less than 1% is not recorded. */
 const MEASURE_SHARE = 0.01
 
-const rootOf = ({ dataDir }: DirectoriesOptions) => join(dataDir, 'agent', 'volumes')
-/** One empty file per hostPath volume that was mounted here, named after its uid. */
-const usedOf = ({ dataDir }: DirectoriesOptions) => join(dataDir, 'agent', 'host-path-volumes')
+const rootOf = ({ dataDir }: DirectoriesOptions) => volumesRoot(dataDir)
+const usedOf = ({ dataDir }: DirectoriesOptions) => usedHostPathsDirectory(dataDir)
 /** One file per directory with the name of its claim, for `apt purge`, which runs without the server. */
 const claimsOf = ({ dataDir }: DirectoriesOptions) => join(dataDir, 'agent', 'volume-claims')
 
-export function createDirectories(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Directories {
-  const { log, machineName } = options
+export function createDirectories(
+  volumes: Informer<PersistentVolume>,
+  requireData: RequireData,
+  options: DirectoriesOptions,
+): Directories {
+  const { log, machineName, dataDir, copies } = options
   const root = rootOf(options)
-  const records = createVolumeRecords(volumes, options.dataDir, log)
+  const records = createVolumeRecords(volumes, dataDir, log)
   const checks = createController({
     name: 'volume directories',
     reconcile: checkVolume(volumes, records, options),
@@ -113,42 +125,50 @@ export function createDirectories(volumes: Informer<PersistentVolume>, options: 
       unsubscribe()
     },
   }
+  const reports = copies && createClaimReports({ ...options, copies, volumes, records, onStateChange: checks.enqueue })
+  const requireVolume = (volume: Volume): Promise<void> => {
+    const { name } = volume.metadata
+    checks.enqueue(name)
+    reports?.enqueue(name)
+    return requireData(name, () => inspectVolume(volume, records, options))
+  }
   const serialize = limiter(1)
   return {
-    ...group('volume directories', [checks, sweeps, sizes, following]),
+    ...group('volume directories', [checks, sweeps, sizes, ...(reports ? [reports] : []), following]),
     exist: () => existsSync(root),
     findSuccessor: async (volume) => (await records.sync(volume.metadata.name))?.successor ?? supersededBy(volume),
     pathOf: async (volume, isNew) => {
       const { name } = volume.metadata
-      const path = join(root, name)
-      if (isNew) await serialize(() => create(root, name))
-      if (await statIfExists(path)) {
-        // An existing directory is usable while the server is unreachable; `checkVolume` records it later.
-        if (isNew) await record(volume, 'Created', options)
-        return path
+      const mayCreate = isNew && (await readVolumeRecord(dataDir, name))?.birthTime === undefined
+      if (mayCreate) {
+        await requireData(root, () => findUnmountedDisk(root, options))
+        await serialize(() => create(root, name))
       }
-      await record(volume, 'Missing', options).catch((err: unknown) => log.warn({ err, name }, 'state not recorded'))
-      throw new ContainerError('FailedMount', missing(volume, path, machineName), () => existsSync(path))
+      await requireVolume(volume).catch(async (error: unknown) => {
+        if (error instanceof ContainerError)
+          await record(volume, 'Missing', options).catch((err: unknown) =>
+            log.warn({ err, name }, 'state not recorded'),
+          )
+        throw error
+      })
+      // An existing directory is usable while the server is unreachable; `checkVolume` records it later.
+      if (isNew) await record(volume, 'Created', options)
+      return join(root, name)
     },
-    hostPathOf: async (volume, hostPath) => {
-      const { path, type } = hostPath
-      const used = join(usedOf(options), volume.metadata.uid ?? '')
-      if (type === '' && (await statIfExists(used)) && !(await statIfExists(path)))
-        throw new ContainerError('FailedMount', missing(volume, path, machineName), () => existsSync(path))
-      await ensureHostPath(hostPath)
-      await mkdir(usedOf(options), { recursive: true })
-      await writeFile(used, '')
-      return realpath(path)
+    userPathOf: async (volume) => {
+      await requireVolume(volume)
+      await prepareHostPath(volume, options)
+      return realpath(volumePath(volume, dataDir))
     },
   }
 }
 
-function missing({ metadata, spec: { claimRef } }: Volume, path: string, machine: string): string {
-  return (
-    `the directory of volume ${metadata.name} is missing on machine ${machine}. Restore ${path} from a backup ` +
-    `(flotilla volume restore pvc/${claimRef?.namespace}/${claimRef?.name}), ` +
-    `or, to continue with an empty volume, run there: mkdir -p -m 777 ${path}`
-  )
+async function prepareHostPath({ metadata, spec: { hostPath } }: Volume, options: DirectoriesOptions): Promise<void> {
+  if (!hostPath) return
+  await ensureHostPath(hostPath)
+  await recordDisk(hostPath.path, options)
+  await mkdir(usedOf(options), { recursive: true })
+  await writeFile(join(usedOf(options), metadata.uid ?? ''), '')
 }
 
 /** Writable for any container user; only root can enter the parent. It appears with its final mode or not at all. */
@@ -215,26 +235,25 @@ function checkVolume(
     }
     const path = join(rootOf(options), name)
     if (isToBeRemoved(volume)) {
+      if (await findUnmountedDisk(path, options)) return { requeueAfterMs: DISK_POLL_MS }
       await rm(fillStateDirectory(path), { recursive: true, force: true })
       await rm(path, { recursive: true, force: true })
       await rm(join(claimsOf(options), name), { force: true })
       await records.forget(name)
+      await forgetPath(path, options)
       await record(volume, 'Removed', options)
       const { uid = '' } = volume.metadata
       await writeUnlessChanged(() => client.delete(PersistentVolume, name, { uid, signal }))
       log.info({ volume: name }, 'removed the directory of a released volume')
       return DONE
     }
-    if (await statIfExists(path)) {
+    const message = await inspectVolume(volume, records, options)
+    if (message === undefined) {
       await record(volume, 'Created', options)
       await noteClaim(volume, options)
     } else if (mayContainData(volume)) {
       await record(volume, 'Missing', options)
-      const event: EventDetails = {
-        type: 'Warning',
-        reason: 'DirectoryMissing',
-        message: missing(volume, path, machineName),
-      }
+      const event: EventDetails = { type: 'Warning', reason: 'DirectoryMissing', message }
       events.record({ apiVersion: 'v1', kind: 'PersistentVolume', metadata: volume.metadata }, event)
     }
     return { requeueAfterMs: CHECK_MS }

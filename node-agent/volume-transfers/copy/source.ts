@@ -1,4 +1,5 @@
 /** Serves a volume or a Unit's state directory to the machine that it moves to. */
+
 import { readFile, realpath } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { join } from 'node:path'
@@ -9,6 +10,8 @@ import { parseSourceQuery, type SourceRequest, STATE_ABSENT_CODE } from '../../.
 import { isRunning } from '../../../lib/agent-api/observed-unit.ts'
 import { run } from '../../../lib/os/command.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
+import { findUnmountedDisk } from '../../data-copies/disks.ts'
+import { hasDirectory, volumesRoot } from '../../pods/volumes/presence.ts'
 import { refuseUpgrade } from '../../server/reply.ts'
 import type { UnitDriver } from '../../units/driver.ts'
 import { buildManifest } from './build-manifest.ts'
@@ -32,6 +35,10 @@ export async function serveMoveSource(request: IncomingMessage, socket: Duplex, 
   const { read, source, isFinal } = parsed
   const use = isFinal ? await describeUse(source, options) : undefined
   if (use) return refuseUpgrade(socket, 409, use)
+  const path =
+    'volume' in source ? join(volumesRoot(options.dataDir), source.volume) : join(STATE_ROOT, source.stateDirectory)
+  const diskProblem = await findUnmountedDisk(path, options)
+  if (diskProblem) return refuseUpgrade(socket, 400, diskProblem)
   const root = await findDirectory(source, options)
   if (root === undefined) {
     if ('volume' in source) return refuseUpgrade(socket, 400, `the directory of volume ${source.volume} is missing`)
@@ -67,7 +74,8 @@ async function* listLargeFiles(root: string, signal: AbortSignal): AsyncGenerato
 async function findDirectory(source: Source, { dataDir }: SourceOptions): Promise<string | undefined> {
   const resolve = (...parts: string[]): Promise<string | undefined> =>
     realpath(join(...parts)).catch(ignoreErrno('ENOENT'))
-  if ('volume' in source) return resolve(dataDir, 'agent', 'volumes', source.volume)
+  if ('volume' in source)
+    return (await hasDirectory(source.volume, dataDir)) ? resolve(volumesRoot(dataDir), source.volume) : undefined
   return (await resolve(STATE_ROOT, source.stateDirectory)) ?? resolve(STATE_ROOT, 'private', source.stateDirectory)
 }
 

@@ -1,5 +1,6 @@
 // deadline: 240 s
 /** Persistent volumes, nested mounts and subPaths, with the real binder, agent and Docker. */
+import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import pino from 'pino'
@@ -165,6 +166,33 @@ test('a directory that has vanished is reported and not recreated, and is used a
   await machine.waitForPod('reader', isReady)
   assert.is(await inside('reader', 'cat /d/file'), 'precious')
   await remove('reader')
+})
+
+test('a pod waits for the disk of its hostPath, creates nothing without it, and starts when it appears', async () => {
+  const [disk, mountPoint] = [tempDir(), tempDir()]
+  const path = join(mountPoint, 'db')
+  const spec = podWith([{ name: 'd', hostPath: { path, type: 'DirectoryOrCreate' } }], [{ name: 'd', mountPath: '/d' }])
+  // The test's Docker has its own mount namespace.
+  const everywhere = (...command: string[]): void => {
+    for (const pid of [machine.dockerd.pid, process.pid]) execFileSync('nsenter', ['-t', String(pid), '-m', ...command])
+  }
+  const withDisk = async (task: () => Promise<void>): Promise<void> => {
+    everywhere('mount', '--bind', disk, mountPoint)
+    await task().finally(() => everywhere('umount', '--lazy', mountPoint))
+  }
+  await withDisk(async () => {
+    await run('before', spec)
+    await inside('before', 'echo precious > /d/file')
+    await remove('before')
+  })
+  await machine.createPod('after', spec)
+  await machine.waitForPod('after', waitingFor(/the disk at \S+ is not mounted/))
+  assert.equal(readdirSync(mountPoint), [])
+  await withDisk(async () => {
+    await machine.waitForPod('after', isReady)
+    assert.is(await inside('after', 'cat /d/file'), 'precious')
+    await remove('after')
+  })
 })
 
 /** As release 0.1.0 stored it: without a finalizer or a directory state. */

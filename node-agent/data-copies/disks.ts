@@ -1,0 +1,185 @@
+/**
+ * Records the disk on which each volume is stored, so that neither a bare mount point nor a blank disk is taken for the
+ * volume. `agent/disks` has one file per mount point. It is read for every check, so deleting it retires the disk.
+ */
+import { mkdir, rm, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
+import * as z from 'zod'
+import { keyedLimiter } from '../../lib/async/limiter.ts'
+import { runOrThrow } from '../../lib/os/command.ts'
+import { syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
+import { listIfExists, readTextIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
+import { findMountPoint, listMounts, type Mount, parseFstab, resolveLinks } from '../../lib/os/mount-points.ts'
+import { isBlank, readBirthTime } from './contents.ts'
+
+export interface DiskHost {
+  readonly dataDir: string
+  /** Defaults to /etc/fstab. */
+  readonly fstabPath?: string
+}
+
+const FileSystem = z.object({
+  /** Of the directory at the mount point. */
+  birthTime: z.string().optional(),
+  id: z.string().optional(),
+  /** Set for a file system in memory, which is expected to be empty after a reboot. */
+  bootID: z.string().optional(),
+})
+type FileSystem = z.output<typeof FileSystem>
+
+/** The file system on which each path below a mount point was last seen. */
+const DiskRecord = z.record(z.string(), FileSystem)
+type DiskRecord = z.output<typeof DiskRecord>
+
+/** Mounts come and go there, and store nothing. Removable disks are mounted in /run/media. */
+const VOLATILE_PATH = /^\/(?:dev|proc|sys|run(?!\/media\/))(?:\/|$)/
+const TEMPORARY_MOUNTS = ['/tmp', '/var/tmp']
+const RECORD_SUFFIX = '.json'
+const STAT_TIMEOUT_MS = 10_000
+
+const exclusively = keyedLimiter()
+
+/** Why `path` must be neither used nor created, with the remedy. Undefined if its disk is in place. */
+export async function findDiskProblem(path: string, host: DiskHost): Promise<string | undefined> {
+  return (await findUnmountedDisk(path, host)) ?? (await findBlankDisk(path, host))
+}
+
+/** Like `findDiskProblem`, but accepts any disk at the mount point. */
+export async function findUnmountedDisk(path: string, host: DiskHost): Promise<string | undefined> {
+  const { fstabPath = '/etc/fstab' } = host
+  const realPath = await resolveLinks(path)
+  if (isVolatile(realPath)) return undefined
+  // Entering the directory triggers an automount. The list of mounts shows the outcome.
+  await stat(`${realPath}/.`).catch(() => undefined)
+  const mounts = (await listMounts()).filter(({ type }) => type !== 'autofs')
+  const mounted = new Set([...TEMPORARY_MOUNTS, '/', ...mounts.map(({ mountPoint }) => mountPoint)])
+  const isLacking = (mountPoint: string): boolean => contains(mountPoint, realPath) && !mounted.has(mountPoint)
+
+  const unmounted = parseFstab(readTextOrEmpty(fstabPath)).filter((mountPoint) => !mounted.has(mountPoint))
+  const configured = await Promise.all(unmounted.map((mountPoint) => resolveLinks(mountPoint).catch(() => mountPoint)))
+  const recorded = await listRecordedMountPoints(host)
+  const mountPoint = [...recorded, ...configured].find(isLacking)
+  if (mountPoint === undefined) return undefined
+
+  const steps: string[] = []
+  if (configured.includes(mountPoint)) steps.push(`remove it from ${fstabPath}`)
+  if (recorded.includes(mountPoint)) steps.push(`run on that machine: rm ${recordPath(mountPoint, host)}`)
+  return `the disk at ${mountPoint} is not mounted. Mount it or, if it is retired, ${steps.join(' and ')}`
+}
+
+/** Rejects while files that are written to `path` would end up on the wrong disk. */
+export async function requireMountedDisk(path: string, host: DiskHost): Promise<void> {
+  const problem = await findUnmountedDisk(path, host)
+  if (problem) throw new Error(problem)
+}
+
+async function findBlankDisk(path: string, host: DiskHost): Promise<string | undefined> {
+  const realPath = await resolveLinks(path)
+  const disk = await findDisk(realPath, host)
+  if (disk === undefined) return undefined
+  const file = recordPath(disk.mountPoint, host)
+  for (const [usedPath, expected] of Object.entries(await readRecord(file))) {
+    if (!contains(usedPath, realPath) || !(await isBlank(usedPath))) continue
+    const actual = await identify(disk)
+    const isClearedByBoot = expected.bootID !== undefined && expected.bootID !== actual.bootID
+    if (isClearedByBoot || isDeepStrictEqual(expected, actual)) continue
+    return (
+      `a different disk is mounted at ${disk.mountPoint}, and has no files in ${usedPath}. ` +
+      `Mount the previous disk, copy its files or, if it is retired, run on that machine: rm ${file}`
+    )
+  }
+  return undefined
+}
+
+/** Durably records the disk of an existing path that has passed `findDiskProblem`. Writes only on a change. */
+export async function recordDisk(path: string, host: DiskHost): Promise<void> {
+  const realPath = await resolveLinks(path)
+  const disk = await findDisk(realPath, host)
+  if (disk === undefined) return
+  const file = recordPath(disk.mountPoint, host)
+  await exclusively(file, async () => {
+    const record = await readRecord(file)
+    if (record[realPath]?.birthTime === (await readBirthTime(disk.mountPoint))) return
+    const actual = await identify(disk)
+    for (const [usedPath, expected] of Object.entries(record)) {
+      const isDeleted = isDeepStrictEqual(expected, actual) && (await readBirthTime(usedPath)) === undefined
+      if (isDeleted) delete record[usedPath]
+    }
+    await writeRecord(file, { ...record, [realPath]: actual })
+  })
+}
+
+/** For a volume that was deleted. A disk is no longer expected once its last volume is gone. */
+export async function forgetPath(path: string, host: DiskHost): Promise<void> {
+  const realPath = await resolveLinks(path)
+  const disk = await findDisk(realPath, host)
+  if (disk === undefined) return
+  const file = recordPath(disk.mountPoint, host)
+  await exclusively(file, async () => {
+    const { [realPath]: _, ...others } = await readRecord(file)
+    await (Object.keys(others).length > 0 ? writeRecord(file, others) : rm(file, { force: true }))
+  })
+}
+
+export function isVolatile(realPath: string): boolean {
+  return VOLATILE_PATH.test(realPath)
+}
+
+function contains(directory: string, path: string): boolean {
+  return `${path}/`.startsWith(`${directory}/`)
+}
+
+/** The mount of a path, unless it is volatile, or is present whenever the records are. */
+async function findDisk(realPath: string, host: DiskHost): Promise<Mount | undefined> {
+  if (isVolatile(realPath)) return undefined
+  const mounts = (await listMounts()).filter(({ isSelfBind }) => !isSelfBind)
+  const mountPoints = mounts.map(({ mountPoint }) => mountPoint)
+  const mountPoint = findMountPoint(realPath, mountPoints)
+  if (mountPoint === '/' || TEMPORARY_MOUNTS.includes(mountPoint)) return undefined
+  if (contains(mountPoint, await resolveLinks(recordsDirectory(host)))) return undefined
+  // systemd mounts single files, such as /etc/machine-id, only during some boots.
+  if (!(await stat(mountPoint)).isDirectory()) return undefined
+  return mounts.findLast((mount) => mount.mountPoint === mountPoint)
+}
+
+async function identify({ mountPoint, type }: Mount): Promise<FileSystem> {
+  const birthTime = await readBirthTime(mountPoint)
+  if (type === 'tmpfs' || type === 'ramfs')
+    return { birthTime, bootID: readTextOrEmpty('/proc/sys/kernel/random/boot_id').trim() }
+  // mkfs.ext4 stores whole seconds. The ID of some other types is a device number, which can change with a reboot.
+  if (!type.startsWith('ext')) return { birthTime }
+  const id = await runOrThrow('stat', ['--file-system', '--format=%i', mountPoint], { timeoutMs: STAT_TIMEOUT_MS })
+  return { birthTime, id: id.trim() }
+}
+
+function recordsDirectory({ dataDir }: DiskHost): string {
+  return join(dataDir, 'agent', 'disks')
+}
+
+/** `mnt-db.json` for /mnt/db. The name needs no quotes in a shell. */
+function recordPath(mountPoint: string, host: DiskHost): string {
+  const encode = (character: string): string => `%${character.charCodeAt(0).toString(16)}`
+  const name = encodeURIComponent(mountPoint.slice(1)).replace(/[-!'()*~]/g, encode)
+  return join(recordsDirectory(host), name.replaceAll('%2F', '-') + RECORD_SUFFIX)
+}
+
+async function listRecordedMountPoints(host: DiskHost): Promise<string[]> {
+  const names = (await listIfExists(recordsDirectory(host))).filter((name) => name.endsWith(RECORD_SUFFIX))
+  return names.map((name) => `/${decodeURIComponent(name.slice(0, -RECORD_SUFFIX.length).replaceAll('-', '/'))}`)
+}
+
+async function readRecord(file: string): Promise<DiskRecord> {
+  const text = await readTextIfExists(file)
+  try {
+    return DiskRecord.parse(JSON.parse(text ?? '{}'))
+  } catch {
+    return {} // a damaged record is written again, and its name still identifies the mount point
+  }
+}
+
+async function writeRecord(file: string, record: DiskRecord): Promise<void> {
+  const created = await mkdir(dirname(file), { recursive: true })
+  if (created) await syncDirectory(dirname(created))
+  await writeDurable(file, `${JSON.stringify(record)}\n`, 0o600)
+}

@@ -1,0 +1,77 @@
+/** Decides whether a persistent volume's data is on this machine, for pods, reports, backups and transfers alike. */
+import { join } from 'node:path'
+import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
+import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
+import { isBlank, readBirthTime } from '../../data-copies/contents.ts'
+import { findDiskProblem, findUnmountedDisk, recordDisk } from '../../data-copies/disks.ts'
+import { statIfExists } from './host-path.ts'
+import { readVolumeRecord, type VolumeRecords } from './records.ts'
+
+type Volume = Readonly<PersistentVolume>
+
+interface Host {
+  readonly dataDir: string
+  readonly machineName: string
+}
+
+export function volumesRoot(dataDir: string): string {
+  return join(dataDir, 'agent', 'volumes')
+}
+
+/** Has one empty file per hostPath volume that was mounted here, named after its uid. */
+export function usedHostPathsDirectory(dataDir: string): string {
+  return join(dataDir, 'agent', 'host-path-volumes')
+}
+
+/** Of a provisioned, `local` or `hostPath` volume. */
+export function volumePath({ metadata, spec }: Volume, dataDir: string): string {
+  return (spec.hostPath ?? spec.local)?.path ?? join(volumesRoot(dataDir), metadata.name)
+}
+
+/** Why the volume's data is unavailable, with the remedy. A hostPath that its pod may create is not missing. */
+export async function findMissingData(volume: Volume, host: Host): Promise<string | undefined> {
+  const { metadata, spec } = volume
+  const path = volumePath(volume, host.dataDir)
+  const summary = `the directory of volume ${metadata.name} is missing on machine ${host.machineName}`
+  const isProvisioned = directoryMachine(volume) !== undefined
+  const diskProblem = await (isProvisioned ? findUnmountedDisk(path, host) : findDiskProblem(path, host))
+  if (diskProblem) return `${summary}: ${diskProblem}`
+  const isPresent = await (isProvisioned ? hasDirectory(metadata.name, host.dataDir) : hasUserPath(volume, host))
+  if (isPresent) return undefined
+  const claim = `pvc/${spec.claimRef?.namespace}/${spec.claimRef?.name}`
+  const advice = isProvisioned ? `Restore ${path}` : `Mount the disk of ${path}, restore it`
+  return (
+    `${summary}. ${advice} from a backup (flotilla volume restore ${claim}), ` +
+    `or, to continue with an empty volume, run: flotilla volume reset ${claim}`
+  )
+}
+
+/** Like `findMissingData`, and records the disk and the directory of a volume that is present. */
+export async function inspectVolume(volume: Volume, records: VolumeRecords, host: Host): Promise<string | undefined> {
+  const path = volumePath(volume, host.dataDir)
+  // Read first, so that a directory that is recreated after the check is not recorded.
+  const birthTime = await readBirthTime(path)
+  const problem = await findMissingData(volume, host)
+  if (problem || birthTime === undefined) return problem
+  await recordDisk(path, host)
+  if (directoryMachine(volume) !== undefined) await records.amend(volume.metadata.name, { birthTime })
+  return undefined
+}
+
+/** Whether a provisioned volume has its original directory, or another one into which the user has put files. */
+export async function hasDirectory(name: string, dataDir: string): Promise<boolean> {
+  const path = join(volumesRoot(dataDir), name)
+  const actual = await readBirthTime(path)
+  if (actual === undefined) return false
+  const expected = (await readVolumeRecord(dataDir, name))?.birthTime ?? actual
+  return actual === expected || !(await isBlank(path))
+}
+
+async function hasUserPath(volume: Volume, { dataDir }: Host): Promise<boolean> {
+  const { hostPath } = volume.spec
+  const stats = await statIfExists(volumePath(volume, dataDir))
+  if (hostPath === undefined) return stats?.isDirectory() === true
+  if (stats !== undefined || hostPath.type.endsWith('OrCreate')) return true
+  const wasUsed = await statIfExists(join(usedHostPathsDirectory(dataDir), volume.metadata.uid ?? ''))
+  return hostPath.type === '' && !wasUsed
+}
