@@ -76,7 +76,7 @@ test('drain --move-volumes moves the claims of a pod together', async () => {
   )
   const source = (await workloads.readyPod('app-0')).spec.nodeName ?? ''
   const target = otherThan(source)
-  assert.match((await run(`volume move pvc/data --to ${target}`)).stderr, 'move pvc/default/data pvc/default/logs')
+
   const drained = await run(`drain ${source} --move-volumes`)
   assert.equal([drained.code, drained.stderr.includes('only copy')], [0, false], drained.stderr)
   await workloads.readyPod('app-0', target)

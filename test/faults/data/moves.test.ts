@@ -90,10 +90,10 @@ test('the claims of a workload that is scaled to zero move only together', async
   const target = otherMachine(app.machine)
   await fleet.kubectl('scale', '-n', 'zero', 'statefulset/app', '--replicas=0')
   await fleet.kubectl('delete', '-n', 'zero', 'pod/app-0', '--ignore-not-found')
-  const { stderr } = await fleet.attempt(`volume move pvc/zero/wal --to ${target}`)
-  assert.match(stderr, 'flotilla volume move pvc/zero/data pvc/zero/wal')
-  assert.not.match(await fleet.run(`drain ${app.machine} --move-volumes`), 'only copy')
+  await fleet.run(`volume move pvc/zero/wal --to ${target}`)
   for (const claim of ['data', 'wal']) assert.is((await app.locate(claim)).machine, target)
+  assert.not.match(await fleet.run(`drain ${target} --move-volumes`), 'only copy')
+  for (const claim of ['data', 'wal']) assert.is((await app.locate(claim)).machine, app.machine)
 })
 
 test('drain --move-volumes moves the state of a Unit, also if it has no failover', async () => {
