@@ -63,7 +63,8 @@ function findOwnTransfer(volume: string, { machine, transfers }: Observed): Read
 function awaitApplication(move: DrainMove, transfer: Readonly<VolumeTransfer>): Incomplete | undefined {
   const { status, reason, message: problems, lastTransitionTime } = findAvailability(transfer) ?? {}
   if (move.availableReplicas === 0 || status === 'True' || reason === 'ReplicasMissing') return undefined
-  const workload = `the workload of ${move.volumes.join(', ')}`
+  const volumes = move.volumes.join(', ')
+  const workload = transfer.spec.unitName ? volumes : `the workload of ${volumes}`
   if (reason === 'Stabilizing') {
     const message = `checking that ${workload} stays available`
     return { phase: 'Waiting', message, move: { ...move, availableTime: lastTransitionTime } }

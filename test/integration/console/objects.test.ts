@@ -335,10 +335,11 @@ test("a claim shows its restore tests and its backup's warnings, and is restored
     await see(text, region('Restore tests'))
   await see('a disk was skipped', region('Backups'))
   await press('Restore')
+  await see('The data of ledger, wal returns')
   await confirm('Restore ledger')
-  const countGrouped = async () =>
-    JSON.stringify(await read(`${flotilla}/volumetransfers`)).split('"claimNames":["ledger","wal"]').length - 1
-  await until(async () => (await countGrouped()) === 2, { what: 'a transfer for each claim' })
+  const isRequested = async () =>
+    JSON.stringify(await read(`${flotilla}/volumetransfers`)).includes('"backupName":"ledger"')
+  await until(isRequested, { what: 'the transfer to which the controller adds the other claim' })
   await isAccessible()
 })
 

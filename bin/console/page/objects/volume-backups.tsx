@@ -16,7 +16,7 @@ import { useObjects } from '../data/objects.ts'
 import { Ago, formatExactTime } from '../format/times.tsx'
 import { nameOfKey, type ObjectName } from '../hrefs.ts'
 import { KINDS } from '../kinds.ts'
-import { restoreActions } from './restore-backup.ts'
+import { restoreActions } from './restore-backup.tsx'
 
 const backupTimeMs = ({ metadata, status }: VolumeBackup): number =>
   Date.parse(status?.snapshotTime ?? metadata.creationTimestamp ?? '')

@@ -121,7 +121,7 @@ const CASES: readonly (readonly [string, State, RegExp])[] = [
   ['a deleted transfer is not recreated', { ...moving('Started'), unitOn: 'm1' }, /^Failed.*was deleted/],
   ['a failure is not retried', { status: { phase: 'Failed' }, unitOn: 'm1' }, /^nothing/],
   ['a new id retries it', { status: { phase: 'Failed' }, request: { id: 'b' }, unitOn: 'm1' }, /moving unit/],
-  ['a moved application must become available', moving('Moved'), /^Waiting: waiting for the workload of unit\/db/],
+  ['a moved application must become available', moving('Moved'), /^Waiting: waiting for unit\/db/],
   ['an application that was unavailable before need not', moving('Moved', 0), /^Removing/],
   ['one move runs in the fleet at a time', { unitOn: 'm1', other: moving('Moved') }, /from machine\/m3/],
   ['moves wait for a reboot', { unitOn: 'm1', annotations: REBOOTING }, /^Waiting.*reboot/],
