@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type Metadata, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
+import { sourceKey } from './source-key.ts'
 
 /** Units have no namespace, so their backups are listed in one that tenants cannot access. */
 export const UNIT_BACKUP_NAMESPACE = 'kube-system'
@@ -131,10 +132,7 @@ export function sourceFor({
   return { kind: namespace ? 'PersistentVolumeClaim' : 'Unit', namespace: namespace ?? UNIT_BACKUP_NAMESPACE, name }
 }
 
-/** `pvc/NAMESPACE/NAME` or `unit/NAME`. Commands accept it, and snapshots are tagged with it. */
-export function sourceKey({ kind, namespace, name }: BackupSource): string {
-  return kind === 'Unit' ? `unit/${name}` : `pvc/${namespace}/${name}`
-}
+export { sourceKey }
 
 export function parseSourceKey(key: string): BackupSource | undefined {
   const [, namespace, name] = /^(?:unit|pvc\/([^/]+))\/([^/]+)$/.exec(key) ?? []

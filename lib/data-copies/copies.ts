@@ -1,5 +1,6 @@
 /** Queries on the recorded copies of data, shared by the controllers, the diagnosis and the clients. Pure. */
-import { type BackupSource, sourceKey } from '../../crds/backup/volume-backup.ts'
+import { sourceKey } from '../../crds/backup/source-key.ts'
+import type { BackupSource } from '../../crds/backup/volume-backup.ts'
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
 
 export type Copy = Readonly<DataCopy>

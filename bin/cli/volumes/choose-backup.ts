@@ -1,7 +1,6 @@
 /** Chooses the backups of a restore. Pure. */
 
 import { findSetMember, setSources } from '../../../crds/backup/backup-set.ts'
-import { findSuddenlyEmpty } from '../../../crds/backup/empty-backups.ts'
 import {
   type BackupSource,
   backupTimeMs,
@@ -10,36 +9,31 @@ import {
   sourceOf,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import { formatBytes } from '../../../lib/util/quantities.ts'
+import type { Copy } from '../../../lib/data-copies/copies.ts'
+import { type Choice, chooseDefault } from './default-backup.ts'
 
 type Backup = Readonly<VolumeBackup>
-
-/** The size of a database varies a little between backups. */
-const NOTABLE_SIZE_RATIO = 1.1
 
 export interface BackupQuery {
   readonly atMs?: number | undefined
   /** A full ID, or the start of one. */
   readonly snapshot?: string | undefined
-}
-
-export interface Choice {
-  readonly backup: Backup
-  /** Names another backup that the user may have meant. */
-  readonly note?: string
+  /** The source's copies, which decide if neither a time nor an ID is given. */
+  readonly copies?: readonly Copy[] | undefined
 }
 
 /** The backups may not have been read from the repository yet. */
 export class BackupNotFoundError extends Error {}
 
-export function chooseBackup(all: readonly Backup[], source: BackupSource, { atMs, snapshot }: BackupQuery): Choice {
+export function chooseBackup(all: readonly Backup[], source: BackupSource, query: BackupQuery): Choice {
+  const { atMs, snapshot, copies = [] } = query
   const key = sourceKey(source)
   const backups = completedBackups(all, source)
-  const [newest] = backups
-  if (newest === undefined)
+  const byDefault = chooseDefault(backups, copies)
+  if (byDefault === undefined)
     throw new BackupNotFoundError(`${key} has no backup; "flotilla volume list" shows those that have one`)
   if (snapshot !== undefined) return { backup: findBySnapshot(backups, snapshot.toLowerCase(), key) }
-  if (atMs === undefined) return chooseDefault(newest, backups)
+  if (atMs === undefined) return byDefault
   const backup = backups.find((one) => backupTimeMs(one) <= atMs)
   if (backup) return { backup }
   throw new BackupNotFoundError(
@@ -57,29 +51,6 @@ function findBySnapshot(backups: readonly Backup[], wanted: string, key: string)
   if (match === undefined) throw new BackupNotFoundError(`${key} has no completed backup ${wanted}; ${listing}`)
   if (other) throw new Error(`several snapshots start with ${wanted}; ${listing}`)
   return match
-}
-
-/** The newest, unless it is of a volume that was recreated and is still empty. A volume may also shrink on purpose. */
-function chooseDefault(newest: Backup, backups: readonly Backup[]): Choice {
-  const isOfEarlierVolume = ({ status }: Backup): boolean => status?.series !== newest.status?.series
-  const lastWithData = findSuddenlyEmpty(backups).get(newest)
-  if (lastWithData && isOfEarlierVolume(lastWithData)) {
-    const note = `skipping the newest backup, because the volume was recreated without its data: ${describe(newest)}`
-    return { backup: lastWithData, note }
-  }
-  const earlier = lastWithData ?? backups.find(isOfEarlierVolume)
-  if (earlier && sizeBytes(earlier) > NOTABLE_SIZE_RATIO * sizeBytes(newest))
-    return { backup: newest, note: `an earlier backup has more data: ${describe(earlier)}` }
-  return { backup: newest }
-}
-
-function sizeBytes({ status }: Backup): number {
-  return status?.totalBytes ?? 0
-}
-
-function describe(backup: Backup): string {
-  const { snapshotTime, snapshotID } = backup.status ?? {}
-  return `${formatBytes(sizeBytes(backup))} at ${snapshotTime} (--snapshot ${snapshotID})`
 }
 
 /** The backups that were taken at the same instant, starting with this one. Throws if one is missing. */

@@ -19,7 +19,7 @@ export function addVolumeCommands(program: Command, io: Io = processIo): void {
     .enablePositionalOptions()
   const backups = () => import('./backups.ts')
 
-  addCommand(volume, 'list', 'list volumes with their last backup, or the backups of one volume', [
+  addCommand(volume, 'list', 'list volumes and their copies, or the backups and copies of one volume', [
     'flotilla volume list',
     'flotilla volume list pvc/data-db-0 -n shop',
   ])

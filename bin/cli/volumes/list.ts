@@ -1,143 +1,122 @@
 /** `flotilla volume list`. */
-import type { RestoreTest } from '../../../crds/backup/restore-test.ts'
-import { findUnresolvedFailure, lastTestSuccessTime } from '../../../crds/backup/restore-test-history.ts'
-import { stateDirectories } from '../../../crds/backup/state-directories.ts'
+import type { BackupRepository } from '../../../crds/backup/backup-repository.ts'
 import {
   type BackupSource,
   backupsOf,
-  completedBackups,
-  isFinished,
-  sourceFor,
   sourceKey,
-  sourceOf,
+  UNIT_BACKUP_NAMESPACE,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
 import { age } from '../../../crds/kind/age.ts'
-import type { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
-import { directoryMachine, usedBytes } from '../../../crds/machine/volume-directories.ts'
-import type { Unit } from '../../../crds/unit/unit.ts'
+import type { PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { CLAIMS, RESTORE_TESTS, UNITS, VOLUMES } from '../../../lib/client/resources.ts'
+import {
+  BACKUP_POLICIES,
+  BACKUP_REPOSITORIES,
+  CLAIMS,
+  RESTORE_TESTS,
+  UNITS,
+  VOLUMES,
+} from '../../../lib/client/resources.ts'
+import { type Copy, copiesOf, findCopyProblems, newestFirst, ownerKey } from '../../../lib/data-copies/copies.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { type ListOptions, list, listBackups, listIfAllowed, parseSource } from './backups.ts'
+import { listCopies, readCopiesIfAllowed } from './copies.ts'
 import { warnOfKeptCopy } from './kept-copies.ts'
+import { summarizeVolumes, type VolumeFacts } from './volume-summaries.ts'
 
-type Row = Readonly<Record<string, string | number | undefined>>
+type Row = Readonly<Record<string, unknown>>
 
-interface ListedVolume {
-  readonly source: BackupSource
-  readonly status: string | undefined
-  readonly machine?: string | undefined
-  readonly size?: number | undefined
-}
+const VOLUME_FIELDS = ['volume', 'status', 'machine', 'size', 'backups', 'lastBackup']
+const BACKUP_FIELDS = ['time', 'status', 'snapshot', 'method', 'size', 'keptBecause', 'message']
+const COPY_FIELDS = ['copy', 'volume', 'machine', 'role', 'state', 'message']
 
-const DATA_IS_LOST = ['MachineRemoved', 'DirectoryMissing']
-const DATA_IS_GONE = ['Deleted', ...DATA_IS_LOST]
-
-/** Lists the backups of one volume, or all volumes, including deleted ones that have backups. */
+/** Lists the backups of one volume, or all volumes, and then their copies. */
 export async function listVolumes(session: Session, word: string | undefined, options: ListOptions): Promise<void> {
   const { api, out } = session
-  const source = word === undefined ? undefined : parseSource(word, options.namespace ?? api.namespace)
-  const rows = source ? await describeBackups(session, source) : await describeVolumes(session, options.namespace)
+  if (word !== undefined) return await listOne(session, parseSource(word, options.namespace ?? api.namespace), options)
+  const facts = await loadFacts(session, options.namespace)
+  const rows = summarizeVolumes(facts)
   if (options.output) return await out.line(JSON.stringify(rows))
-  await warnOfLostClaims(session, source, rows)
-  if (rows[0] === undefined) return out.note(source ? `${sourceKey(source)} has no backups` : 'there are no volumes')
-
+  if (rows.length === 0) return out.note('there are no volumes')
   const hasTests = rows.some((row) => row.lastRestoreTest !== undefined)
-  const fields = Object.keys(rows[0]).filter((field) => field !== 'lastRestoreTest' || hasTests)
+  await printTable(session, hasTests ? [...VOLUME_FIELDS, 'lastRestoreTest'] : VOLUME_FIELDS, rows)
+  await printCopies(session, facts.copies, COPY_FIELDS)
+}
+
+async function listOne(session: Session, source: BackupSource, options: ListOptions): Promise<void> {
+  const { out } = session
+  const rows = backupsOf(await listBackups(session, source.namespace), source).map(summarizeBackup)
+  if (options.output) return await out.line(JSON.stringify(rows))
+  if (rows.length === 0) out.note(`${sourceKey(source)} has no backups`)
+  else await printTable(session, BACKUP_FIELDS, rows)
+  const fields = COPY_FIELDS.filter((field) => field !== 'volume')
+  await printCopies(session, (await readCopiesIfAllowed(session, source)) ?? [], fields)
+}
+
+async function printCopies(session: Session, copies: readonly Copy[], fields: readonly string[]): Promise<void> {
+  if (copies.length === 0) return
+  const sorted = copies.toSorted((a, b) => ownerKey(a).localeCompare(ownerKey(b)) || newestFirst(a, b))
+  const rows = sorted.map(({ metadata, spec, status }) => ({
+    copy: metadata.name,
+    volume: sourceKey(spec.owner),
+    machine: spec.machineName,
+    role: status?.role,
+    state: status?.state,
+    message: [status?.message, status?.report?.message].filter(Boolean).join('; '),
+  }))
+  await session.out.line('')
+  await printTable(session, fields, rows)
+  const owners = new Map(sorted.map((copy) => [ownerKey(copy), copy.spec.owner]))
+  for (const owner of owners.values())
+    if (findCopyProblems(copiesOf(copies, owner)).length > 0) await warnOfKeptCopy(session, owner)
+}
+
+async function printTable({ out }: Session, fields: readonly string[], rows: readonly object[]): Promise<void> {
   const columns = fields.map((field) => ({ name: field.replace(/[A-Z]/g, ' $&') }))
   const now = new Date()
-  const table = rows.map((row) => ({ cells: fields.map((field) => formatCell(field, row[field], now)) }))
+  const table = rows.map((row) => ({ cells: fields.map((field) => formatCell(field, (row as Row)[field], now)) }))
   await out.write(tablePrinter(columns, { paint: out.paint }).print(table))
 }
 
-/** A lost claim may have a kept copy that is newer than the listed backups. */
-async function warnOfLostClaims(
-  session: Session,
-  source: BackupSource | undefined,
-  rows: readonly Row[],
-): Promise<void> {
-  const volumes = source ? await describeVolumes(session, source.namespace).catch(ignoreApiError(403)) : rows
-  for (const { volume, status } of volumes ?? []) {
-    const isListed = source === undefined || volume === sourceKey(source)
-    if (isListed && DATA_IS_LOST.includes(String(status)))
-      await warnOfKeptCopy(session, parseSource(String(volume), session.api.namespace))
-  }
-}
-
-function formatCell(field: string, value: Row[string], now: Date): string | number {
+function formatCell(field: string, value: unknown, now: Date): string {
   if (value === undefined) return '<none>'
   if (field === 'size') return formatBytes(Number(value))
   if (field === 'lastBackup' || field === 'lastRestoreTest') return `${age(String(value), now)} ago`
-  return value
+  if (field === 'keptBecause' && Array.isArray(value)) return value.join(', ') || '<expired>'
+  return String(value)
 }
 
-async function describeBackups(session: Session, source: BackupSource): Promise<Row[]> {
-  const backups = await listBackups(session, source.namespace)
-  return backupsOf(backups, source).map(({ status = {} }) => ({
+function summarizeBackup({ status = {} }: Readonly<VolumeBackup>): Row {
+  return {
     time: status.snapshotTime ?? status.completionTime,
     status: status.phase,
     snapshot: status.snapshotID,
     method: status.method,
     size: status.totalBytes,
     message: status.message || (status.warnings ?? []).join('; '),
-  }))
+    copy: status.copy?.name,
+    keptBecause: status.keptBecause,
+  }
 }
 
-async function describeVolumes(session: Session, wanted: string | undefined): Promise<Row[]> {
+async function loadFacts(session: Session, wanted: string | undefined): Promise<VolumeFacts> {
   // A tenant sees the claims of their own namespace, and neither volumes nor Units.
   const everywhere = wanted ? undefined : await list<PersistentVolumeClaim>(session, CLAIMS).catch(ignoreApiError(403))
   const namespace = everywhere ? undefined : (wanted ?? session.api.namespace)
-  const claims = everywhere ?? (await list<PersistentVolumeClaim>(session, CLAIMS, namespace))
-  const volumes = await listIfAllowed<PersistentVolume>(session, VOLUMES, namespace)
-  const backups = (await listBackups(session, namespace).catch(ignoreApiError(403, 404))) ?? []
-  const tests = await listIfAllowed<RestoreTest>(session, RESTORE_TESTS, namespace)
-  const units = namespace ? [] : await listIfAllowed<Unit>(session, UNITS, undefined)
-
-  const listed = new Map<string, ListedVolume>()
-  const add = (volume: ListedVolume): void => void listed.set(sourceKey(volume.source), volume)
-  // A claim or Unit that exists replaces this entry.
-  for (const backup of backups)
-    if (backup.status?.phase === 'Completed') add({ source: sourceOf(backup), status: 'Deleted' })
-  for (const claim of claims) {
-    const volume = volumes.find(({ metadata }) => metadata.name === claim.spec.volumeName)
-    const status = volume?.status?.reason ?? claim.status?.phase
-    add({
-      source: sourceFor(claim.metadata),
-      status,
-      machine: volume && directoryMachine(volume),
-      size: usedBytes(claim),
-    })
-  }
-  for (const { metadata, status } of units.filter((unit) => stateDirectories(unit).length > 0))
-    add({ source: sourceFor(metadata), status: status?.systemd?.activeState, machine: status?.machineName })
-
-  const sorted = [...listed].sort(([a], [b]) => (a < b ? -1 : 1))
-  return sorted.map(([, volume]) => toRow(volume, backups, tests))
-}
-
-function toRow(volume: ListedVolume, backups: readonly VolumeBackup[], tests: readonly RestoreTest[]): Row {
-  const completed = completedBackups(backups, volume.source)
-  const newest = completed[0]?.status
+  const includesUnits = namespace === undefined || namespace === UNIT_BACKUP_NAMESPACE
+  const [repository] = await listIfAllowed<BackupRepository>(session, BACKUP_REPOSITORIES, undefined)
   return {
-    volume: sourceKey(volume.source),
-    status: summarizeStatus(volume, backups, tests),
-    machine: volume.machine,
-    size: volume.size ?? newest?.totalBytes,
-    backups: completed.length,
-    lastBackup: newest?.snapshotTime,
-    lastRestoreTest: lastTestSuccessTime(tests, volume.source),
+    claims: everywhere ?? (await list(session, CLAIMS, namespace)),
+    volumes: await listIfAllowed(session, VOLUMES, undefined),
+    units: includesUnits ? await listIfAllowed(session, UNITS, undefined) : [],
+    copies: (await listCopies(session, namespace).catch(ignoreApiError(403))) ?? [],
+    backups: (await listBackups(session, namespace).catch(ignoreApiError(403, 404))) ?? [],
+    restoreTests: await listIfAllowed(session, RESTORE_TESTS, namespace),
+    policies: await listIfAllowed(session, BACKUP_POLICIES, undefined),
+    repository,
+    now: new Date(),
   }
-}
-
-function summarizeStatus(
-  { source, status }: ListedVolume,
-  backups: readonly VolumeBackup[],
-  tests: readonly RestoreTest[],
-): string | undefined {
-  if (DATA_IS_GONE.includes(status ?? '')) return status
-  if (backupsOf(backups, source).find(isFinished)?.status?.phase === 'Failed') return 'BackupFailed'
-  return findUnresolvedFailure(tests, source) ? 'RestoreTestFailed' : status
 }

@@ -1,44 +1,54 @@
-/** Decides which volumes have lost their data, and where their backups go. Pure. */
+/** Decides from the records of copies which volumes have lost their data, and where their backups go. Pure. */
 import { isDump } from '../../../crds/backup/empty-backups.ts'
 import { stateDirectories } from '../../../crds/backup/state-directories.ts'
 import {
   type BackupSource,
   backupTimeMs,
   completedBackups,
+  IMPORTED,
   sourceFor,
   sourceKey,
   sourceOf,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import type { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
+import type { PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { directoryMachine, directoryState } from '../../../crds/machine/volume-directories.ts'
-import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
 import { isGlobal, parentName } from '../../../crds/unit/unit-set.ts'
 import {
-  backupLocation,
-  type DataLocation,
-  findOriginalMachine,
-  findTransferLocation,
-  transferLocation,
-} from '../../../lib/workloads/data-location.ts'
-import { describeKeptCopy, findKeptCopy, suggestKeptCopy } from '../../../lib/workloads/kept-copies.ts'
+  type Copy,
+  type CopyProblem,
+  copiesOf,
+  findCopyProblems,
+  findCurrent,
+  findNewerCopy,
+  isAvailable,
+  isLost,
+} from '../../../lib/data-copies/copies.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { chooseBackup } from './choose-backup.ts'
+import type { CheckedCopies } from './check-copies.ts'
+import { describeNewerCopy, describeProblem, describeUnreadyMachine } from './copy-messages.ts'
+import { chooseDefault, findLoss, isOfLineage, wasRequested, wasRestoredFrom } from './default-backup.ts'
 
 type Backup = Readonly<VolumeBackup>
 
-export interface Inventory {
+export interface Inventory extends CheckedCopies {
   readonly backups: readonly Backup[]
   readonly claims: readonly PersistentVolumeClaim[]
-  readonly volumes: readonly PersistentVolume[]
   readonly units: readonly Unit[]
   readonly machines: readonly Machine[]
-  readonly transfers: readonly VolumeTransfer[]
-  /** By Unit: when its oldest state directory was created. Infinite if it has none, and absent if that is unknown. */
-  readonly stateCreatedMs: ReadonlyMap<string, number>
+}
+
+/** What is known about one claim or Unit. */
+interface Volume {
+  readonly source: BackupSource
+  readonly copies: readonly Copy[]
+  readonly current: Copy | undefined
+  /** Completed, newest first. */
+  readonly backups: readonly Backup[]
+  /** The one that a restore uses by default. */
+  readonly backup: Backup | undefined
 }
 
 export type Decision =
@@ -46,100 +56,144 @@ export type Decision =
   /** `ask` is for data that is or may be lost, and that only the user can deal with. */
   | { readonly do: 'skip' | 'ask'; readonly reason: string }
 
-/** A transfer's time is the controller's, while a directory's is its machine's. */
-const CLOCK_SKEW_MS = 30_000
-
 const skip = (reason: string): Decision => ({ do: 'skip', reason })
 const ask = (reason: string): Decision => ({ do: 'ask', reason })
 
-/** By `sourceKey`, for every claim and every source that has a backup. */
+/** By `sourceKey`, for every claim, and every source that has a backup or a current copy. */
 export function planRecovery(inventory: Inventory): Map<string, Decision> {
-  const { backups, claims } = inventory
+  const { backups, claims, copies } = inventory
   const sources = [
     ...claims.map(({ metadata }) => sourceFor(metadata)),
     ...backups.filter(({ status }) => status?.phase === 'Completed').map(sourceOf),
+    ...copies.filter(({ status }) => status?.role === 'Current').map(({ spec }) => spec.owner),
   ]
   const decisions = new Map<string, Decision>()
   for (const [key, source] of new Map(sources.map((one) => [sourceKey(one), one]))) {
-    const backup = completedBackups(backups, source).length > 0 ? chooseBackup(backups, source, {}).backup : undefined
-    const isUnit = backup !== undefined && source.kind === 'Unit'
-    const decision = isUnit ? planUnit(backup, inventory) : planClaim(source, backup, inventory)
-    decisions.set(key, offerKeptCopy(decision, source, backup, inventory))
+    const volume = describeVolume(source, inventory)
+    const decision = source.kind === 'Unit' ? planUnit(volume, inventory) : planClaim(volume, inventory)
+    const unconfirmed = ask('its data could not be checked; see "flotilla status", and repeat this')
+    decisions.set(key, inventory.unconfirmed.has(key) ? unconfirmed : offerNewerCopy(decision, volume))
   }
   return refuseSharedTargets(decisions)
 }
 
-/** The user chooses between a backup and a newer copy. */
-function offerKeptCopy(
-  decision: Decision,
-  source: BackupSource,
-  backup: Backup | undefined,
-  inventory: Inventory,
-): Decision {
-  const move = findKeptCopy(source, backup, inventory)
-  if (move === undefined || decision.do === 'skip') return decision
-  const offer = `${describeKeptCopy(move, backup)}; ${suggestKeptCopy(source, move)}`
-  if (decision.do === 'restore') return ask(`${offer}; to use the backup instead: ${restoreCommand(source)}`)
-  return ask(`${decision.reason}; ${offer}`)
+function describeVolume(source: BackupSource, inventory: Inventory): Volume {
+  const copies = copiesOf(inventory.copies, source)
+  const backups = completedBackups(inventory.backups, source)
+  return { source, copies, current: findCurrent(copies), backups, backup: chooseDefault(backups, copies)?.backup }
 }
 
-function planClaim(source: BackupSource, backup: Backup | undefined, inventory: Inventory): Decision {
+/** The user chooses between a backup and a newer copy. */
+function offerNewerCopy(decision: Decision, { source, copies, backup }: Volume): Decision {
+  const newer = findNewerCopy(copies, backup?.status?.snapshotTime)
+  if (newer === undefined || decision.do === 'skip') return decision
+  const offer = describeNewerCopy(newer, backup)
+  if (decision.do === 'restore') return ask(`${offer}; to use the backup instead: ${restoreCommand(source)}`)
+  const isOffered = findCopyProblems(copies).some(({ copy }) => copy === newer)
+  return isOffered ? decision : ask(`${decision.reason}; ${offer}`)
+}
+
+/** Undefined if the records show no problem. */
+function planProblems({ source, copies, backups, backup }: Volume): Decision | undefined {
+  const problems = findCopyProblems(copies)
+  if (problems.length === 0) return undefined
+  const description = [...new Set(problems.map(describeProblem))].join('; ')
+  const loss = findLoss(backups, copies)
+  const problem = problems.find(({ copy }) => copy === loss?.copy)
+  const mayReturn = problems.some(({ copy }) => copy.status?.state === 'Unreachable')
+  const isDataGone = problem !== undefined && (problem.kind === 'RolledBack' || isLost(problem.copy))
+  if (mayReturn || !isDataGone) return ask(description)
+  if (backup === undefined || loss?.backups.length === 0) return ask(`it has no backup of its data; ${description}`)
+  if (isDiskNewer(problem, backup)) return ask(`${description}; to use the older backup: ${restoreCommand(source)}`)
+  return restoreInto(source, backup)
+}
+
+function isDiskNewer({ kind, copy }: CopyProblem, backup: Backup): boolean {
+  return kind === 'RolledBack' && Date.parse(copy.status?.report?.rollback?.dataTime ?? '') > backupTimeMs(backup)
+}
+
+function planClaim(volume: Volume, inventory: Inventory): Decision {
+  const { source, current, backup } = volume
   const claim = inventory.claims.find(({ metadata }) => sourceKey(sourceFor(metadata)) === sourceKey(source))
   if (claim === undefined) return skip(`the claim does not exist; to recreate it: ${restoreCommand(source)}`)
-  const volume = inventory.volumes.find(({ metadata }) => metadata.name === claim.spec.volumeName)
-  if (volume === undefined) return backup ? restoreInto(source, backup) : skip('it has no data yet')
-
-  const provisionedOn = directoryMachine(volume)
-  // Only its backups show where a local or hostPath volume is.
-  const machineName = provisionedOn ?? backup?.status?.machineName
-  if (machineName === undefined) return skip('it has no backup')
-  const machine = provisionedOn
-    ? findMachine(provisionedOn, inventory)
-    : backup && findOriginalMachine(backupLocation(backup), inventory.machines)
-  if (machine === undefined || directoryState(volume) === 'Missing')
-    return backup ? restoreInto(source, backup) : ask(`its data was on ${machineName}, and it has no backup`)
-  if (!isMachineReady(machine)) return askAboutMachine(machineName)
-  const isRecreated =
-    backup !== undefined && isCreatedAfter(claim, backup) && !hasReceivedData(source, backup, inventory)
-  if (isRecreated) return ask(`the claim is newer than its backup; to replace its data: ${restoreCommand(source)}`)
-  return skip(`its volume is on ${machineName}`)
+  const decision = planProblems(volume) ?? askAboutEarlierFleet(claim, volume, inventory)
+  if (decision) return decision
+  if (current === undefined && claim.status?.phase !== 'Bound')
+    return backup ? restoreInto(source, backup) : skip('it has no data yet')
+  if (backup && isCreatedAfter(claim, backup) && isUnrelated(backup, current))
+    return ask(`the claim is newer than its backup; to replace its data: ${restoreCommand(source)}`)
+  if (current) return skip(`its volume is on ${current.spec.machineName}`)
+  if (backup && findBackupMachine(backup, inventory) === undefined) return restoreInto(source, backup)
+  return skip('its volume has no record, and was not checked')
 }
 
-function planUnit(backup: Backup, inventory: Inventory): Decision {
-  const source = sourceOf(backup)
-  const transferred = findTransferLocation(source, backup, inventory.transfers)
-  const location = transferred ?? backupLocation(backup)
-  const machine = findOriginalMachine(location, inventory.machines)
+function planUnit(volume: Volume, inventory: Inventory): Decision {
+  const { source, current, backup } = volume
   const unit = inventory.units.find(({ metadata }) => metadata.name === source.name)
-  if (machine && !isMachineReady(machine)) return askAboutMachine(machine.metadata.name)
-  if (unit === undefined) return machine ? skip('the Unit does not exist') : planReplacedInstance(backup, inventory)
-  if (machine === undefined) return restoreInto(source, backup)
-
-  const { name } = machine.metadata
-  const advice = `to use the backup: ${restoreCommand(source)}`
-  if (!unit.status?.machineName) return skip('it is not on any machine, so its state was not checked')
+  if (unit === undefined) return backup ? planReplacedInstance(backup, inventory) : skip('the Unit does not exist')
   if (stateDirectories(unit).length === 0) return skip('it no longer has a StateDirectory=')
-  if (unit.status.machineName !== name) return ask(`it has left ${name} without its state; ${advice}`)
-  const createdMs = inventory.stateCreatedMs.get(source.name)
-  if (createdMs === undefined) return ask(`its state on ${name} could not be checked; ${advice}`)
-  const isRecreated = createdMs > location.timeMs + (transferred ? CLOCK_SKEW_MS : 0)
-  return isRecreated ? restoreInto(source, backup) : skip(`its state is on ${name}`)
+  if (unit.spec.disposableState) return skip('its state is disposable')
+  const decision =
+    planProblems(volume) ?? planUnrecordedLoss(unit, volume, inventory) ?? askAboutEarlierFleet(unit, volume, inventory)
+  if (decision) return decision
+  if (current === undefined) return skip('its state has no record, and was not checked')
+  const caveat = current.status?.report ? '' : ', whose agent is too old to check it'
+  return skip(`its state is on ${current.spec.machineName}${caveat}`)
+}
+
+/** A new server, or one that was restored from an older backup, has no record of the copy that was backed up. */
+function planUnrecordedLoss(unit: Unit, volume: Volume, inventory: Inventory): Decision | undefined {
+  const { source, current, backup } = volume
+  if (backup === undefined || !isUnrelated(backup, current)) return undefined
+  const machine = findBackupMachine(backup, inventory)
+  const advice = `to use the backup: ${restoreCommand(source)}`
+  // A backup without a record may be of this very state, which a move has taken from that machine.
+  if (current?.status?.origin?.operation === 'Move' && !isCreatedAfter(unit, backup)) return undefined
+  if (machine === undefined) return restoreInto(source, backup)
+  const { name } = machine.metadata
+  if (!isMachineReady(machine)) return ask(describeUnreadyMachine(name))
+  if (current && current.spec.machineName !== name) return ask(`it has left ${name} without its state; ${advice}`)
+  return isCreatedAfter(unit, backup) ? ask(`the Unit is newer than its backup; ${advice}`) : undefined
+}
+
+/** A new fleet may back up its empty volumes before the user has restored those of the lost fleet. */
+function askAboutEarlierFleet(
+  owner: Pick<Unit, 'metadata'>,
+  volume: Volume,
+  inventory: Inventory,
+): Decision | undefined {
+  const { source, current, backups, backup } = volume
+  const earlier = backups.find((one) => isCreatedAfter(owner, one))
+  if (!earlier?.metadata.annotations?.[IMPORTED] || earlier === backup) return undefined
+  if (!current || !isUnrelated(earlier, current) || findBackupMachine(earlier, inventory)) return undefined
+  const command = `${restoreCommand(source)} --snapshot ${earlier.status?.snapshotID}`
+  return ask(`it was recreated after the backup of ${earlier.status?.snapshotTime}; to use that backup: ${command}`)
 }
 
 /** The instances of a Global unit are named after their machines. */
 function planReplacedInstance(backup: Backup, inventory: Inventory): Decision {
-  const isRestored = inventory.transfers.some(
-    (transfer) =>
-      transfer.spec.backupName === backup.metadata.name && isAvailable(transferLocation(transfer), inventory),
-  )
-  if (isRestored) return skip('it was restored to another instance')
-  const instances = findGlobalInstances(backup, inventory.units).filter((unit) => isCreatedAfter(unit, backup))
-  const [candidate, other] = instances
-    .map(({ metadata }) => sourceFor(metadata))
-    .filter((target) => !hasReceivedData(target, backup, inventory))
-    .filter((target) => !completedBackups(inventory.backups, target).some(({ status }) => status?.totalBytes !== 0))
-  if (candidate === undefined) return skip('the Unit does not exist')
-  return other ? askForInstance(backup) : restoreInto(candidate, backup)
+  const machine = findBackupMachine(backup, inventory)
+  if (machine && !isMachineReady(machine)) return ask(describeUnreadyMachine(machine.metadata.name))
+  if (machine) return skip('the Unit does not exist')
+
+  const instances = findGlobalInstances(backup, inventory.units)
+  const toVolume = ({ metadata }: Unit): Volume => describeVolume(sourceFor(metadata), inventory)
+  const hasBackupData = ({ current }: Volume): boolean =>
+    current !== undefined && isAvailable(current) && wasRestoredFrom(backup, current)
+  if (instances.map(toVolume).some(hasBackupData)) return skip('it was restored to another instance')
+  const successors = instances
+    .filter((unit) => isCreatedAfter(unit, backup))
+    .map(toVolume)
+    .filter(({ current }) => !wasRequested(current))
+  const [successor, other] = successors
+  if (successor === undefined) return skip('the Unit does not exist')
+  // An instance that has backed up files of its own may have been in use for a long time.
+  const hasOwnData = ({ backups }: Volume): boolean => backups.some(({ status }) => status?.totalBytes !== 0)
+  if (successors.every(hasOwnData))
+    return skip(
+      `the Unit does not exist; to give its state to another instance: ${restoreCommand(sourceOf(backup))} --to MACHINE`,
+    )
+  return other ? askForInstance(backup) : restoreInto(successor.source, backup)
 }
 
 /** The current instances of the Global unit, if the backup is of one of its instances. */
@@ -169,12 +223,6 @@ function restoreInto(target: BackupSource, backup: Backup): Decision {
   return ask(`its backup is a dump, which you must load; to get it: ${restoreCommand(sourceOf(backup))} --as NAME`)
 }
 
-function askAboutMachine(name: string): Decision {
-  return ask(
-    `machine ${name} is not ready; if it is lost, run "flotilla machine remove ${name} --force" and repeat this`,
-  )
-}
-
 function askForInstance(backup: Backup): Decision {
   return ask(`choose the machine that takes its place: ${restoreCommand(sourceOf(backup))} --to MACHINE`)
 }
@@ -183,19 +231,19 @@ function restoreCommand(source: BackupSource): string {
   return `flotilla volume restore ${sourceKey(source)}`
 }
 
-function findMachine(name: string | undefined, { machines }: Inventory): Machine | undefined {
-  return machines.find(({ metadata }) => metadata.name === name)
-}
-
 function isCreatedAfter({ metadata }: Pick<Unit, 'metadata'>, backup: Backup): boolean {
   return Date.parse(metadata.creationTimestamp ?? '') > backupTimeMs(backup)
 }
 
-function hasReceivedData(target: BackupSource, backup: Backup, inventory: Inventory): boolean {
-  return isAvailable(findTransferLocation(target, backup, inventory.transfers), inventory)
+/** Whether the records show neither that the copy has the backup's data, nor what became of that data. */
+function isUnrelated(backup: Backup, current: Copy | undefined): boolean {
+  if (current === undefined) return true
+  const isOfCopy = isOfLineage(backup, current) || backup.status?.copy?.name === current.metadata.name
+  return current.status?.lineage?.operation === 'Creation' && !isOfCopy
 }
 
-function isAvailable(location: DataLocation | undefined, inventory: Inventory): boolean {
-  const machine = location && findOriginalMachine(location, inventory.machines)
-  return isMachineReady(machine)
+/** A host that has joined under the same name since the backup is another machine. */
+function findBackupMachine(backup: Backup, { machines }: Inventory): Machine | undefined {
+  const machine = machines.find(({ metadata }) => metadata.name === backup.status?.machineName)
+  return machine && !isCreatedAfter(machine, backup) ? machine : undefined
 }

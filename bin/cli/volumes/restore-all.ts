@@ -1,37 +1,26 @@
 /** `flotilla volume restore --all`. Repeating it restores only what is still lost. */
 
 import { type BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
-import { STATE_ROOT, stateDirectories } from '../../../crds/backup/state-directories.ts'
 import { sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import type { Unit } from '../../../crds/unit/unit.ts'
-import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
-import {
-  BACKUP_REPOSITORIES,
-  CLAIMS,
-  MACHINES,
-  TRANSFERS,
-  UNITS,
-  VOLUME_BACKUPS,
-  VOLUMES,
-} from '../../../lib/client/resources.ts'
+import { BACKUP_REPOSITORIES, CLAIMS, MACHINES, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
+import { type Copy, type CopyProblem, findCopyProblems, ownerKey } from '../../../lib/data-copies/copies.ts'
 import { NOT_ENABLED } from '../../../lib/restic/repository.ts'
-import { withDeadline } from '../../../lib/time/deadline.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { capture } from '../machines/exec.ts'
 import { printable } from '../terminal/output.ts'
 import { awaitApplication } from './application.ts'
 import { list } from './backups.ts'
+import { checkCopies } from './check-copies.ts'
 import { BackupNotFoundError, findSet } from './choose-backup.ts'
+import { pollCopies } from './copies.ts'
+import { describeProblem } from './copy-messages.ts'
 import { type Decision, type Inventory, planRecovery } from './lost-volumes.ts'
 import { type RestoreOptions, restoreSet } from './restore.ts'
 
 type Outcome = 'restored' | 'unchanged' | 'failed'
-
-const AT_ONCE = 4
-const INSPECT_TIMEOUT_MS = 30_000
 
 export async function restoreAll(session: Session, options: RestoreOptions): Promise<number> {
   const { out } = session
@@ -49,17 +38,27 @@ export async function restoreAll(session: Session, options: RestoreOptions): Pro
   }
   // An application may need another one, so the wait begins when all have their data.
   const recoveries = await Promise.all(restarted.map((transfers) => awaitApplication(session, transfers, timeoutMs)))
-  for (const [key, decision] of decisions) {
-    if (decision.do === 'restore' || outcomes.has(key)) continue
-    if (decision.do === 'skip') await out.line(printable(`${key} is left unchanged: ${decision.reason}`))
-    else out.note(printable(`error: ${key} was not restored: ${decision.reason}`))
-    outcomes.set(key, decision.do === 'skip' ? 'unchanged' : 'failed')
-  }
+  for (const [key, decision] of decisions)
+    if (decision.do !== 'restore' && !outcomes.has(key)) outcomes.set(key, await printOmission(session, key, decision))
+  const isResolved = options.dryRun || (await confirmRestores(session, outcomes, options.namespace))
 
   const count = (wanted: Outcome): number => [...outcomes.values()].filter((outcome) => outcome === wanted).length
   const restored = `${count('restored')} ${options.dryRun ? 'to restore' : 'restored'}`
   await out.line(`${restored}, ${count('unchanged')} left unchanged, ${count('failed')} not restored`)
-  return count('failed') > 0 || recoveries.includes(false) ? 1 : 0
+  return count('failed') > 0 || recoveries.includes(false) || !isResolved ? 1 : 0
+}
+
+async function printOmission(
+  { out }: Session,
+  key: string,
+  decision: Exclude<Decision, { do: 'restore' }>,
+): Promise<Outcome> {
+  if (decision.do === 'ask') {
+    out.note(printable(`error: ${key} was not restored: ${decision.reason}`))
+    return 'failed'
+  }
+  await out.line(printable(`${key} is left unchanged: ${decision.reason}`))
+  return 'unchanged'
 }
 
 async function restoreApplication(
@@ -91,36 +90,27 @@ async function checkCatalog({ api, out, signal }: Session): Promise<void> {
 
 async function loadInventory(session: Session, namespace: string | undefined): Promise<Inventory> {
   const includesUnits = namespace === undefined || namespace === UNIT_BACKUP_NAMESPACE
-  const units = includesUnits ? await list<Unit>(session, UNITS) : []
-  const stateCreatedMs = new Map<string, number>()
-  await forEachConcurrently(units, AT_ONCE, async (unit) => {
-    const createdMs = await inspectState(session, unit)
-    if (createdMs !== undefined) stateCreatedMs.set(unit.metadata.name, createdMs)
-  })
+  const machines = await list<Machine>(session, MACHINES)
   return {
+    ...(await checkCopies(session, namespace, machines)),
     backups: await list(session, VOLUME_BACKUPS, namespace),
     claims: await list(session, CLAIMS, namespace),
-    volumes: await list(session, VOLUMES),
-    units,
-    stateCreatedMs,
-    machines: await list(session, MACHINES),
-    transfers: await list(session, TRANSFERS, namespace),
+    units: includesUnits ? await list(session, UNITS) : [],
+    machines,
   }
 }
 
-/** systemd recreates a missing state directory, so only its age shows that it was lost. See `stateCreatedMs`. */
-async function inspectState(session: Session, unit: Unit): Promise<number | undefined> {
-  const machineName = unit.status?.machineName
-  const paths = stateDirectories(unit).map((name) => `${STATE_ROOT}/${name}`)
-  if (!machineName || paths.length === 0) return undefined
-  const command = ['env', 'LC_ALL=C', 'stat', '--dereference', '--format=%W', '--', ...paths]
-  const result = await withDeadline(session.signal, INSPECT_TIMEOUT_MS, (signal) =>
-    capture({ ...session, signal }, machineName, command),
-  ).catch(() => session.signal.throwIfAborted()) // the plan reports a state that could not be checked
-  if (!result) return undefined
-  const seconds = (result.stdout.match(/^\d+$/gm) ?? []).map(Number)
-  const missing = result.stderr.match(/^stat: .*No such file or directory$/gm) ?? []
-  // 0 means that the file system does not record the time.
-  if (seconds.includes(0) || seconds.length + missing.length !== paths.length) return undefined
-  return Math.min(...seconds) * 1_000
+/** Resolves with false, after printing why, if the records of a restored volume still show a problem. */
+async function confirmRestores(
+  session: Session,
+  outcomes: ReadonlyMap<string, Outcome>,
+  namespace: string | undefined,
+): Promise<boolean> {
+  const restored = [...outcomes.keys()].filter((key) => outcomes.get(key) === 'restored')
+  const listProblems = (copies: readonly Copy[]): CopyProblem[] =>
+    restored.flatMap((key) => findCopyProblems(copies.filter((copy) => ownerKey(copy) === key)))
+  const problems = listProblems(await pollCopies(session, namespace, (copies) => listProblems(copies).length === 0))
+  for (const problem of problems)
+    session.out.note(printable(`error: ${ownerKey(problem.copy)} was restored, but ${describeProblem(problem)}`))
+  return problems.length === 0
 }

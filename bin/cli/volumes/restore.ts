@@ -20,8 +20,9 @@ import type { Session } from '../client/session.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
 import { CONTROLLER_WAIT_MS, list, listBackups, parseSource } from './backups.ts'
-import { BackupNotFoundError, type Choice, chooseBackup, findSet } from './choose-backup.ts'
+import { BackupNotFoundError, chooseBackup, findSet } from './choose-backup.ts'
 import { readCopiesIfAllowed } from './copies.ts'
+import type { Choice } from './default-backup.ts'
 import { findGlobalInstances } from './lost-volumes.ts'
 import { finishReplacement } from './replaced-data.ts'
 import { createTransfer, haveSucceeded, runTransfers, type TransferRequest } from './transfers.ts'
@@ -115,8 +116,9 @@ async function selectBackups(session: Session, source: BackupSource, options: Re
   const { out, signal } = session
   const atMs = options.at === undefined ? undefined : parseSinceMs(options.at, Date.now())
   if (atMs !== undefined) out.note(`looking for the last backup up to ${new Date(atMs).toISOString()}`)
+  const copies = await readCopiesIfAllowed(session, source)
   const select = (backups: readonly Backup[]): Selection => {
-    const choice = chooseBackup(backups, source, { atMs, snapshot: options.snapshot })
+    const choice = chooseBackup(backups, source, { atMs, snapshot: options.snapshot, copies })
     return { ...choice, set: options.as ? [choice.backup] : findSet(backups, choice.backup) }
   }
   if (options.dryRun) return select(await listBackups(session, source.namespace))

@@ -343,6 +343,33 @@ test("a claim shows its restore tests and its backup's warnings, and is restored
   await isAccessible()
 })
 
+test('a claim lists its copies, and a kept one can be brought back or discarded', async () => {
+  const flotilla = '/apis/flotilla.dev/v1/namespaces/shop'
+  const spec = { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '1Gi' } } }
+  await create(`${CORE}/persistentvolumeclaims`, 'PersistentVolumeClaim', 'photos', { spec })
+  const owner = { kind: 'PersistentVolumeClaim', namespace: 'shop', name: 'photos' }
+  const record = async (name: string, machineName: string, status: object) => {
+    await create(`${flotilla}/datacopies`, 'DataCopy', name, { spec: { owner, machineName, volumeName: name } })
+    await patch(`${flotilla}/datacopies/${name}/status`, { status })
+  }
+  const message = 'it is the source of a move'
+  await record('pvc-old', 'm1', { role: 'Kept', state: 'Present', reason: 'Moved', generation: 1, message })
+  await record('pvc-new', 'm2', { role: 'Current', state: 'Missing', generation: 2 })
+  await open('/volumes/claims')
+  await follow('photos')
+  await see(message, region('Copies'))
+  await isAccessible()
+  await press('Revert')
+  await confirm('Revert photos')
+  const contains = async (plural: string, text: string) =>
+    JSON.stringify(await read(`${flotilla}/${plural}`)).includes(text)
+  await until(() => contains('volumetransfers', '"copyName":"pvc-old"'), { what: 'the revert' })
+  await press('Discard')
+  await see('it may be the only copy', page.getByRole('dialog'))
+  await confirm('Discard pvc-old')
+  await until(() => contains('datacopies', '"discard":"Force"'), { what: 'the request' })
+})
+
 test('a large fleet is drawn as a heat map that the arrow keys move through', async () => {
   await open('/')
   await see('Flotilla OS 2.1', page.getByRole('article', { name: 'm1' }))

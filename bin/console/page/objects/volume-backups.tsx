@@ -22,7 +22,7 @@ const backupTimeMs = ({ metadata, status }: VolumeBackup): number =>
   Date.parse(status?.snapshotTime ?? metadata.creationTimestamp ?? '')
 
 /** Only a Unit has no namespace. */
-function toSource({ namespace, name }: ObjectName): BackupSource {
+export function toSource({ namespace, name }: ObjectName): BackupSource {
   return namespace
     ? { kind: 'PersistentVolumeClaim', namespace, name }
     : { kind: 'Unit', namespace: 'kube-system', name }

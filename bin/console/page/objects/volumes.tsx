@@ -5,6 +5,7 @@ import { formatBytes } from '../../../../lib/util/quantities.ts'
 import { Explanation, ObjectLink } from '../components/explanation.tsx'
 import { hrefOfObject } from '../hrefs.ts'
 import { KINDS, type PageKind } from '../kinds.ts'
+import { CopiesPanel } from './data-copies.tsx'
 import { Conditions, Metadata } from './metadata.tsx'
 import { UsedBy } from './used-by.tsx'
 import { BackupsPanel } from './volume-backups.tsx'
@@ -65,6 +66,7 @@ export function ClaimSummary({ object }: { readonly object: ApiObject }) {
       <Explanation object={object} />
       <Metadata object={object} facts={facts} />
       <UsedBy object={object} />
+      <CopiesPanel object={object} />
       <BackupsPanel object={object} />
       <Conditions object={object} />
     </>

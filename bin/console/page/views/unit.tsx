@@ -18,6 +18,7 @@ import { useThrottledVersion } from '../data/throttle.ts'
 import { unitState, urgencyOf } from '../format/states.ts'
 import { KINDS } from '../kinds.ts'
 import type { LogSource } from '../log/source.ts'
+import { CopiesPanel } from '../objects/data-copies.tsx'
 import { Metadata } from '../objects/metadata.tsx'
 import { MissingObject, ObjectPage } from '../objects/object-page.tsx'
 import { BackupsPanel } from '../objects/volume-backups.tsx'
@@ -72,6 +73,7 @@ function UnitView({ unit }: { readonly unit: Readonly<UnitObject> }) {
       {!isParent(unit) && unit.status?.machineName && (
         <Graphs path={`/apis/metrics.k8s.io/v1beta1/units/${encodeURIComponent(name)}/history`} marks={marks} />
       )}
+      {stateDirectories(unit).length > 0 && <CopiesPanel object={unit} />}
       {stateDirectories(unit).length > 0 && <BackupsPanel object={unit} />}
       <div class="columns">
         <Panel title="Unit file">

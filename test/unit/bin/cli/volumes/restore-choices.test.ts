@@ -2,26 +2,40 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chooseBackup, findSet } from '../../../../../bin/cli/volumes/choose-backup.ts'
 import { planRecovery } from '../../../../../bin/cli/volumes/lost-volumes.ts'
-import { sourceFor, sourceKey, type VolumeBackup } from '../../../../../crds/backup/volume-backup.ts'
-import {
-  DIRECTORY_MACHINE,
-  DIRECTORY_PROVISIONER,
-  DIRECTORY_STATE,
-} from '../../../../../crds/machine/volume-directories.ts'
+import { IMPORTED, sourceFor, sourceKey, type VolumeBackup } from '../../../../../crds/backup/volume-backup.ts'
+import type { CopyStatus, DataCopy } from '../../../../../crds/machine/data-copy.ts'
 
 const test = suite('the choices of a restore')
 const DATA = sourceFor({ namespace: 'shop', name: 'data' })
 const onDay = (day: number) => `2026-03-0${day}T00:00:00Z`
 
-function backup(name: string, day: number, status = {}) {
-  const { namespace, ...source } = sourceFor({ name, namespace: name.endsWith('.service') ? undefined : 'shop' })
+const sourceNamed = (name: string) => sourceFor({ name, namespace: name.endsWith('.service') ? undefined : 'shop' })
+
+function backup(name: string, day: number, status = {}, annotations = {}) {
+  const { namespace, ...source } = sourceNamed(name)
   const defaults = { phase: 'Completed', snapshotTime: onDay(day), snapshotID: `abcdef0${day}`, machineName: 'old' }
   return {
-    metadata: { name: `${name}-${day}`, namespace },
+    metadata: { name: `${name}-${day}`, namespace, annotations },
     spec: { source },
     status: { ...defaults, series: 'one', totalBytes: 1_000, ...status },
   } as VolumeBackup
 }
+
+/** The copy became current on `day`, which is also its generation and identifies its lineage. */
+function copy(owner: string, day: number, machineName: string, status: CopyStatus = {}): DataCopy {
+  const lineage = status.lineage ?? { id: `${day}`, operation: 'Creation' }
+  const origin = { operation: lineage.operation, time: onDay(day) }
+  return {
+    metadata: { name: `copy-${day}` },
+    spec: { owner: sourceNamed(owner), machineName },
+    status: { role: 'Current', state: 'Present', generation: day, origin, lineage, ...status },
+  } as DataCopy
+}
+
+const ofCopy = (day: number, machineName = 'old') => ({
+  machineName,
+  copy: { name: `copy-${day}`, generation: day, lineage: `${day}` },
+})
 
 test('a backup is chosen by its ID, by a longer or shorter form of it, or by its exact time', () => {
   const backups = [backup('data', 2), backup('data', 3, { snapshotID: 'ab999999' }), backup('other', 4)]
@@ -33,20 +47,19 @@ test('a backup is chosen by its ID, by a longer or shorter form of it, or by its
   assert.throws(() => chooseBackup(backups, DATA, { snapshot: '' }), /not a snapshot ID/)
 })
 
-test('an empty backup is skipped only if the volume was recreated', () => {
+test('an empty backup of an earlier release is skipped only if the volume was recreated', () => {
   const good = backup('data', 2)
   assert.is(chooseBackup([good, backup('data', 3, { totalBytes: 0, series: 'two' })], DATA, {}).backup, good)
   const shrunk = backup('data', 3, { totalBytes: 1 })
-  const choice = chooseBackup([good, shrunk], DATA, {})
-  assert.is(choice.backup, shrunk)
-  assert.match(choice.note ?? '', '--snapshot abcdef02')
+  assert.is(chooseBackup([good, shrunk], DATA, {}).backup, shrunk)
 })
 
-test('a backup of an earlier volume is mentioned only if it is more than a tenth larger', () => {
-  const noteFor = (totalBytes: number) =>
-    chooseBackup([backup('data', 2, { totalBytes }), backup('data', 3, { series: 'two' })], DATA, {}).note
-  assert.is(noteFor(1_050), undefined)
-  assert.match(noteFor(1_150) ?? '', /an earlier backup has more data: .*--snapshot abcdef02/)
+test('the last backup of an earlier volume is mentioned, unless the user has replaced that volume', () => {
+  const backups = [backup('data', 2, ofCopy(1)), backup('data', 4, ofCopy(3))]
+  const noteAfter = (operation: 'Creation' | 'Reset') =>
+    chooseBackup(backups, DATA, { copies: [copy('data', 3, 'old', { lineage: { id: '3', operation } })] }).note
+  assert.match(noteAfter('Creation') ?? '', '--snapshot abcdef02')
+  assert.is(noteAfter('Reset'), undefined)
 })
 
 test('a set never takes a member from another instant', () => {
@@ -55,32 +68,44 @@ test('a set never takes a member from another instant', () => {
   assert.throws(() => findSet([member('wal', 3)], member('data', 2)), /pvc\/wal from the same instant is missing/)
 })
 
-const machine = (name: string, day: number, ready = 'True') => ({
+const machine = (name: string, day: number) => ({
   metadata: { name, creationTimestamp: onDay(day) },
-  status: { conditions: [{ type: 'Ready', status: ready }] },
+  status: { conditions: [{ type: 'Ready', status: 'True' }] },
 })
-const claimOn = (machineName: string, state = 'Created') => ({
-  backups: [backup('data', 2)],
-  claims: [{ metadata: { namespace: 'shop', name: 'data', creationTimestamp: onDay(1) }, spec: { volumeName: 'pv' } }],
-  volumes: [
-    {
-      metadata: { name: 'pv', annotations: { [DIRECTORY_MACHINE]: machineName, [DIRECTORY_STATE]: state } },
-      spec: { csi: { driver: DIRECTORY_PROVISIONER } },
-    },
-  ],
+const DB = 'db.service'
+const REMOVED: CopyStatus = { state: 'MachineRemoved' }
+const RESTORED: CopyStatus = { lineage: { id: '5', operation: 'Restore', backupTime: onDay(2) } }
+
+const claimWith = (status: CopyStatus, ...kept: DataCopy[]) => ({
+  backups: [backup('data', 2, ofCopy(1))],
+  claims: [{ metadata: { namespace: 'shop', name: 'data', creationTimestamp: onDay(1) } }],
+  copies: [copy('data', 1, 'old', status), ...kept],
 })
-const unitOn = (machineName: string, stateCreatedDay = 1) => ({
-  stateCreatedMs: new Map([['db.service', Date.parse(onDay(stateCreatedDay))]]),
-  backups: [backup('db.service', 2)],
-  units: [
-    { metadata: { name: 'db.service' }, spec: { content: '[Service]\nStateDirectory=db\n' }, status: { machineName } },
-  ],
+const movedOn = (day: number, status: CopyStatus = {}, owner = 'data') =>
+  copy(owner, 0, 'new', { role: 'Kept', reason: 'Moved', lastUsedTime: onDay(day), ...status })
+const rolledBackTo = (day: number) => ({
+  ...claimWith({ report: { rollback: { detectionTime: onDay(4), dataTime: onDay(day) } } }),
+  backups: [backup('data', 2, ofCopy(1)), backup('data', 5, ofCopy(1))],
 })
-const restoredUnit = {
-  metadata: { namespace: 'kube-system' },
-  spec: { unitName: 'db.service' },
-  status: { phase: 'Succeeded', phaseTime: onDay(4), machineName: 'new' },
-}
+const unit = (day: number, spec = {}) => ({
+  metadata: { name: DB, creationTimestamp: onDay(day) },
+  spec: { content: '[Service]\nStateDirectory=db\n', ...spec },
+})
+const unitWith = (...copies: DataCopy[]) => ({ backups: [backup(DB, 2, ofCopy(1))], units: [unit(1)], copies })
+const leftBehind = (status: CopyStatus) =>
+  copy(DB, 1, 'old', { role: 'Kept', reason: 'LeftBehind', lastUsedTime: onDay(3), ...status })
+const emptyState = copy(DB, 3, 'new', { lineage: { id: '3', operation: 'Failover' } })
+const backupOfEmptyState = backup(DB, 4, { ...ofCopy(3, 'new'), totalBytes: 9_000 })
+const failedOver = (status: CopyStatus, earlier = [backup(DB, 2, ofCopy(1))]) => ({
+  ...unitWith(leftBehind(status), emptyState),
+  backups: [...earlier, backupOfEmptyState],
+})
+const newFleet = (machineName: string, ...later: VolumeBackup[]) => ({
+  backups: [backup(DB, 2, ofCopy(1), { [IMPORTED]: 'true' }), ...later],
+  units: [unit(3)],
+  copies: [copy(DB, 3, machineName)],
+  machines: [machine(machineName, 3)],
+})
 const globalOn = (...machineNames: string[]) => ({
   backups: [backup('edge.old.service', 2)],
   units: machineNames.map((machineName) => ({
@@ -89,69 +114,76 @@ const globalOn = (...machineNames: string[]) => ({
       creationTimestamp: onDay(3),
       ownerReferences: [{ controller: true, kind: 'Unit', apiVersion: 'flotilla.dev/v1', name: 'edge.service' }],
     },
-    spec: { machineName, placement: { global: true } },
+    spec: { ...unit(3).spec, machineName, placement: { global: true } },
   })),
 })
 const twoLostInstances = [backup('edge.old.service', 2), backup('edge.b.service', 2, { machineName: 'b' })]
-const movedOn = (day: number, spec: object = { claimName: 'data' }, status = {}, namespace = 'shop') => ({
-  transfers: [
-    {
-      metadata: { name: 'move', namespace },
-      spec,
-      status: {
-        phase: 'Succeeded',
-        phaseTime: onDay(day),
-        sourceMachine: 'new',
-        machineName: 'old',
-        hasReplacedData: true,
-        ...status,
-      },
-    },
-  ],
-})
-const lostAfter = (...move: Parameters<typeof movedOn>) => ({ ...claimOn('old'), ...movedOn(...move) })
 
+/** A restore is written as its target and the day of its backup. */
 const RECOVERIES: [string, object, string][] = [
-  ['a claim of a removed machine', claimOn('old'), 'pvc/shop/data'],
-  ['a claim whose directory is missing', claimOn('new', 'Missing'), 'pvc/shop/data'],
-  ['a claim that has its data', claimOn('new'), 'skip'],
-  ['a claim on a machine that may return', { ...claimOn('old'), machines: [machine('old', 1, 'Unknown')] }, 'ask'],
-  ['a lost claim without a backup', { ...claimOn('old'), backups: [] }, 'ask'],
-  ['a lost claim with a dump', { ...claimOn('old'), backups: [backup('data', 2, { method: 'Dump' })] }, 'ask'],
-  ['a kept copy that is newer than the backup', lostAfter(4), 'ask'],
-  ['a kept copy that is older than the backup', lostAfter(1), 'pvc/shop/data'],
-  ['a kept copy on a removed machine', lostAfter(4, undefined, { sourceMachine: 'gone' }), 'pvc/shop/data'],
-  ['a copy that has expired', lostAfter(4, undefined, { hasReplacedData: false }), 'pvc/shop/data'],
-  ['a discarded copy', lostAfter(4, { claimName: 'data', discardReplaced: true }), 'pvc/shop/data'],
-  ['a kept copy of another claim', lostAfter(4, { claimName: 'other' }), 'pvc/shop/data'],
-  ['a kept copy of a claim that has its data', { ...claimOn('new'), ...movedOn(4) }, 'skip'],
-  ['a newer copy of a Unit', { ...unitOn('new'), ...movedOn(4, { unitName: 'db.service' }, {}, 'kube-system') }, 'ask'],
+  ['a claim of a removed machine', claimWith(REMOVED), 'pvc/shop/data@2'],
+  ['a claim whose directory is missing', claimWith({ state: 'Missing' }), 'pvc/shop/data@2'],
+  ['a claim that has its data', claimWith({}), 'skip'],
+  ['a claim without a volume', { ...claimWith({}), copies: [] }, 'pvc/shop/data@2'],
+  ['a claim on a machine that may return', claimWith({ state: 'Unreachable' }), 'ask'],
+  ['a claim that cannot be checked', { ...claimWith({}), unconfirmed: new Set(['pvc/shop/data']) }, 'ask'],
+  ['a lost claim without a backup', { ...claimWith(REMOVED), backups: [] }, 'ask'],
+  ['a lost claim with a dump', { ...claimWith(REMOVED), backups: [backup('data', 2, { method: 'Dump' })] }, 'ask'],
+  ['a disk that was rolled back and backed up again', rolledBackTo(1), 'pvc/shop/data@2'],
+  ['a rolled-back disk that is newer than the backup', rolledBackTo(3), 'ask'],
+  ['a kept copy that is newer than the backup', claimWith(REMOVED, movedOn(4)), 'ask'],
+  ['a kept copy that is older than the backup', claimWith(REMOVED, movedOn(1)), 'pvc/shop/data@2'],
+  ['a kept copy on a removed machine', claimWith(REMOVED, movedOn(4, REMOVED)), 'pvc/shop/data@2'],
+  ['a discarded copy', claimWith(REMOVED, movedOn(4, { role: 'Discarded' })), 'pvc/shop/data@2'],
+  ['a kept copy of another claim', claimWith(REMOVED, movedOn(4, {}, 'other')), 'pvc/shop/data@2'],
+  ['a kept copy of a claim that has its data', claimWith({}, movedOn(4)), 'skip'],
   ['a deleted claim', { backups: [backup('data', 2)] }, 'skip'],
-  ['a Unit of a removed machine', unitOn('new'), 'unit/db.service'],
-  ['a Unit on a new host with the old name', { ...unitOn('old'), machines: [machine('old', 3)] }, 'unit/db.service'],
-  ['a Unit on its original machine', { ...unitOn('old'), machines: [machine('old', 1)] }, 'skip'],
-  ['a Unit whose directory was recreated', { ...unitOn('old', 3), machines: [machine('old', 1)] }, 'unit/db.service'],
+  ['a Unit that has its state', unitWith(copy(DB, 1, 'old')), 'skip'],
+  ['a Unit that waits for lost state', unitWith(copy(DB, 1, 'old', REMOVED)), 'unit/db.service@2'],
+  ['a lost Unit without a backup', { ...unitWith(copy(DB, 1, 'old', REMOVED)), backups: [] }, 'ask'],
+  ['a newer copy of a Unit', unitWith(copy(DB, 1, 'old', REMOVED), movedOn(4, {}, DB)), 'ask'],
+  ['a failover from a removed machine', failedOver(REMOVED), 'unit/db.service@2'],
+  ['a failover after a backup of 0.4.0', failedOver(REMOVED, [backup(DB, 2)]), 'unit/db.service@2'],
+  ['a failover before the first backup', failedOver(REMOVED, []), 'ask'],
+  ['a failover from a machine that has the state', failedOver({}), 'ask'],
+  ['a failover from a machine that may return', failedOver({ state: 'Unreachable' }), 'ask'],
+  ['a Unit whose directory was recreated', failedOver({ state: 'Missing' }), 'unit/db.service@2'],
+  ['a failover whose loss the user has accepted', unitWith(emptyState), 'skip'],
+  ['a Unit that is restored already', unitWith(copy(DB, 5, 'new', RESTORED)), 'skip'],
+  ['a restored Unit that has left a copy behind', unitWith(leftBehind({}), copy(DB, 5, 'new', RESTORED)), 'ask'],
   [
-    'a Unit that cannot be checked',
-    { ...unitOn('old'), machines: [machine('old', 1)], stateCreatedMs: new Map() },
-    'ask',
+    'restored state that is lost again',
+    { ...failedOver({}), copies: [copy(DB, 5, 'new', { ...RESTORED, ...REMOVED })] },
+    'unit/db.service@2',
   ],
+  ['disposable state', { ...unitWith(), units: [unit(1, { disposableState: true })] }, 'skip'],
+  ['a new fleet', newFleet('new'), 'unit/db.service@2'],
+  ['a new fleet with the old host names', newFleet('old'), 'unit/db.service@2'],
+  ['a new fleet that has backed up the empty state', newFleet('new', backupOfEmptyState), 'ask'],
+  ['a restored server of 0.4.0', { ...unitWith(copy(DB, 3, 'new')), backups: [backup(DB, 2)] }, 'unit/db.service@2'],
   [
-    'a Unit that went to a lost machine and came back',
-    { ...unitOn('old'), machines: [machine('old', 1)], transfers: [restoredUnit] },
-    'unit/db.service',
+    'state that an upgrade has adopted',
+    { ...unitWith(copy(DB, 3, 'old')), backups: [backup(DB, 2)], machines: [machine('old', 1)] },
+    'skip',
   ],
-  ['a Unit that is restored already', { ...unitOn('new', 4), transfers: [restoredUnit] }, 'skip'],
-  ['a Global unit with one new instance', globalOn('new'), 'unit/edge.new.service'],
+  ['a Global unit with one new instance', globalOn('new'), 'unit/edge.new.service@2'],
+  [
+    'a Global unit that is restored already',
+    { ...globalOn('new'), copies: [copy('edge.new.service', 5, 'new', RESTORED)] },
+    'skip skip',
+  ],
   ['a Global unit with two new instances', globalOn('new', 'newer'), 'ask'],
   ['two lost instances with one successor', { ...globalOn('new'), backups: twoLostInstances }, 'ask ask'],
 ]
 
 for (const [situation, objects, expected] of RECOVERIES)
   test(`--all with ${situation}: ${expected}`, () => {
-    const empty = { claims: [], volumes: [], units: [], transfers: [], machines: [machine('new', 3)] }
+    const empty = { claims: [], units: [], copies: [], unconfirmed: new Set(), machines: [machine('new', 3)] }
     const decisions = [...planRecovery({ ...empty, ...objects } as never).values()]
-    assert.is(decisions.map((one) => (one.do === 'restore' ? sourceKey(one.target) : one.do)).join(' '), expected)
+    const outcomes = decisions.map((one) =>
+      one.do === 'restore' ? `${sourceKey(one.target)}@${one.backup.metadata.name.at(-1)}` : one.do,
+    )
+    assert.is(outcomes.join(' '), expected)
   })
 
 test.run()

@@ -1,0 +1,64 @@
+/** Brings the records up to date before `flotilla volume restore --all` decides from them. */
+import { randomUUID } from 'node:crypto'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { DATA_COPIES, objectPath } from '../../../lib/client/resources.ts'
+import { type Copy, isAvailable, ownerKey } from '../../../lib/data-copies/copies.ts'
+import type { Session } from '../client/session.ts'
+import { listCopies, NO_RECORDS, pollCopies } from './copies.ts'
+
+export interface CheckedCopies {
+  readonly copies: readonly Copy[]
+  /** The `sourceKey` of each owner whose records were still out of date at the timeout. */
+  readonly unconfirmed: ReadonlySet<string>
+}
+
+const AT_ONCE = 4
+const CHECK_TIMEOUT_MS = 30_000
+
+/** A report can be a minute old, so this requests a new one for each current copy, and waits for the results. */
+export async function checkCopies(
+  session: Session,
+  namespace: string | undefined,
+  machines: readonly Machine[],
+): Promise<CheckedCopies> {
+  const before = await listCopies(session, namespace)
+  if (before === undefined) throw new Error(`${NO_RECORDS}, or restore each volume by name`)
+  try {
+    await forEachConcurrently(before.filter(canBeChecked), AT_ONCE, (copy) => requestCheck(session, copy))
+  } catch (error) {
+    if (!isApiError(error, 403)) throw error
+    session.out.note('warning: you may not patch datacopies/status, so a loss in the last minute is not detected')
+  }
+  const machineNames = new Set(machines.map(({ metadata }) => metadata.name))
+  const listOutdated = (copies: readonly Copy[]): Copy[] => copies.filter((copy) => isOutdated(copy, machineNames))
+  const copies = await pollCopies(session, namespace, (all) => listOutdated(all).length === 0, CHECK_TIMEOUT_MS)
+  return { copies, unconfirmed: new Set(listOutdated(copies).map(ownerKey)) }
+}
+
+/** An older agent writes no reports. */
+function canBeChecked(copy: Copy): boolean {
+  return copy.status?.role === 'Current' && copy.status.report !== undefined && isAvailable(copy)
+}
+
+function isAwaitingCheck({ status }: Copy): boolean {
+  return status?.checkID !== undefined && status.checkID !== status.report?.checkID
+}
+
+async function requestCheck({ api, signal }: Session, copy: Copy): Promise<void> {
+  if (isAwaitingCheck(copy)) return
+  const path = `${objectPath(DATA_COPIES, copy.metadata.name, copy.metadata.namespace)}/status`
+  const patch = { body: { status: { checkID: randomUUID() } }, contentType: 'application/merge-patch+json', signal }
+  await api.request('PATCH', path, patch).catch(ignoreApiError(404))
+}
+
+/** Whether the machine or the controller has yet to update the record. */
+function isOutdated(copy: Copy, machineNames: ReadonlySet<string>): boolean {
+  const { role, state, report } = copy.status ?? {}
+  if (role === 'Discarded') return false
+  if (role === undefined) return report?.inUse === true
+  if (!machineNames.has(copy.spec.machineName)) return state !== 'MachineRemoved'
+  if (state === 'Present' && report?.state === 'Missing') return true
+  return canBeChecked(copy) && isAwaitingCheck(copy)
+}
