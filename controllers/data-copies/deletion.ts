@@ -3,7 +3,7 @@ import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, expiryTime, isKept, ownerKey } from '../../lib/data-copies/copies.ts'
+import { type Copy, expiryTime, isAwaitingCheck, isKept, ownerKey } from '../../lib/data-copies/copies.ts'
 import { type DeletionRequest, isEmptyLeftover, mayDelete } from '../../lib/data-copies/deletion.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { findReplacingTransfer, findVolume, isBeingTransferred, type Observed, reportsCopies } from './observed.ts'
@@ -26,7 +26,9 @@ export function planDeletion(observed: Observed): Step | undefined {
 
   const deletions = copies.flatMap((copy) => findDeletion(copy, observed) ?? [])
   const next = deletions.find(({ reliesOn }) => reliesOn === undefined) ?? deletions[0]
-  if (next === undefined) return firstResult(copies, (copy) => record(copy, { checkID: undefined }))
+  // A client may be waiting for the answer to its own check.
+  const checked = copies.filter((copy) => !isAwaitingCheck(copy))
+  if (next === undefined) return firstResult(checked, (copy) => record(copy, { checkID: undefined }))
   const { reliesOn } = next
   const canBeChecked = reliesOn && !reliesOn.spec.inferred && reportsCopies(reliesOn.spec.machineName, observed)
   return canBeChecked ? deleteAfterCheck(next, reliesOn, observed) : deleteData(next, observed)

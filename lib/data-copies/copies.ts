@@ -52,6 +52,11 @@ export function isAvailable({ status }: Copy): boolean {
   return status?.state === 'Present' && reported === 'Present' && status.role !== 'Discarded'
 }
 
+/** Whether a new report was requested, and the machine has not written it yet. */
+export function isAwaitingCheck({ status }: Copy): boolean {
+  return status?.checkID !== undefined && status.checkID !== status.report?.checkID
+}
+
 /** Whether the directory or its machine is gone. A copy on a machine that is merely not ready is not lost. */
 export function isLost({ status }: Copy): boolean {
   return status?.state === 'Missing' || status?.state === 'MachineRemoved'

@@ -4,9 +4,8 @@ import { type Copy, isAvailable, isKept } from './copies.ts'
 
 /** An older agent reports no copies, and finds replaced data only through the transfer that replaced it. */
 export function buildRevertSpec(copy: Copy): Pick<VolumeTransfer['spec'], 'copyName' | 'revertTransferName'> {
-  const { report, replacedBy } = copy.status ?? {}
-  const isOnOlderAgent = report === undefined
-  return isOnOlderAgent && replacedBy ? { revertTransferName: replacedBy } : { copyName: copy.metadata.name }
+  const replacedBy = copy.status?.replacedBy
+  return copy.spec.inferred && replacedBy ? { revertTransferName: replacedBy } : { copyName: copy.metadata.name }
 }
 
 /** Completes "the copy …". Clients check first, because a failed transfer stays a problem in `flotilla status`. */

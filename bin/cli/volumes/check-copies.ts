@@ -4,7 +4,7 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { DATA_COPIES, objectPath } from '../../../lib/client/resources.ts'
-import { type Copy, isAvailable, ownerKey } from '../../../lib/data-copies/copies.ts'
+import { type Copy, isAvailable, isAwaitingCheck, ownerKey } from '../../../lib/data-copies/copies.ts'
 import type { Session } from '../client/session.ts'
 import { listCopies, NO_RECORDS, pollCopies } from './copies.ts'
 
@@ -40,10 +40,6 @@ export async function checkCopies(
 /** An older agent writes no reports. */
 function canBeChecked(copy: Copy): boolean {
   return copy.status?.role === 'Current' && copy.status.report !== undefined && isAvailable(copy)
-}
-
-function isAwaitingCheck({ status }: Copy): boolean {
-  return status?.checkID !== undefined && status.checkID !== status.report?.checkID
 }
 
 async function requestCheck({ api, signal }: Session, copy: Copy): Promise<void> {

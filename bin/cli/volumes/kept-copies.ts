@@ -14,11 +14,9 @@ import { readCopiesIfAllowed } from './copies.ts'
 import { describeNewerCopy } from './copy-messages.ts'
 import { chooseDefault } from './default-backup.ts'
 
-type Backup = Readonly<VolumeBackup>
-
-/** Warns if a kept copy is newer than `backup`, which defaults to the one that a restore would use. */
-export async function warnOfKeptCopy(session: Session, source: BackupSource, backup?: Backup): Promise<void> {
-  await warnOfNewerCopy(session, source, (await readCopiesIfAllowed(session, source)) ?? [], backup)
+/** Warns if a kept copy is newer than the backup that a restore would use. */
+export async function warnOfKeptCopy(session: Session, source: BackupSource): Promise<void> {
+  await warnOfNewerCopy(session, source, (await readCopiesIfAllowed(session, source)) ?? [])
 }
 
 /** For the claims and Units whose data was on the removed machine. */
@@ -33,15 +31,10 @@ export async function warnOfCopiesAfterRemoval(session: Session, machineName: st
     await warnOfNewerCopy(session, owner, copiesOf(remaining, owner))
 }
 
-async function warnOfNewerCopy(
-  session: Session,
-  source: BackupSource,
-  copies: readonly Copy[],
-  backup?: Backup,
-): Promise<void> {
+async function warnOfNewerCopy(session: Session, source: BackupSource, copies: readonly Copy[]): Promise<void> {
   if (findNewerCopy(copies, undefined) === undefined) return
-  const listBackups = (): Promise<Backup[]> => listIfAllowed(session, VOLUME_BACKUPS, source.namespace)
-  const compared = backup ?? chooseDefault(completedBackups(await listBackups(), source), copies)?.backup
+  const backups = await listIfAllowed<VolumeBackup>(session, VOLUME_BACKUPS, source.namespace)
+  const compared = chooseDefault(completedBackups(backups, source), copies)?.backup
   const newer = findNewerCopy(copies, compared?.status?.snapshotTime)
   if (newer) session.out.note(printable(`warning: ${sourceKey(source)}: ${describeNewerCopy(newer, compared)}`))
 }

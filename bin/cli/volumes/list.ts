@@ -65,7 +65,7 @@ async function printCopies(session: Session, copies: readonly Copy[], fields: re
     machine: spec.machineName,
     role: status?.role,
     state: status?.state,
-    message: [status?.message, status?.report?.message].filter(Boolean).join('; '),
+    message: status?.message ?? '',
   }))
   await session.out.line('')
   await printTable(session, fields, rows)

@@ -89,7 +89,9 @@ function isRecorded(transfer: VolumeTransfer, all: readonly Copy[]): boolean {
   const copies = copiesOf(all, transferTarget(transfer))
   if (wasUnnecessary(transfer) || copies.length === 0) return true
   const hasOneCurrent = copies.filter(({ status }) => status?.role === 'Current').length === 1
-  return hasOneCurrent && findCurrent(copies)?.status?.origin?.transferName === transfer.metadata.name
+  // The controller writes the message last.
+  const areExplained = copies.filter(isKept).every(({ status }) => status?.message !== undefined)
+  return hasOneCurrent && areExplained && findCurrent(copies)?.status?.origin?.transferName === transfer.metadata.name
 }
 
 function suggestRevert(copy: Copy, copies: readonly Copy[]): string {

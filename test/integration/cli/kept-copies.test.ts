@@ -4,6 +4,7 @@ import * as assert from 'uvu/assert'
 import { directoryFor } from '../../../controllers/persistent-volumes/plan.ts'
 import {
   BackupRepository,
+  DataCopy,
   Machine,
   PersistentVolume,
   PersistentVolumeClaim,
@@ -19,8 +20,8 @@ import { until } from '../../support/until.ts'
 const test = suite('a kept copy that is newer than the backup')
 const BACKED_UP = '2026-01-01T00:00:00Z'
 const MOVED = '2026-01-01T01:00:00Z'
-const COPY = `alive keeps a copy from the move at ${MOVED}, which is newer than the backup of ${BACKED_UP}`
-const REVERT = 'volume revert pvc/default/data --transfer move'
+const COPY = `newer than the backup of ${BACKED_UP}`
+const REVERT = 'volume revert pvc/default/data --copy alive'
 const SUCCEEDED = { phase: 'Succeeded', hasReplacedData: true }
 const IN_DEFAULT = { namespace: 'default' }
 let fleet: ControlPlane
@@ -31,6 +32,12 @@ const listTransfers = async () => (await fleet.admin.list(VolumeTransfer, IN_DEF
 async function setStatus(kind: Kind, name: string, status: object): Promise<void> {
   const scope = kind.scope === 'Namespaced' ? IN_DEFAULT : {}
   await fleet.admin.patch(kind, name, { ...scope, type: 'merge', subresource: 'status', body: { status } })
+}
+
+async function recordCopy(name: string, machineName: string, status: object): Promise<void> {
+  const owner = { kind: 'PersistentVolumeClaim', name: 'data', ...IN_DEFAULT } as const
+  await fleet.admin.create(DataCopy, { metadata: { name }, spec: { owner, machineName, volumeName: name } }, IN_DEFAULT)
+  await setStatus(DataCopy, name, { state: 'Present', lineage: { id: 'first', operation: 'Creation' }, ...status })
 }
 
 test.before.each(async () => {
@@ -75,6 +82,9 @@ test.before.each(async () => {
     sourceMachine: 'alive',
     sourceVolume: 'alive',
   })
+  const moved = { reason: 'Moved', replacedBy: 'move', lastUsedTime: MOVED, message: 'it is the source of a move' }
+  await recordCopy('alive', 'alive', { role: 'Kept', generation: 1, ...moved })
+  await recordCopy('dead', 'dead', { role: 'Current', generation: 2, state: 'Unreachable' })
 })
 test.after.each(() => fleet?.[Symbol.asyncDispose]())
 
@@ -88,6 +98,7 @@ async function assertNamesCopy(command: string): Promise<{ code: number | null; 
 test('every command that leads to a restore names it, and --all does not restore the backup', async () => {
   await assertNamesCopy('why pvc/data')
   assert.match((await assertNamesCopy('machine remove dead --force')).output, 'stores the only current copy')
+  await setStatus(DataCopy, 'dead', { state: 'MachineRemoved' })
   for (const command of ['why pvc/data', 'volume restore pvc/data --dry-run']) await assertNamesCopy(command)
   await setStatus(PersistentVolume, 'dead', { phase: 'Bound', reason: 'MachineRemoved' })
   for (const command of ['volume list', 'volume list pvc/data']) await assertNamesCopy(command)
@@ -106,18 +117,69 @@ test('after a restore, revert refuses the removed machine, and its advice revert
     machineName: 'alive',
     sourceVolume: 'dead',
   })
+  const replaced = { role: 'Kept', reason: 'Replaced', message: 'other data has replaced it' }
+  await setStatus(DataCopy, 'dead', { ...replaced, state: 'MachineRemoved', replacedBy: 'restore' })
+  await recordCopy('restored', 'alive', { role: 'Current', generation: 3 })
   assert.match((await assertNamesCopy('volume revert pvc/data')).output, 'was on dead, which has been removed')
   assert.match((await flotilla('volume revert pvc/data --transfer other')).stderr, 'volumetransfer/other keeps no data')
   assert.is((await listTransfers()).length, 2)
 
-  const command = startCommand(REVERT.split(' '), fleet)
-  const findRevert = async () => (await listTransfers()).find(({ spec }) => spec.revertTransferName)
+  const command = startCommand('volume revert pvc/data --transfer move'.split(' '), fleet)
+  const findRevert = async () => (await listTransfers()).find(({ spec }) => spec.copyName)
   const revert = await until(findRevert, { what: 'the revert' })
-  await setStatus(VolumeTransfer, revert.metadata.name, { ...SUCCEEDED, machineName: 'alive', sourceVolume: 'dead' })
+  const origin = { operation: 'Revert', time: MOVED, transferName: revert.metadata.name }
+  await setStatus(DataCopy, 'alive', { role: 'Current', generation: 4, origin })
+  await setStatus(DataCopy, 'restored', { ...replaced, state: 'Missing', replacedBy: origin.transferName })
+  await setStatus(VolumeTransfer, revert.metadata.name, { ...SUCCEEDED, machineName: 'alive' })
   const { code, stderr } = await command.ended
-  assert.equal([code, revert.spec.revertTransferName], [0, 'move'])
+  assert.equal([code, revert.spec.copyName], [0, 'alive'])
   assert.match(stderr, 'to delete the replaced data')
   assert.not.match(stderr, 'to switch back')
+})
+
+test('list shows each copy and why it is kept', async () => {
+  for (const command of ['volume list', 'volume list pvc/data'])
+    assert.match((await flotilla(command)).stdout, /^alive .* Kept +Present +it is the source of a move$/m)
+  const [{ status, copies }] = JSON.parse((await flotilla('volume list -o json')).stdout)
+  assert.equal([status, copies[0].role, copies[1].reason], ['Unreachable', 'Current', 'Moved'])
+})
+
+/** Runs the command, and plays the controller's part once the deletion is requested. */
+async function discard(options: string[], respond: () => Promise<unknown>) {
+  const command = startCommand(['volume', 'discard', 'pvc/data', ...options], fleet)
+  await until(async () => (await fleet.admin.get(DataCopy, 'alive', IN_DEFAULT)).spec.discard, { what: 'the request' })
+  await respond()
+  return await command.ended
+}
+
+test('discard reports a refusal by admission or by the controller, with the command that overrides it', async () => {
+  const immediate = await flotilla('volume discard pvc/data')
+  await setStatus(DataCopy, 'dead', { state: 'Present' })
+  const later = await discard([], async () => {
+    await setStatus(DataCopy, 'dead', { state: 'Missing' })
+    await fleet.admin.patch(DataCopy, 'alive', { ...IN_DEFAULT, type: 'merge', body: { spec: { discard: null } } })
+  })
+  for (const { code, stdout, stderr } of [immediate, later]) {
+    assert.equal([code, stdout], [1, ''])
+    assert.match(stderr, /may be the only copy.*\n.*flotilla volume discard pvc\/default\/data --copy alive/)
+  }
+  assert.match((await flotilla('volume discard pvc/data --copy dead')).stderr, 'it is the current copy')
+})
+
+test('discard checks all names first, and does not report data as deleted while it exists', async () => {
+  assert.match((await flotilla('volume discard pvc/data --copy alive --copy typo')).stderr, 'has no copy "typo"')
+  assert.is((await fleet.admin.get(DataCopy, 'alive', IN_DEFAULT)).spec.discard, undefined)
+  const slow = await flotilla('volume discard pvc/data --copy alive --timeout 1s')
+  assert.equal([slow.code, slow.stdout], [1, ''])
+  const down = await discard([], () => setStatus(DataCopy, 'alive', { role: 'Discarded', state: 'Unreachable' }))
+  assert.match(down.stdout, 'deletes it when it returns')
+})
+
+test('accept resolves a rollback, but no other problem', async () => {
+  assert.is((await flotilla('volume accept pvc/data')).code, 1)
+  await setStatus(DataCopy, 'dead', { state: 'Present', report: { rollback: { detectionTime: MOVED } } })
+  assert.match((await flotilla('volume accept pvc/data')).stdout, 'accepted')
+  assert.match((await flotilla('volume accept pvc/data')).stdout, 'unchanged')
 })
 
 test.run()

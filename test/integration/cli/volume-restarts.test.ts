@@ -4,7 +4,15 @@ import * as assert from 'uvu/assert'
 import type { Observed } from '../../../controllers/volume-transfer/observed.ts'
 import { reportRecovery, withBaseline } from '../../../controllers/volume-transfer/recovery.ts'
 import { report, type Step } from '../../../controllers/volume-transfer/steps.ts'
-import { BackupRepository, Machine, Namespace, Pod, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
+import {
+  BackupRepository,
+  DataCopy,
+  Machine,
+  Namespace,
+  Pod,
+  VolumeBackup,
+  VolumeTransfer,
+} from '../../../crds/index.ts'
 import { type RunningCommand, startCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { claimWorkloads } from '../../support/lab/claim-workloads.ts'
@@ -18,6 +26,7 @@ const SUCCEEDED = {
   message: 'done',
   hasReplacedData: true,
 } as const
+const REPLACED = { role: 'Kept', reason: 'Replaced', message: 'replaced' }
 const STATUS = { type: 'merge', subresource: 'status' } as const
 let fleet: ControlPlane
 
@@ -41,6 +50,16 @@ async function setPodState(namespace: string, state: string): Promise<void> {
   await fleet.admin.patch(Pod, 'db', { ...STATUS, namespace, body: { status } })
 }
 
+async function recordCopy(namespace: string, name: string, status: object): Promise<void> {
+  const owner = { kind: 'PersistentVolumeClaim', namespace, name: 'data' } as const
+  await fleet.admin.create(
+    DataCopy,
+    { metadata: { name }, spec: { owner, machineName: 'm1', volumeName: name } },
+    { namespace },
+  )
+  await fleet.admin.patch(DataCopy, name, { ...STATUS, namespace, body: { status: { state: 'Present', ...status } } })
+}
+
 /** Creates a backup and replaced data for the claim `data`, and with `podState` a pod that uses it. */
 async function createApplication(namespace: string, podState?: string, nodeName = 'm1'): Promise<void> {
   const { admin } = fleet
@@ -54,8 +73,7 @@ async function createApplication(namespace: string, podState?: string, nodeName 
     machineName: 'm1',
   }
   await admin.patch(VolumeBackup, 'nightly', { ...STATUS, namespace, body: { status: backup } })
-  await admin.create(VolumeTransfer, { metadata: { name: 'earlier' }, spec: { claimName: 'data' } }, { namespace })
-  await admin.patch(VolumeTransfer, 'earlier', { ...STATUS, namespace, body: { status: SUCCEEDED } })
+  await recordCopy(namespace, 'earlier', { ...REPLACED, generation: 1 })
   if (podState === undefined) return
   const volumes = [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }]
   const spec = { nodeName, containers: [{ name: 'db', image: 'db' }], volumes }
@@ -103,6 +121,9 @@ async function replaceData(namespace: string, command: string, podState?: string
   const transfer = await until(findTransfer, { what: 'the transfer' })
   const success = withBaseline(report(transfer, SUCCEEDED), await observe(namespace))
   if (podState) await setPodState(namespace, podState)
+  const origin = { operation: 'Restore', time: SUCCEEDED.phaseTime, transferName: transfer.metadata.name }
+  await recordCopy(namespace, 'replaced', { ...REPLACED, generation: 2, replacedBy: origin.transferName })
+  await recordCopy(namespace, 'current', { role: 'Current', generation: 3, origin })
   await writeReport(namespace, success)
   return { ...running, ended: reportUntilExit(namespace, transfer.metadata.name, running) }
 }

@@ -40,7 +40,6 @@ export function CopiesPanel({ object: { metadata } }: { readonly object: ApiObje
 function describeCopy(copy: Copy): string {
   const details = [
     copy.status?.message,
-    copy.status?.report?.message,
     isRolledBack(copy) && 'its disk was rolled back',
     copy.spec.discard && 'its deletion was requested',
   ]
