@@ -60,8 +60,3 @@ export function hasDurableState(unit: Readonly<Unit>): boolean {
 export function staysWithState(unit: Readonly<Unit>): boolean {
   return unit.spec.failover === 'none' && hasDurableState(unit)
 }
-
-/** The command that takes a Unit back to a machine on which it has left its state. */
-export function formatReturnCommand(unitName: string, machineName: string): string {
-  return `kubectl patch unit ${unitName} --type=merge -p '${JSON.stringify({ spec: { machineName } })}'`
-}

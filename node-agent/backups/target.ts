@@ -23,6 +23,8 @@ import { requireMountedDisk } from '../data-copies/disks.ts'
 import { DOCKER_SOCKET, LABEL, openEngine } from '../pods/engine.ts'
 import { findMissingData, volumePath } from '../pods/volumes/presence.ts'
 import { runCommand } from '../server/command.ts'
+import { ledgerDirectory, readEntry } from '../state-copies/ledger.ts'
+import { locate } from '../state-copies/locate.ts'
 import { parseProcCgroup } from '../stats/cgroups.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { readCommandOutput } from './container-output.ts'
@@ -121,7 +123,7 @@ export async function findClaimTarget(claim: BoundClaim, host: Host, signal: Abo
   }
 }
 
-async function unitTarget({ spec }: VolumeBackup, host: Host, signal: AbortSignal): Promise<Target> {
+async function unitTarget({ spec, status }: VolumeBackup, host: Host, signal: AbortSignal): Promise<Target> {
   const { name } = spec.source
   const unit = await host.client.get(Unit, name, { signal })
   if (host.driver.kind !== 'system') throw new Error(`${host.name} does not run its units with the system's systemd`)
@@ -130,6 +132,7 @@ async function unitTarget({ spec }: VolumeBackup, host: Host, signal: AbortSigna
     host,
   )
   const series = await identifyState(directories, host)
+  if (status?.copy) await requireCopyInPlace(status.copy.name, host)
   return {
     directories,
     series,
@@ -162,6 +165,16 @@ async function unitTarget({ spec }: VolumeBackup, host: Host, signal: AbortSigna
       check(await new Promise((resolve, reject) => child.once('error', reject).once('close', resolve)))
     },
   }
+}
+
+/** The record can be a minute old, and a bare mount point or a recreated directory must not be saved as the copy. */
+async function requireCopyInPlace(copyName: string, { dataDir }: Host): Promise<void> {
+  const entry = await readEntry(ledgerDirectory(dataDir), copyName)
+  // The controller has recorded this copy before the agent's upgrade.
+  if (entry === undefined) return
+  const { missing, suffix } = await locate(entry)
+  if (missing) throw new Error(`${missing.message}; if the state was lost, run "flotilla volume restore"`)
+  if (suffix) throw new Error(REPLACED)
 }
 
 /** A recreated directory may get the same inode, but not the same birth time. Device numbers change with a reboot. */

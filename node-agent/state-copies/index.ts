@@ -16,7 +16,7 @@ import { errorMessage } from '../../lib/util/errors.ts'
 import { REMOVAL_TIMEOUT_MS } from '../volume-transfers/state-paths.ts'
 import { createGate, type StateGate } from './gate.ts'
 import { type Inventory, recordInPlace, resolveDirectories } from './inventory.ts'
-import { openLedger } from './ledger.ts'
+import { ledgerDirectory, openLedger } from './ledger.ts'
 import { containsFiles, type LocatedCopy, locate } from './locate.ts'
 import { publishCopies, writeReport } from './publish.ts'
 import { removeCopy } from './remove.ts'
@@ -86,10 +86,6 @@ export async function openStateCopies(options: Options): Promise<StateCopies> {
         .finally(unsubscribe)
     },
   }
-}
-
-function ledgerDirectory(dataDir: string): string {
-  return join(dataDir, 'agent', 'state-copies')
 }
 
 async function recordRenames(

@@ -5,7 +5,7 @@ import type { Logger } from 'pino'
 import * as z from 'zod'
 import { sameJson } from '../../lib/encoding/same-json.ts'
 import { syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
-import { listIfExists } from '../../lib/os/files.ts'
+import { listIfExists, readTextIfExists } from '../../lib/os/files.ts'
 
 const Directory = z.object({
   /** Relative to /var/lib. */
@@ -33,6 +33,16 @@ export interface Ledger {
   /** Resolves once the entry is on disk. An unchanged entry is not written. */
   put(entry: Entry): Promise<void>
   remove(name: string): Promise<void>
+}
+
+export function ledgerDirectory(dataDir: string): string {
+  return join(dataDir, 'agent', 'state-copies')
+}
+
+/** Undefined if the machine has no entry for the copy. */
+export async function readEntry(directory: string, name: string): Promise<Entry | undefined> {
+  const text = await readTextIfExists(join(directory, `${name}.json`))
+  return text === undefined ? undefined : Entry.parse(JSON.parse(text))
 }
 
 /** The copy of a damaged file is reported as missing, and its directories are recorded as another copy. */

@@ -56,9 +56,9 @@ function withStateLocation(explanation: Explanation, unit: Readonly<Unit>): Expl
   const paths = stateDirectories(unit).map((name) => `${STATE_ROOT}/${name}`)
   if (!hasDurableState(unit) || isBoundByOwner(unit)) return explanation
   const machineName = unit.status?.state?.machineName
-  const state = `its state (${paths.join(', ')})${machineName ? ` on ${machineName}` : ''}`
+  const state = `its state (${paths.join(', ')})`
   const note = staysWithState(unit)
-    ? `it starts only with ${state}; "flotilla volume move" moves both`
+    ? `it starts only with ${state}${machineName ? ` on ${machineName}` : ''}; "flotilla volume move" moves both`
     : `${state} stays behind if a plain drain or a failover changes its machine; to prevent that, set "failover: none"`
   return { ...explanation, because: [...explanation.because, note] }
 }

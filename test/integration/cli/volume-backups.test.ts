@@ -56,7 +56,9 @@ test.before(async () => {
   const common = { storageClassName: '', accessModes: ['ReadWriteOnce' as const] }
   const size = { storage: '1Gi' }
   await fleet.admin.create(Namespace, { metadata: { name: 'shop' } })
-  const spec = { ...common, capacity: size, hostPath: { path: directory } }
+  const matchExpressions = [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['m1'] }]
+  const nodeAffinity = { required: { nodeSelectorTerms: [{ matchExpressions }] } }
+  const spec = { ...common, capacity: size, hostPath: { path: directory }, nodeAffinity }
   await fleet.admin.create(PersistentVolume, { metadata: { name: 'data' }, spec } as never)
   const claim = { ...common, volumeName: 'data', resources: { requests: size } }
   await fleet.admin.create(PersistentVolumeClaim, { metadata: { name: 'data', ...SHOP }, spec: claim } as never)
