@@ -83,6 +83,6 @@ async function observe(volume: Volume, options: Options): Promise<Pick<CopyRepor
     const message = await findUnmountedDisk(volumePath(volume, options.dataDir), options)
     return message === undefined ? undefined : { state: 'Missing', message }
   }
-  const message = await inspectVolume(volume, options.records, options)
+  const message = (await inspectVolume(volume, options.records, options))?.cause
   return { state: message === undefined ? 'Present' : 'Missing', message }
 }

@@ -134,7 +134,7 @@ function suggestReplacements(copy: Copy, { copies, backups }: OwnerData): string
   const kept = findNewerCopy(candidates, backup?.status?.snapshotTime)
   const remedies: string[] = []
   if (kept) {
-    const comparison = backup ? ', which is newer than the backup' : ''
+    const comparison = backup ? `, which is newer than the backup of ${backup.status?.snapshotTime}` : ''
     remedies.push(`to continue from the copy on ${kept.spec.machineName}${comparison}: ${formatRevertCommand(kept)}`)
   }
   if (backup) remedies.push(suggestRestore(backup, !isCurrent || backup !== backups[0]))

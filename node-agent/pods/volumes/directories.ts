@@ -130,7 +130,7 @@ export function createDirectories(
     const { name } = volume.metadata
     checks.enqueue(name)
     reports?.enqueue(name)
-    return requireData(name, () => inspectVolume(volume, records, options))
+    return requireData(name, async () => (await inspectVolume(volume, records, options))?.message)
   }
   const serialize = limiter(1)
   return {
@@ -247,7 +247,7 @@ function checkVolume(
       log.info({ volume: name }, 'removed the directory of a released volume')
       return DONE
     }
-    const message = await inspectVolume(volume, records, options)
+    const message = (await inspectVolume(volume, records, options))?.message
     if (message === undefined) {
       await record(volume, 'Created', options)
       await noteClaim(volume, options)

@@ -28,30 +28,47 @@ export function volumePath({ metadata, spec }: Volume, dataDir: string): string 
   return (spec.hostPath ?? spec.local)?.path ?? join(volumesRoot(dataDir), metadata.name)
 }
 
-/** Why the volume's data is unavailable, with the remedy. A hostPath that its pod may create is not missing. */
+export interface MissingData {
+  /** For the record of the copy. Its readers know which backups and other copies can replace the data. */
+  readonly cause: string
+  /** Also names the volume and the remedy. */
+  readonly message: string
+}
+
+/** Why the volume's data is unavailable, with the remedy. */
 export async function findMissingData(volume: Volume, host: Host): Promise<string | undefined> {
+  return (await checkPresence(volume, host))?.message
+}
+
+/** A hostPath that its pod may create is not missing. */
+async function checkPresence(volume: Volume, host: Host): Promise<MissingData | undefined> {
   const { metadata, spec } = volume
   const path = volumePath(volume, host.dataDir)
   const summary = `the directory of volume ${metadata.name} is missing on machine ${host.machineName}`
   const isProvisioned = directoryMachine(volume) !== undefined
   const diskProblem = await (isProvisioned ? findUnmountedDisk(path, host) : findDiskProblem(path, host))
-  if (diskProblem) return `${summary}: ${diskProblem}`
+  if (diskProblem) return { cause: diskProblem, message: `${summary}: ${diskProblem}` }
   const isPresent = await (isProvisioned ? hasDirectory(metadata.name, host.dataDir) : hasUserPath(volume, host))
   if (isPresent) return undefined
   const claim = `pvc/${spec.claimRef?.namespace}/${spec.claimRef?.name}`
   const advice = isProvisioned ? `Restore ${path}` : `Mount the disk of ${path}, restore it`
-  return (
+  const message =
     `${summary}. ${advice} from a backup (flotilla volume restore ${claim}), ` +
     `or, to continue with an empty volume, run: flotilla volume reset ${claim}`
-  )
+  const state = (await statIfExists(path)) ? 'was replaced' : 'does not exist'
+  return { cause: `${path} ${state} on ${host.machineName}`, message }
 }
 
 /** Like `findMissingData`, and records the disk and the directory of a volume that is present. */
-export async function inspectVolume(volume: Volume, records: VolumeRecords, host: Host): Promise<string | undefined> {
+export async function inspectVolume(
+  volume: Volume,
+  records: VolumeRecords,
+  host: Host,
+): Promise<MissingData | undefined> {
   const path = volumePath(volume, host.dataDir)
   // Read first, so that a directory that is recreated after the check is not recorded.
   const birthTime = await readBirthTime(path)
-  const problem = await findMissingData(volume, host)
+  const problem = await checkPresence(volume, host)
   if (problem || birthTime === undefined) return problem
   await recordDisk(path, host)
   if (directoryMachine(volume) !== undefined) await records.amend(volume.metadata.name, { birthTime })
