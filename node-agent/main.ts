@@ -108,7 +108,8 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const uploads = createUploads()
   const loadedImages = openLoadedImages({ ...options, machineName: name })
   const copies = createDataCopies({ ...options, machineName: name })
-  const stateCopies = await openStateCopies({ ...options, machineName: name, records: copies.informer })
+  const { informer: records, checkRollback } = copies
+  const stateCopies = await openStateCopies({ ...options, machineName: name, records, checkRollback })
   const serving = {
     driver,
     load,

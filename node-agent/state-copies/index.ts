@@ -1,4 +1,5 @@
 /** Keeps the ledger of the Unit state on this machine, and the DataCopies that describe it. */
+
 import { existsSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -13,6 +14,7 @@ import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import type { DataCopies } from '../data-copies/index.ts'
 import { REMOVAL_TIMEOUT_MS } from '../volume-transfers/state-paths.ts'
 import { createGate, type StateGate } from './gate.ts'
 import { type Inventory, recordInPlace, resolveDirectories } from './inventory.ts'
@@ -26,6 +28,7 @@ interface Options extends Pick<Inventory, 'client' | 'machineName' | 'log'> {
   readonly dataDir: string
   /** The DataCopies of this machine. */
   readonly records: Informer<DataCopy>
+  readonly checkRollback?: DataCopies['checkRollback']
   readonly signal: AbortSignal
 }
 
@@ -44,7 +47,7 @@ export async function openStateCopies(options: Options): Promise<StateCopies> {
   const { client, machineName, dataDir, records, log, signal } = options
   const ledger = await openLedger(ledgerDirectory(dataDir), log)
   const inventory: Inventory = { client, machineName, ledger, users: new Map(), exclusively: limiter(1), log }
-  const reports = createController({ name: 'unit state', reconcile: report(records, inventory), log })
+  const reports = createController({ name: 'unit state', reconcile: report(options, inventory), log })
   const removals = createController({
     name: 'discarded unit state',
     reconcile: remove(records, inventory),
@@ -101,9 +104,11 @@ async function recordRenames(
   if (installedBy) for (const unit of stateful) await recordInPlace(unit, inventory, installedBy)
 }
 
-function report(records: Informer<DataCopy>, inventory: Inventory): Reconcile {
+function report({ records, checkRollback }: Options, inventory: Inventory): Reconcile {
   return async ({ name }, { signal }) => {
     const own = records.inGroup(ownerKey, `unit/${name}`).filter(({ spec }) => !spec.inferred)
+    const unanswered = own.filter(({ status }) => status?.checkID !== status?.report?.checkID)
+    for (const record of unanswered) await checkRollback?.(record, signal)
     await publishCopies(name, own, inventory, signal)
     return own.length > 0 ? { requeueAfterMs: CHECK_MS } : DONE
   }
