@@ -67,11 +67,14 @@ test('a restore replaces the data and restarts the pod, and the replaced data st
   assert.is((await app.readyPod('app-0')).metadata.uid, app.pod.metadata.uid)
   assert.match((await attempt('volume restore pvc/data -n replace --as newest')).stderr, 'already exists')
   assert.match((await attempt('volume restore pvc/data -n replace --at 2d')).stderr, 'no backup that old')
-  assert.match(await run(`volume restore pvc/data -n replace --at ${between}`), 'flotilla volume discard')
+  const output = await run(`volume restore pvc/data -n replace --at ${between}`)
+  const [discard = ''] = /volume discard \S+ --copy \S+/.exec(output) ?? []
+  assert.ok(discard, output)
   assert.is.not((await app.readyPod('app-0', old.machine)).metadata.uid, app.pod.metadata.uid)
   assert.is(await app.inVolume('ls; cat f; stat -c "%u %g %a" .'), 'f\nfirst\n70 71 750')
   assert.is(await fleet.on(old.machine, `cat ${old.path}/f`), 'second')
-  await run('volume discard pvc/data -n replace')
+  assert.match((await attempt('volume discard pvc/data -n replace')).stderr, 'newer than the restored backup')
+  await run(discard)
   await until(async () => (await fleet.on(old.machine, `test -e ${old.path} || echo gone`)) === 'gone', {
     what: 'discarded',
   })

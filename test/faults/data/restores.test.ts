@@ -124,6 +124,20 @@ test('--all restores a Unit whose directory was recreated on its machine, and on
   assert.is(await fleet.on(machine, 'cat /var/lib/wiped/orders'), 'rows\nnewer')
 })
 
+test('a reset keeps the data, and the commands that it and a restore print work', async () => {
+  await fleet.apply({ 'hints.service': { service: serviceWithState('hints') } })
+  const [machine = ''] = await fleet.activeOn('hints.service')
+  await fleet.on(machine, 'echo rows >/var/lib/hints/orders')
+  await fleet.backUp('unit/hints.service')
+  const runHint = (output: string, hint: RegExp) => fleet.run(hint.exec(output)?.[0] ?? `no hint in ${output}`)
+  const reset = await fleet.run('volume reset unit/hints.service')
+  assert.is(await fleet.on(machine, 'ls /var/lib/hints'), '')
+  await runHint(await runHint(reset, /volume revert .*/), /volume discard .*/)
+  assert.is(await fleet.on(machine, 'cat /var/lib/hints/orders'), 'rows')
+  await runHint(await fleet.run('volume restore unit/hints.service'), /volume discard \S+ --copy .*/)
+  assert.is(await fleet.on(machine, 'ls -d /var/lib/hints*'), '/var/lib/hints')
+})
+
 test('the state of a Global unit is restored on the machine that takes its place', async () => {
   await fleet.label('m1', 'role=edge')
   await fleet.apply({

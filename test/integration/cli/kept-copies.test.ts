@@ -20,7 +20,7 @@ import { until } from '../../support/until.ts'
 const test = suite('a kept copy that is newer than the backup')
 const BACKED_UP = '2026-01-01T00:00:00Z'
 const MOVED = '2026-01-01T01:00:00Z'
-const COPY = `newer than the backup of ${BACKED_UP}`
+const COPY = 'is newer than the backup'
 const REVERT = 'volume revert pvc/default/data --copy alive'
 const SUCCEEDED = { phase: 'Succeeded', hasReplacedData: true }
 const IN_DEFAULT = { namespace: 'default' }
@@ -91,7 +91,8 @@ test.after.each(() => fleet?.[Symbol.asyncDispose]())
 async function assertNamesCopy(command: string): Promise<{ code: number | null; output: string }> {
   const { code, stdout, stderr } = await flotilla(command)
   const output = (stdout + stderr).replace(/\s+/g, ' ')
-  for (const expected of [COPY, `flotilla ${REVERT}`]) assert.ok(output.includes(expected), `${command}: ${output}`)
+  for (const expected of [COPY, BACKED_UP, `flotilla ${REVERT}`])
+    assert.ok(output.includes(expected), `${command}: ${output}`)
   return { code, output }
 }
 
