@@ -49,6 +49,8 @@ function relateToCurrent(copy: Copy, { copies }: Observed): Step | undefined {
   // The source of a move that preceded the records has never been recorded as current.
   const isSource = own.reason === 'Moved' && own.replacedBy !== undefined && own.replacedBy === origin?.transferName
   if (isSource && own.lineage === undefined) return record(copy, { lineage })
+  const hasUnknownHistory = own.reason === 'Moved' ? own.lineage === undefined : own.replacedBy === undefined
+  if ((lineage.followsLoss || hasUnknownHistory) && !own.precedesLoss) return record(copy, { precedesLoss: true })
   const { backupTime } = lineage
   const isNewer = backupTime !== undefined && !own.newerThanBackup && mayBeNewerThan(copy, backupTime)
   return isNewer ? record(copy, { newerThanBackup: backupTime }) : undefined

@@ -2,7 +2,7 @@
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { type CopyStatus, DataCopy } from '../../crds/machine/data-copy.ts'
 import { transferOperation } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, findCurrent, generationOf } from '../../lib/data-copies/copies.ts'
+import { type Copy, findCurrent, generationOf, isAvailable, isRolledBack } from '../../lib/data-copies/copies.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
 import type { Observed, Transfer } from './observed.ts'
 
@@ -29,8 +29,7 @@ export function patchSpec(kind: Kind, object: ApiObject, spec: object): Step & {
 /** Fields that are undefined in `status` are removed. Returns undefined if nothing would change. */
 export function patchStatus(kind: Kind, object: ApiObject, status: object): Step | undefined {
   const stored = (object.status ?? {}) as Record<string, unknown>
-  const wanted = JSON.parse(JSON.stringify(status)) as Record<string, unknown>
-  if (Object.keys(status).every((field) => sameJson(stored[field], wanted[field]))) return undefined
+  if (Object.entries(status).every(([field, value]) => sameJson(stored[field], value))) return undefined
   const withNulls = JSON.parse(JSON.stringify(status, (_, value: unknown) => value ?? null)) as object
   return { do: 'patch', kind, object, patch: { status: withNulls } }
 }
@@ -50,8 +49,16 @@ export function buildCurrentStatus(copy: Copy, cause: Transfer | Operation, obse
   const transfer = typeof cause === 'string' ? undefined : cause
   const operation = typeof cause === 'string' ? cause : transferOperation(cause)
   const generation = nextGeneration(observed)
-  const continued = operation === 'Move' ? findCurrent(observed.copies)?.status?.lineage : undefined
-  const begun = { id: `${copy.metadata.name}.${generation}`, operation, backupTime: transfer?.status?.backupTime }
+  const previous = findCurrent(observed.copies)
+  const continued = operation === 'Move' ? previous?.status?.lineage : undefined
+  const wasIntact = previous !== undefined && isAvailable(previous) && !isRolledBack(previous)
+  const followsLoss = generation > 1 && (transfer === undefined || !wasIntact)
+  const begun = {
+    id: `${copy.metadata.name}.${generation}`,
+    operation,
+    followsLoss,
+    backupTime: transfer?.status?.backupTime,
+  }
   return {
     role: 'Current',
     generation,
@@ -68,6 +75,7 @@ export function buildCurrentStatus(copy: Copy, cause: Transfer | Operation, obse
     lastUsedTime: undefined,
     keepUntil: undefined,
     newerThanBackup: undefined,
+    precedesLoss: undefined,
     isRetained: undefined,
     checkID: undefined,
   }

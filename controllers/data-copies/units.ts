@@ -21,7 +21,10 @@ export function planUnit(observed: Observed): Step | undefined {
     firstResult(copies, (copy) => demote(copy, observed)) ??
     (unit && chooseCurrent(unit, observed)) ??
     (unit && firstResult(transfers, (transfer) => inferReplaced(transfer, observed))) ??
-    firstResult(copies, (copy) => classify(copy, observed) ?? resolveLeftBehind(copy, observed)) ??
+    firstResult(
+      copies,
+      (copy) => classify(copy, observed) ?? catchUp(copy, observed) ?? resolveLeftBehind(copy, observed),
+    ) ??
     publishLocation(observed)
   )
 }
@@ -57,8 +60,7 @@ function describeSuccession(previous: Copy, current: Copy): CopyStatus {
   const { operation, time = '', transferName } = current.status?.origin ?? {}
   const kept = { role: 'Kept', lastUsedTime: time, replacedBy: transferName } as const
   if (operation === 'Move') return { ...kept, reason: 'Moved', keepUntil: findExpiry(time) }
-  const wasSetAside = previous.status?.report?.suffix !== undefined || isLost(previous)
-  const wasReplaced = transferName !== undefined || (operation === 'Recovery' && wasSetAside)
+  const wasReplaced = transferName !== undefined || (operation === 'Recovery' && !previous.status?.report?.isLeftBehind)
   return { ...kept, reason: wasReplaced ? 'Replaced' : 'LeftBehind' }
 }
 
@@ -89,6 +91,16 @@ function classify(copy: Copy, observed: Observed): Step | undefined {
   if (wasNeverUsed) return record(copy, { role: 'Kept', reason: 'Replaced' })
   const isOrphan = findStatefulUnit(observed) === undefined && !report.isSuperseded
   return record(copy, { role: 'Kept', reason: isOrphan ? 'OwnerDeleted' : 'LeftBehind' })
+}
+
+/** After a restore of the server, only the machine knows that a kept copy has been current again, and how that ended. */
+function catchUp(copy: Copy, { copies }: Observed): Step | undefined {
+  const { generation = 0, isSuperseded, isLeftBehind } = copy.status?.report ?? {}
+  const current = findCurrent(copies)
+  const isPast = current !== undefined && generation < generationOf(current)
+  if (!isKept(copy) || !isPast || generation <= generationOf(copy)) return undefined
+  const reason = isSuperseded && !isLeftBehind ? 'Replaced' : 'LeftBehind'
+  return record(copy, { generation, reason, keepUntil: undefined, replacedBy: undefined, lastUsedTime: undefined })
 }
 
 /** For directories that a transfer has set aside before they had a record. */

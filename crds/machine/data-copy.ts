@@ -37,6 +37,7 @@ const Report = z.strictObject({
   installedBy: text("UID of the VolumeTransfer that last put a Unit's directories in place."),
   generation: z.int().min(0).optional().describe("Generation that the machine has stored for a Unit's copy."),
   isSuperseded: flag('Whether the machine has stored that another copy replaced that generation.'),
+  isLeftBehind: flag('Whether the machine has stored that the Unit left that generation behind.'),
   checkID: text('The status.checkID that this report answers.'),
   sequence: z.int().min(0).optional().describe("Counter that is also stored on the copy's disk, to detect a rollback."),
   rollback: z
@@ -78,6 +79,7 @@ const Status = z.strictObject({
     .strictObject({
       id: z.string().describe('Identifies the lineage.'),
       operation: z.enum(ORIGINS).describe('Operation that began the lineage.'),
+      followsLoss: flag('Whether the previous data was unavailable, or the history is unknown.'),
       backupTime: text('Time of the backup, if that operation was a restore.'),
     })
     .optional()
@@ -86,6 +88,7 @@ const Status = z.strictObject({
   lastUsedTime: text('When the copy stopped being current.'),
   keepUntil: text('When the copy expires. If unset, it is kept until it is discarded.'),
   newerThanBackup: text('Time of a restored backup that lacks the last writes to this copy.'),
+  precedesLoss: flag('Whether later data was lost, or the history is unknown, so that this copy may be the best one.'),
   isRetained: flag('Whether only an administrator can delete the data, because of the type or policy of its volume.'),
   checkID: text('Requests a new report. The current copy is checked before another copy is deleted.'),
   report: Report.optional().describe('Reported by the machine.'),

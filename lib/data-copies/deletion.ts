@@ -1,5 +1,5 @@
 /** Decides whether a copy of data may be deleted. Admission, the controller and the clients all use it. Pure. */
-import { type Copy, findCurrent, generationOf, isAvailable, isDisowned, isKept, isRolledBack } from './copies.ts'
+import { type Copy, findCurrent, isAvailable, isDisowned, isKept, isRolledBack } from './copies.ts'
 
 /**
  * - `Expiry`: the copy's time is up.
@@ -27,7 +27,7 @@ export function mayDelete(copy: Copy, copies: readonly Copy[], request: Deletion
   const refuse = (refusal: string): DeletionVerdict => ({ isAllowed: false, refusal, canForce: true })
   const current = findCurrent(copies)
   if (current === undefined) return refuse('its owner has no current copy')
-  const risk = describeDamage(current) ?? findUniqueData(copy, current, copies, request)
+  const risk = describeDamage(current) ?? findUniqueData(copy, current, request)
   return risk ? refuse(risk) : { isAllowed: true, reliesOn: current }
 }
 
@@ -60,24 +60,13 @@ function describeDamage(current: Copy): string | undefined {
   return isRolledBack(current) ? `the disk of the current copy on ${machineName} was rolled back` : undefined
 }
 
-function findUniqueData(
-  copy: Copy,
-  current: Copy,
-  copies: readonly Copy[],
-  request: DeletionRequest,
-): string | undefined {
-  const { reason, newerThanBackup, lineage } = copy.status ?? {}
+function findUniqueData(copy: Copy, current: Copy, request: DeletionRequest): string | undefined {
+  const { reason, newerThanBackup, precedesLoss, lineage } = copy.status ?? {}
   if (reason !== 'Moved' && reason !== 'Replaced') return 'no other copy has its data'
   // The transfer identifies exactly one copy, and the user has requested that transfer to replace it.
   if (reason === 'Replaced' && request === 'Transfer') return undefined
+  if (reason === 'Moved' && lineage !== undefined && lineage.id === current.status?.lineage?.id) return undefined
   if (newerThanBackup) return `it is newer than the restored backup of ${newerThanBackup}`
-  if (reason === 'Replaced') return undefined
-
-  const continuesCopy = (other: Copy): boolean =>
-    other.status?.lineage?.id === lineage?.id && generationOf(other) > generationOf(copy) && isAvailable(other)
-  if (continuesCopy(current)) return undefined
-  const wasReplacedOnRequest =
-    current.status?.lineage?.backupTime !== undefined ||
-    copies.some((other) => other.status?.reason === 'Replaced' && continuesCopy(other))
-  return request !== 'Expiry' && wasReplacedOnRequest ? undefined : 'the current copy does not continue its data'
+  if (precedesLoss) return 'it may have the only copy of data that was lost or left later'
+  return request === 'Expiry' ? 'the current copy does not continue its data' : undefined
 }

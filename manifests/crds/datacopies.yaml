@@ -214,6 +214,9 @@ spec:
                         - Reset
                         - Recovery
                       description: Operation that began the lineage.
+                    followsLoss:
+                      description: Whether the previous data was unavailable, or the history is unknown.
+                      type: boolean
                     backupTime:
                       description: Time of the backup, if that operation was a restore.
                       type: string
@@ -242,6 +245,9 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 4096
+                precedesLoss:
+                  description: Whether later data was lost, or the history is unknown, so that this copy may be the best one.
+                  type: boolean
                 isRetained:
                   description: Whether only an administrator can delete the data, because of the type or policy of its volume.
                   type: boolean
@@ -296,6 +302,9 @@ spec:
                       format: int64
                     isSuperseded:
                       description: Whether the machine has stored that another copy replaced that generation.
+                      type: boolean
+                    isLeftBehind:
+                      description: Whether the machine has stored that the Unit left that generation behind.
                       type: boolean
                     checkID:
                       description: The status.checkID that this report answers.

@@ -23,6 +23,7 @@ const Entry = z.object({
   directories: z.array(Directory),
   generation: z.int().optional(),
   isSuperseded: z.boolean().optional(),
+  isLeftBehind: z.boolean().optional(),
   installedBy: z.string().optional(),
 })
 export type Entry = z.output<typeof Entry>

@@ -68,9 +68,10 @@ function isOutdated(copy: LocatedCopy, { location }: StartFacts): boolean {
 export function learnRole(entry: Entry, record: Copy): Entry {
   const generation = generationOf(record)
   if (generation === 0 || generation < (entry.generation ?? 0)) return entry
-  const isReplaced = record.status?.role !== 'Current' && record.status?.reason !== 'OwnerDeleted'
-  const wasReplaced = generation === entry.generation && entry.isSuperseded === true
-  return { ...entry, generation, isSuperseded: isReplaced || wasReplaced }
+  const { role, reason } = record.status ?? {}
+  const isSuperseded = role !== 'Current' && reason !== 'OwnerDeleted'
+  if (!isSuperseded && entry.isSuperseded && generation === entry.generation) return entry
+  return { ...entry, generation, isSuperseded, isLeftBehind: reason === 'LeftBehind' }
 }
 
 export function buildReport(copy: LocatedCopy, inUse: boolean, hasFiles: boolean): CopyReport {
@@ -84,6 +85,7 @@ export function buildReport(copy: LocatedCopy, inUse: boolean, hasFiles: boolean
     isEmpty: !inUse && !missing && !hasFiles,
     installedBy: entry.installedBy,
     generation: entry.generation,
+    isLeftBehind: entry.isLeftBehind,
     isSuperseded: entry.isSuperseded,
   }
 }

@@ -53,7 +53,9 @@ export class Simulation {
   }
 
   list<K extends Kind>(kind: K): ObjectOf<K>[] {
-    return [...this.#objects.values()].filter((object) => object.kind === kind.kind) as unknown as ObjectOf<K>[]
+    const found = []
+    for (const object of this.#objects.values()) if (object.kind === kind.kind) found.push(object)
+    return found as unknown as ObjectOf<K>[]
   }
 
   /** Creates or patches an object. */
