@@ -26,7 +26,7 @@ function untilOutput(command: string, expected: RegExp): Promise<unknown> {
 
 test('a local volume without its disk is reported and not backed up, and its pod starts with the disk', async () => {
   await fleet.on('m1', 'mkdir /var/disk /var/db; mount -t tmpfs disk /var/disk; mount --bind /var/disk /var/db')
-  const matchFields = [{ key: 'metadata.name', operator: 'In', values: ['m1'] }]
+  const matchFields = [{ key: 'metadata.name', operator: 'In' as const, values: ['m1'] }]
   const spec = {
     local: { path: '/var/db' },
     storageClassName: 'local-path',
