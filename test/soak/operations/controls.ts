@@ -10,16 +10,16 @@ export const CONTROLS: Readonly<Record<Check, Control & { readonly steps: string
   },
   backups: { what: 'the claims of PostgreSQL are saved at different instants, as in 0.3.0', steps: 'backup:db' },
   commands: {
-    what: '"secrets rotate" does nothing, and "volume move" prints a remedy that lacks a claim',
-    steps: 'rotate-secrets,move:db',
-    reports: ['"flotilla secrets rotate" did not have its effect', 'the remedy "flotilla volume move'],
+    what: '"secrets rotate" does nothing, and "drain" prints a remedy with an unknown flag',
+    steps: 'rotate-secrets,drain:slow',
+    reports: ['"flotilla secrets rotate" did not have its effect', 'the remedy "flotilla drain'],
     patches: [
       {
         file: 'bin/cli/cluster/secrets.ts',
         after: 'export async function rotateSecrets(session: Session): Promise<void> {',
         insert: 'return;',
       },
-      { file: 'bin/cli/volumes/move.ts', after: 'volume move ${incomplete', insert: '.slice(1)' },
+      { file: 'bin/cli/machines/drain.ts', after: 'to follow it: ${operation.follow', insert: " + ' --unknown'" },
     ],
   },
   alerts: {

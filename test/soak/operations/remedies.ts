@@ -9,7 +9,7 @@ const PLACEHOLDER = /\b[A-Z]{3,}\b/
 const INCOMPLETE = /^flotilla (?:undo|delete|why|logs|apply|controllers|volume backup|machine add)$/
 const ENDLESS = / --watch\b/
 const DIAGNOSTIC = /^flotilla (?:why|status|logs|journal|history|get|\w+ (?:status|list|members))\b/
-const DISCARDS_DATA = /--force|\b(?:delete|volume (?:revert|restore|discard)|etcd remove)\b/
+const DISCARDS_DATA = /--force|\b(?:delete|volume (?:revert|restore|discard|reset|accept)|etcd remove)\b/
 
 /** In the order of the output, without repetitions, and without those that the user must complete or interrupt. */
 export function findRemedies(output: string): string[] {

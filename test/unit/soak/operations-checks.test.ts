@@ -54,6 +54,14 @@ test('rows: an acknowledged row must be in every later reading', () => {
   assert.match(problemsOf('rows', { requests, readings: [reading(50, [10, 30, 40])] }), 'db lacks 1 acknowledged rows')
 })
 
+test('rows: a revert accounts for the rows since the last use of its copy', () => {
+  const volume = 'pvc/default/wal-db-0'
+  const output = `${volume}: switching back to the copy pvc-1 on host1, last used at 1970-01-01T00:00:15Z\n`
+  const revert = { ...restoreOf(volume), commands: [command({ output, ...span(25, 26) })] }
+  assert.is(problemsOf('rows', { ...revert, readings: [reading(50, [10, 40])] }), '')
+  assert.match(problemsOf('rows', { ...revert, readings: [reading(50, [40])] }), 'from 10 at')
+})
+
 test('rows: a restore accounts only for the rows of its store, from its backup to its end', () => {
   const restore = restoreOf('pvc/default/wal-db-0')
   assert.is(problemsOf('rows', { ...restore, readings: [reading(50, [10, 40])] }), '')

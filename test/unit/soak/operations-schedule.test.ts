@@ -64,7 +64,8 @@ to add a server: flotilla machine add --server HOST
 test('only a lost host is removed by force', () => {
   assert.ok(discardsData('flotilla machine remove host1 --force', ['host2']))
   assert.not.ok(discardsData('flotilla machine remove host1 --force', ['host1']))
-  assert.ok(discardsData('flotilla volume revert pvc/default/data', []))
+  for (const verb of ['revert', 'reset', 'accept'])
+    assert.ok(discardsData(`flotilla volume ${verb} pvc/default/data`, []), verb)
   assert.not.ok(discardsData('flotilla drain host1 --cancel', []))
 })
 

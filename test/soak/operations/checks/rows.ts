@@ -11,8 +11,8 @@ interface Restore extends Span {
   readonly startedMs: number
 }
 
-/** A revert to the source of a move restores the data of that move's time. */
-const RESTORING = /^(\S+): (?:restoring the backup of|switching back to the data from before the move at) ([^\s,]+)/gm
+/** A revert restores the data of the time at which the copy was last used. */
+const RESTORING = /^(\S+): (?:restoring the backup of|switching back to the copy \S+ on \S+ last used at) ([^\s,]+)/gm
 
 /** The volumes that a command has begun to restore, with the time of their data. */
 export function parseRestores(output: string): { readonly volume: string; readonly backupMs: number }[] {

@@ -2,7 +2,6 @@
 import type { BackupPolicy } from '../../../../crds/backup/backup-policy.ts'
 import { type StoreName, VOLUMES } from '../applications.ts'
 import { listCompletedBackups } from '../backups.ts'
-import type { CommandResult } from '../evidence.ts'
 import { backupPolicyManifest } from '../manifests.ts'
 import type { Operator, Run } from '../operator.ts'
 
@@ -51,24 +50,11 @@ export function locate(operator: Operator, store: StoreName): Promise<string> {
   })
 }
 
-function moveCommand(volumes: readonly string[], target: string): string {
-  return `flotilla volume move ${volumes.join(' ')} --to ${target}`
-}
-
-/** Names only one of several claims. The command must refuse that, and print the one that moves all. */
-async function moveByRemedy(operator: Operator, store: StoreName, target: string): Promise<CommandResult> {
-  const refused = await operator.attempt(moveCommand(VOLUMES[store].slice(0, 1), target), 'failure')
-  const [remedy] = operator.repairsIn(refused.output)
-  if (remedy === undefined) throw new Error(`"${refused.text}" printed no remedy`)
-  return await operator.attempt(remedy, 'success', { remedyFor: refused.text })
-}
-
+/** Sometimes names only one of several claims, because the controller must add the others. */
 export async function moveTo(operator: Operator, store: StoreName, target: string): Promise<void> {
-  const triesRemedy = VOLUMES[store].length > 1 && !operator.step.isDisturbed
-  const command = triesRemedy
-    ? await moveByRemedy(operator, store, target)
-    : await operator.achieve(moveCommand(VOLUMES[store], target))
-  if (triesRemedy && command.exitCode !== 0) return
+  const { random } = operator.step
+  const named = random.chance(0.5) ? VOLUMES[store] : [random.pick(VOLUMES[store])]
+  const command = await operator.achieve(`flotilla volume move ${named.join(' ')} --to ${target}`)
   await operator.expect(command, `the host of ${store}`, target, () => locate(operator, store))
 }
 

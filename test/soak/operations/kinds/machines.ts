@@ -36,7 +36,8 @@ async function uncordon(operator: Operator, host: string): Promise<void> {
 /** Sometimes a first attempt times out, and the operator runs what it prints: a cancellation, and the drain again. */
 export async function drain(operator: Operator, application: ApplicationName): Promise<void> {
   const host = chooseHostOf(operator, application)
-  if (!operator.step.isDisturbed && operator.step.random.chance(0.5)) {
+  const needsRemedy = operator.run.without.includes('commands')
+  if (!operator.step.isDisturbed && (needsRemedy || operator.step.random.chance(0.5))) {
     const { text, output, exitCode } = await operator.attempt(`flotilla drain ${host} --timeout 1s`, 'any')
     const remedies = exitCode === 0 ? [] : operator.repairsIn(output)
     for (const remedy of remedies) await operator.attempt(remedy, 'success', { remedyFor: text })
