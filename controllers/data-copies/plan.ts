@@ -7,7 +7,7 @@ import { firstResult } from '../../lib/util/first-result.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { planClaim } from './claims.ts'
 import { planDeletion } from './deletion.ts'
-import { findMachine, findVolume, type Observed } from './observed.ts'
+import { findMachine, findReplacingTransfer, findVolume, type Observed } from './observed.ts'
 import { record, type Step } from './steps.ts'
 import { planUnit } from './units.ts'
 
@@ -42,18 +42,27 @@ function findState(copy: Copy, observed: Observed): CopyStatus['state'] {
 }
 
 /** Records the facts that a deletion depends on, because later transfers change the current copy. */
-function relateToCurrent(copy: Copy, { copies }: Observed): Step | undefined {
-  const { origin, lineage } = findCurrent(copies)?.status ?? {}
+function relateToCurrent(copy: Copy, observed: Observed): Step | undefined {
+  const { origin, lineage } = findCurrent(observed.copies)?.status ?? {}
   const own = copy.status ?? {}
   if (lineage === undefined || own.lineage?.id === lineage.id) return undefined
   // The source of a move that preceded the records has never been recorded as current.
   const isSource = own.reason === 'Moved' && own.replacedBy !== undefined && own.replacedBy === origin?.transferName
   if (isSource && own.lineage === undefined) return record(copy, { lineage })
-  const hasUnknownHistory = own.reason === 'Moved' ? own.lineage === undefined : own.replacedBy === undefined
-  if ((lineage.followsLoss || hasUnknownHistory) && !own.precedesLoss) return record(copy, { precedesLoss: true })
+  if ((lineage.followsLoss || hasUnknownHistory(copy, observed)) && !own.precedesLoss)
+    return record(copy, { precedesLoss: true })
   const { backupTime } = lineage
   const isNewer = backupTime !== undefined && !own.newerThanBackup && mayBeNewerThan(copy, backupTime)
   return isNewer ? record(copy, { newerThanBackup: backupTime }) : undefined
+}
+
+/** Older controllers have recorded neither lineages nor the time of a restored backup. */
+function hasUnknownHistory(copy: Copy, observed: Observed): boolean {
+  const { reason, lineage, replacedBy } = copy.status ?? {}
+  if (reason === 'Moved') return lineage === undefined
+  const transfer = findReplacingTransfer(copy, observed)
+  const isUndatedRestore = transfer?.spec.backupName !== undefined && transfer.status?.backupTime === undefined
+  return replacedBy === undefined || isUndatedRestore
 }
 
 function explain(copy: Copy, { copies }: Observed): string | undefined {

@@ -67,6 +67,6 @@ function findUniqueData(copy: Copy, current: Copy, request: DeletionRequest): st
   if (reason === 'Replaced' && request === 'Transfer') return undefined
   if (reason === 'Moved' && lineage !== undefined && lineage.id === current.status?.lineage?.id) return undefined
   if (newerThanBackup) return `it is newer than the restored backup of ${newerThanBackup}`
-  if (precedesLoss) return 'it may have the only copy of data that was lost or left later'
+  if (precedesLoss) return 'it may have the only copy of data that was lost, left or replaced later'
   return request === 'Expiry' ? 'the current copy does not continue its data' : undefined
 }
