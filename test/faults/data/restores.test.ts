@@ -116,11 +116,13 @@ test('--all restores a Unit whose directory was recreated on its machine, and on
   const [machine = ''] = await fleet.activeOn('wiped.service')
   await fleet.on(machine, 'echo rows >/var/lib/wiped/orders')
   await fleet.backUp('unit/wiped.service')
-  assert.match(await fleet.run('volume restore --all'), 'unit/wiped.service is left unchanged')
+  // Other tests delete claims that are in use, and the command would report their kept copies.
+  const restoreUnits = () => fleet.run('volume restore --all -n kube-system')
+  assert.match(await restoreUnits(), 'unit/wiped.service is left unchanged')
   await fleet.on(machine, 'rm -r /var/lib/wiped; systemctl restart wiped.service')
-  await fleet.run('volume restore --all')
+  await restoreUnits()
   await fleet.on(machine, 'echo newer >>/var/lib/wiped/orders')
-  await fleet.run('volume restore --all')
+  await restoreUnits()
   assert.is(await fleet.on(machine, 'cat /var/lib/wiped/orders'), 'rows\nnewer')
 })
 
