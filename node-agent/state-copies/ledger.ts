@@ -12,6 +12,7 @@ const Directory = z.object({
   name: z.string(),
   /** Absent until the directory has been created. */
   id: z.string().optional(),
+  inode: z.string().optional(),
   mountPoint: z.string().optional(),
 })
 export type Directory = z.output<typeof Directory>

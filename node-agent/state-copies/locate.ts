@@ -40,12 +40,22 @@ export async function locate(entry: Entry): Promise<LocatedCopy> {
   return { entry, paths: found.map(({ path }) => path), suffix, missing }
 }
 
-async function findDirectory({ name, id }: Directory): Promise<Candidate | undefined> {
-  const path = await resolveDirectory(name)
-  if ((await readIdentity(path)) === id) return { path }
-  for (const candidate of await listSetAsideVersions(name))
-    if ((await readIdentity(candidate.path)) === id) return candidate
+async function findDirectory(directory: Directory): Promise<Candidate | undefined> {
+  const path = await resolveDirectory(directory.name)
+  if (await isSameDirectory(path, directory)) return { path }
+  for (const candidate of await listSetAsideVersions(directory.name))
+    if (await isSameDirectory(candidate.path, directory)) return candidate
   return undefined
+}
+
+/**
+ * A mount point and the directory that is mounted on it can be born in the same clock tick. Some file systems renumber
+ * their inodes, and a disk can be mounted elsewhere, so either of the two may differ.
+ */
+async function isSameDirectory(path: string, { id, inode, mountPoint }: Directory): Promise<boolean> {
+  const found = await readIdentity(path)
+  if (found === undefined || found.id !== id) return false
+  return found.inode === inode || findMountPoint(path, await listMountPoints()) === mountPoint
 }
 
 async function describeMissing({ name, mountPoint = '/' }: Directory): Promise<LocatedCopy['missing']> {
@@ -81,18 +91,19 @@ export async function listSetAsideVersions(name: string): Promise<Candidate[]> {
 }
 
 /** A recreated directory often gets the same inode, so the inode serves only on a file system without birth times. */
-async function readIdentity(path: string): Promise<string | undefined> {
+async function readIdentity(path: string): Promise<Pick<Directory, 'id' | 'inode'> | undefined> {
   const stats = await stat(path, { bigint: true }).catch(ignoreAbsent)
   if (stats === undefined) return undefined
-  return stats.birthtimeNs > 0n ? `born ${stats.birthtimeNs}` : `inode ${stats.ino}`
+  const inode = String(stats.ino)
+  return { id: stats.birthtimeNs > 0n ? `born ${stats.birthtimeNs}` : `inode ${inode}`, inode }
 }
 
 /** Flushes the directory first, so that a power cut cannot leave the ledger with one that the disk lacks. */
 export async function identify(name: string, path: string): Promise<Directory> {
-  const id = await readIdentity(path)
-  if (id === undefined) return { name }
+  const identity = await readIdentity(path)
+  if (identity === undefined) return { name }
   await syncDirectory(dirname(path)).catch(ignoreErrno('EINVAL', 'EACCES'))
-  return { name, id, mountPoint: findMountPoint(path, await listMountPoints()) }
+  return { name, ...identity, mountPoint: findMountPoint(path, await listMountPoints()) }
 }
 
 export async function containsFiles(paths: readonly string[]): Promise<boolean> {

@@ -1,7 +1,7 @@
 // deadline: 600 s
 /** Groups of claims, moves of Units, and reverts. */
 import * as assert from 'uvu/assert'
-import { PersistentVolume, PersistentVolumeClaim, VolumeTransfer } from '../../../crds/index.ts'
+import { DataCopy, PersistentVolume, PersistentVolumeClaim, VolumeTransfer } from '../../../crds/index.ts'
 import { isFinished, KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -126,7 +126,7 @@ test('a replica with DynamicUser= leaves a cordoned machine with its last write,
   assert.is(await fleet.on(target, 'cat /var/lib/orders-1.replaced-*/log'), 'stale')
 })
 
-test('a move does not displace the state that a Unit has left behind, and its advice returns to that state', async () => {
+test('state that a Unit has left behind stays a problem after a move onto it, until it is brought back', async () => {
   await fleet.apply({ 'left.service': { service: ['StateDirectory=left', 'ExecStart=/bin/sleep infinity'] } })
   const [home = ''] = await fleet.activeOn('left.service')
   await fleet.on(home, 'echo rows >/var/lib/left/orders')
@@ -134,14 +134,13 @@ test('a move does not displace the state that a Unit has left behind, and its ad
   await rebind(JSON.stringify({ spec: { machineName: otherMachine(home) } }))
   assert.equal(await fleet.activeOn('left.service'), [otherMachine(home)])
 
-  // The new state is smaller, but occupies as many blocks.
   await fleet.on(otherMachine(home), 'echo >/var/lib/left/orders')
   const repeated = await fleet.attempt(`volume move unit/left.service --to ${otherMachine(home)}`)
   assert.match(repeated.stdout, 'unit/left.service unchanged: the unit is already on')
 
-  const { stderr } = await fleet.attempt(`volume move unit/left.service --to ${home}`)
-  assert.match(stderr, 'has more data from an earlier run')
-  await rebind(/-p '(.+)'/.exec(stderr)?.[1] ?? '')
+  await fleet.run(`volume move unit/left.service --to ${home}`)
+  const { stdout } = await fleet.attempt('why unit/left.service')
+  await fleet.run(/flotilla (volume revert unit\/left.service --copy \S+)/.exec(stdout)?.[1] ?? stdout)
   assert.equal(await fleet.activeOn('left.service'), [home])
   assert.is(await fleet.on(home, 'cat /var/lib/left/orders'), 'rows')
 })
@@ -162,9 +161,11 @@ test('a service moves with its timer, and its source expires without the transfe
   const earlierRuns = await fleet.on(source, 'cat /var/lib/report.replaced-*/runs')
   assert.is(await fleet.on(target, `grep ${source} /var/lib/report/runs`), earlierRuns)
 
-  const records = '/var/lib/flotilla/agent/objects/VolumeTransfer/*'
-  await fleet.on(source, `sed -i 's/"phaseTime":"..../"phaseTime":"2020/' $(grep -l report.service ${records})`)
   await fleet.kubectl('delete', 'volumetransfer/report', '-n', 'kube-system')
+  const fieldSelector = `spec.owner.name=report.service,spec.machineName=${source}`
+  const [kept] = (await fleet.admin.list(DataCopy, { fieldSelector })).items
+  const body = { spec: { keepUntil: '2020-01-01T00:00:00Z' } }
+  await fleet.admin.patch(DataCopy, kept?.metadata.name ?? '', { namespace: 'kube-system', type: 'merge', body })
   await untilTrue(source, '! ls /var/lib | grep -q ^report')
 })
 

@@ -1,0 +1,148 @@
+// deadline: 400 s
+/** The agent starts a Unit only on its current copy, and each way out of a wait works. */
+import * as assert from 'uvu/assert'
+import { DataCopy, type Unit } from '../../../crds/index.ts'
+import { activeReason, isActive } from '../../support/lab/lab-fleet.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+import { type BackupLab, DATA_REQUIREMENTS, otherMachine, startBackupLab } from './lab.ts'
+
+const test = suiteOf('the state of Units', { needs: DATA_REQUIREMENTS })
+const timeoutMs = 45_000
+const PINNED = { failover: 'none' } as const
+let fleet: BackupLab
+
+test.before(async () => {
+  fleet = await startBackupLab()
+})
+test.after(() => fleet?.[Symbol.asyncDispose]())
+
+function apply(name: string, spec: Partial<Unit['spec']>, lines: readonly string[] = []) {
+  const service = [`StateDirectory=${name}`, 'ExecStart=/bin/sleep infinity', ...lines]
+  return fleet.apply({ [`${name}.service`]: { service, spec } })
+}
+
+async function awaitMachine(name: string) {
+  return (await fleet.waitForUnit(`${name}.service`, isActive, timeoutMs)).spec.machineName ?? ''
+}
+
+/** Starts the unit and writes its file. Resolves with its machine. */
+async function start(name: string, spec: Partial<Unit['spec']>, lines: readonly string[] = []) {
+  await apply(name, spec, lines)
+  const machine = await awaitMachine(name)
+  await fleet.on(machine, `echo rows >/var/lib/${name}/orders`)
+  return machine
+}
+
+const readFiles = async (name: string) => fleet.on(await awaitMachine(name), `ls /var/lib/${name}/`)
+
+async function unload(name: string) {
+  await fleet.setDesiredState('inactive', `${name}.service`)
+  await fleet.waitForUnit(`${name}.service`, ({ status }) => !status?.machineName, timeoutMs)
+}
+
+async function expectWait(name: string) {
+  await fleet.setDesiredState('launched', `${name}.service`)
+  await fleet.waitForUnit(`${name}.service`, (unit) => activeReason(unit) === 'StateMissing', timeoutMs)
+}
+
+async function listCopies(name: string) {
+  return (await fleet.admin.list(DataCopy, { fieldSelector: `spec.owner.name=${name}.service` })).items
+}
+
+function awaitReasons(name: string, reasons: string) {
+  const hasReasons = async () => {
+    const found = (await listCopies(name)).map(({ status }) => status?.reason ?? status?.role)
+    assert.is(found.sort().join(), reasons)
+    return true
+  }
+  return until(hasReasons, { what: `the copies of ${name}`, timeoutMs })
+}
+
+test('a Unit waits for its disk, and starts when the disk is mounted', async () => {
+  await fleet.on('m1', 'mkdir -p /run/disk /var/lib/disk; mount --bind /run/disk /var/lib/disk')
+  await start('disk', { ...PINNED, machineName: 'm1' })
+  await unload('disk')
+  await fleet.on('m1', 'umount /var/lib/disk; touch /var/lib/disk/stale')
+  await expectWait('disk')
+  await fleet.on('m1', 'mount --bind /run/disk /var/lib/disk')
+  assert.is(await readFiles('disk'), 'orders')
+  await awaitReasons('disk', 'Current')
+})
+
+test('a Unit whose directory was deleted is neither restarted nor moved, and starts empty after a reset', async () => {
+  const machine = await start('erased', PINNED)
+  await fleet.on(machine, 'rm -r /var/lib/erased')
+  assert.is((await fleet.attempt('restart erased.service')).code, 1)
+  assert.is((await fleet.attempt(`volume move unit/erased.service --to ${otherMachine(machine)}`)).code, 1)
+  await unload('erased')
+  await expectWait('erased')
+  assert.is(await fleet.on(machine, 'find /var/lib -maxdepth 1 -name "erased*"'), '')
+  await fleet.run('volume reset unit/erased.service')
+  assert.is(await readFiles('erased'), '')
+})
+
+test('a recreated Unit returns to its state, also if it is bound to another machine', async () => {
+  const machine = await start('again', PINNED)
+  await fleet.kubectl('delete', 'unit/again.service')
+  await awaitReasons('again', 'OwnerDeleted')
+  await apply('again', { ...PINNED, machineName: otherMachine(machine) })
+  assert.is(await readFiles('again'), 'orders')
+  await awaitReasons('again', 'Current')
+})
+
+test('the state of a dynamic user survives a reset, a revert and a move while it is unloaded', async () => {
+  const machine = await start('dynamic', PINNED, ['DynamicUser=yes'])
+  await fleet.run('volume reset unit/dynamic.service')
+  assert.is(await readFiles('dynamic'), '')
+  await fleet.run('volume revert unit/dynamic.service')
+  await unload('dynamic')
+  await fleet.run(`volume move unit/dynamic.service --to ${otherMachine(machine)}`)
+  await fleet.setDesiredState('launched', 'dynamic.service')
+  assert.is(await readFiles('dynamic'), 'orders')
+  await fleet.run('volume discard unit/dynamic.service')
+  await awaitReasons('dynamic', 'Current')
+  assert.is(await fleet.on(machine, 'find /var/lib/private -name "dynamic*"'), '')
+})
+
+test('state that was left on a drained machine is copied to its Unit, unless it is disposable', async () => {
+  const machine = await start('drained', {})
+  await start('cache', { disposableState: true, machineName: machine })
+  try {
+    await fleet.attempt(`drain ${machine} --timeout 30s`)
+    await awaitReasons('drained', 'Current,LeftBehind')
+    await fleet.run('volume revert unit/drained.service')
+    assert.is(await awaitMachine('drained'), otherMachine(machine))
+    assert.is(await readFiles('drained'), 'orders')
+    await awaitReasons('drained', 'Current,Moved,Replaced')
+    assert.is(await readFiles('cache'), '')
+    await awaitReasons('cache', '')
+  } finally {
+    await fleet.run(`uncordon ${machine}`)
+  }
+})
+
+test("discarding a deleted Unit's copy leaves a directory that another Unit uses", async () => {
+  const machineName = await start('shared', PINNED)
+  await start('worker', { ...PINNED, machineName }, ['StateDirectory=shared'])
+  await fleet.kubectl('delete', 'unit/worker.service')
+  await awaitReasons('worker', 'OwnerDeleted')
+  const [copy] = await listCopies('worker')
+  await fleet.run(`volume discard unit/worker.service --copy ${copy?.metadata.name}`)
+  assert.is(await fleet.on(machineName, 'find /var/lib -maxdepth 1 -name "worker*"'), '')
+  assert.is(await readFiles('shared'), 'orders')
+})
+
+test('a restore can name another machine, and the replaced state can be brought back', async () => {
+  const machine = await start('elsewhere', PINNED)
+  await fleet.backUp('unit/elsewhere.service')
+  await fleet.on(machine, 'touch /var/lib/elsewhere/later')
+  await fleet.run(`volume restore unit/elsewhere.service --to ${otherMachine(machine)}`)
+  assert.is(await awaitMachine('elsewhere'), otherMachine(machine))
+  assert.is(await readFiles('elsewhere'), 'orders')
+  assert.is((await fleet.attempt('volume discard unit/elsewhere.service')).code, 1)
+  await fleet.run('volume revert unit/elsewhere.service')
+  assert.is(await readFiles('elsewhere'), 'later\norders')
+})
+
+test.run()
