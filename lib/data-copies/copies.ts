@@ -62,6 +62,11 @@ export function isLost({ status }: Copy): boolean {
   return status?.state === 'Missing' || status?.state === 'MachineRemoved'
 }
 
+/** Whether the copy is missing only because its disk is not mounted. */
+export function isDiskAbsent({ status }: Copy): boolean {
+  return status?.state === 'Missing' && status.report?.isDiskAbsent === true
+}
+
 /** Whether the machine knows of a transfer or failover that the record lacks, as after a restore of the server. */
 export function isDisowned(copy: Copy): boolean {
   const { suffix, isSuperseded = false, generation = 0 } = copy.status?.report ?? {}

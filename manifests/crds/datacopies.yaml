@@ -272,6 +272,9 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 4096
+                    isDiskAbsent:
+                      description: Whether the data is missing because its disk is not mounted, so that it may return.
+                      type: boolean
                     paths:
                       description: Directories of the copy on the machine.
                       maxItems: 256

@@ -79,6 +79,7 @@ export function buildReport(copy: LocatedCopy, inUse: boolean, hasFiles: boolean
   return {
     state: missing ? 'Missing' : 'Present',
     message: missing?.message,
+    isDiskAbsent: missing?.isUnmounted || undefined,
     paths: [...paths],
     suffix,
     inUse,
