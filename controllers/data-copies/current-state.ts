@@ -11,11 +11,15 @@ import { buildCurrentStatus, nextGeneration, patchSpec, promote, record, type St
 
 type StatefulUnit = Readonly<Unit>
 
+/** The first `progress.version` whose agents record what they install. */
+const RECORDED_TRANSFER_VERSION = 4
+
 export function chooseCurrent(unit: StatefulUnit, observed: Observed): Step | undefined {
   const delivered = observed.transfers.find(hasInstalledState)
   if (delivered) return promoteDelivered(delivered, observed)
   if (isSwitching(observed) || !hasDurableState(unit)) return undefined
   return (
+    promoteUnrecorded(observed) ??
     replaceInferred(observed) ??
     promoteSuccessor(unit, observed) ??
     promoteUsed(unit, observed) ??
@@ -44,11 +48,29 @@ function promoteDelivered(transfer: Transfer, observed: Observed): Step | undefi
   return withInferredCopy(machineName, uid, observed, (copy) => promote(copy, transfer, observed))
 }
 
+/** While a fleet is rolled back to an older release, its transfers leave the records unchanged. */
+function promoteUnrecorded(observed: Observed): Step | undefined {
+  const origin = findCurrent(observed.copies)?.status?.origin
+  const last = findLastDelivery(observed)
+  if (origin === undefined || last === undefined || last.metadata.uid === origin.transferUID) return undefined
+  const { machineName = '', progress } = last.status ?? {}
+  const isOfOlderRelease = (progress?.version ?? 0) < RECORDED_TRANSFER_VERSION
+  const isLater = Date.parse(last.metadata.creationTimestamp ?? '') > Date.parse(origin.time)
+  if (!isOfOlderRelease || !isLater) return undefined
+  return withInferredCopy(machineName, last.metadata.uid ?? '', observed, (copy) => promote(copy, last, observed))
+}
+
+function findLastDelivery({ transfers }: Observed): Transfer | undefined {
+  return findLatest(transfers.filter((transfer) => transfer.status?.phase === 'Succeeded' && !wasUnnecessary(transfer)))
+}
+
 /** An upgraded agent reports the directories that the controller has recorded for it. */
 function replaceInferred(observed: Observed): Step | undefined {
   const current = findCurrent(observed.copies)
   if (!current?.spec.inferred || !reportsCopies(current.spec.machineName, observed)) return undefined
-  const reported = observed.copies.find((copy) => copy.spec.machineName === current.spec.machineName && isInPlace(copy))
+  const local = observed.copies.filter(({ spec }) => spec.machineName === current.spec.machineName)
+  const isNewLoss = ({ status }: Copy): boolean => status?.role === undefined && status?.report?.state === 'Missing'
+  const reported = local.find(isInPlace) ?? local.find(isNewLoss)
   const { origin, lineage } = current.status ?? {}
   return reported && record(reported, { ...buildCurrentStatus(reported, 'Creation', observed), origin, lineage })
 }
@@ -131,8 +153,8 @@ function promoteUnused(unit: StatefulUnit, observed: Observed): Step | undefined
 }
 
 /** State from before the records may have been delivered by a transfer whose source is still kept. */
-function findFirstOrigin({ spec }: Copy, { copies, transfers }: Observed): Transfer | 'Creation' {
-  const last = findLatest(transfers.filter((one) => one.status?.phase === 'Succeeded' && !wasUnnecessary(one)))
-  const isFirstRecord = copies.every((copy) => generationOf(copy) === 0)
+function findFirstOrigin({ spec }: Copy, observed: Observed): Transfer | 'Creation' {
+  const last = findLastDelivery(observed)
+  const isFirstRecord = observed.copies.every((copy) => generationOf(copy) === 0)
   return isFirstRecord && last?.status?.machineName === spec.machineName ? last : 'Creation'
 }

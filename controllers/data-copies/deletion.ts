@@ -2,7 +2,7 @@
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
-import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { KEEP_UNTIL, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, expiryTime, isAwaitingCheck, isKept, ownerKey } from '../../lib/data-copies/copies.ts'
 import { type DeletionRequest, isEmptyLeftover, mayDelete } from '../../lib/data-copies/deletion.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
@@ -20,7 +20,10 @@ interface Deletion {
 
 export function planDeletion(observed: Observed): Step | undefined {
   const { copies } = observed
-  const pending = firstResult(copies, (copy) => withdrawRefused(copy, observed) ?? instructOlderAgent(copy, observed))
+  const pending = firstResult(
+    copies,
+    (copy) => syncExpiry(copy, observed) ?? withdrawRefused(copy, observed) ?? instructOlderAgent(copy, observed),
+  )
   // A transfer may be about to use a kept copy, or to replace the current one.
   if (pending || isBeingTransferred(observed)) return pending
 
@@ -30,8 +33,24 @@ export function planDeletion(observed: Observed): Step | undefined {
   const checked = copies.filter((copy) => !isAwaitingCheck(copy))
   if (next === undefined) return firstResult(checked, (copy) => record(copy, { checkID: undefined }))
   const { reliesOn } = next
-  const canBeChecked = reliesOn && !reliesOn.spec.inferred && reportsCopies(reliesOn.spec.machineName, observed)
-  return canBeChecked ? deleteAfterCheck(next, reliesOn, observed) : deleteData(next, observed)
+  if (reliesOn === undefined || !reportsCopies(reliesOn.spec.machineName, observed)) return deleteData(next, observed)
+  // An upgraded agent that has not reported the current copy cannot confirm it.
+  return reliesOn.spec.inferred ? undefined : deleteAfterCheck(next, reliesOn, observed)
+}
+
+/**
+ * The user's expiry must not apply when the copy is kept another time. A claim's is also stored in its volume, which
+ * outlives the record if the namespace is deleted or recreated.
+ */
+function syncExpiry(copy: Copy, observed: Observed): Step | undefined {
+  const { keepUntil } = copy.spec
+  if (keepUntil === undefined) return undefined
+  if (copy.status?.keepUntil === undefined) return patchSpec(DataCopy, copy, { keepUntil: null })
+  const volume = findVolume(copy, observed)
+  const stored = volume?.metadata.annotations?.[KEEP_UNTIL]
+  if (volume === undefined || stored === undefined || stored === keepUntil) return undefined
+  const metadata = { annotations: { [KEEP_UNTIL]: keepUntil } }
+  return { do: 'patch', kind: PersistentVolume, object: volume, patch: { metadata } }
 }
 
 function findRequest(copy: Copy, observed: Observed): DeletionRequest | undefined {

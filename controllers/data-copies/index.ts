@@ -176,7 +176,7 @@ async function apply(step: Step, namespace: string, { client, log }: Sources, si
     await client.delete(DataCopy, metadata.name, { ...call, uid: metadata.uid ?? '' }).catch(ignoreApiError(404))
     return
   }
-  const body = { metadata: { resourceVersion: metadata.resourceVersion }, ...step.patch }
+  const body = { ...step.patch, metadata: { ...step.patch.metadata, resourceVersion: metadata.resourceVersion } }
   const part = 'status' in step.patch ? { subresource: 'status' } : {}
   await client.patch(step.kind, metadata.name, { ...call, ...part, type: 'merge', body })
   if (step.logMessage) log.info(step.logMessage)

@@ -30,7 +30,7 @@ export function findUnrecordedMachine(transfer: Transfer, observed: Observed): s
 /** Whether the upgraded agent reports the copy itself, or the older one no longer keeps it. */
 export function isInferenceOutdated(copy: Copy, observed: Observed): boolean {
   const { inferred, machineName } = copy.spec
-  if (!inferred || copy === findCurrent(observed.copies)) return false
+  if (!inferred || copy.status?.role === undefined || copy === findCurrent(observed.copies)) return false
   if (reportsCopies(machineName, observed)) return true
   if (copy.status?.replacedBy === undefined) return false
   const transfer = findReplacingTransfer(copy, observed)

@@ -10,12 +10,12 @@ export type Step =
   | { readonly do: 'create'; readonly name: string; readonly spec: DataCopy['spec'] }
   /** Deletes the record, but no data. */
   | { readonly do: 'forget'; readonly copy: Copy }
-  /** A merge patch of the spec or the status, conditional on the version of `object`. */
+  /** A merge patch of the object or of its status, conditional on the version of `object`. */
   | {
       readonly do: 'patch'
       readonly kind: Kind
       readonly object: ApiObject
-      readonly patch: { readonly spec: object } | { readonly status: object }
+      readonly patch: { readonly metadata?: object; readonly spec?: object; readonly status?: object }
       /** Set if the patch deletes data. */
       readonly logMessage?: string
     }

@@ -3,7 +3,15 @@ import { hasDurableState, stateDirectories } from '../../crds/backup/state-direc
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
 import { replacedStateSuffix, SOURCE_RETENTION_MS, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { type Copy, findCurrent, generationOf, isAvailable, isKept, isLost } from '../../lib/data-copies/copies.ts'
+import {
+  type Copy,
+  findCurrent,
+  generationOf,
+  isAvailable,
+  isDiskAbsent,
+  isKept,
+  isLost,
+} from '../../lib/data-copies/copies.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { chooseCurrent, isSwitching } from './current-state.ts'
 import { findUnrecordedMachine, isInferenceOutdated, withInferredCopy } from './inferred.ts'
@@ -131,7 +139,7 @@ function resolveLeftBehind(copy: Copy, observed: Observed): Step | undefined {
     return record(copy, { reason: 'Moved', replacedBy: origin.transferName, keepUntil, lineage })
   }
   const wasReplaced = CHOSEN_ORIGINS.includes(lineage.operation) && generationOf(current) > generationOf(copy)
-  return isLost(copy) && wasReplaced ? record(copy, { reason: 'Replaced' }) : undefined
+  return isLost(copy) && !isDiskAbsent(copy) && wasReplaced ? record(copy, { reason: 'Replaced' }) : undefined
 }
 
 function publishLocation({ unit, copies }: Observed): Step | undefined {

@@ -1,5 +1,5 @@
 /** Checks whether a Unit's transfer can succeed, and decides which units it holds and where their state goes. Pure. */
-import { STATE_ROOT, stateDirectories } from '../../crds/backup/state-directories.ts'
+import { isWithin, STATE_ROOT, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import {
@@ -11,6 +11,7 @@ import {
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
 import { type Copy, isAvailable, isDisowned, isKept, isLost } from '../../lib/data-copies/copies.ts'
+import { homeOfUnit } from '../../lib/data-copies/movable.ts'
 import { findRevertObstacle } from '../../lib/data-copies/revert.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import type { Refusal } from './choose-machine.ts'
@@ -24,7 +25,6 @@ import {
   findSharedState,
   findSharingUnits,
   findTiedUnits,
-  homeOf,
   isStateful,
   listCopiesOf,
   listDirectories,
@@ -47,7 +47,7 @@ export function admitUnit(transfer: Transfer, observed: Observed): Step {
     findRefusal(transfer, observed) ?? findUnitRefusal(unit) ?? findDataRefusal(transfer, [unit], observed)
   if (refusal) return fail(transfer, refusal)
 
-  const admission = admitOperation({ transfer, unit, home: homeOf(unit) }, observed)
+  const admission = admitOperation({ transfer, unit, home: homeOfUnit(unit) }, observed)
   if ('refusal' in admission) return fail(transfer, admission.refusal)
   const rival = findRival(admission.units ?? [], observed)
   if (rival) return fail(transfer, describeRival(rival))
@@ -110,8 +110,10 @@ function admitMove(request: Request, observed: Observed): Admission {
     return { refusal: `the state of ${key} is on ${home}, which ${condition}; ${suggestRestore(unit)}` }
   }
   if (transfer.spec.machineName === home) return { phase: 'Succeeded', message: `the unit is already on ${home}` }
-  const units = findTiedUnits(unit, observed).filter((other) => homeOf(other) === home || !isStateful(other))
-  const placement = placeUnits(unit, units, transfer.spec.machineName, observed)
+  const units = findTiedUnits(unit, observed).filter((other) => homeOfUnit(other) === home || !isStateful(other))
+  const placement =
+    findSharedState(units, home, observed) ??
+    placeUnits(unit, units, { requested: transfer.spec.machineName }, observed)
   return 'refusal' in placement ? placement : { ...describeUnits(units), ...placement, sourceMachine: home }
 }
 
@@ -124,18 +126,19 @@ function admitNewData(request: Request, observed: Observed): Admission {
   const units = findAffectedUnits(unit, observed)
   const own = stateDirectories(unit)
   const hasOtherState = (other: Readonly<Unit>): boolean =>
-    stateDirectories(other).some((name) => !own.some((parent) => `${name}/`.startsWith(`${parent}/`)))
+    stateDirectories(other).some((name) => !own.some((parent) => isWithin(name, parent)))
   const partial = units.find(hasOtherState)
   if (partial)
     return { refusal: `unit/${partial.metadata.name} shares this state and has more; name that unit instead` }
-  const placement = placeUnits(unit, units, transfer.spec.machineName, observed)
+  const placement = placeUnits(unit, units, { requested: transfer.spec.machineName }, observed)
   if ('refusal' in placement) return placement
   const stranded = findTiedUnits(unit, observed).find(
-    (other) => !units.includes(other) && homeOf(other) !== placement.machineName && hasAvailableState(other, observed),
+    (other) =>
+      !units.includes(other) && homeOfUnit(other) !== placement.machineName && hasAvailableState(other, observed),
   )
   if (stranded) {
     const advice = 'name no machine, and move the units afterward'
-    return { refusal: `the state of unit/${stranded.metadata.name} would stay on ${homeOf(stranded)}; ${advice}` }
+    return { refusal: `the state of unit/${stranded.metadata.name} would stay on ${homeOfUnit(stranded)}; ${advice}` }
   }
   return checkAgent(placement.machineName, observed) ?? describeRelocation(units, placement.machineName, home, observed)
 }
@@ -173,7 +176,7 @@ function admitRevert(request: Request, observed: Observed): Admission {
   const lack = lacking && `${keptOn} keeps no copy of ${STATE_ROOT}/${stateDirectories(lacking)[0]}`
   const placement = lack
     ? { refusal: `${lack}; move the unit there, then revert` }
-    : placeUnits(unit, units, keptOn, observed)
+    : placeUnits(unit, units, { requested: keptOn, isInPlace: copy !== undefined && !keptSuffix }, observed)
   if ('refusal' in placement) return (copy && !keptSuffix && admitCopyingBack(request, copy, observed)) || placement
   const status = describeRelocation(units, keptOn, home, observed)
   const needsCurrentAgent = copy !== undefined || status.sourceMachine === undefined
@@ -189,7 +192,7 @@ function hasCopyBeside(unit: Readonly<Unit>, { spec, status }: Copy, observed: O
 
 function hasDirectoriesIn(unit: Readonly<Unit>, transfer: Transfer | undefined): boolean {
   const kept = transfer?.status?.stateDirectories ?? []
-  return stateDirectories(unit).every((name) => kept.some((parent) => `${name}/`.startsWith(`${parent}/`)))
+  return stateDirectories(unit).every((name) => kept.some((parent) => isWithin(name, parent)))
 }
 
 /** Whether the unit leaves no state behind when it follows the others. */
@@ -203,6 +206,8 @@ function admitCopyingBack({ unit, home }: Request, copy: Copy, observed: Observe
   if (home === undefined || !hasReadyMachine(home, observed)) return undefined
   const sourceMachine = copy.spec.machineName
   const units = findAffectedUnits(unit, observed)
+  // Another unit that shares the directories would lose its own data.
+  if (units.some((other) => isStateful(other) && !hasCopyBeside(other, copy, observed))) return undefined
   const refusal =
     findSharedState(units, sourceMachine, observed) ?? checkAgent(home, observed) ?? checkAgent(sourceMachine, observed)
   const status = { machineName: home, sourceMachine, stateDirectories: stateDirectories(unit), copiesKeptState: true }
@@ -219,12 +224,13 @@ function describeUnits(units: Units): TransferStatus {
   return { units: units.map(({ metadata }) => metadata.name), stateDirectories: listDirectories(units) }
 }
 
-/** The machine that the units leave sets its state aside, unless it is lost. */
+/** The machine that the units leave sets its state aside, unless it is lost or another unit uses that state. */
 function describeRelocation(
   units: Units,
   machineName: string,
   home: string | undefined,
   observed: Observed,
 ): TransferStatus {
-  return { ...describeUnits(units), machineName, sourceMachine: hasReadyMachine(home, observed) ? home : undefined }
+  const setsAside = home !== undefined && hasReadyMachine(home, observed) && !findSharedState(units, home, observed)
+  return { ...describeUnits(units), machineName, sourceMachine: setsAside ? home : undefined }
 }

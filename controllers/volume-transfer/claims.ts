@@ -2,11 +2,12 @@
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { createsMissingClaim, isAwaitingMachine, transferOperation } from '../../crds/machine/volume-transfer.ts'
+import { firstResult } from '../../lib/util/first-result.ts'
 import { awaitReplicas, DISRUPTION_TIMEOUT_MS } from './availability.ts'
 import { CANCELED, findMachineFailure, findMemberFailure } from './failures.ts'
 import { findKeptVolumeRefusal } from './kept-volumes.ts'
 import { boundVolume, type Members, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
-import { fail, firstStep, hold, report, type Step, WAIT } from './steps.ts'
+import { fail, hold, report, type Step, WAIT } from './steps.ts'
 import { holdClaims, isOnMachine, stopPods } from './stop-pods.ts'
 import { switchOver } from './switchover.ts'
 
@@ -23,7 +24,7 @@ export function planClaims(members: Members, observed: Observed): Step {
   const hasBegunStopping = members.some((member) => holdsSource(member, observed))
   return (
     (hasBegunStopping ? undefined : awaitReplicas(members, observed)) ??
-    firstStep(members, (member) => holdRevertedVolume(member, observed)) ??
+    firstResult(members, (member) => holdRevertedVolume(member, observed)) ??
     holdClaims(members, observed) ??
     report(leader, { phase: 'Stopping' })
   )

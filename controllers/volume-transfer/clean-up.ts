@@ -4,11 +4,11 @@ import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import { directoryMachine, heldBy } from '../../crds/machine/volume-directories.ts'
 import { isFinished, newVolumeName, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { homeOfUnit } from '../../lib/data-copies/movable.ts'
 import { findTransfer, keptVolume, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { endHold, FINALIZER, patch, report, type Step, WAIT } from './steps.ts'
 import { recreatePods } from './stop-pods.ts'
 import { endClaimHold } from './switchover.ts'
-import { homeOf } from './unit-groups.ts'
 import { hasReplacedState, resumeUnits } from './units.ts'
 
 const OBJECT_RETENTION_MS = 86_400_000
@@ -16,7 +16,7 @@ const OBJECT_RETENTION_MS = 86_400_000
 export function cleanUp(transfer: Transfer, observed: Observed): Step | undefined {
   const unit = observed.getUnit(transfer.spec.unitName)
   return (
-    resumeUnits(transfer, unit && homeOf(unit), observed) ??
+    resumeUnits(transfer, unit && homeOfUnit(unit), observed) ??
     endClaimHold(transfer, observed) ??
     deleteUnfilledClaim(transfer, observed) ??
     recreatePods(transfer) ??

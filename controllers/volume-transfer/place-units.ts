@@ -2,33 +2,38 @@
 import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isGlobal } from '../../crds/unit/unit-set.ts'
+import { homeOfUnit } from '../../lib/data-copies/movable.ts'
 import { getPlacementRequest } from '../scheduler/rules/placement-request.ts'
 import { sharesPort } from '../scheduler/rules/unit-ports.ts'
 import { buildCluster, diagnoseIn } from '../scheduler/simulate.ts'
 import { chooseMachine, type Placement, type Refusal } from './choose-machine.ts'
-import { hasReadyMachine, type Observed } from './observed.ts'
-import { findSharedState, findTiedUnits, homeOf, type Units } from './unit-groups.ts'
+import type { Observed } from './observed.ts'
+import { findSharedState, findTiedUnits, type Units } from './unit-groups.ts'
+
+interface Destination {
+  readonly requested: string | undefined
+  /** The state is already there under its own name, so no other unit loses a directory. */
+  readonly isInPlace?: boolean
+}
 
 /** `units` are those that the transfer holds, including `unit`. */
 export function placeUnits(
   unit: Readonly<Unit>,
   units: Units,
-  requested: string | undefined,
+  { requested, isInPlace }: Destination,
   observed: Observed,
 ): Placement {
-  const home = homeOf(unit)
+  const home = homeOfUnit(unit)
   if (isMirror(unit)) return { refusal: `the unit is defined by a file on ${home}, and cannot leave it` }
   if (isGlobal(unit.spec)) return { refusal: 'an instance of a Global unit cannot leave its machine' }
-  const shared = home && hasReadyMachine(home, observed) ? findSharedState(units, home, observed) : undefined
-  if (shared) return shared
 
   const tied = findTiedUnits(unit, observed)
   const unsuitable = findUnsuitableMachines(unit, [...new Set([...tied, ...units])], observed)
   const check = (machine: string): Refusal | undefined =>
-    unsuitable.get(machine) ?? findSharedState(units, machine, observed)
+    unsuitable.get(machine) ?? (isInPlace ? undefined : findSharedState(units, machine, observed))
   const avoided = findMachinesWithPortConflict(units, observed)
   // Units that have lost their machine are restored one at a time, and the others follow the first.
-  return chooseMachine({ requested, excluded: home, preferred: tied.map(homeOf), avoided, check }, observed)
+  return chooseMachine({ requested, excluded: home, preferred: tied.map(homeOfUnit), avoided, check }, observed)
 }
 
 function findMachinesWithPortConflict(units: Units, observed: Observed): string[] {

@@ -45,12 +45,3 @@ export function report(transfer: Transfer, status: TransferStatus): Step {
 export function fail(transfer: Transfer, message: string): Step {
   return report(transfer, { phase: 'Failed', message })
 }
-
-/** The step of the first item that needs one. */
-export function firstStep<T>(items: readonly T[], planItem: (item: T) => Step | undefined): Step | undefined {
-  for (const item of items) {
-    const step = planItem(item)
-    if (step) return step
-  }
-  return undefined
-}

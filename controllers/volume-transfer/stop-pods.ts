@@ -3,6 +3,7 @@ import { controllerOf } from '../../crds/kind/owners.ts'
 import { PersistentVolume, type Pod } from '../../crds/kubernetes/index.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import type { TransferStatus } from '../../crds/machine/volume-transfer.ts'
+import { firstResult } from '../../lib/util/first-result.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import {
   boundVolume,
@@ -12,7 +13,7 @@ import {
   type Transfer,
   targetVolumeName,
 } from './observed.ts'
-import { firstStep, hold, report, type Step, WAIT } from './steps.ts'
+import { hold, report, type Step, WAIT } from './steps.ts'
 
 type StoppedPod = NonNullable<TransferStatus['pods']>[number]
 
@@ -22,8 +23,8 @@ export function holdClaims(members: Members, observed: Observed): Step | undefin
     (member) => observed.getClaim(member.spec.claimName)?.spec.volumeName !== targetVolumeName(member),
   )
   return (
-    firstStep(unswitched, (member) => holdVolume(member, observed)) ??
-    firstStep(unswitched, (member) => recordPods(member, observed))
+    firstResult(unswitched, (member) => holdVolume(member, observed)) ??
+    firstResult(unswitched, (member) => recordPods(member, observed))
   )
 }
 

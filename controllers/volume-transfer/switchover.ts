@@ -11,10 +11,11 @@ import {
   SWITCHED_TOGETHER,
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
+import { firstResult } from '../../lib/util/first-result.ts'
 import { claimReference } from '../persistent-volumes/plan.ts'
 import { formatSwitchedVolumes } from './kept-volumes.ts'
 import { isLost, keptVolume, type Members, type Observed, type Transfer, targetVolumeName } from './observed.ts'
-import { endHold, firstStep, patch, report, type Step, WAIT } from './steps.ts'
+import { endHold, patch, report, type Step, WAIT } from './steps.ts'
 import { holdClaims, recreatePods, stopPods } from './stop-pods.ts'
 
 /** Each stage is completed for all members before the next begins. */
@@ -25,7 +26,7 @@ export function switchOver(members: Members, observed: Observed): Step {
     // A claim that had no volume can get an empty one, and a pod, until it is rebound.
     holdClaims(members, observed) ??
     stopPods(members, observed) ??
-    firstStep(STAGES, (stage) => firstStep(members, (member) => stage(member, observed))) ??
+    firstResult(STAGES, (stage) => firstResult(members, (member) => stage(member, observed))) ??
     reportSwitched(members[0], observed)
   )
 }

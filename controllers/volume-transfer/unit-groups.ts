@@ -5,6 +5,7 @@ import { findDrainGroups } from '../../crds/machine/drain.ts'
 import { isFinished } from '../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { type Copy, copiesOf, findCurrent } from '../../lib/data-copies/copies.ts'
+import { homeOfUnit } from '../../lib/data-copies/movable.ts'
 import type { Refusal } from './choose-machine.ts'
 import type { Observed } from './observed.ts'
 
@@ -18,23 +19,18 @@ export function findCurrentCopy(unit: Readonly<Unit>, observed: Observed): Copy 
   return findCurrent(listCopiesOf(unit, observed))
 }
 
-/** The machine of the unit's state, or of the unit if no state is recorded. */
-export function homeOf({ spec, status }: Readonly<Unit>): string | undefined {
-  return status?.state?.machineName ?? (spec.machineName || undefined)
-}
-
 export function isStateful(unit: Readonly<Unit>): boolean {
   return stateDirectories(unit).length > 0
 }
 
 /** The unit and those that MachineOf ties to it, leaders first. An unloaded one counts if its state is beside them. */
 export function findTiedUnits(unit: Readonly<Unit>, observed: Observed): Units {
-  const machineName = homeOf(unit) ?? ''
+  const machineName = homeOfUnit(unit) ?? ''
   const isWaiting = (other: Readonly<Unit>): boolean =>
     !other.spec.machineName && other.spec.desiredState !== 'inactive'
   const candidates = observed
     .listUnits()
-    .filter((other) => other === unit || homeOf(other) === machineName || isWaiting(other))
+    .filter((other) => other === unit || homeOfUnit(other) === machineName || isWaiting(other))
     .map((other): Unit => ({ ...other, spec: { ...other.spec, machineName, desiredState: 'launched' } }))
   const tied = findDrainGroups(machineName, candidates)
     .map((group) => group.units.map(({ metadata }) => metadata.name))
@@ -44,11 +40,11 @@ export function findTiedUnits(unit: Readonly<Unit>, observed: Observed): Units {
 
 /** The unit, and the others on its machine that use one of its directories. */
 export function findSharingUnits(unit: Readonly<Unit>, observed: Observed): Units {
-  const home = homeOf(unit)
+  const home = homeOfUnit(unit)
   const directories = stateDirectories(unit)
   const sharing = observed
     .listUnits()
-    .filter((other) => other !== unit && home !== undefined && homeOf(other) === home)
+    .filter((other) => other !== unit && home !== undefined && homeOfUnit(other) === home)
     .filter((other) => findSharedDirectory(other, directories))
   return [unit, ...sharing]
 }
@@ -78,7 +74,7 @@ export function findSharedState(units: Units, machine: string, observed: Observe
     .flatMap(({ status }) => status?.units ?? [])
   for (const other of observed.listUnits()) {
     const { name } = other.metadata
-    const isNeighbor = other.spec.machineName === machine || homeOf(other) === machine || arriving.includes(name)
+    const isNeighbor = other.spec.machineName === machine || homeOfUnit(other) === machine || arriving.includes(name)
     const shared = isNeighbor && !units.includes(other) ? findSharedDirectory(other, directories) : undefined
     if (shared === undefined) continue
     const advice = 'give each unit its own StateDirectory=, or tie them together with MachineOf='

@@ -4,7 +4,7 @@
  * The units are held: their agent stops, uninstalls and releases them, and no other claims them. The
  * transfer can fail until the target reports that the state is in place. Only then does the source set its state aside.
  */
-import { stateDirectories } from '../../crds/backup/state-directories.ts'
+import { isWithin, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import {
@@ -16,13 +16,15 @@ import {
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
+import { homeOfUnit } from '../../lib/data-copies/movable.ts'
+import { firstResult } from '../../lib/util/first-result.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { findDataRefusal } from './admit-unit.ts'
 import { awaitReplicas } from './availability.ts'
 import { CANCELED, findMachineFailure } from './failures.ts'
 import { hasMachine, hasReadyMachine, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
-import { endHold, fail, firstStep, hold, patch, report, type Step, WAIT } from './steps.ts'
-import { findCurrentCopy, homeOf, isStateful } from './unit-groups.ts'
+import { endHold, fail, hold, patch, report, type Step, WAIT } from './steps.ts'
+import { findCurrentCopy, isStateful } from './unit-groups.ts'
 
 const STOP_TIMEOUT_MS = 600_000
 /** How long the source may take to set its state aside, and the target to claim the units. */
@@ -71,7 +73,7 @@ function planHeld(transfer: Transfer, observed: Observed): Step {
   const running = units.find((unit) => isStillInstalled(unit, observed))
   if (running === undefined) return report(transfer, { phase: 'Finishing' })
   if (phaseAgeMs(transfer, observed) < STOP_TIMEOUT_MS) return WAIT
-  return fail(transfer, `unit/${running.metadata.name} did not stop on ${homeOf(running)}`)
+  return fail(transfer, `unit/${running.metadata.name} did not stop on ${homeOfUnit(running)}`)
 }
 
 /**
@@ -98,7 +100,7 @@ function listMovingUnits({ status }: Transfer, { getUnit }: Observed): Readonly<
 function findUnitFailure(transfer: Transfer, observed: Observed): string | undefined {
   const { phase, sourceMachine, units = [], stateDirectories: copied = [] } = transfer.status ?? {}
   const isMove = transferOperation(transfer) === 'Move'
-  const isCopied = (directory: string): boolean => copied.some((parent) => `${directory}/`.startsWith(`${parent}/`))
+  const isCopied = (directory: string): boolean => copied.some((parent) => isWithin(directory, parent))
   for (const name of units) {
     const unit = observed.getUnit(name)
     if (unit === undefined || unit.metadata.deletionTimestamp) return `unit/${name} was deleted`
@@ -150,7 +152,7 @@ export function resumeUnits(transfer: Transfer, machineName: string | undefined,
   const held = listMovingUnits(transfer, observed).filter((unit) => heldBy(unit) === transfer.metadata.uid)
   const misplaced = held.find(({ spec }) => spec.desiredState !== 'inactive' && spec.machineName !== machineName)
   if (misplaced && hasReadyMachine(machineName, observed)) return patch(Unit, misplaced, { spec: { machineName } })
-  return firstStep(held, (unit) => endHold(Unit, unit))
+  return firstResult(held, (unit) => endHold(Unit, unit))
 }
 
 export function hasReplacedState(transfer: Transfer, observed: Observed): boolean {

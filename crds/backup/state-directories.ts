@@ -46,9 +46,13 @@ export function stateDirectories(unit: Readonly<Unit>): string[] {
   }
 }
 
-/** Whether two paths are the same, or one contains the other. */
+/** Whether `path` is `parent` or below it. */
+export function isWithin(path: string, parent: string): boolean {
+  return `${path}/`.startsWith(`${parent}/`)
+}
+
 export function overlaps(path: string, other: string): boolean {
-  return `${path}/`.startsWith(`${other}/`) || other.startsWith(`${path}/`)
+  return isWithin(path, other) || isWithin(other, path)
 }
 
 /** Whether the unit has state directories whose loss matters. */

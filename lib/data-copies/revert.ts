@@ -1,6 +1,6 @@
 /** How the CLI and the console request that a kept copy become current. Pure. */
 import type { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, isAvailable, isKept } from './copies.ts'
+import { type Copy, isAvailable, isDisowned, isKept } from './copies.ts'
 
 /** An older agent reports no copies, and finds replaced data only through the transfer that replaced it. */
 export function buildRevertSpec(copy: Copy): Pick<VolumeTransfer['spec'], 'copyName' | 'revertTransferName'> {
@@ -13,7 +13,7 @@ export function findRevertObstacle(copy: Copy): string | undefined {
   const { machineName, discard, owner } = copy.spec
   const { role, state } = copy.status ?? {}
   if (discard || role === 'Discarded') return 'is being deleted'
-  if (!isKept(copy)) return 'is not a kept copy'
+  if (!isKept(copy) && !isDisowned(copy)) return 'is not a kept copy'
   if (state === 'MachineRemoved') return `was on ${machineName}, which has been removed`
   if (state === 'Unreachable') return `is on ${machineName}, which is not ready`
   if (!isAvailable(copy)) return `is missing on ${machineName}`

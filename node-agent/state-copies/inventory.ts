@@ -7,7 +7,7 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Directory, Entry, Ledger } from './ledger.ts'
 import { identify, type LocatedCopy, locate, resolveDirectory } from './locate.ts'
-import { findActive } from './plan.ts'
+import { findActive, isStillNamed } from './plan.ts'
 
 export interface Inventory {
   readonly client: ApiClient
@@ -49,7 +49,10 @@ export function createEntry(unitName: string, directories: Directory[]): Entry {
 /** Stores the directories that are in place as a copy of the unit's state, unless they already are one. */
 export async function recordInPlace(unit: Readonly<Unit>, inventory: Inventory, installedBy?: string): Promise<Entry> {
   const unitName = unit.metadata.name
-  const known = findActive(await locateCopiesOf(unitName, inventory))?.entry ?? createEntry(unitName, [])
+  const known = findActive(unit, await locateCopiesOf(unitName, inventory))?.entry ?? createEntry(unitName, [])
+  // A directory that the unit no longer names becomes a copy of its own, so that its data stays visible.
+  const dropped = known.directories.filter((directory) => directory.id !== undefined && !isStillNamed(directory, unit))
+  if (dropped.length > 0) await inventory.ledger.put({ ...createEntry(unitName, dropped), isSuperseded: true })
   const directories: Directory[] = []
   for (const name of stateDirectories(unit)) {
     const identified = known.directories.find((directory) => directory.name === name && directory.id !== undefined)

@@ -1,7 +1,7 @@
 /** Finds the directories of a ledger entry by their identity: in place, set aside by a transfer, or nowhere. */
 import { opendir, readdir, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
+import { isWithin, STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { findMountPoint, listMountPoints } from '../../lib/os/mount-points.ts'
@@ -13,6 +13,8 @@ export interface LocatedCopy {
   readonly entry: Entry
   /** The directories that exist. */
   readonly paths: readonly string[]
+  /** The names of the directories that are missing or set aside. */
+  readonly displaced: readonly string[]
   /** Set if a transfer has set a directory aside. */
   readonly suffix?: string | undefined
   /** Set if a directory was created, and is not found. */
@@ -29,15 +31,17 @@ const ignoreAbsent = ignoreErrno('ENOENT', 'ENOTDIR', 'EACCES')
 
 export async function locate(entry: Entry): Promise<LocatedCopy> {
   const found: Candidate[] = []
+  const displaced: string[] = []
   let missing: LocatedCopy['missing']
   for (const directory of entry.directories) {
     if (directory.id === undefined) continue
     const candidate = await findDirectory(directory)
+    if (candidate === undefined || candidate.suffix) displaced.push(directory.name)
     if (candidate) found.push(candidate)
     else missing ??= await describeMissing(directory)
   }
   const suffix = found.find((candidate) => candidate.suffix)?.suffix
-  return { entry, paths: found.map(({ path }) => path), suffix, missing }
+  return { entry, paths: found.map(({ path }) => path), displaced, suffix, missing }
 }
 
 async function findDirectory(directory: Directory): Promise<Candidate | undefined> {
@@ -60,7 +64,9 @@ async function isSameDirectory(path: string, { id, inode, mountPoint }: Director
 
 async function describeMissing({ name, mountPoint = '/' }: Directory): Promise<LocatedCopy['missing']> {
   const path = join(STATE_ROOT, name)
-  if (mountPoint !== '/' && !(await listMountPoints()).includes(mountPoint))
+  // A symbolic link may have been pointed to another disk.
+  const needsMount = mountPoint !== '/' && isWithin(await resolveDirectory(name), mountPoint)
+  if (needsMount && !(await listMountPoints()).includes(mountPoint))
     return { message: `the disk of ${path} is not mounted at ${mountPoint}`, isUnmounted: true }
   const exists = (await readIdentity(path)) !== undefined
   return { message: exists ? `${path} was replaced by another directory` : `${path} was deleted`, isUnmounted: false }
@@ -112,4 +118,15 @@ export async function containsFiles(paths: readonly string[]): Promise<boolean> 
     for await (const { name } of entries) if (name !== 'lost+found') return true
   }
   return false
+}
+
+/** The directories that have files, or that a program such as `cp -a` has given the times of their originals. */
+export async function listFilled(names: readonly string[]): Promise<string[]> {
+  const filled: string[] = []
+  for (const name of names) {
+    const path = await resolveDirectory(name)
+    const stats = await stat(path).catch(ignoreAbsent)
+    if (stats && (stats.mtimeMs < stats.birthtimeMs || (await containsFiles([path])))) filled.push(name)
+  }
+  return filled
 }

@@ -1,20 +1,22 @@
 /** Decides whether a Unit may start on this machine's directories, and what is stored and reported about them. Pure. */
-import { staysWithState } from '../../crds/backup/state-directories.ts'
+import { overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
 import type { CopyReport } from '../../crds/machine/data-copy.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { type Copy, generationOf } from '../../lib/data-copies/copies.ts'
-import type { Entry } from './ledger.ts'
+import type { Directory, Entry } from './ledger.ts'
 import type { LocatedCopy } from './locate.ts'
 
 export interface StartFacts {
   readonly unit: Readonly<Unit>
   readonly machineName: string
+  /** Whether the unit must not start on any other copy than its current one. */
+  readonly isPinned: boolean
   /** Where the server has recorded the current copy. Undefined if the server is unreachable. */
   readonly location: NonNullable<Unit['status']>['state']
   /** The unit's copies on this machine. */
   readonly copies: readonly LocatedCopy[]
-  /** Whether the unit's state directories contain files, whichever copy they are. */
-  readonly hasFiles: boolean
+  /** The unit's state directories that contain data, whichever copy they are. */
+  readonly filled: readonly string[]
 }
 
 export const UNKNOWN_COPY = 'the machine does not have this copy, as after a reinstallation'
@@ -23,9 +25,19 @@ export function isInPlace({ suffix, missing }: LocatedCopy): boolean {
   return suffix === undefined && missing === undefined
 }
 
+/** False for a directory that an earlier version of the unit file has named. */
+export function isStillNamed({ name }: Directory, unit: Readonly<Unit>): boolean {
+  return stateDirectories(unit).some((other) => overlaps(name, other))
+}
+
+function isUsable({ entry }: LocatedCopy, unit: Readonly<Unit>): boolean {
+  return entry.directories.some((directory) => isStillNamed(directory, unit))
+}
+
 /** The copy that the unit gets if it starts here. One whose directories were never created is the last choice. */
-export function findActive(copies: readonly LocatedCopy[]): LocatedCopy | undefined {
-  return copies.filter(isInPlace).sort((a, b) => b.paths.length - a.paths.length || byGeneration(a, b))[0]
+export function findActive(unit: Readonly<Unit>, copies: readonly LocatedCopy[]): LocatedCopy | undefined {
+  const candidates = copies.filter((copy) => isInPlace(copy) && isUsable(copy, unit))
+  return candidates.sort((a, b) => b.paths.length - a.paths.length || byGeneration(a, b))[0]
 }
 
 function byGeneration(a: LocatedCopy, b: LocatedCopy): number {
@@ -34,25 +46,46 @@ function byGeneration(a: LocatedCopy, b: LocatedCopy): number {
 
 /** Why the unit must wait, or undefined if it may start on the directories that are in place. */
 export function findStartObstacle(facts: StartFacts): string | undefined {
-  const { unit, machineName, location, copies, hasFiles } = facts
+  const { unit, machineName, isPinned, location, copies, filled } = facts
   const key = `unit/${unit.metadata.name}`
-  const isElsewhere = location?.machineName !== undefined && location.machineName !== machineName
-  if (isElsewhere && staysWithState(unit))
-    return `its state is on ${location.machineName}; to bring it here, run: flotilla volume move ${key} --to ${machineName}`
+  if (isElsewhere(facts) && isPinned)
+    return `its state is on ${location?.machineName}; to bring it here, run: flotilla volume move ${key} --to ${machineName}`
 
-  const expected = isElsewhere ? undefined : findExpected(facts)
-  const remedies = `"flotilla volume list ${key}" shows its copies and backups, and "flotilla volume reset ${key}" starts it empty`
-  if (expected?.missing?.isUnmounted) return `${expected.missing.message}; the unit starts when that disk is mounted`
-  if (expected && isOutdated(expected, facts)) return `a newer copy has replaced its state on this machine; ${remedies}`
+  const expected = findExpected(facts)
+  if (expected) return isUsable(expected, unit) ? describeDisplacement(expected, facts) : undefined
+  if (!isPinned) return undefined
+  // The machine has run the unit before it had a ledger, or the user has put the files there.
+  const hasUnrecordedFiles = copies.length === 0 && filled.length > 0
+  if (location === undefined && !hasUnrecordedFiles) return 'only the API server knows where its state is'
+  const isUnknownHere = location?.copyName !== undefined && !findActive(unit, copies) && filled.length === 0
+  return isUnknownHere ? `its state is missing: ${UNKNOWN_COPY}; ${suggestRemedies(key)}` : undefined
+}
+
+function describeDisplacement(expected: LocatedCopy, facts: StartFacts): string | undefined {
+  const { unit, copies, filled } = facts
+  const { entry, missing } = expected
+  const key = `unit/${unit.metadata.name}`
+  const superseded = `a newer copy has replaced its state on this machine; if that copy is lost, run: flotilla volume revert ${key} --copy ${entry.name}`
+  if (missing?.isUnmounted) return `${missing.message}; the unit starts when that disk is mounted`
+  if (isOutdated(expected, facts)) return superseded
   // Files that have taken the place of the current copy become another copy, and the controller reports the change.
-  if (findActive(copies) || hasFiles) return undefined
-  if (expected) return `${expected.missing?.message ?? 'a transfer has set its state aside'}; ${remedies}`
-  const isUnknownHere = !isElsewhere && location?.copyName !== undefined
-  return isUnknownHere && staysWithState(unit) ? `its state is missing: ${UNKNOWN_COPY}; ${remedies}` : undefined
+  const lacking = expected.displaced.filter((name) => stateDirectories(unit).includes(name) && !filled.includes(name))
+  if (findActive(unit, copies) || lacking.length === 0) return undefined
+  return missing ? `${missing.message}; ${suggestRemedies(key)}` : superseded
+}
+
+function suggestRemedies(key: string): string {
+  return `"flotilla volume list ${key}" shows its copies and backups, and "flotilla volume reset ${key}" starts it empty`
+}
+
+export function isElsewhere({ location, machineName }: StartFacts): boolean {
+  return (location?.machineName ?? machineName) !== machineName
 }
 
 /** The copy that the server names as current, or else the last one that was current on this machine. */
-function findExpected({ location, copies }: StartFacts): LocatedCopy | undefined {
+export function findExpected(facts: StartFacts): LocatedCopy | undefined {
+  const { location, copies } = facts
+  if (isElsewhere(facts)) return undefined
   if (location?.copyName) return copies.find(({ entry }) => entry.name === location.copyName)
   const candidates = copies.filter(({ entry, suffix }) => !entry.isSuperseded && (entry.generation || !suffix))
   return candidates.sort(byGeneration)[0]

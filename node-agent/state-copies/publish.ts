@@ -3,6 +3,7 @@ import { sourceFor, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backu
 import { type CopyReport, DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Copy } from '../../lib/data-copies/copies.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
+import { patchReport } from '../data-copies/report.ts'
 import type { Inventory } from './inventory.ts'
 import { containsFiles, locate } from './locate.ts'
 import { buildReport, isInPlace, learnRole, UNKNOWN_COPY } from './plan.ts'
@@ -48,8 +49,6 @@ export async function writeReport(
 ): Promise<void> {
   const fields = Object.keys(report) as (keyof CopyReport)[]
   if (fields.every((field) => sameJson(report[field], record.status?.report?.[field]))) return
-  const { name, namespace = '', uid } = record.metadata
   const change = Object.fromEntries(fields.map((field) => [field, report[field] ?? null]))
-  const body = { metadata: { uid }, status: { report: change } }
-  await client.patch(DataCopy, name, { namespace, subresource: 'status', type: 'merge', body, signal })
+  await patchReport(client, record, change, signal)
 }

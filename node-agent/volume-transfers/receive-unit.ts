@@ -1,7 +1,7 @@
 /** Puts a Unit's state in place, and sets aside the state that was there. Every step can be repeated after a crash. */
 import { mkdir, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
+import { overlaps, STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import {
   readsFromSource,
   replacedStateSuffix,
@@ -146,6 +146,9 @@ async function findRevertedSuffix(work: Work): Promise<string | undefined> {
   if (spec.copyName) {
     const copy = await work.stateCopies.find(spec.copyName)
     if (copy === undefined || copy.missing) throw new Error(MISSING)
+    const names = copy.entry.directories.map(({ name }) => name)
+    if (!names.some((name) => status?.stateDirectories?.some((other) => overlaps(name, other))))
+      throw new Error(`the unit no longer names the directories of this copy; set StateDirectory=${names.join(' ')}`)
     // After a crash, this copy may be in place while those of the other units are not.
     return copy.suffix ?? status?.keptSuffix
   }

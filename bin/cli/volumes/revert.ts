@@ -1,7 +1,7 @@
 /** `flotilla volume revert`: makes a kept copy current. */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import { type Copy, findCurrent, isAvailable, isKept } from '../../../lib/data-copies/copies.ts'
+import { type Copy, findCurrent, isAvailable, isDisowned, isKept } from '../../../lib/data-copies/copies.ts'
 import { buildRevertSpec, findRevertObstacle } from '../../../lib/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -29,7 +29,7 @@ export async function revert(session: Session, word: string, options: Options): 
 
   const copy = chooseCopy(copies, target, options)
   const { name } = copy.metadata
-  if (copy === findCurrent(copies) && isAvailable(copy)) {
+  if (copy === findCurrent(copies) && isAvailable(copy) && !isDisowned(copy)) {
     await out.line(`${key} unchanged: ${name} is already its current copy`)
     return 0
   }

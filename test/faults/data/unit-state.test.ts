@@ -145,4 +145,36 @@ test('a restore can name another machine, and the replaced state can be brought 
   assert.is(await readFiles('elsewhere'), 'later\norders')
 })
 
+test('one surviving directory does not start a Unit, and files that are copied back are no problem', async () => {
+  const machine = await start('halves', PINNED, ['StateDirectory=halves-log'])
+  await unload('halves')
+  await fleet.on(machine, 'touch /var/lib/halves-log/entry; mv /var/lib/halves /var/halves')
+  await expectWait('halves')
+  await fleet.on(machine, 'cp -a /var/halves /var/lib/halves')
+  assert.is(await readFiles('halves'), 'orders')
+  await awaitReasons('halves', 'Current')
+})
+
+test('the directory of an earlier StateDirectory= is left behind until the Unit names it again', async () => {
+  await start('renamed', PINNED)
+  await apply('renamed', PINNED, ['StateDirectory=', 'StateDirectory=renamed-2'])
+  await awaitReasons('renamed', 'Current,LeftBehind')
+  assert.match((await fleet.attempt('volume revert unit/renamed.service')).stderr, 'set StateDirectory=renamed')
+  await apply('renamed', PINNED)
+  await awaitReasons('renamed', 'Current')
+  assert.is(await readFiles('renamed'), 'orders')
+})
+
+test("a Unit returns to its state without touching the directory of a neighbor's that has the same name", async () => {
+  await start('twin', { machineName: 'm1' })
+  await apply('neighbor', { machineName: 'm2' }, ['StateDirectory=', 'StateDirectory=twin'])
+  await fleet.on(await awaitMachine('neighbor'), 'touch /var/lib/twin/neighbor')
+  await apply('twin', { machineName: 'm2' })
+  await awaitReasons('twin', 'Current,LeftBehind')
+  await fleet.run('volume revert unit/twin.service')
+  await fleet.run('volume discard unit/twin.service')
+  assert.is(await readFiles('twin'), 'orders')
+  assert.is(await fleet.on('m2', 'ls /var/lib/twin'), 'neighbor')
+})
+
 test.run()

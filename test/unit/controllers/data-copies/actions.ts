@@ -10,14 +10,22 @@ import {
   Unit,
   VolumeTransfer,
 } from '../../../../crds/index.ts'
+import type { Kind, ObjectOf } from '../../../../crds/kind/kind.ts'
 import { affects } from '../../../../crds/machine/volume-transfer.ts'
 import { copiesOf } from '../../../../lib/data-copies/copies.ts'
-import type { Action, Simulation } from '../volume-transfer/simulation.ts'
+
+interface Simulation {
+  readonly nowMs: number
+  get<K extends Kind>(kind: K, name: string): ObjectOf<K> | undefined
+  list<K extends Kind>(kind: K): ObjectOf<K>[]
+  put(kind: Kind, name: string, patch: object): unknown
+  delete(kind: Kind, name: string): void
+}
 
 /** A simulation keeps all objects in one namespace. */
 const namespace = 'shop'
 
-export function listCopyActions(fleet: Simulation): Action[] {
+export function listCopyActions(fleet: Simulation) {
   const owners = [
     ...fleet.list(DataCopy).map(({ spec }) => spec.owner),
     ...fleet.list(PersistentVolumeClaim).map(({ metadata }) => sourceFor(metadata)),

@@ -128,7 +128,14 @@ export class Model extends Simulation {
     if (holder !== machine || this.#running.has(machine)) return
     const inPlace = this.#findInPlace(machine)
     const copies = local.map((directory) => locate(directory, directory.isErased))
-    const facts = { unit, machineName: machine, location: unit.status?.state, copies, hasFiles: inPlace !== undefined }
+    const facts = {
+      unit,
+      machineName: machine,
+      location: unit.status?.state ?? {},
+      copies,
+      filled: inPlace ? ['db'] : [],
+      isPinned: this.subject === 'none',
+    }
     if (!findStartObstacle(facts)) yield () => this.#running.set(machine, inPlace ?? this.#create(machine, []))
   }
 
@@ -213,7 +220,7 @@ export class Model extends Simulation {
   }
 
   #create(machine: string, writes: readonly number[], name = `copy-${this.#created++}`): Directory {
-    const directory = { machine, writes: [...writes], entry: { name, unitName: UNIT, directories: [] } }
+    const directory = { machine, writes: [...writes], entry: { name, unitName: UNIT, directories: [{ name: 'db' }] } }
     this.directories.set(name, directory)
     return directory
   }
@@ -226,6 +233,7 @@ export class Model extends Simulation {
 }
 
 function locate({ entry, suffix }: Directory, isMissing = false) {
-  if (isMissing) return { entry, paths: [], missing: { message: 'it was deleted', isUnmounted: false } }
-  return { entry, paths: ['/var/lib/db'], suffix }
+  if (isMissing)
+    return { entry, paths: [], displaced: ['db'], missing: { message: 'it was deleted', isUnmounted: false } }
+  return { entry, paths: ['/var/lib/db'], displaced: suffix ? ['db'] : [], suffix }
 }
