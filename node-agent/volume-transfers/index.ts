@@ -1,5 +1,4 @@
 /** Runs this machine's part of the VolumeTransfers that it receives, and reports their progress. */
-import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
   isAwaitingMachine,
@@ -19,7 +18,7 @@ import { errorMessage } from '../../lib/util/errors.ts'
 import { receiveClaim, removeUnusedCopy } from './receive-claim.ts'
 import { receiveUnit } from './receive-unit.ts'
 import { createReplacedState } from './replaced-state.ts'
-import { stagingRoots } from './staging.ts'
+import { removeStagingDirectory, stagingRoots } from './staging.ts'
 import { REMOVAL_TIMEOUT_MS } from './state-paths.ts'
 import { type ReceiverOptions, reportProgress } from './work.ts'
 
@@ -79,7 +78,7 @@ async function removeStaging(
     for (const name of await listIfExists(root).catch(() => [])) {
       if (unfinished.has(name)) continue
       await removeUnusedCopy(name, options, signal)
-      await rm(join(root, name), { recursive: true, force: true })
+      await removeStagingDirectory(join(root, name))
     }
   }
 }

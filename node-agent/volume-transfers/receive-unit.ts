@@ -1,5 +1,5 @@
 /** Puts a Unit's state in place, and sets aside the state that was there. Every step can be repeated after a crash. */
-import { mkdir, readdir, stat } from 'node:fs/promises'
+import { mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { overlaps, STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import {
@@ -42,12 +42,6 @@ function listPaths({ transfer }: Work): string[] {
 }
 
 async function stageMove(work: Work): Promise<TransferProgress> {
-  const { dev } = await stat(STATE_ROOT)
-  for (const path of listPaths(work)) {
-    const existing = await statIfExists(path)
-    if (existing && existing.dev !== dev)
-      throw new Error(`${path} cannot be replaced, because it is not on the file system of ${STATE_ROOT}`)
-  }
   const progress = await fillStaging(work)
   // A directory that the source lacks must not be taken over from an earlier run on this machine.
   for (const path of listPaths(work)) await mkdir(join(stagedData(work), encodeURIComponent(path)), { recursive: true })

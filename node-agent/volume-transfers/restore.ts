@@ -1,5 +1,5 @@
 /** Fills a staging directory from a backup. */
-import { mkdir, realpath, rename, stat, writeFile } from 'node:fs/promises'
+import { mkdir, realpath, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { STATE_ROOT, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { sourceOf, VolumeBackup } from '../../crds/backup/volume-backup.ts'
@@ -65,7 +65,6 @@ async function arrangeStateDirectories(
 ): Promise<string[]> {
   const absent: string[] = []
   await mkdir(arranged)
-  const { dev } = await stat(arranged)
   const formerNames = stateDirectories({ ...unit, spec: { ...unit.spec, unitName: sourceName } })
   for (const [index, name] of stateDirectories(unit).entries()) {
     const path = join(STATE_ROOT, name)
@@ -79,9 +78,6 @@ async function arrangeStateDirectories(
       absent.push(path)
       continue
     }
-    const existing = await statIfExists(destination)
-    if (existing && existing.dev !== dev)
-      throw new Error(`${path} cannot be replaced, because it is not on the file system of ${STATE_ROOT}`)
     await rename(match.restored, join(arranged, encodeURIComponent(destination)))
   }
   if ((await listIfExists(arranged)).length === 0) {

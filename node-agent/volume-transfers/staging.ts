@@ -1,19 +1,22 @@
 /** The directories in which copies are prepared. They survive a restart of the agent, so a copy can be resumed. */
 
-import { chmod, mkdir } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { chmod, mkdir, readlink, rm, symlink } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
 import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { newVolumeName, type TransferProgress } from '../../crds/machine/volume-transfer.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
+import { findMountPoint, listMountPoints, resolveLinks } from '../../lib/os/mount-points.ts'
+import { ignoreErrno } from '../../lib/util/errors.ts'
 import { requireMountedDisk } from '../data-copies/disks.ts'
 import { receiveImport } from './import/receive.ts'
 import { copyVolume } from './move.ts'
 import { restoreBackup } from './restore.ts'
+import { resolveStatePath } from './state-paths.ts'
 import type { ReceiverOptions, Work } from './work.ts'
 
 const FLUSH_TIMEOUT_MS = 1_800_000
 
-/** Each is on the file system of its destinations. */
+/** A staging directory is on the file system of its destinations, or is a link to one that is. */
 export function stagingRoots({ dataDir, machineName }: ReceiverOptions): { claim: string; unit: string } {
   return {
     claim: join(dataDir, 'agent', 'volumes', '.transfers'),
@@ -34,6 +37,7 @@ export async function fillStaging(work: Work): Promise<TransferProgress> {
   const isFinal = work.transfer.status?.phase === 'Finishing'
   const progress: TransferProgress = {}
   await requireMountedDisk(staging, work)
+  if (work.transfer.spec.unitName) await linkToStateDisk(staging, work)
   await mkdir(staging, { recursive: true, mode: 0o700 })
   if (work.transfer.spec.import) {
     Object.assign(progress, await receiveImport(staging, data, work))
@@ -49,4 +53,30 @@ export async function fillStaging(work: Work): Promise<TransferProgress> {
   }
   await runOrThrow('sync', ['--file-system', staging], { timeoutMs: FLUSH_TIMEOUT_MS, signal: work.signal })
   return progress
+}
+
+/** State directories are renamed into place, so those on a second disk are prepared on that disk. */
+async function linkToStateDisk(staging: string, work: Work): Promise<void> {
+  const mountPoints = await listMountPoints()
+  const disks = new Set<string>()
+  for (const name of work.transfer.status?.stateDirectories ?? []) {
+    const path = await resolveLinks(await resolveStatePath(join(STATE_ROOT, name)))
+    await requireMountedDisk(path, work)
+    if (mountPoints.includes(path))
+      throw new Error(`${path} is a mount point and cannot be replaced; keep the state in a directory below it`)
+    disks.add(findMountPoint(path, mountPoints))
+  }
+  const [disk, otherDisk] = disks
+  if (otherDisk) throw new Error(`the state directories must be on one file system, not on ${disk} and ${otherDisk}`)
+  if (disk === undefined || disk === findMountPoint(await resolveLinks(STATE_ROOT), mountPoints)) return
+  const target = join(disk, `.flotilla-restore-${basename(staging)}`)
+  await mkdir(dirname(staging), { recursive: true, mode: 0o700 })
+  await symlink(target, staging).catch(ignoreErrno('EEXIST'))
+  await mkdir(target, { recursive: true, mode: 0o700 })
+}
+
+export async function removeStagingDirectory(staging: string): Promise<void> {
+  const target = await readlink(staging).catch(ignoreErrno('EINVAL', 'ENOENT'))
+  if (target) await rm(target, { recursive: true, force: true })
+  await rm(staging, { recursive: true, force: true })
 }

@@ -8,7 +8,7 @@ import { until } from '../../support/until.ts'
 import { type BackupLab, DATA_REQUIREMENTS, otherMachine, startBackupLab } from './lab.ts'
 
 const test = suiteOf('the state of Units', { needs: DATA_REQUIREMENTS })
-const timeoutMs = 45_000
+const timeoutMs = 20_000
 const PINNED = { failover: 'none' } as const
 let fleet: BackupLab
 
@@ -175,6 +175,21 @@ test("a Unit returns to its state without touching the directory of a neighbor's
   await fleet.run('volume discard unit/twin.service')
   assert.is(await readFiles('twin'), 'orders')
   assert.is(await fleet.on('m2', 'ls /var/lib/twin'), 'neighbor')
+})
+
+test('state on a second disk is moved and restored there', async () => {
+  for (const machine of fleet.machines)
+    await fleet.on(machine, 'mkdir /var/lib/data; mount -t tmpfs disk /var/lib/data')
+  await apply('second', { ...PINNED, machineName: 'm1' }, ['StateDirectory=', 'StateDirectory=data/second'])
+  await fleet.on(await awaitMachine('second'), 'echo old >/var/lib/data/second/orders')
+  await fleet.backUp('unit/second.service')
+  await fleet.on('m1', 'echo new >/var/lib/data/second/orders')
+  await fleet.run('volume move unit/second.service --to m2')
+  assert.is(await fleet.on('m2', 'cat /var/lib/data/second/orders'), 'new')
+  await fleet.run('volume restore unit/second.service')
+  assert.is(await fleet.on('m2', 'cat /var/lib/data/second/orders'), 'old')
+  const isClean = async () => !(await fleet.on('m2', 'ls -A /var/lib/data')).includes('.flotilla-restore')
+  await until(isClean, { what: 'the removal of the staging directories' })
 })
 
 test.run()
