@@ -7,12 +7,14 @@ import {
   type TransferStatus,
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
+import { isDiskAbsent } from '../../lib/data-copies/copies.ts'
 import type { Refusal } from './choose-machine.ts'
 import { CANCELED, findMemberFailure, findRefusal } from './failures.ts'
 import { findKeptVolumeRefusal, findRevertedVolume } from './kept-volumes.ts'
 import { collectMembers, draftMissingMembers, findAbsentClaims, findGroupFailure, findRequest } from './members.ts'
 import {
   boundVolume,
+  findVolumeCopy,
   hasMachine,
   hasReadyMachine,
   isMissing,
@@ -117,5 +119,7 @@ function findSourceRefusal({ metadata, spec }: Transfer, observed: Observed): st
   const instead = `to use a backup instead, run: flotilla volume restore pvc/${spec.claimName} -n ${metadata.namespace}`
   if (!hasMachine(source, observed)) return `machine ${source} had the data and has been removed; ${instead}`
   if (!hasReadyMachine(source, observed)) return `machine ${source} has the data and is not ready; ${instead}`
+  const copy = findVolumeCopy(volume, observed)
+  if (copy && isDiskAbsent(copy)) return `its disk is not mounted on ${source}; mount it and try again, or, ${instead}`
   return isMissing(volume, observed) ? `the directory is missing on ${source}; ${instead}` : undefined
 }

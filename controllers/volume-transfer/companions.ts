@@ -5,7 +5,7 @@ import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { findApplication } from './application.ts'
 import { findContemporaries, findRevertedVolume } from './kept-volumes.ts'
-import { boundVolume, findTransfer, isLost, type Observed, type Transfer, type Volume } from './observed.ts'
+import { boundVolume, findTransfer, isGone, type Observed, type Transfer, type Volume } from './observed.ts'
 
 export interface Companion {
   /** The transfer that the other claim needs. */
@@ -20,10 +20,10 @@ export function listCompanions(transfer: Transfer, observed: Observed): Companio
   return companions.filter(({ spec }) => spec.claimName !== transfer.spec.claimName)
 }
 
-/** A volume that cannot move refuses the placement, unless it is lost. */
+/** A volume that cannot move refuses the placement, unless its data is gone. */
 function planMoves(move: Transfer, observed: Observed): Companion[] {
   return listBoundClaims(move, observed)
-    .filter(({ volume }) => directoryMachine(volume) !== undefined && !isLost(volume, observed))
+    .filter(({ volume }) => directoryMachine(volume) !== undefined && !isGone(volume, observed))
     .map(({ claimName }) => ({ spec: { claimName, machineName: move.spec.machineName } }))
 }
 
@@ -66,7 +66,7 @@ function planResets(reset: Transfer, observed: Observed): Companion[] {
   const advice = `to empty all claims, run "flotilla volume reset ${all}"; to empty only this one, add --only`
   return claims.map(({ claimName, volume }) => ({
     spec: { claimName, empty: true, machineName: reset.spec.machineName },
-    obstacle: isLost(volume, observed) ? undefined : `its pods also use pvc/${claimName}, which has data; ${advice}`,
+    obstacle: isGone(volume, observed) ? undefined : `its pods also use pvc/${claimName}, which has data; ${advice}`,
   }))
 }
 

@@ -55,11 +55,26 @@ export function boundVolume(claimName: string | undefined, { getClaim, getVolume
 
 /** Whether no ready machine has the volume's data. */
 export function isLost(volume: Volume, observed: Observed): boolean {
+  return isUnreachable(volume, observed) || isMissing(volume, observed)
+}
+
+/** Whether the data cannot return, because its machine was removed or its directory was deleted. */
+export function isGone(volume: Volume, observed: Observed): boolean {
+  const copy = findVolumeCopy(volume, observed)
+  if (copy && !hasMachine(copy.spec.machineName, observed)) return true
+  if (!observed.machines.some((machine) => isReachableFrom(volume, machine))) return true
+  // Only the report distinguishes a deleted directory from a disk that is not mounted.
+  const report = copy?.status?.report
+  return isMissing(volume, observed) && report?.state !== 'Present' && !report?.isDiskAbsent
+}
+
+/** Whether the volume's machine is not ready, or was removed. */
+export function isUnreachable(volume: Volume, observed: Observed): boolean {
   const isReachable = observed.machines.some((machine) => isMachineReady(machine) && isReachableFrom(volume, machine))
   const copy = findVolumeCopy(volume, observed)
   // A hostPath volume without an affinity is reachable from every machine, but only one has its data.
   const isMachineLost = copy !== undefined && !hasReadyMachine(copy.spec.machineName, observed)
-  return !isReachable || isMachineLost || isMissing(volume, observed)
+  return !isReachable || isMachineLost
 }
 
 /** Whether the directory is gone, or its disk is not mounted. The annotation can be ahead of the record. */

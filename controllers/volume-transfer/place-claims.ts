@@ -15,7 +15,8 @@ import { findRevertedVolume } from './kept-volumes.ts'
 import {
   boundVolume,
   hasReadyMachine,
-  isLost,
+  isGone,
+  isUnreachable,
   type Members,
   type Observed,
   phaseAgeMs,
@@ -37,14 +38,14 @@ export function placeClaims(members: Members, observed: Observed): Placement {
   const homes = new Set(claimNames.flatMap((name) => claimMachine(name, observed) ?? []))
   const [home] = homes.size === 1 ? homes : []
   const unsuitable = findUnsuitableMachines(application.users, requested !== undefined, observed)
+  const isMove = members.every((member) => transferOperation(member) === 'Move')
   const check = (machine: string): Refusal | undefined => {
     const refusal =
       findUnreachableRevert(members, machine, observed) ?? findDivergingTransfer(staying, machine, observed)
     // Data that stays where it is strands no pod, even on a cordoned machine.
     if (refusal || (machine === home && hasReadyMachine(home, observed))) return refusal
-    return findSplit(staying, machine, observed) ?? unsuitable.get(machine)
+    return findSplit(staying, machine, isMove, observed) ?? unsuitable.get(machine)
   }
-  const isMove = members.every((member) => transferOperation(member) === 'Move')
   const preferred = [
     ...staying.map((name) => claimMachine(name, observed)),
     ...homes,
@@ -112,11 +113,20 @@ function findDivergingTransfer(staying: readonly string[], machine: string, obse
   return diverging && { refusal: describeRival(diverging) }
 }
 
-/** A lost volume holds nothing back: its own restore follows the others. */
-function findSplit(staying: readonly string[], machine: string, observed: Observed): Refusal | undefined {
+/**
+ * A volume whose data is gone holds nothing back: its own restore follows the others. One on an unreachable machine holds
+ * back only a move, so that claims can be restored off that machine one at a time.
+ */
+function findSplit(
+  staying: readonly string[],
+  machine: string,
+  isMove: boolean,
+  observed: Observed,
+): Refusal | undefined {
+  const mayStay = (volume: Volume): boolean => isGone(volume, observed) || (!isMove && isUnreachable(volume, observed))
   const leftBehind = staying.filter((name) => {
     const volume = boundVolume(name, observed)
-    return volume && !isLost(volume, observed) && !isOnMachine(volume, machine, observed)
+    return volume && !mayStay(volume) && !isOnMachine(volume, machine, observed)
   })
   if (leftBehind.length === 0) return undefined
   const fixed = leftBehind.find((name) => claimMachine(name, observed) === undefined)

@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
   DataCopy,
+  Machine,
   PersistentVolume,
   PersistentVolumeClaim,
   Pod,
@@ -95,12 +96,41 @@ test('a move of a claim that is in place brings the others to it', async () => {
   )
 })
 
+function recordMissingWal(fleet: Simulation, isDiskAbsent: boolean): Simulation {
+  const owner = { kind: 'PersistentVolumeClaim', namespace: 'shop', name: 'wal' }
+  const status = { role: 'Current', state: 'Missing', report: { state: 'Missing', isDiskAbsent } }
+  fleet.put(DataCopy, 'old-wal', { spec: { owner, machineName: 'm1', volumeName: 'old-wal' }, status })
+  return fleet
+}
+
+test('a move leaves a claim whose directory was deleted', async () => {
+  const fleet = recordMissingWal(createFleet(), false)
+  await request(fleet, 't', { claimName: 'data' })
+  assert.equal(listSwitched(fleet), ['data', 'logs'])
+})
+
+test('a single claim can be restored off a machine that is not ready', async () => {
+  const fleet = new Simulation().addApplication(CLAIMS)
+  fleet.addBackup('data', 'PersistentVolumeClaim')
+  fleet.setReady('m1', false)
+  await request(fleet, 't', RESTORE)
+  assert.equal([listSwitched(fleet), fleet.locate('data')], [['data'], 'm2'])
+})
+
+const LOCAL = { spec: { csi: null, local: { path: '/mnt' } } }
 const ALONE = { group: { name: 'g', claimNames: ['data'] } }
 const REFUSALS: readonly (readonly [string, object, ((fleet: Simulation) => unknown)?])[] = [
   ['pvc/wal from the same instant is missing', RESTORE, (fleet) => fleet.delete(VolumeBackup, 'wal')],
   ['pvc/wal would keep data from another time', { ...RESTORE, ...ALONE }],
   ['which would stay behind', { claimName: 'data', ...ALONE }],
   ['flotilla volume reset pvc/shop/data pvc/shop/logs pvc/shop/wal', RESET],
+  ['which has data', RESET, (fleet) => fleet.setReady('m1', false)],
+  ['its disk is not mounted on m1', { claimName: 'data' }, (fleet) => recordMissingWal(fleet, true)],
+  [
+    'tied to its machine',
+    { claimName: 'data' },
+    (fleet) => recordMissingWal(fleet, true).put(PersistentVolume, 'old-wal', LOCAL),
+  ],
   ['has no kept copy old-wal', { ...REVERT, copyName: 'old-wal' }, (fleet) => recordKeptCopies(fleet, 'Moved')],
 ]
 
@@ -114,7 +144,7 @@ for (const [message, spec, prepare] of REFUSALS)
 
 test('a reset includes the claims that were lost with it', async () => {
   const fleet = createFleet()
-  fleet.setReady('m1', false)
+  fleet.delete(Machine, 'm1')
   await request(fleet, 't', RESET)
   assert.equal([listSwitched(fleet), fleet.locate('data')], [CLAIMS, 'm2'])
 })
