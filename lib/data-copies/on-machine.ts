@@ -6,6 +6,7 @@ import {
   findCurrent,
   formatDiscardCommand,
   formatRevertCommand,
+  isDiskAbsent,
   isKept,
   isLost,
   ownerKey,
@@ -26,18 +27,25 @@ export interface SoleCopy {
 /** The machine's current copies, and its kept ones that may have unique data. Sorted by owner. */
 export function findSoleDataCopies(machine: string, copies: readonly Copy[]): SoleCopy[] {
   const byOwner = groupBy(copies, ownerKey)
-  const stored = copies.filter((copy) => copy.spec.machineName === machine && !isLost(copy))
+  const stored = copies.filter((copy) => copy.spec.machineName === machine && isStored(copy))
   const found = stored.flatMap((copy): SoleCopy[] => {
     const siblings = byOwner.get(ownerKey(copy)) ?? []
     const current = findCurrent(siblings)
     const isCurrent = copy === current
     if (!isCurrent && !hasUniqueData(copy, siblings, 'IfSafe')) return []
-    const hasOlderCopy = siblings.some((other) => isKept(other) && !isLost(other) && other.spec.machineName !== machine)
+    const hasOlderCopy = siblings.some(
+      (other) => isKept(other) && isStored(other) && other.spec.machineName !== machine,
+    )
     const hasOwner = current !== undefined && copy.status?.reason !== 'OwnerDeleted'
     const needsDecision = hasOwner && hasUniqueData(copy, siblings, 'Transfer')
     return [{ copy, isCurrent, hasOlderCopy, needsDecision }]
   })
   return found.sort((a, b) => ownerKey(a.copy).localeCompare(ownerKey(b.copy)))
+}
+
+/** A disk that is not mounted still has its data. */
+function isStored(copy: Copy): boolean {
+  return !isLost(copy) || isDiskAbsent(copy)
 }
 
 /** Losing a kept copy with its machine is as safe as deleting it, except that no reclaim policy prevents it. */
@@ -81,6 +89,7 @@ function listOwners(copies: readonly SoleCopy[]): string {
 
 /** The commands that bring a kept copy back or delete it, if its machine is cordoned. */
 export function describeChoices(copy: Copy): string {
-  const revert = `to use it, run "flotilla uncordon ${copy.spec.machineName}" and "${formatRevertCommand(copy)}"`
+  const mount = isDiskAbsent(copy) ? 'mount its disk, and ' : ''
+  const revert = `to use it, ${mount}run "flotilla uncordon ${copy.spec.machineName}" and "${formatRevertCommand(copy)}"`
   return copy.status?.isRetained ? revert : `${revert}; to delete it, run "${formatDiscardCommand(copy)}"`
 }

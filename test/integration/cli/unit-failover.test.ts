@@ -102,4 +102,17 @@ test('a drain through the API warns of the data once', async () => {
   assert.is(await patch(`${API}/machines/m3`, { metadata: { labels: { a: 'b' } } }), '')
 })
 
+test('a cordon warns only of state that a drain would leave, also on a disk that is not mounted', async () => {
+  await fleet.admin.create(Machine, { metadata: { name: 'm4' } })
+  await applyFile('roaming.service', CONTENT)
+  const unmounted = { state: 'Missing', report: { isDiskAbsent: true } } as const
+  const { metadata, spec, status } = copyOn('m4', 'unit/roaming.service', unmounted)
+  await fleet.admin.create(DataCopy, { metadata, spec }, { namespace: spec.owner.namespace })
+  await patch(`${API}/namespaces/${metadata.namespace}/datacopies/${metadata.name}/status`, { status })
+  const cordon = () => patch('/api/v1/nodes/m4?dryRun=All', { spec: { unschedulable: true } })
+  assert.match(await cordon(), /only copy of the state of unit.roaming.service.*--move-volumes/)
+  await flotilla('set failover roaming.service none')
+  assert.not.match(await cordon(), 'only copy')
+})
+
 test.run()
