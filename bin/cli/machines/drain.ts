@@ -13,6 +13,7 @@ import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { warnOfCopiesAfterRemoval } from '../volumes/kept-copies.ts'
+import { checkDeletedClaims } from './deleted-claims.ts'
 import { trackUnits, warnOfUnavailableUnits } from './drain-progress.ts'
 import { followDrain } from './follow-drain.ts'
 import { findMovableData, type MovableData, warnOfLocalData } from './local-data.ts'
@@ -81,6 +82,7 @@ async function requestAndFollow(session: Session, name: string, options: Options
     if (!isJson) await out.line(printable(line))
   }
 
+  await checkDeletedClaims(session, name)
   const units = await trackUnits(session, name)
   const joined = activeRequest((await readObject(api, MACHINES, name, { signal })) as Machine)
   const findMovable = (): Promise<MovableData> => findMovableData(session, name, remove || joined?.remove === true)

@@ -96,7 +96,6 @@ async function readSoleCopies({ api, out, signal }: Session, machine: string): P
     const isOldServer = error.code === 404
     const cause = isOldServer ? 'the server is too old to list copies of data' : 'you may not list DataCopies'
     out.note(`warning: ${cause}; ${machine} may store the only copy of a volume`)
-    if (isOldServer) out.note('warning: until you run "flotilla upgrade", a drain erases claims that are Terminating')
     return []
   }
 }

@@ -1,6 +1,6 @@
 /** Reads and changes DataCopies for the volume commands. */
 import { type BackupSource, sourceKey, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { DATA_COPIES, objectPath } from '../../../lib/client/resources.ts'
 import { type Copy, copiesOf } from '../../../lib/data-copies/copies.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
@@ -13,9 +13,21 @@ export const NO_RECORDS = 'the server is too old to record copies of data; run "
 export const RECORD_WAIT_MS = 15_000
 const POLL_MS = 250
 
+/** Whether the server is of release 0.4.0 or older. Unlike a list, discovery needs no permission on DataCopies. */
+export async function isLegacyServer({ api, signal }: Session): Promise<boolean> {
+  const { value } = await api.request('GET', `/apis/${DATA_COPIES.group}/${DATA_COPIES.version}`, { signal })
+  const { resources } = value as { resources: readonly { name: string }[] }
+  return !resources.some(({ name }) => name === DATA_COPIES.plural)
+}
+
 /** Includes those of a deleted namespace, if the caller may read them. Undefined if the server has no such records. */
 export async function listCopies(session: Session, namespace: string | undefined): Promise<Copy[] | undefined> {
-  const own = await list<Copy>(session, DATA_COPIES, namespace).catch(ignoreApiError(404))
+  const own = await list<Copy>(session, DATA_COPIES, namespace).catch(async (error: unknown) => {
+    // No role of an older server includes DataCopies.
+    const isUnknownKind = isApiError(error, 404) || (isApiError(error, 403) && (await isLegacyServer(session)))
+    if (!isUnknownKind) throw error
+    return undefined
+  })
   if (own === undefined || namespace === undefined) return own
   const isSystem = namespace === UNIT_BACKUP_NAMESPACE
   const relocated = isSystem ? [] : await listIfAllowed<Copy>(session, DATA_COPIES, UNIT_BACKUP_NAMESPACE)

@@ -7,7 +7,7 @@ import { mayDelete } from '../../../lib/data-copies/deletion.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { parseSource } from './backups.ts'
-import { getNamedCopy, patchCopy, pollCopies, readCopiesIfAllowed, requireCopies } from './copies.ts'
+import { getNamedCopy, patchCopy, pollCopies, readCopies, requireCopies } from './copies.ts'
 import { discardByTransfer } from './without-records.ts'
 
 interface Options {
@@ -22,7 +22,12 @@ export async function discard(session: Session, word: string, options: Options):
   const { api, out } = session
   const timeoutMs = parseTimeoutMs(options.timeout)
   const target = parseSource(word, options.namespace ?? api.namespace)
-  const copies = await (options.copy ? requireCopies : readCopiesIfAllowed)(session, target)
+  const read = options.copy ? requireCopies : readCopies
+  const copies = await read(session, target).catch((error: unknown) => {
+    if (!isApiError(error, 403)) throw error
+    const permission = `list and patch datacopies.flotilla.dev in the namespace ${target.namespace}`
+    throw new Error(`nothing was deleted; ask an administrator for permission to ${permission}`)
+  })
   if (copies === undefined) {
     await discardByTransfer(session, target)
     return 0

@@ -4,8 +4,10 @@ import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { affects } from '../../../crds/machine/volume-transfer.ts'
 import type { Session } from '../client/session.ts'
 import { parseSource } from './backups.ts'
+import { isLegacyServer } from './copies.ts'
 import { finishReplacement } from './replaced-data.ts'
 import { haveSucceeded, runTransfers } from './transfers.ts'
+import { findMoveGroup } from './without-records.ts'
 
 interface Options {
   readonly namespace?: string
@@ -18,15 +20,20 @@ export async function move(session: Session, words: readonly string[], options: 
   const { namespace = session.api.namespace, to } = options
   const timeoutMs = parseTimeoutMs(options.timeout)
   let remaining: BackupSource[] = words.map((word) => parseSource(word, namespace))
+  const needsGroups = remaining.length > 1 && (await isLegacyServer(session))
   let exitCode = 0
   while (remaining[0]) {
-    const transfers = await runTransfers(session, [{ target: remaining[0], spec: { machineName: to } }])
+    const targets = needsGroups ? await findMoveGroup(session, remaining[0], remaining) : [remaining[0]]
+    const requests = targets.map((target) => ({ target, spec: { machineName: to } }))
+    const transfers = await runTransfers(session, requests)
     remaining = remaining.filter((source) => !transfers.some((transfer) => affects(source, transfer)))
     if (!haveSucceeded(transfers)) {
       exitCode = 1
       // Newer controllers add the other claims instead of returning this message.
       if (transfers[0]?.status?.message?.endsWith('transfer them together'))
-        session.out.note('the controllers are too old to add the other claims; run "flotilla upgrade"')
+        session.out.note(
+          'the controllers are too old to add the other claims; name them all, or run "flotilla upgrade"',
+        )
     } else if ((await finishReplacement(session, transfers, timeoutMs)) !== 0) {
       if (remaining.length > 0) session.out.note(`not moved: ${remaining.map(sourceKey).join(', ')}`)
       return 1

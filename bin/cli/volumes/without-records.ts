@@ -1,13 +1,38 @@
 /**
- * `flotilla volume revert` and `discard` for a server of release 0.4.0, and for a custom role that cannot read
- * DataCopies. Both identify kept data by the transfer that has replaced it.
+ * `flotilla volume move`, `revert` and `discard` for a server of release 0.4.0, and `revert` for a custom role that
+ * cannot read DataCopies. Kept data is identified by the transfer that has replaced it.
  */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { affects, hasReplacedData, transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
-import { objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
+import { objectPath, PODS, type ResourceType, TRANSFERS, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
+import { findClaimGroup, type Workload } from '../../../lib/workloads/claim-groups.ts'
 import type { Session } from '../client/session.ts'
-import { list } from './backups.ts'
+import { list, listIfAllowed } from './backups.ts'
 import type { TransferRequest } from './transfers.ts'
+
+const REPLICATION_CONTROLLERS: ResourceType = {
+  ...PODS,
+  kind: 'ReplicationController',
+  plural: 'replicationcontrollers',
+}
+
+/** `first`, and the named claims that share a pod with it. The controllers of that release add no claim to a move. */
+export async function findMoveGroup(
+  session: Session,
+  first: BackupSource,
+  named: readonly BackupSource[],
+): Promise<BackupSource[]> {
+  if (first.kind === 'Unit') return [first]
+  const { namespace } = first
+  const pods = await listIfAllowed<Pod>(session, PODS, namespace)
+  const types = [...WORKLOAD_TYPES, REPLICATION_CONTROLLERS]
+  const workloads = await Promise.all(types.map((type) => listIfAllowed<Workload>(session, type, namespace)))
+  const keys = new Set(named.map(sourceKey))
+  const isNamed = (name: string): boolean => keys.has(sourceKey({ ...first, name }))
+  const { claimNames } = findClaimGroup(first.name, { namespace, pods, workloads: workloads.flat() }, isNamed)
+  return claimNames.map((name) => ({ ...first, name }))
+}
 
 /** Prints the chosen transfer, and returns a request for it and for each that switched together with it. */
 export async function prepareRevertByTransfer(

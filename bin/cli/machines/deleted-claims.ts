@@ -1,0 +1,41 @@
+/** Protects Terminating claims from a drain on a server of release 0.4.0, which erases them when their pods stop. */
+import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
+import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
+import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { CLAIMS, PODS, VOLUMES } from '../../../lib/client/resources.ts'
+import { isActive } from '../../../lib/workloads/pod-state.ts'
+import type { Session } from '../client/session.ts'
+import { list } from '../volumes/backups.ts'
+import { isLegacyServer } from '../volumes/copies.ts'
+
+/** Throws if draining the machine would erase the data of a claim. */
+export async function checkDeletedClaims(session: Session, machine: string): Promise<void> {
+  try {
+    if (await isLegacyServer(session)) await rejectErasure(session, machine)
+  } catch (error) {
+    if (!isApiError(error, 403)) throw error
+    session.out.note('warning: you may not list claims, pods or volumes; a deleted claim loses its data with its pod')
+  }
+}
+
+async function rejectErasure(session: Session, machine: string): Promise<void> {
+  const claims = await list<PersistentVolumeClaim>(session, CLAIMS)
+  const deleted = claims.filter(({ metadata }) => metadata.deletionTimestamp)
+  if (deleted.length === 0) return
+  const volumes = await list<PersistentVolume>(session, VOLUMES)
+  for (const { metadata, spec } of deleted) {
+    const { name, namespace } = metadata
+    const volume = volumes.find((each) => each.metadata.name === spec.volumeName)
+    if (volume === undefined || !isErasedWithClaim(volume)) continue
+    const pods = (await list<Pod>(session, PODS, namespace)).filter(isActive)
+    const user = pods.find((pod) => pod.spec.nodeName === machine && podSources(pod.spec).claims.includes(name))
+    if (user === undefined) continue
+    const lines = [
+      `pvc/${namespace}/${name} is being deleted, so evicting pod/${user.metadata.name} would erase its data`,
+      `to keep the data: ${formatRetainCommand(volume.metadata.name)}`,
+      `to erase it: kubectl delete pod ${user.metadata.name} -n ${namespace}`,
+    ]
+    throw new Error(lines.join('\n'))
+  }
+}
