@@ -1,17 +1,24 @@
-/** Finds the backups that can replace a copy of data. The diagnosis offers them, and retention keeps them. Pure. */
+/** Finds the backups that can replace a copy of data, for restores, the diagnosis and retention. Pure. */
 import { findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
 import { backupTimeMs, completedBackups, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
-import { type Copy, isRolledBack } from '../data-copies/copies.ts'
+import { type Copy, isKept, isRolledBack } from '../data-copies/copies.ts'
 
 type Backup = Readonly<VolumeBackup>
 
-/** The completed backups of the copy's lineage, newest first, without those that follow an unaccepted rollback. */
+/** The time of a backup is rounded down to a second. */
+const ROUNDING_MS = 1_000
+
+/**
+ * The completed backups of the copy's data or, if there are none, of the data before it. Newest first, and without those
+ * that follow an unaccepted rollback.
+ */
 export function listBackupsOfCopy(copy: Copy, backups: readonly Backup[]): Backup[] {
-  const own = completedBackups(backups, copy.spec.owner).filter((backup) => isOfLineage(backup, copy))
-  if (!isRolledBack(copy)) return own
-  const detectionMs = Date.parse(copy.status?.report?.rollback?.detectionTime ?? '')
-  // The time of a backup is rounded down to a second.
-  return own.filter((backup) => backupTimeMs(backup) + 1_000 <= detectionMs)
+  const detectionTime = copy.status?.report?.rollback?.detectionTime
+  const intact = completedBackups(backups, copy.spec.owner).filter(
+    (backup) => !isRolledBack(copy) || isTakenBefore(backup, detectionTime),
+  )
+  const own = intact.filter((backup) => hasDataOf(backup, copy))
+  return own.length > 0 ? own : intact.filter((backup) => precedesLastUse(backup, copy))
 }
 
 /** Takes completed backups of one source, newest first, and skips those that are suddenly empty. */
@@ -20,13 +27,39 @@ export function findLastWithData(backups: readonly Backup[]): Backup | undefined
   return backups.find((backup) => !empty.has(backup))
 }
 
-function isOfLineage(backup: Backup, { spec, status = {} }: Copy): boolean {
-  const { lineage, lastUsedTime, origin } = status
-  const timeMs = backupTimeMs(backup)
-  // A restored backup is the beginning of the lineage.
-  if (timeMs === Date.parse(lineage?.backupTime ?? '')) return true
-  if (backup.status?.copy?.lineage) return backup.status.copy.lineage === lineage?.id
+/** Whether the backup was taken of this copy, or of one that a move connects with it. */
+export function isOfLineage(backup: Backup, copy: Copy | undefined): boolean {
+  const lineage = backup.status?.copy?.lineage
+  return lineage !== undefined && lineage === copy?.status?.lineage?.id
+}
+
+/** Whether the copy's data goes back to a restore of this backup. */
+export function wasRestoredFrom(backup: Backup, copy: Copy | undefined): boolean {
+  return Date.parse(copy?.status?.lineage?.backupTime ?? '') === backupTimeMs(backup)
+}
+
+/** Whether the copy's disk was rolled back, but still has later writes than the backup. */
+export function isDiskNewer(copy: Copy, backup: Backup): boolean {
+  return isRolledBack(copy) && Date.parse(copy.status?.report?.rollback?.dataTime ?? '') > backupTimeMs(backup)
+}
+
+function hasDataOf(backup: Backup, copy: Copy): boolean {
+  const { lastUsedTime, origin } = copy.status ?? {}
+  const recorded = backup.status?.copy
+  // A reverted copy has a new lineage, but the same name.
+  if (isOfLineage(backup, copy) || wasRestoredFrom(backup, copy) || recorded?.name === copy.metadata.name) return true
+  // The time decides if the lineage has no record, as after a restore of the server.
+  if (recorded?.lineage) return backupTimeMs(backup) > Date.parse(origin?.time ?? '') && precedesLastUse(backup, copy)
+  if (!isKept(copy)) return true
   // A backup of release 0.4.0 names only its machine, which differs after a move.
-  const isTooLate = lastUsedTime !== undefined && timeMs > Date.parse(lastUsedTime)
-  return !isTooLate && (backup.status?.machineName === spec.machineName || origin?.operation === 'Move')
+  const isTooLate = lastUsedTime !== undefined && !precedesLastUse(backup, copy)
+  return !isTooLate && (backup.status?.machineName === copy.spec.machineName || origin?.operation === 'Move')
+}
+
+function precedesLastUse(backup: Backup, copy: Copy): boolean {
+  return !isKept(copy) || isTakenBefore(backup, copy.status?.lastUsedTime)
+}
+
+function isTakenBefore(backup: Backup, time: string | undefined): boolean {
+  return backupTimeMs(backup) + ROUNDING_MS <= Date.parse(time ?? '')
 }

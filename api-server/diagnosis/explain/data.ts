@@ -1,15 +1,17 @@
 /** Describes a problem of a copy of data, and the commands that resolve it. Pure. */
 import { isDump } from '../../../crds/backup/empty-backups.ts'
 import type { VolumeBackup } from '../../../crds/backup/volume-backup.ts'
-import { findLastWithData, listBackupsOfCopy } from '../../../lib/backups/copy-backups.ts'
+import { findLastWithData, isDiskNewer, listBackupsOfCopy } from '../../../lib/backups/copy-backups.ts'
 import { formatRestoreCommand } from '../../../lib/backups/health.ts'
 import {
   type Copy,
   type CopyProblem,
+  expiryTime,
   findCurrent,
   findNewerCopy,
   formatDiscardCommand,
   formatRevertCommand,
+  isDiskAbsent,
   isLost,
   ownerKey,
 } from '../../../lib/data-copies/copies.ts'
@@ -61,6 +63,7 @@ function describeLoss({ spec, status }: Copy): Pick<DataFinding, 'reason' | 'mes
 function explainLost(problem: CopyProblem, data: OwnerData): DataFinding {
   const { copy } = problem
   const remedies = [...suggestReplacements(copy, data), `to start empty: flotilla volume reset ${ownerKey(copy)}`]
+  if (isDiskAbsent(copy)) remedies.unshift(`to continue with its data, mount the disk on ${copy.spec.machineName}`)
   return { ...problem, ...describeLoss(copy), summary: 'is missing its data', remedies }
 }
 
@@ -75,16 +78,15 @@ function explainRollback(problem: CopyProblem, data: OwnerData): DataFinding {
   const { detectionTime, dataTime } = copy.status?.report?.rollback ?? {}
   const target = dataTime ? `to about ${dataTime}` : 'to an earlier state'
   const backup = findLastWithData(listBackupsOfCopy(copy, data.backups))
+  const restore = backup ? [suggestRestore(backup, true)] : []
+  const accept = `to keep the data as it is: flotilla volume accept ${ownerKey(copy)}`
   return {
     ...problem,
     reason: 'DiskRolledBack',
     summary: 'may have lost its latest writes',
     message: `its disk on ${copy.spec.machineName} was rolled back ${target}, so later writes are missing`,
     since: detectionTime,
-    remedies: [
-      ...(backup ? [suggestRestore(backup, true)] : []),
-      `to keep the data as it is: flotilla volume accept ${ownerKey(copy)}`,
-    ],
+    remedies: backup && isDiskNewer(copy, backup) ? [accept, ...restore] : [...restore, accept],
   }
 }
 
@@ -93,6 +95,7 @@ function explainAbandoned(problem: CopyProblem, data: OwnerData): DataFinding {
   const isUnreachable = copy.status?.state === 'Unreachable'
   const condition = isUnreachable ? ` once ${copy.spec.machineName} is ready` : ''
   const remedies: string[] = []
+  if (isDiskAbsent(copy)) remedies.push(`to bring it back once its disk is mounted: ${formatRevertCommand(copy)}`)
   if (!isLost(copy)) remedies.push(`to bring it back${condition}: ${formatRevertCommand(copy)}`)
   if (isLost(copy) || isUnreachable) remedies.push(...suggestReplacements(copy, data))
   remedies.push(`to give it up: ${formatDiscardCommand(copy)}`)
@@ -115,7 +118,7 @@ function describeLeftState(copy: Copy, { copies }: OwnerData): string {
 }
 
 function describeDeletedClaim(copy: Copy): string {
-  const keepUntil = copy.spec.keepUntil ?? copy.status?.keepUntil
+  const keepUntil = expiryTime(copy)
   const limit = keepUntil && !isLost(copy) ? ` until ${keepUntil}` : ''
   return `it was deleted while in use and has a new volume; its previous data ${describeLocation(copy)}${limit}`
 }
@@ -128,8 +131,7 @@ function describeLocation({ spec, status }: Copy): string {
 /** The kept copy and the backup that come closest to a copy that is out of reach. */
 function suggestReplacements(copy: Copy, { copies, backups }: OwnerData): string[] {
   const isCurrent = copy === findCurrent(copies)
-  const ownBackup = findLastWithData(listBackupsOfCopy(copy, backups))
-  const backup = ownBackup ?? (isCurrent ? findLastWithData(backups) : undefined)
+  const backup = findLastWithData(listBackupsOfCopy(copy, backups))
   const candidates = copies.filter(({ status }) => isCurrent || status?.lineage?.id === copy.status?.lineage?.id)
   const kept = findNewerCopy(candidates, backup?.status?.snapshotTime)
   const remedies: string[] = []

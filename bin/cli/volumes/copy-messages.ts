@@ -5,6 +5,7 @@ import {
   type CopyProblem,
   formatDiscardCommand,
   formatRevertCommand,
+  isDiskAbsent,
   isLost,
   ownerKey,
 } from '../../../lib/data-copies/copies.ts'
@@ -25,6 +26,7 @@ export function describeProblem({ kind, copy }: CopyProblem): string {
   const { machineName } = copy.spec
   const key = ownerKey(copy)
   if (copy.status?.state === 'Unreachable') return describeUnreadyMachine(machineName)
+  if (isDiskAbsent(copy)) return `its disk on ${machineName} is not mounted; mount it and repeat this`
   if (kind === 'Lost') return `its data on ${machineName} is lost; to start empty: flotilla volume reset ${key}`
   if (kind === 'RolledBack')
     return `its disk on ${machineName} was rolled back; to continue with that data: flotilla volume accept ${key}`

@@ -1,6 +1,7 @@
 /** Chooses the backup of a restore that names none, from the records of the owner's copies. Pure. */
 import { findSuddenlyEmpty } from '../../../crds/backup/empty-backups.ts'
-import { backupTimeMs, type VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import type { VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import { isOfLineage, listBackupsOfCopy, wasRestoredFrom } from '../../../lib/backups/copy-backups.ts'
 import {
   type Copy,
   findCurrent,
@@ -10,6 +11,7 @@ import {
   isRolledBack,
   newestFirst,
 } from '../../../lib/data-copies/copies.ts'
+import { formatBytes } from '../../../lib/util/quantities.ts'
 
 type Backup = Readonly<VolumeBackup>
 
@@ -38,10 +40,14 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
     note: `skipping the newest backup, because ${cause}: ${describe(newest)}`,
   })
   const backup = loss?.backups[0] ?? newest
-  const withData = findDataBeforeUnrecordedLoss(backup, backups)
-  if (withData) return skipTo(withData, 'the volume was recreated without its data')
+  const withData = findSuddenlyEmpty(backups).get(backup)
+  const isEmptiedInPlace = withData !== undefined && haveSameLineage(withData, backup)
+  if (withData && !isEmptiedInPlace && !hasRequestedData(backup, copies))
+    return skipTo(withData, 'the volume was recreated without its data')
   if (loss && backup !== newest) return skipTo(backup, loss.cause)
   if (loss?.backups.length === 0) return { backup, note: `the backup lacks the lost data, because ${loss.cause}` }
+  // A volume may also shrink on purpose.
+  if (isEmptiedInPlace) return { backup, note: `an earlier backup has more data: ${describe(withData)}` }
 
   const earlier = backups.find((other) => !haveSameLineage(other, newest))
   if (earlier === undefined || wasRequested(findCurrent(copies))) return { backup }
@@ -53,19 +59,16 @@ export function findLoss(backups: readonly Backup[], copies: readonly Copy[]): L
   // After several failovers, the first copy has the original data.
   const losses = listUnresolved(copies).map((copy) => ({
     copy,
-    backups: withoutReplacedData(listBackupsBefore(copy, backups, copies), copy),
+    backups: listBackupsOfCopy(copy, backups),
     cause: `it was taken after the workload had started without its data on ${copy.spec.machineName}`,
   }))
   if (losses.length > 0) return losses.find((loss) => loss.backups.length > 0) ?? losses[0]
 
   const copy = findCurrent(copies)
-  if (copy && isRolledBack(copy)) {
-    const detectedMs = Date.parse(copy.status?.report?.rollback?.detectionTime ?? '')
-    const earlier = backups.filter((backup) => backupTimeMs(backup) < detectedMs)
-    return { copy, backups: withoutReplacedData(earlier, copy), cause: 'it was taken after the disk was rolled back' }
-  }
+  if (copy && isRolledBack(copy))
+    return { copy, backups: listBackupsOfCopy(copy, backups), cause: 'it was taken after the disk was rolled back' }
   if (copy === undefined || isAvailable(copy)) return undefined
-  return { copy, backups: withoutReplacedData(backups, copy), cause: 'a restore or revert has replaced its data' }
+  return { copy, backups: listBackupsOfCopy(copy, backups), cause: 'a restore or revert has replaced its data' }
 }
 
 /** Whether the copy's data goes back to a restore, revert, import or reset. */
@@ -74,15 +77,8 @@ export function wasRequested(copy: Copy | undefined): boolean {
   return ['Restore', 'Revert', 'Import', 'Reset'].includes(operation)
 }
 
-/** Whether the backup was taken of this copy, or of one that a move connects with it. */
-export function isOfLineage(backup: Backup, copy: Copy | undefined): boolean {
-  const lineage = backup.status?.copy?.lineage
-  return lineage !== undefined && lineage === copy?.status?.lineage?.id
-}
-
-/** Whether the copy's data goes back to a restore of this backup. */
-export function wasRestoredFrom(backup: Backup, copy: Copy | undefined): boolean {
-  return Date.parse(copy?.status?.lineage?.backupTime ?? '') === backupTimeMs(backup)
+function hasRequestedData(backup: Backup, copies: readonly Copy[]): boolean {
+  return copies.filter(wasRequested).some((copy) => isOfLineage(backup, copy) || wasRestoredFrom(backup, copy))
 }
 
 /** The once current copies that were abandoned since the user last chose the data, oldest first. */
@@ -92,39 +88,12 @@ function listUnresolved(copies: readonly Copy[]): Copy[] {
   return unresolved.sort(newestFirst).reverse()
 }
 
-/** The time decides for a backup whose copy has no record, such as one that a restored server has imported. */
-function listBackupsBefore(abandoned: Copy, backups: readonly Backup[], copies: readonly Copy[]): Backup[] {
-  const successors = copies.filter((copy) => generationOf(copy) > generationOf(abandoned))
-  const abandonedMs = Date.parse(abandoned.status?.lastUsedTime ?? '')
-  return backups.filter((backup) => {
-    if (isOfLineage(backup, abandoned)) return true
-    return !successors.some((copy) => isOfLineage(backup, copy)) && backupTimeMs(backup) <= abandonedMs
-  })
-}
-
-/** Until a restored or reverted copy is backed up, the newest backup has the data that the user has rejected. */
-function withoutReplacedData(backups: readonly Backup[], copy: Copy): readonly Backup[] {
-  if (!wasRequested(copy)) return backups
-  const currentSinceMs = Date.parse(copy.status?.origin?.time ?? '')
-  const own = backups.filter((backup) => {
-    const recorded = backup.status?.copy
-    if (recorded === undefined || backupTimeMs(backup) > currentSinceMs) return true
-    return recorded.name === copy.metadata.name || isOfLineage(backup, copy) || wasRestoredFrom(backup, copy)
-  })
-  return own.length > 0 ? own : backups
-}
-
-/** The backups of release 0.4.0 and earlier record no copy, so only the size shows that a new volume was empty. */
-function findDataBeforeUnrecordedLoss(backup: Backup, backups: readonly Backup[]): Backup | undefined {
-  const withData = findSuddenlyEmpty(backups).get(backup)
-  if (withData === undefined || withData.status?.copy) return undefined
-  return haveSameLineage(withData, backup) ? undefined : withData
-}
-
+/** The backups of release 0.4.0 and earlier record no copy. */
 function haveSameLineage({ status: a }: Backup, { status: b }: Backup): boolean {
   return a?.copy && b?.copy ? a.copy.lineage === b.copy.lineage : a?.series === b?.series
 }
 
 function describe({ status }: Backup): string {
-  return `${status?.snapshotTime} (--snapshot ${status?.snapshotID})`
+  const size = status?.totalBytes === undefined ? '' : `${formatBytes(status.totalBytes)} at `
+  return `${size}${status?.snapshotTime} (--snapshot ${status?.snapshotID})`
 }

@@ -16,20 +16,21 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
 import { isGlobal, parentName } from '../../../crds/unit/unit-set.ts'
+import { isDiskNewer, isOfLineage, wasRestoredFrom } from '../../../lib/backups/copy-backups.ts'
 import {
   type Copy,
-  type CopyProblem,
   copiesOf,
   findCopyProblems,
   findCurrent,
   findNewerCopy,
   isAvailable,
+  isDiskAbsent,
   isLost,
 } from '../../../lib/data-copies/copies.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { CheckedCopies } from './check-copies.ts'
 import { describeNewerCopy, describeProblem, describeUnreadyMachine } from './copy-messages.ts'
-import { chooseDefault, findLoss, isOfLineage, wasRequested, wasRestoredFrom } from './default-backup.ts'
+import { chooseDefault, findLoss, wasRequested } from './default-backup.ts'
 
 type Backup = Readonly<VolumeBackup>
 
@@ -104,12 +105,11 @@ function planProblems({ source, copies, backups, backup }: Volume): Decision | u
   const isDataGone = problem !== undefined && (problem.kind === 'RolledBack' || isLost(problem.copy))
   if (mayReturn || !isDataGone) return ask(description)
   if (backup === undefined || loss?.backups.length === 0) return ask(`it has no backup of its data; ${description}`)
-  if (isDiskNewer(problem, backup)) return ask(`${description}; to use the older backup: ${restoreCommand(source)}`)
+  if (problems.some(({ copy }) => isDiskAbsent(copy)))
+    return ask(`${description}; if the disk is lost: ${restoreCommand(source)}`)
+  if (problem.kind === 'RolledBack' && isDiskNewer(problem.copy, backup))
+    return ask(`${description}; to use the older backup: ${restoreCommand(source)}`)
   return restoreInto(source, backup)
-}
-
-function isDiskNewer({ kind, copy }: CopyProblem, backup: Backup): boolean {
-  return kind === 'RolledBack' && Date.parse(copy.status?.report?.rollback?.dataTime ?? '') > backupTimeMs(backup)
 }
 
 function planClaim(volume: Volume, inventory: Inventory): Decision {

@@ -17,7 +17,7 @@ import type { CopyStatus } from '../../../crds/machine/data-copy.ts'
 import { directoryMachine, usedBytes } from '../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { judgeBackups } from '../../../lib/backups/health.ts'
-import { type Copy, copiesOf, findCopyProblems, findCurrent } from '../../../lib/data-copies/copies.ts'
+import { type Copy, copiesOf, expiryTime, findCopyProblems, findCurrent } from '../../../lib/data-copies/copies.ts'
 
 /** A list is empty if the user may not read it. */
 export interface VolumeFacts {
@@ -125,8 +125,9 @@ function nameCopyProblem(copies: readonly Copy[]): string | undefined {
   return problem.kind === 'Abandoned' ? reason : problem.kind
 }
 
-function summarizeCopy({ metadata, spec, status = {} }: Copy): CopySummary {
-  const { role, state, reason, message, generation, lastUsedTime, keepUntil } = status
+function summarizeCopy(copy: Copy): CopySummary {
+  const { metadata, spec, status = {} } = copy
+  const { role, state, reason, message, generation, lastUsedTime } = status
   return {
     name: metadata.name,
     machine: spec.machineName,
@@ -136,6 +137,6 @@ function summarizeCopy({ metadata, spec, status = {} }: Copy): CopySummary {
     message,
     generation,
     lastUsedTime,
-    keepUntil,
+    keepUntil: expiryTime(copy),
   }
 }

@@ -140,4 +140,17 @@ test('a claim that was deleted in use is a problem once it has a new volume', as
   assert.equal(await findProblems(recreated, ['DataCopy']), [])
 })
 
+test('the first remedy for a disk that is not mounted is to mount it', async () => {
+  const status: CopyStatus = { state: 'Missing', report: { isDiskAbsent: true } }
+  const objects = [CLAIM, recordedCopy('new', status), completedBackup('01T00')]
+  await assertOneProblem(objects, 'DirectoryMissing', /^[^;]*; [^;]*mount the disk on m1; .*volume restore/)
+  await assertOneProblem([unit(), ...afterFailover(status)], 'StateLost', /is mounted: flotilla volume revert/)
+})
+
+test('a rolled-back disk is offered before an older backup', async () => {
+  const rollback = { dataTime: '2026-03-02T00:00:00Z', detectionTime: '2026-03-03T00:00:00Z' }
+  const objects = [CLAIM, recordedCopy('new', { report: { rollback } }), completedBackup('01T00', takenFrom('new'))]
+  await assertOneProblem(objects, 'DiskRolledBack', /volume accept .*--snapshot 01T00$/)
+})
+
 test.run()

@@ -51,7 +51,23 @@ test('an empty backup of an earlier release is skipped only if the volume was re
   const good = backup('data', 2)
   assert.is(chooseBackup([good, backup('data', 3, { totalBytes: 0, series: 'two' })], DATA, {}).backup, good)
   const shrunk = backup('data', 3, { totalBytes: 1 })
-  assert.is(chooseBackup([good, shrunk], DATA, {}).backup, shrunk)
+  const choice = chooseBackup([good, shrunk], DATA, {})
+  assert.is(choice.backup, shrunk)
+  assert.match(choice.note ?? '', '--snapshot abcdef02')
+})
+
+test('the empty backup of a new volume is skipped, unless the user has requested that volume', () => {
+  const backups = [backup('data', 2, ofCopy(1)), backup('data', 4, { ...ofCopy(3), totalBytes: 0 })]
+  const chooseAfter = (operation: 'Creation' | 'Reset') =>
+    chooseBackup(backups, DATA, { copies: [copy('data', 3, 'old', { lineage: { id: '3', operation } })] })
+  assert.is(chooseAfter('Creation').backup, backups[0])
+  assert.equal(chooseAfter('Reset'), { backup: backups[1] })
+})
+
+test('a backup from the second in which a rollback was detected is skipped', () => {
+  const backups = [backup('data', 2, ofCopy(1)), backup('data', 4, ofCopy(1))]
+  const copies = [copy('data', 1, 'old', { report: { rollback: { detectionTime: '2026-03-04T00:00:00.200Z' } } })]
+  assert.is(chooseBackup(backups, DATA, { copies }).backup, backups[0])
 })
 
 test('the last backup of an earlier volume is mentioned, unless the user has replaced that volume', () => {
@@ -74,6 +90,7 @@ const machine = (name: string, day: number) => ({
 })
 const DB = 'db.service'
 const REMOVED: CopyStatus = { state: 'MachineRemoved' }
+const UNMOUNTED: CopyStatus = { state: 'Missing', report: { isDiskAbsent: true } }
 const RESTORED: CopyStatus = { lineage: { id: '5', operation: 'Restore', backupTime: onDay(2) } }
 
 const claimWith = (status: CopyStatus, ...kept: DataCopy[]) => ({
@@ -123,6 +140,8 @@ const twoLostInstances = [backup('edge.old.service', 2), backup('edge.b.service'
 const RECOVERIES: [string, object, string][] = [
   ['a claim of a removed machine', claimWith(REMOVED), 'pvc/shop/data@2'],
   ['a claim whose directory is missing', claimWith({ state: 'Missing' }), 'pvc/shop/data@2'],
+  ['a claim whose disk is not mounted', claimWith(UNMOUNTED), 'ask'],
+  ['a failover from a disk that is not mounted', failedOver(UNMOUNTED), 'ask'],
   ['a claim that has its data', claimWith({}), 'skip'],
   ['a claim without a volume', { ...claimWith({}), copies: [] }, 'pvc/shop/data@2'],
   ['a claim on a machine that may return', claimWith({ state: 'Unreachable' }), 'ask'],
