@@ -10,7 +10,7 @@ import {
 } from '../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isParent } from '../../crds/unit/unit-set.ts'
-import { type Copy, isAvailable, isDisowned, isKept, isLost } from '../../lib/data-copies/copies.ts'
+import { type Copy, isAvailable, isDiskAbsent, isDisowned, isKept, isLost } from '../../lib/data-copies/copies.ts'
 import { homeOfUnit } from '../../lib/data-copies/movable.ts'
 import { findRevertObstacle } from '../../lib/data-copies/revert.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
@@ -198,7 +198,7 @@ function hasDirectoriesIn(unit: Readonly<Unit>, transfer: Transfer | undefined):
 /** Whether the unit leaves no state behind when it follows the others. */
 function isExpendable(unit: Readonly<Unit>, observed: Observed): boolean {
   const current = findCurrentCopy(unit, observed)
-  return unit.spec.disposableState === true || (current !== undefined && isLost(current))
+  return unit.spec.disposableState === true || (current !== undefined && isLost(current) && !isDiskAbsent(current))
 }
 
 /** If the unit cannot return to the state that it has left, as on a drained machine, the state is copied to the unit. */

@@ -103,10 +103,13 @@ test('drain --move-volumes moves the state of a Unit, also if it has no failover
   assert.is(await unit.readLog(), 'start stop start')
 })
 
-test('a Unit with DynamicUser= moves there and back, without a state directory that is absent', async () => {
-  await using unit = await startLoggingUnit('dynamic', 'DynamicUser=yes\nStateDirectory=absent')
-  await fleet.on(unit.machine, 'rm -r /var/lib/absent /var/lib/private/absent')
+test('a Unit with DynamicUser= moves there and back, with a state directory that it has not created yet', async () => {
+  await using unit = await startLoggingUnit('dynamic', 'DynamicUser=yes')
+  const dropIns = [{ name: 'more.conf', content: '[Service]\nStateDirectory=absent\n' }]
+  const patch = JSON.stringify({ spec: { desiredState: 'inactive', dropIns } })
+  await fleet.kubectl('patch', 'unit/dynamic.service', '--type=merge', '-p', patch)
   await fleet.run(`volume move unit/dynamic.service --to ${otherMachine(unit.machine)}`)
+  await fleet.run('start dynamic.service')
   assert.is(await unit.readLog(), 'start stop start')
   await fleet.run(`volume move unit/dynamic.service --to ${unit.machine}`)
   assert.is(await unit.readLog(), 'start stop start stop start')
