@@ -2,8 +2,8 @@
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { describeImageNeed } from '../../lib/images/usage.ts'
 import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
-import { listImageUsers } from '../reconcilers/loaded-images/users.ts'
 import { type AdmissionPlugin, type AdmissionTarget, rejection } from '../registry/admission.ts'
+import { listImageUsers } from '../registry/image-users.ts'
 import type { Registry } from '../registry/registry.ts'
 
 export function loadedImageProtection(registry: Registry): AdmissionPlugin {

@@ -1,5 +1,12 @@
-/** The name of a claim's data or a Unit's state. Imports only types, so that the console can use it. */
-import type { BackupSource } from './volume-backup.ts'
+/** The name of a claim's data or a Unit's state. Has no imports, so that the console can use it. */
+
+/** A claim or Unit, by name: its backups also belong to a later object of the same name. */
+export interface BackupSource {
+  readonly kind: 'PersistentVolumeClaim' | 'Unit'
+  /** `UNIT_BACKUP_NAMESPACE` for a Unit. */
+  readonly namespace: string
+  readonly name: string
+}
 
 /** `pvc/NAMESPACE/NAME` or `unit/NAME`. Commands accept it, and snapshots are tagged with it. */
 export function sourceKey({ kind, namespace, name }: BackupSource): string {

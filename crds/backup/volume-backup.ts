@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type Metadata, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
-import { sourceKey } from './source-key.ts'
+import { type BackupSource, sourceKey } from './source-key.ts'
 
 /** Units have no namespace, so their backups are listed in one that tenants cannot access. */
 export const UNIT_BACKUP_NAMESPACE = 'kube-system'
@@ -112,14 +112,6 @@ function checkSource({ metadata, spec }: ApiObject, previous: ApiObject | undefi
   return []
 }
 
-/** A claim or Unit, by name: its backups also belong to a later object of the same name. */
-export interface BackupSource {
-  readonly kind: VolumeBackup['spec']['source']['kind']
-  /** `UNIT_BACKUP_NAMESPACE` for a Unit. */
-  readonly namespace: string
-  readonly name: string
-}
-
 export function sourceOf({ metadata, spec }: Readonly<VolumeBackup>): BackupSource {
   return { ...spec.source, namespace: spec.source.namespace ?? metadata.namespace ?? '' }
 }
@@ -132,7 +124,7 @@ export function sourceFor({
   return { kind: namespace ? 'PersistentVolumeClaim' : 'Unit', namespace: namespace ?? UNIT_BACKUP_NAMESPACE, name }
 }
 
-export { sourceKey }
+export { type BackupSource, sourceKey }
 
 export function parseSourceKey(key: string): BackupSource | undefined {
   const [, namespace, name] = /^(?:unit|pvc\/([^/]+))\/([^/]+)$/.exec(key) ?? []

@@ -12,10 +12,10 @@ import { DONE, type Result } from '../../../lib/controller/controller.ts'
 import type { ImageUser } from '../../../lib/images/usage.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { ignoreStatus } from '../../registry/errors.ts'
+import { IMAGE_USER_KINDS, listImageUsers } from '../../registry/image-users.ts'
 import { runReconciler } from '../../registry/reconciler.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { isExpired, planCopies, planStatus } from './plan.ts'
-import { IMAGE_USER_KINDS, listImageUsers } from './users.ts'
 
 const DEBOUNCE_MS = 1_000
 /** For retention periods, and for history that expires. */

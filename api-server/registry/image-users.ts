@@ -1,13 +1,13 @@
 /** Lists the objects that name images, and their earlier revisions that `flotilla undo` can restore. */
-import { Unit } from '../../../crds/index.ts'
-import type { Kind } from '../../../crds/kind/kind.ts'
-import { APPS, ConfigMap, CronJob, Job, Pod } from '../../../crds/kubernetes/index.ts'
-import { type ImageUser, resolveConfigMaps, toImageUser } from '../../../lib/images/usage.ts'
-import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
-import { type Entry, kindPrefix, objectOf } from '../../registry/entry.ts'
-import { contentKey, type Log } from '../../registry/history/records.ts'
-import type { Registry } from '../../registry/registry.ts'
-import { createRelatedLookup } from '../../registry/related-objects.ts'
+import { Unit } from '../../crds/index.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
+import { APPS, ConfigMap, CronJob, Job, Pod } from '../../crds/kubernetes/index.ts'
+import { type ImageUser, resolveConfigMaps, toImageUser } from '../../lib/images/usage.ts'
+import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
+import { type Entry, kindPrefix, objectOf } from './entry.ts'
+import { contentKey, type Log } from './history/records.ts'
+import type { Registry } from './registry.ts'
+import { createRelatedLookup } from './related-objects.ts'
 
 export const IMAGE_USER_KINDS: readonly Kind[] = [Pod, ...APPS, Job, CronJob, Unit]
 
