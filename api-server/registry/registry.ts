@@ -23,6 +23,7 @@ import {
   selectPlugins,
 } from './admission.ts'
 import { allocate, releaseAllocations } from './allocation.ts'
+import { markVolumeIfInUse } from './claims-in-use.ts'
 import { commitTransaction } from './commit.ts'
 import { Conversion, contentVersion, isInStorageVersion, needsConversion } from './conversion.ts'
 import {
@@ -246,10 +247,7 @@ export class Registry {
     return { warnings, ...this.#written(place, stored, version) }
   }
 
-  /**
-   * Deletes the object, or marks it as terminating if a finalizer or grace period applies. Repeating that is not an
-   * error.
-   */
+  /** Deletes the object, or marks it as terminating if a finalizer or grace period applies. Marking is idempotent. */
   async delete(place: ObjectLocation, options: DeleteOptions = {}): Promise<WriteResult> {
     if (isView(place)) return deleteThroughView(this, place, options)
     const target: AdmissionTarget = { operation: 'DELETE', ...place, options }
@@ -263,6 +261,7 @@ export class Registry {
       checkPreconditions(place.kind, object, options.preconditions)
       const admission = createAdmission(plugins, target, { previous: object })
       if (admission) await admission.run('validateDelete', object)
+      if (!options.dryRun) await markVolumeIfInUse(this, place.kind, object)
       const graceSeconds = resolveGracePeriod(place.kind, object, options.graceSeconds)
       const finalizers = finalizersFor(place.kind, object, options.propagation)
       const amended = options.amend?.(object) ?? object

@@ -4,14 +4,7 @@
  */
 
 import type { Logger } from 'pino'
-import {
-  PersistentVolume,
-  PersistentVolumeClaim,
-  type Pod,
-  StatefulSet,
-  StorageClass,
-} from '../../crds/kubernetes/index.ts'
-import { DELETED_IN_USE } from '../../crds/machine/deleted-claims.ts'
+import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, directoryMachine, supersededBy } from '../../crds/machine/volume-directories.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
@@ -198,7 +191,6 @@ async function applyClaimStep(
   const { name, namespace = '', resourceVersion } = claim.metadata
   const call = { namespace, type: 'merge', signal } as const
   if (step.do === 'retain') return retain(step, client, signal)
-  if (step.do === 'mark') return markDeletedInUse(claim, step.volume, client, signal)
   if (step.do === 'change') {
     const { metadata, ...rest } = step.body
     await client.patch(PersistentVolumeClaim, name, {
@@ -217,24 +209,6 @@ async function applyClaimStep(
     }
     await client.patch(PersistentVolume, metadata.name, { type: 'merge', body, signal })
   }
-}
-
-/** Does nothing for a claim that is deleted with its StatefulSet, as that set's retention policy requests. */
-async function markDeletedInUse(
-  claim: Readonly<PersistentVolumeClaim>,
-  { metadata }: Readonly<PersistentVolume>,
-  client: PersistentVolumesOptions['client'],
-  signal: AbortSignal,
-): Promise<void> {
-  const { namespace = '', uid, ownerReferences } = claim.metadata
-  const owner = ownerReferences?.find(({ kind }) => kind === StatefulSet.kind)
-  if (owner) {
-    const set = await client.get(StatefulSet, owner.name, { namespace, signal }).catch(ignoreApiError(404))
-    if (set?.metadata.uid !== owner.uid || set.metadata.deletionTimestamp) return
-  }
-  // It has no resourceVersion, because the pods may be gone before a retry.
-  const body = { metadata: { uid: metadata.uid, annotations: { [DELETED_IN_USE]: uid } } }
-  await client.patch(PersistentVolume, metadata.name, { type: 'merge', body, signal })
 }
 
 async function retain(

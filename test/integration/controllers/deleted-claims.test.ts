@@ -42,7 +42,7 @@ async function deploy(namespace: string) {
     deletePod: () => admin.delete(Pod, 'db', { namespace }),
     deleteClaimInUse: async (): Promise<void> => {
       await admin.delete(PersistentVolumeClaim, 'db', { namespace })
-      await until(async () => isDeletedInUse(await getVolume()), { what: 'the mark' })
+      assert.ok(isDeletedInUse(await getVolume()))
     },
     retentionIn: async (phase: string): Promise<object> => {
       await until(async () => (await getVolume()).status?.phase === phase, { what: phase, timeoutMs: 20_000 })
@@ -83,6 +83,23 @@ test('a volume that an administrator retains does not expire', async () => {
   await app.patchVolume({ persistentVolumeReclaimPolicy: 'Retain' })
   await app.deletePod()
   assert.equal(await app.retentionIn('Released'), { policy: 'Retain', hoursLeft: undefined })
+})
+
+test('the volume is kept if the pod is gone before the binder sees the deletion', async () => {
+  const app = await deploy('unseen')
+  await fleet.stopControllers()
+  await app.deleteClaimInUse()
+  await app.deletePod()
+  fleet.startControllers()
+  assert.equal(await app.retentionIn('Released'), KEPT)
+})
+
+test('the volume of an unused claim is not kept', async () => {
+  const namespace = 'unused'
+  const app = await deploy(namespace)
+  await app.deletePod()
+  await fleet.admin.delete(PersistentVolumeClaim, 'db', { namespace })
+  assert.equal(await app.retentionIn('Released'), { policy: 'Delete', hoursLeft: undefined })
 })
 
 test.run()

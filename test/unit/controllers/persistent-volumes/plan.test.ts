@@ -84,7 +84,7 @@ const brief = (step: ClaimStep | undefined): string => {
   if (step?.do === 'report') return `is ${step.status.phase}`
   if (step?.do === 'expand') return `expand ${step.volume.metadata.name}`
   if (step?.do === 'wait') return step.event.reason
-  if (step?.do === 'mark' || step?.do === 'retain') return step.do
+  if (step?.do === 'retain') return step.do
   return step ? JSON.stringify(step.body) : ''
 }
 
