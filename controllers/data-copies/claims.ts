@@ -1,6 +1,7 @@
 /** Keeps the records of a claim in step with its PersistentVolumes. Pure. */
+
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
-import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
+import { isReachableFrom, pinnedMachine } from '../../crds/machine/volume-affinity.ts'
 import {
   directoryMachine,
   directoryState,
@@ -13,6 +14,7 @@ import { firstResult } from '../../lib/util/first-result.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import { targetVolumeName } from '../volume-transfer/observed.ts'
 import { findLatest, findVolume, type Observed, type Volume } from './observed.ts'
+import { pinVolume } from './pinning.ts'
 import { promote, record, type Step } from './steps.ts'
 
 export function planClaim(observed: Observed): Step | undefined {
@@ -21,14 +23,15 @@ export function planClaim(observed: Observed): Step | undefined {
     firstResult(copies, (copy) => forgetOutdated(copy, observed)) ??
     firstResult(volumes, (volume) => createRecord(volume, observed)) ??
     firstResult(copies, (copy) => promoteBound(copy, observed)) ??
-    firstResult(copies, (copy) => recordReleased(copy, observed))
+    firstResult(copies, (copy) => recordReleased(copy, observed)) ??
+    pinVolume(observed)
   )
 }
 
 function forgetOutdated(copy: Copy, observed: Observed): Step | undefined {
   const volume = findVolume(copy, observed)
   if (volume === undefined || copy.metadata.namespace !== observed.namespace) return { do: 'forget', copy }
-  // A path that several machines have, such as a shared file system, follows its pods.
+  // A path that is not pinned, such as one on a shared file system, follows its pods.
   const machines = listMachines(volume, observed)
   return machines.length > 0 && !machines.includes(copy.spec.machineName) ? { do: 'forget', copy } : undefined
 }
@@ -45,8 +48,8 @@ function createRecord(volume: Volume, observed: Observed): Step | undefined {
 
 /** The machines that are known to have the volume's files. */
 function listMachines(volume: Volume, observed: Observed): string[] {
-  const provisionedOn = directoryMachine(volume)
-  if (provisionedOn) return [provisionedOn]
+  const machineName = directoryMachine(volume) ?? pinnedMachine(volume)
+  if (machineName) return [machineName]
   if (!volume.spec.local && !volume.spec.hostPath) return []
   const eligible = observed.machines.filter((machine) => isReachableFrom(volume, machine))
   const names = eligible.map(({ metadata }) => metadata.name)

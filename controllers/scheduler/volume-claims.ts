@@ -1,6 +1,8 @@
 /** Translates a pod's PersistentVolumeClaims into placement constraints. */
+
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { ephemeralClaimName, isOwnedByPod, volumeClaimName } from '../../crds/kubernetes/pod/sources.ts'
+import { affinityTerms } from '../../crds/machine/volume-affinity.ts'
 import { heldBy, SAME_MACHINE_AS } from '../../crds/machine/volume-directories.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import {
@@ -60,7 +62,7 @@ function findNeighborVolume(
     const neighbor = claims.get(`${metadata.namespace}/${name.trim()}`)
     const volume = neighbor?.spec.volumeName ? volumes.get(neighbor.spec.volumeName) : undefined
     const isBound = volume !== undefined && volume.spec.claimRef?.uid === neighbor?.metadata.uid
-    if (isBound && volume.spec.nodeAffinity?.required) return volume
+    if (isBound && affinityTerms(volume)) return volume
   }
   return undefined
 }
@@ -91,7 +93,7 @@ function buildVolumeConstraint(
   return { problem: whyNotProvisionable(claim) ?? 'has no volume' }
 }
 
-function affinityOf({ spec }: Readonly<PersistentVolume>): NonNullable<ClaimConstraint['volume']> {
-  const anyOf = spec.nodeAffinity?.required?.nodeSelectorTerms.map(termOf)
+function affinityOf(volume: Readonly<PersistentVolume>): NonNullable<ClaimConstraint['volume']> {
+  const anyOf = affinityTerms(volume)?.map(termOf)
   return anyOf ? { anyOf } : {}
 }

@@ -1,4 +1,5 @@
 /** Defines the application that a transfer of claims treats as a whole. Pure. */
+import { affinityTerms } from '../../crds/machine/volume-affinity.ts'
 import { type ClaimGroup, type ClaimUser, findClaimGroup } from '../../lib/workloads/claim-groups.ts'
 import { boundVolume, type Observed } from './observed.ts'
 
@@ -7,7 +8,7 @@ export function findApplication(claimNames: readonly string[], observed: Observe
   const scope = observed.getClaimScope()
   const isLocal = (name: string): boolean => {
     const volume = boundVolume(name, observed)
-    return volume === undefined || volume.spec.nodeAffinity?.required !== undefined
+    return volume === undefined || affinityTerms(volume) !== undefined
   }
   const names: string[] = []
   const users: ClaimUser[] = []

@@ -31,6 +31,7 @@ const Report = z.strictObject({
   state: z.enum(['Present', 'Missing', 'Removed']).optional().describe('Whether the data is on the machine.'),
   message: text('Why the data is missing, or could not be removed.'),
   isDiskAbsent: flag('Whether the data is missing because its disk is not mounted, so that it may return.'),
+  isLocal: flag('Whether a local or hostPath volume is on a file system that other machines do not share.'),
   paths: z.array(z.string().max(4096)).max(256).optional().describe('Directories of the copy on the machine.'),
   suffix: text("Suffix with which a transfer has renamed a Unit's directories."),
   inUse: flag('Whether the Unit is installed on the machine and has these directories.'),

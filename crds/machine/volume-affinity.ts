@@ -5,9 +5,35 @@ import type { PersistentVolume } from '../kubernetes/index.ts'
 import { nodeLabels } from '../kubernetes/node-labels.ts'
 import type { Machine } from './machine.ts'
 
-/** Whether the machine satisfies the volume's node affinity. An empty term matches no machine. */
-export function isReachableFrom({ spec }: Readonly<PersistentVolume>, machine: Readonly<Machine>): boolean {
-  const terms = spec.nodeAffinity?.required?.nodeSelectorTerms
+type Affinity = NonNullable<PersistentVolume['spec']['nodeAffinity']>
+type Terms = NonNullable<Affinity['required']>['nodeSelectorTerms']
+
+/** Volume annotation: the machine of its DataCopy, if the node affinity also admits machines that lack the data. */
+export const PINNED_TO = 'flotilla.dev/pinned-to'
+/** Volume annotation: `true` declares that the path has the same data on every machine. */
+export const SHARED_PATH = 'flotilla.dev/shared-path'
+
+export function isDeclaredShared({ metadata }: Readonly<PersistentVolume>): boolean {
+  return metadata.annotations?.[SHARED_PATH] === 'true'
+}
+
+export function pinnedMachine(volume: Readonly<PersistentVolume>): string | undefined {
+  return isDeclaredShared(volume) ? undefined : volume.metadata.annotations?.[PINNED_TO]
+}
+
+/** The terms of the node affinity, narrowed to the pinned machine. Undefined if every machine can use the volume. */
+export function affinityTerms(volume: Readonly<PersistentVolume>): Terms | undefined {
+  const terms = volume.spec.nodeAffinity?.required?.nodeSelectorTerms
+  const machineName = pinnedMachine(volume)
+  if (machineName === undefined) return terms
+  const pin = { key: 'metadata.name', operator: 'In' as const, values: [machineName] }
+  if (terms === undefined) return [{ matchFields: [pin] }]
+  return terms.map((term) => ({ ...term, matchFields: [...(term.matchFields ?? []), pin] }))
+}
+
+/** Whether the machine satisfies the volume's `affinityTerms`. An empty term matches no machine. */
+export function isReachableFrom(volume: Readonly<PersistentVolume>, machine: Readonly<Machine>): boolean {
+  const terms = affinityTerms(volume)
   if (terms === undefined) return true
   return terms.some(
     ({ matchExpressions = [], matchFields = [] }) =>

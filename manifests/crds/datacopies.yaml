@@ -275,6 +275,9 @@ spec:
                     isDiskAbsent:
                       description: Whether the data is missing because its disk is not mounted, so that it may return.
                       type: boolean
+                    isLocal:
+                      description: Whether a local or hostPath volume is on a file system that other machines do not share.
+                      type: boolean
                     paths:
                       description: Directories of the copy on the machine.
                       maxItems: 256

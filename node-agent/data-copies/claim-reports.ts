@@ -1,4 +1,5 @@
 /** Reports whether the data of each claim's copy is on this machine. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import type { CopyReport } from '../../crds/machine/data-copy.ts'
@@ -10,6 +11,7 @@ import { type Controller, createController, DONE, type Reconcile } from '../../l
 import type { Copy } from '../../lib/data-copies/copies.ts'
 import { inspectVolume, volumePath } from '../pods/volumes/presence.ts'
 import type { VolumeRecords } from '../pods/volumes/records.ts'
+import { isLocalPath } from '../pods/volumes/user-paths.ts'
 import { findUnmountedDisk } from './disks.ts'
 import type { DataCopies, DataCopiesOptions } from './index.ts'
 import { patchReport } from './report.ts'
@@ -55,34 +57,39 @@ export function createClaimReports(options: Options): Controller {
 
 /** The record was read before the directory, so the report answers its `checkID`. */
 async function reportCopy(copy: Copy, volume: Volume, options: Options, signal: AbortSignal): Promise<void> {
-  const { client, copies, records, dataDir } = options
+  const { client, copies, dataDir } = options
   const { name } = volume.metadata
-  const { checkID, generation, report: previous = {} } = copy.status ?? {}
+  const { checkID, report: previous = {} } = copy.status ?? {}
   const observed = await observe(volume, options)
   if (observed === undefined) return
-  const { state, message } = observed
-  if (state === 'Present') {
-    await records.amend(name, { copy: { uid: copy.metadata.uid ?? '', generation: generation ?? 0 } })
-    await copies.checkRollback(copy, signal)
-  }
-  const paths = [volumePath(volume, dataDir)]
-  const reported = [previous.state, previous.message, previous.paths, previous.checkID]
-  if (isDeepStrictEqual(reported, [state, message, paths, checkID])) return
-  const report = { state, message: message ?? null, paths, checkID: checkID ?? null }
+  const { state, message, isDiskAbsent, isLocal = previous.isLocal } = observed
+  if (state === 'Present') await copies.checkRollback(copy, signal)
+  const fields = Object.entries({
+    state,
+    message,
+    isDiskAbsent,
+    isLocal,
+    checkID,
+    paths: [volumePath(volume, dataDir)],
+  })
+  if (fields.every(([field, value]) => isDeepStrictEqual(previous[field as keyof CopyReport], value))) return
+  const report = Object.fromEntries(fields.map(([field, value]) => [field, value ?? null]))
   // After a conflict, the changed record triggers another check.
   await patchReport(client, copy, report, signal).catch(ignoreApiError(404, 409))
   if (state !== previous.state) options.onStateChange(name)
 }
 
 /** Undefined while the directory is being created or removed. */
-async function observe(volume: Volume, options: Options): Promise<Pick<CopyReport, 'state' | 'message'> | undefined> {
+async function observe(volume: Volume, options: Options): Promise<CopyReport | undefined> {
   const state = directoryState(volume)
   if (state === 'Pending') return undefined
   if (state === 'Removed') return { state }
   if (state !== undefined && isToBeRemoved(volume)) {
     const message = await findUnmountedDisk(volumePath(volume, options.dataDir), options)
-    return message === undefined ? undefined : { state: 'Missing', message }
+    return message === undefined ? undefined : { state: 'Missing', message, isDiskAbsent: true }
   }
-  const message = (await inspectVolume(volume, options.records, options))?.cause
-  return { state: message === undefined ? 'Present' : 'Missing', message }
+  const missing = await inspectVolume(volume, options.records, options)
+  if (missing) return { state: 'Missing', message: missing.cause, isDiskAbsent: missing.isDiskAbsent }
+  const source = volume.spec.hostPath ?? volume.spec.local
+  return { state: 'Present', isLocal: source && (await isLocalPath(source.path)) }
 }

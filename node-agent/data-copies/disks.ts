@@ -47,6 +47,15 @@ export async function findDiskProblem(path: string, host: DiskHost): Promise<str
 
 /** Like `findDiskProblem`, but accepts any disk at the mount point. */
 export async function findUnmountedDisk(path: string, host: DiskHost): Promise<string | undefined> {
+  return findUnmounted(path, await listRecordedMountPoints(host), host)
+}
+
+/** Like `findUnmountedDisk`, but expects only the disks in fstab. */
+export function findUnmountedFstabDisk(path: string, host: DiskHost): Promise<string | undefined> {
+  return findUnmounted(path, [], host)
+}
+
+async function findUnmounted(path: string, recorded: readonly string[], host: DiskHost): Promise<string | undefined> {
   const { fstabPath = '/etc/fstab' } = host
   const realPath = await resolveLinks(path)
   if (isVolatile(realPath)) return undefined
@@ -58,7 +67,6 @@ export async function findUnmountedDisk(path: string, host: DiskHost): Promise<s
 
   const unmounted = parseFstab(readTextOrEmpty(fstabPath)).filter((mountPoint) => !mounted.has(mountPoint))
   const configured = await Promise.all(unmounted.map((mountPoint) => resolveLinks(mountPoint).catch(() => mountPoint)))
-  const recorded = await listRecordedMountPoints(host)
   const mountPoint = [...recorded, ...configured].find(isLacking)
   if (mountPoint === undefined) return undefined
 
@@ -126,7 +134,7 @@ export function isVolatile(realPath: string): boolean {
   return VOLATILE_PATH.test(realPath)
 }
 
-function contains(directory: string, path: string): boolean {
+export function contains(directory: string, path: string): boolean {
   return `${path}/`.startsWith(`${directory}/`)
 }
 
@@ -145,12 +153,15 @@ async function findDisk(realPath: string, host: DiskHost): Promise<Mount | undef
 
 async function identify({ mountPoint, type }: Mount): Promise<FileSystem> {
   const birthTime = await readBirthTime(mountPoint)
-  if (type === 'tmpfs' || type === 'ramfs')
-    return { birthTime, bootID: readTextOrEmpty('/proc/sys/kernel/random/boot_id').trim() }
+  if (type === 'tmpfs' || type === 'ramfs') return { birthTime, bootID: readBootID() }
   // mkfs.ext4 stores whole seconds. The ID of some other types is a device number, which can change with a reboot.
   if (!type.startsWith('ext')) return { birthTime }
   const id = await runOrThrow('stat', ['--file-system', '--format=%i', mountPoint], { timeoutMs: STAT_TIMEOUT_MS })
   return { birthTime, id: id.trim() }
+}
+
+export function readBootID(): string {
+  return readTextOrEmpty('/proc/sys/kernel/random/boot_id').trim()
 }
 
 function recordsDirectory({ dataDir }: DiskHost): string {

@@ -3,7 +3,7 @@
 import { PersistentVolume, type PersistentVolumeClaim, type Pod } from '../../../crds/kubernetes/index.ts'
 import { volumeClaimName } from '../../../crds/kubernetes/pod/sources.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { isReachableFrom } from '../../../crds/machine/volume-affinity.ts'
+import { isReachableFrom, pinnedMachine } from '../../../crds/machine/volume-affinity.ts'
 import {
   describeSuperseded,
   directoryMachine,
@@ -16,12 +16,11 @@ import { group } from '../../../lib/controller/runnable.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { uidOf } from '../../bound-objects.ts'
 import { volumeOfCopy } from '../../data-copies/claim-reports.ts'
-import { findDiskProblem } from '../../data-copies/disks.ts'
 import { ContainerError } from '../start-failure.ts'
 import { createDirectories, type Directories, type DirectoriesOptions } from './directories.ts'
+import { adoptHostPaths, findHostPathProblem, type UsedPath } from './host-path-disks.ts'
 import { hasMounted } from './mount-paths.ts'
 import type { NfsExport } from './nfs.ts'
-import { adoptHostPaths } from './types/host-path.ts'
 import { createDataWaits } from './waits.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
@@ -54,7 +53,7 @@ export interface ClaimedVolumes {
   /** Rejects while the claim is unbound, its volume is elsewhere or missing, or another pod has exclusive use of it. */
   acquire(pod: Readonly<Pod>, claimName: string, claim: Claim | undefined): Promise<AcquiredVolume>
   /** Rejects while the disk of a pod's own hostPath is missing. */
-  requireDisk(path: string): Promise<void>
+  requireDisk(used: UsedPath): Promise<void>
   /** The pod's containers have stopped for good. */
   release(uid: string): void
 }
@@ -82,10 +81,10 @@ export function watchClaimedVolumes(options: Options): ClaimedVolumes {
   options.copies?.informer.subscribe(followForCopies)
   followForCopies()
   return {
-    requireDisk: (path) =>
-      requireData(path, async () => {
-        const problem = await findDiskProblem(path, options)
-        return problem && `hostPath ${path} is missing on machine ${options.machineName}: ${problem}`
+    requireDisk: (used) =>
+      requireData(JSON.stringify(used), async () => {
+        const problem = await findHostPathProblem(used, options)
+        return problem && `hostPath ${used.path} is missing on machine ${options.machineName}: ${problem}`
       }),
     sync: (pods) => {
       exclusive.keep(pods)
@@ -105,15 +104,8 @@ export function watchClaimedVolumes(options: Options): ClaimedVolumes {
             : `persistentvolumeclaim "${name}" is not bound to a volume yet`
         throw new ContainerError('FailedMount', message, () => volumes.get(volumeName) !== volume)
       }
-      if (heldBy(volume)) {
-        const message = `persistentvolumeclaim "${name}" is being moved or restored`
-        throw new ContainerError('FailedMount', message, () => volumes.get(volumeName) !== volume)
-      }
-      const successor = await directories.findSuccessor(volume)
-      if (successor) {
-        const message = describeSuperseded(volumeName, successor)
-        throw new ContainerError('FailedMount', message, () => volumes.get(volumeName) !== volume)
-      }
+      const obstacle = await findObstacle(volume, name, directories, options)
+      if (obstacle) throw new ContainerError('FailedMount', obstacle, () => volumes.get(volumeName) !== volume)
       if (accessModes.includes('ReadWriteOncePod')) exclusive.take(pod, claim)
       const { nfs, mountOptions, volumeMode } = volume.spec
       if (volumeMode === 'Block') throw new Error(`volume ${volumeName} has volumeMode Block, which is not supported`)
@@ -123,6 +115,21 @@ export function watchClaimedVolumes(options: Options): ClaimedVolumes {
     },
     release: exclusive.release,
   }
+}
+
+/** Why the bound volume cannot be used here until it changes. */
+async function findObstacle(
+  volume: Volume,
+  claimName: string,
+  directories: Directories,
+  { machineName }: Options,
+): Promise<string | undefined> {
+  const { name } = volume.metadata
+  if (heldBy(volume)) return `persistentvolumeclaim "${claimName}" is being moved or restored`
+  const successor = await directories.findSuccessor(volume)
+  if (successor) return describeSuperseded(name, successor)
+  const pinned = pinnedMachine(volume) ?? machineName
+  return pinned === machineName ? undefined : `the data of volume ${name} is on machine ${pinned}; run the pod there`
 }
 
 /** Records the disks of each started pod once. Those of persistent volumes are recorded with their reports. */

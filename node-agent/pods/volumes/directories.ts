@@ -37,14 +37,15 @@ import { aborted } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { createClaimReports } from '../../data-copies/claim-reports.ts'
-import { findUnmountedDisk, forgetPath, recordDisk } from '../../data-copies/disks.ts'
+import { findUnmountedDisk, forgetPath } from '../../data-copies/disks.ts'
 import type { DataCopies } from '../../data-copies/index.ts'
 import { directoryBytes } from '../pressure/usage.ts'
 import { ContainerError } from '../start-failure.ts'
 import { fillStateDirectory } from './fill.ts'
 import { ensureHostPath, statIfExists } from './host-path.ts'
-import { inspectVolume, usedHostPathsDirectory, volumePath, volumesRoot } from './presence.ts'
+import { inspectVolume, volumePath, volumesRoot } from './presence.ts'
 import { createVolumeRecords, readVolumeRecord, type VolumeRecord, type VolumeRecords } from './records.ts'
+import { userPathRecordsDirectory } from './user-paths.ts'
 import type { RequireData } from './waits.ts'
 
 type Volume = Readonly<PersistentVolume>
@@ -67,7 +68,7 @@ export interface Directories extends Runnable {
   findSuccessor(volume: Volume): Promise<Successor | undefined>
   /** The directory of a provisioned volume. Creates it only if `isNew`, and rejects if it is missing otherwise. */
   pathOf(volume: Volume, isNew: boolean): Promise<string>
-  /** The path of a `local` or `hostPath` volume. A hostPath without a `type` is created only on its first use here. */
+  /** The path of a `local` or `hostPath` volume. A hostPath is created only on its first use here. */
   userPathOf(volume: Volume): Promise<string>
 }
 
@@ -83,7 +84,7 @@ const MEASURE_TIMEOUT_MS = 1_800_000
 const MEASURE_SHARE = 0.01
 
 const rootOf = ({ dataDir }: DirectoriesOptions) => volumesRoot(dataDir)
-const usedOf = ({ dataDir }: DirectoriesOptions) => usedHostPathsDirectory(dataDir)
+const usedOf = ({ dataDir }: DirectoriesOptions) => userPathRecordsDirectory(dataDir)
 /** One file per directory with the name of its claim, for `apt purge`, which runs without the server. */
 const claimsOf = ({ dataDir }: DirectoriesOptions) => join(dataDir, 'agent', 'volume-claims')
 
@@ -157,18 +158,14 @@ export function createDirectories(
     },
     userPathOf: async (volume) => {
       await requireVolume(volume)
-      await prepareHostPath(volume, options)
+      if (volume.spec.hostPath) {
+        await ensureHostPath(volume.spec.hostPath)
+        // Records and reports a path that was just created.
+        await requireVolume(volume)
+      }
       return realpath(volumePath(volume, dataDir))
     },
   }
-}
-
-async function prepareHostPath({ metadata, spec: { hostPath } }: Volume, options: DirectoriesOptions): Promise<void> {
-  if (!hostPath) return
-  await ensureHostPath(hostPath)
-  await recordDisk(hostPath.path, options)
-  await mkdir(usedOf(options), { recursive: true })
-  await writeFile(join(usedOf(options), metadata.uid ?? ''), '')
 }
 
 /** Writable for any container user; only root can enter the parent. It appears with its final mode or not at all. */
@@ -273,7 +270,7 @@ function measure(volumes: Informer<PersistentVolume>, options: DirectoriesOption
   }
 }
 
-/** Reports directories that no volume refers to, and forgets hostPath volumes that were deleted. */
+/** Reports directories that no volume refers to, and forgets `local` and `hostPath` volumes that were deleted. */
 function sweep(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Reconcile {
   const { client, machineName, events, log } = options
   const root = rootOf(options)
@@ -281,7 +278,9 @@ function sweep(volumes: Informer<PersistentVolume>, options: DirectoriesOptions)
   return async (_, { signal }) => {
     const [used, stored] = [await namesIn(usedOf(options)), await namesIn(root)]
     const uids = new Set(volumes.list().map(({ metadata }) => metadata.uid))
-    for (const uid of used) if (!uids.has(uid)) await rm(join(usedOf(options), uid), { force: true })
+    // The temporary file of a record that is being written has a dot in its name.
+    for (const uid of used)
+      if (!uids.has(uid) && !uid.includes('.')) await rm(join(usedOf(options), uid), { force: true })
     const orphans = stored.filter((name) => !name.startsWith('.') && name !== 'lost+found' && !volumes.get(name))
     if (orphans.length > 0) {
       const message =

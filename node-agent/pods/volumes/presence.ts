@@ -1,4 +1,5 @@
 /** Decides whether a persistent volume's data is on this machine, for pods, reports, backups and transfers alike. */
+
 import { join } from 'node:path'
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
@@ -6,6 +7,7 @@ import { isBlank, readBirthTime } from '../../data-copies/contents.ts'
 import { findDiskProblem, findUnmountedDisk, recordDisk } from '../../data-copies/disks.ts'
 import { statIfExists } from './host-path.ts'
 import { readVolumeRecord, type VolumeRecords } from './records.ts'
+import { hasUserPath, identifyPath, recordUserPath, userPathRecord } from './user-paths.ts'
 
 type Volume = Readonly<PersistentVolume>
 
@@ -18,11 +20,6 @@ export function volumesRoot(dataDir: string): string {
   return join(dataDir, 'agent', 'volumes')
 }
 
-/** Has one empty file per hostPath volume that was mounted here, named after its uid. */
-export function usedHostPathsDirectory(dataDir: string): string {
-  return join(dataDir, 'agent', 'host-path-volumes')
-}
-
 /** Of a provisioned, `local` or `hostPath` volume. */
 export function volumePath({ metadata, spec }: Volume, dataDir: string): string {
   return (spec.hostPath ?? spec.local)?.path ?? join(volumesRoot(dataDir), metadata.name)
@@ -33,6 +30,8 @@ export interface MissingData {
   readonly cause: string
   /** Also names the volume and the remedy. */
   readonly message: string
+  /** The data may return with its disk. */
+  readonly isDiskAbsent?: true
 }
 
 /** Why the volume's data is unavailable, with the remedy. */
@@ -47,16 +46,21 @@ async function checkPresence(volume: Volume, host: Host): Promise<MissingData | 
   const summary = `the directory of volume ${metadata.name} is missing on machine ${host.machineName}`
   const isProvisioned = directoryMachine(volume) !== undefined
   const diskProblem = await (isProvisioned ? findUnmountedDisk(path, host) : findDiskProblem(path, host))
-  if (diskProblem) return { cause: diskProblem, message: `${summary}: ${diskProblem}` }
-  const isPresent = await (isProvisioned ? hasDirectory(metadata.name, host.dataDir) : hasUserPath(volume, host))
+  if (diskProblem) return { cause: diskProblem, message: `${summary}: ${diskProblem}`, isDiskAbsent: true }
+  const isPresent = await (isProvisioned
+    ? hasDirectory(metadata.name, host.dataDir)
+    : hasUserPath(volume, path, host.dataDir))
   if (isPresent) return undefined
   const claim = `pvc/${spec.claimRef?.namespace}/${spec.claimRef?.name}`
   const advice = isProvisioned ? `Restore ${path}` : `Mount the disk of ${path}, restore it`
   const message =
     `${summary}. ${advice} from a backup (flotilla volume restore ${claim}), ` +
     `or, to continue with an empty volume, run: flotilla volume reset ${claim}`
+  const record = userPathRecord(volume, host.dataDir)
+  const isRecorded = (await statIfExists(record)) !== undefined
+  const alternative = isRecorded ? `. To accept an empty directory at that path, run on that machine: rm ${record}` : ''
   const state = (await statIfExists(path)) ? 'was replaced' : 'does not exist'
-  return { cause: `${path} ${state} on ${host.machineName}`, message }
+  return { cause: `${path} ${state} on ${host.machineName}`, message: message + alternative }
 }
 
 /** Like `findMissingData`, and records the disk and the directory of a volume that is present. */
@@ -67,11 +71,12 @@ export async function inspectVolume(
 ): Promise<MissingData | undefined> {
   const path = volumePath(volume, host.dataDir)
   // Read first, so that a directory that is recreated after the check is not recorded.
-  const birthTime = await readBirthTime(path)
+  const identity = await identifyPath(path)
   const problem = await checkPresence(volume, host)
-  if (problem || birthTime === undefined) return problem
+  if (problem || identity === undefined) return problem
   await recordDisk(path, host)
-  if (directoryMachine(volume) !== undefined) await records.amend(volume.metadata.name, { birthTime })
+  if (directoryMachine(volume) === undefined) await recordUserPath(volume, path, identity, host.dataDir)
+  else await records.amend(volume.metadata.name, { birthTime: identity.birthTime })
   return undefined
 }
 
@@ -82,13 +87,4 @@ export async function hasDirectory(name: string, dataDir: string): Promise<boole
   if (actual === undefined) return false
   const expected = (await readVolumeRecord(dataDir, name))?.birthTime ?? actual
   return actual === expected || !(await isBlank(path))
-}
-
-async function hasUserPath(volume: Volume, { dataDir }: Host): Promise<boolean> {
-  const { hostPath } = volume.spec
-  const stats = await statIfExists(volumePath(volume, dataDir))
-  if (hostPath === undefined) return stats?.isDirectory() === true
-  if (stats !== undefined || hostPath.type.endsWith('OrCreate')) return true
-  const wasUsed = await statIfExists(join(usedHostPathsDirectory(dataDir), volume.metadata.uid ?? ''))
-  return hostPath.type === '' && !wasUsed
 }

@@ -30,11 +30,9 @@ const VolumeRecord = z.object({
   successor: z.object({ name: z.string(), machine: z.string().optional() }).optional(),
   /** Of a provisioned volume's directory. */
   birthTime: z.string().optional(),
-  /** The volume's DataCopy. */
-  copy: z.object({ uid: z.string(), generation: z.int() }).optional(),
 })
 export type VolumeRecord = z.output<typeof VolumeRecord>
-type Identity = Pick<VolumeRecord, 'birthTime' | 'copy'>
+type Identity = Pick<VolumeRecord, 'birthTime'>
 
 export interface VolumeRecords {
   /** Updates the volume's record, unless it is newer than a restored server's state. In that case, returns it. */

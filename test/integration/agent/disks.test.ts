@@ -1,15 +1,17 @@
 // deadline: 120 s
 /** Missing, blank and rolled-back disks, with real ext4 images and the agent's volume code, but no containers. */
+
 import { execFileSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
+import { PersistentVolume, type Pod } from '../../../crds/kubernetes/index.ts'
 import { type CopyReport, DataCopy } from '../../../crds/machine/data-copy.ts'
 import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER, DIRECTORY_STATE } from '../../../crds/machine/volume-directories.ts'
 import { findDiskProblem, recordDisk } from '../../../node-agent/data-copies/disks.ts'
 import { createDataCopies } from '../../../node-agent/data-copies/index.ts'
 import { watchClaimedVolumes } from '../../../node-agent/pods/volumes/claimed.ts'
+import { findHostPathProblem, listUsedPaths, recordHostPath } from '../../../node-agent/pods/volumes/host-path-disks.ts'
 import { startTestServer } from '../../support/api-server.ts'
 import { log } from '../../support/log.ts'
 import { connectAsMachine } from '../../support/machine-client.ts'
@@ -49,13 +51,12 @@ function openBay(path: string) {
 }
 
 /** Runs the reports on one current copy. The volume is a provisioned one unless `localPath` is given. */
-async function startReports(dataDir: string, localPath?: string) {
+async function startReports(dataDir: string, localPath?: string, type = 'local') {
   const server = await startTestServer()
   const { admin } = server
   const matchFields = [{ key: 'metadata.name', operator: 'In', values: ['m1'] }]
-  const source = localPath
-    ? { local: { path: localPath } }
-    : { csi: { driver: DIRECTORY_PROVISIONER, volumeHandle: VOLUME } }
+  const userSource = type === 'local' ? { local: { path: localPath } } : { hostPath: { path: localPath, type } }
+  const source = localPath ? userSource : { csi: { driver: DIRECTORY_PROVISIONER, volumeHandle: VOLUME } }
   const annotations = localPath ? {} : { [DIRECTORY_MACHINE]: 'm1', [DIRECTORY_STATE]: 'Created' }
   const nodeAffinity = { required: { nodeSelectorTerms: [{ matchFields }] } }
   const spec = { ...source, nodeAffinity, capacity: { storage: '1Mi' }, accessModes: ['ReadWriteOnce'] }
@@ -132,19 +133,50 @@ test('fstab protects the first use, except on volatile paths', async () => {
     assert.is(await findDiskProblem(path, host), undefined)
 })
 
-test('a directory that was recreated is missing until it has files', async () => {
+test('a pod does not wait for a mount that it creates itself, but for the disk below it', async () => {
   const dataDir = tempDir()
-  const path = join(dataDir, 'agent/volumes', VOLUME)
-  mkdirSync(path, { recursive: true })
-  await using agent = await startReports(dataDir)
-  assert.is((await agent.check()).state, 'Present')
-  rmSync(path, { recursive: true })
-  mkdirSync(path)
-  assert.match((await agent.check()).message ?? '', 'flotilla volume reset')
-  writeFileSync(join(path, 'file'), 'restored')
-  const { state, message, rollback } = await agent.check()
-  assert.equal([state, message, rollback], ['Present', undefined, undefined])
+  const host = { dataDir, fstabPath: join(dataDir, 'fstab') }
+  await using disk = openBay(tempDir())
+  disk.insert(createImage())
+  await using own = openBay(join(disk.path, 'remote'))
+  const volume = { name: 'v', hostPath: { path: `${own.path}/`, type: '' } }
+  const volumeMounts = [{ name: 'v', mountPath: '/v', mountPropagation: 'Bidirectional' }]
+  const [used] = listUsedPaths({ spec: { volumes: [volume], containers: [{ volumeMounts }] } } as Pod, volume)
+  assert.ok(used)
+  own.insert(createImage())
+  await recordHostPath(used, host)
+  own.eject()
+  assert.is(await findDiskProblem(own.path, host), undefined)
+
+  // Another pod, which only reads the mount, records it.
+  own.insert(createImage())
+  await recordDisk(own.path, host)
+  own.eject()
+  assert.is(await findHostPathProblem(used, host), undefined)
+  writeFileSync(host.fstabPath, `LABEL=a ${own.path} ext4`)
+  assert.match((await findHostPathProblem(used, host)) ?? '', `the disk at ${own.path} is not mounted`)
+  disk.eject()
+  assert.match((await findHostPathProblem(used, host)) ?? '', `the disk at ${disk.path} is not mounted`)
 })
+
+for (const type of ['provisioned', 'local', 'DirectoryOrCreate'])
+  test(`a ${type} volume whose directory was deleted or recreated is missing until it has files`, async () => {
+    const dataDir = tempDir()
+    const userPath = type === 'provisioned' ? undefined : join(tempDir(), 'db')
+    const path = userPath ?? join(dataDir, 'agent/volumes', VOLUME)
+    mkdirSync(path, { recursive: true })
+    await using agent = await startReports(dataDir, userPath, type)
+    const first = await agent.check()
+    assert.equal([first.state, first.isLocal], ['Present', userPath ? true : undefined])
+    rmSync(path, { recursive: true })
+    const deleted = await agent.check()
+    assert.equal([deleted.state, deleted.isDiskAbsent], ['Missing', undefined])
+    mkdirSync(path)
+    assert.match((await agent.check()).message ?? '', 'was replaced')
+    writeFileSync(join(path, 'file'), 'restored')
+    const { state, message, rollback } = await agent.check()
+    assert.equal([state, message, rollback], ['Present', undefined, undefined])
+  })
 
 for (const type of ['provisioned', 'local'])
   test(`the rollback of a ${type} volume's disk is reported, unlike a remount, a copy or a restored server`, async () => {
@@ -156,8 +188,8 @@ for (const type of ['provisioned', 'local'])
     mkdirSync(path)
     await using agent = await startReports(dataDir, type === 'local' ? path : undefined)
     const expectHealthy = async (): Promise<void> => {
-      const { state, rollback } = await agent.check()
-      assert.equal([state, rollback], ['Present', undefined])
+      const { state, rollback, isDiskAbsent } = await agent.check()
+      assert.equal([state, rollback, isDiskAbsent], ['Present', undefined, undefined])
       await agent.advance()
     }
     await expectHealthy()
@@ -165,6 +197,7 @@ for (const type of ['provisioned', 'local'])
 
     bay.eject()
     assert.match((await agent.check()).message ?? '', 'is not mounted')
+    assert.ok((await agent.check()).isDiskAbsent)
     await agent.advance()
     assert.equal(readdirSync(bay.path), [])
     bay.insert(original)

@@ -1,7 +1,17 @@
 // deadline: 240 s
 /** Persistent volumes, nested mounts and subPaths, with the real binder, agent and Docker. */
+
 import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import pino from 'pino'
 import * as assert from 'uvu/assert'
@@ -9,6 +19,7 @@ import { createPersistentVolumes } from '../../../controllers/persistent-volumes
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { ConfigMap, Event, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { PINNED_TO } from '../../../crds/machine/volume-affinity.ts'
 import {
   DIRECTORY_MACHINE,
   DIRECTORY_PROVISIONER,
@@ -193,6 +204,32 @@ test('a pod waits for the disk of its hostPath, creates nothing without it, and 
     assert.is(await inside('after', 'cat /d/file'), 'precious')
     await remove('after')
   })
+})
+
+test('a hostPath volume is created neither on another machine than its own, nor a second time', async () => {
+  const path = join(tempDir(), 'db')
+  const hostPath = { path, type: 'DirectoryOrCreate' }
+  const spec = { hostPath, capacity: { storage: '1Mi' }, accessModes: ['ReadWriteOnce'], storageClassName: 'pinned' }
+  await machine.admin.create(PersistentVolume, {
+    metadata: { name: 'pinned', annotations: { [PINNED_TO]: 'm2' } },
+    spec,
+  })
+  await createClaim('pinned', { volumeName: 'pinned' })
+  await machine.createPod('pinned', claiming('pinned'))
+  await machine.waitForPod('pinned', waitingFor(/is on machine m2/))
+  assert.not.ok(existsSync(path))
+  const body = { metadata: { annotations: { [PINNED_TO]: 'm1' } } }
+  await machine.admin.patch(PersistentVolume, 'pinned', { type: 'merge', body })
+  await machine.waitForPod('pinned', isReady)
+  await remove('pinned')
+
+  rmSync(path, { recursive: true })
+  await machine.createPod('again', claiming('pinned'))
+  const { status } = await machine.waitForPod('again', waitingFor(/volume pinned is missing/))
+  assert.not.ok(existsSync(path))
+  rmSync(status?.containerStatuses?.[0]?.state?.waiting?.message?.split(': rm ')[1] ?? '')
+  await machine.waitForPod('again', isReady)
+  await remove('again')
 })
 
 /** As release 0.1.0 stored it: without a finalizer or a directory state. */

@@ -1,0 +1,104 @@
+/** Identifies the directory of a `local` or `hostPath` volume, so that an empty one is not taken for it. */
+import { mkdir, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import * as z from 'zod'
+import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
+import { keyedLimiter } from '../../../lib/async/limiter.ts'
+import { syncDirectory, writeDurable } from '../../../lib/os/durable-file.ts'
+import { readTextIfExists } from '../../../lib/os/files.ts'
+import { findMountPoint, listMounts, type Mount, resolveLinks } from '../../../lib/os/mount-points.ts'
+import { ignoreErrno } from '../../../lib/util/errors.ts'
+import { isBlank } from '../../data-copies/contents.ts'
+import { contains, isVolatile, readBootID } from '../../data-copies/disks.ts'
+import { statIfExists } from './host-path.ts'
+
+type Volume = Readonly<PersistentVolume>
+
+const Identity = z.object({ birthTime: z.string(), inode: z.string(), mountPoint: z.string(), bootID: z.string() })
+type Identity = z.output<typeof Identity>
+
+const SHARED_TYPE = /^(?:nfs4?|cifs|smb3|ceph|9p|virtiofs|afs|lustre|gfs2|ocfs2|gpfs|beegfs|fuse|fuse\.(?!mergerfs).+)$/
+
+const ignoreFullDisk = ignoreErrno('ENOSPC', 'EDQUOT')
+const exclusively = keyedLimiter()
+
+/** Has one file per volume that was seen here, named after its uid. Older agents leave the files empty. */
+export function userPathRecordsDirectory(dataDir: string): string {
+  return join(dataDir, 'agent', 'host-path-volumes')
+}
+
+export function userPathRecord({ metadata }: Volume, dataDir: string): string {
+  return join(userPathRecordsDirectory(dataDir), metadata.uid ?? '')
+}
+
+/** Whether the path is the recorded one, has files, or may be created by the volume's first pod. */
+export async function hasUserPath(volume: Volume, path: string, dataDir: string): Promise<boolean> {
+  const { hostPath } = volume.spec
+  if (hostPath === undefined && !(await statIfExists(path))?.isDirectory()) return false
+  const record = await readTextIfExists(userPathRecord(volume, dataDir))
+  const expected = parseIdentity(record)
+  const actual = await identifyPath(path)
+  const expectsData = record !== undefined && !(await mayHaveBeenCleared(path, expected))
+  if (actual === undefined) {
+    const type = hostPath?.type ?? 'Directory'
+    return type === '' ? record === undefined : type.endsWith('OrCreate') && !expectsData
+  }
+  if (!expectsData || expected === undefined) return true
+  return isSameDirectory(expected, actual) || !(await isBlank(path))
+}
+
+/** A mount point and the directory on it can have the same birth time, and some file systems renumber their inodes. */
+function isSameDirectory(a: Identity, b: Identity): boolean {
+  return a.birthTime === b.birthTime && (a.inode === b.inode || a.mountPoint === b.mountPoint)
+}
+
+/** Temporary directories are expected to be empty after a reboot, and runtime directories at any time. */
+async function mayHaveBeenCleared(path: string, expected: Identity | undefined): Promise<boolean> {
+  const realPath = await resolveLinks(path)
+  if (isVolatile(realPath)) return true
+  if (expected?.bootID === readBootID()) return false
+  const { type } = await findMount(realPath)
+  return contains('/tmp', realPath) || type === 'tmpfs' || type === 'ramfs'
+}
+
+/** Undefined if the path is missing. */
+export async function identifyPath(path: string): Promise<Identity | undefined> {
+  const stats = await stat(path, { bigint: true }).catch(ignoreErrno('ENOENT', 'ENOTDIR'))
+  if (stats === undefined) return undefined
+  const { mountPoint } = await findMount(await resolveLinks(path))
+  return { birthTime: String(stats.birthtimeNs), inode: String(stats.ino), mountPoint, bootID: readBootID() }
+}
+
+/** Writes only on a change. A full disk must not keep pods from starting, and the next check writes again. */
+export async function recordUserPath(volume: Volume, path: string, identity: Identity, dataDir: string): Promise<void> {
+  const file = userPathRecord(volume, dataDir)
+  const text = `${JSON.stringify(identity)}\n`
+  await exclusively(file, async () => {
+    if ((await readTextIfExists(file)) === text) return
+    // A power cut must not leave the record of a directory that the disk lacks. Not every file system can be flushed.
+    await syncDirectory(dirname(path)).catch(() => undefined)
+    await mkdir(dirname(file), { recursive: true })
+    await writeDurable(file, text, 0o600)
+  }).catch((error: Error) => ignoreFullDisk(error.cause instanceof Error ? error.cause : error))
+}
+
+/** Whether the path stores data that other machines lack. Undefined if it is missing. */
+export async function isLocalPath(path: string): Promise<boolean | undefined> {
+  if ((await statIfExists(path)) === undefined) return undefined
+  const realPath = await resolveLinks(path)
+  return !isVolatile(realPath) && !SHARED_TYPE.test((await findMount(realPath)).type)
+}
+
+async function findMount(realPath: string): Promise<Pick<Mount, 'mountPoint' | 'type'>> {
+  const types = new Map((await listMounts()).map(({ mountPoint, type }) => [mountPoint, type]))
+  const mountPoint = findMountPoint(realPath, [...types.keys()])
+  return { mountPoint, type: types.get(mountPoint) ?? '' }
+}
+
+function parseIdentity(record: string | undefined): Identity | undefined {
+  try {
+    return Identity.parse(JSON.parse(record ?? ''))
+  } catch {
+    return undefined // an empty or damaged record is written again
+  }
+}
