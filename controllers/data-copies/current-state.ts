@@ -5,7 +5,7 @@ import { hasInstalledState, replacedStateSuffix, wasUnnecessary } from '../../cr
 import { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { type Copy, findCurrent, generationOf, isDisowned } from '../../lib/data-copies/copies.ts'
-import { withInferredCopy } from './inferred.ts'
+import { findLastMachine, hasOlderAgent, withInferredCopy } from './inferred.ts'
 import { findLatest, findMachine, type Observed, reportsCopies, type Transfer } from './observed.ts'
 import { buildCurrentStatus, nextGeneration, patchSpec, promote, record, type Step } from './steps.ts'
 
@@ -148,8 +148,13 @@ function promoteUnused(unit: StatefulUnit, observed: Observed): Step | undefined
   }
   // The machine that holds the Unit is about to report its own directories.
   if (findHolder(unit)) return undefined
-  const found = observed.copies.find((copy) => isInPlace(copy) && copy.status?.role === undefined)
-  return found && promote(found, findFirstOrigin(found, observed), observed)
+  const promoteCopy = (copy: Copy): Step | undefined => promote(copy, findFirstOrigin(copy, observed), observed)
+  const lastMachine = findLastMachine(unit)
+  if (lastMachine && hasOlderAgent(lastMachine, observed))
+    return withInferredCopy(lastMachine, String(nextGeneration(observed)), observed, promoteCopy)
+  const candidates = observed.copies.filter((copy) => isInPlace(copy) && copy.status?.role === undefined)
+  const found = candidates.find(({ spec }) => spec.machineName === lastMachine) ?? candidates[0]
+  return found && promoteCopy(found)
 }
 
 /** State from before the records may have been delivered by a transfer whose source is still kept. */

@@ -2,6 +2,9 @@
 import { createHash } from 'node:crypto'
 import { backupNamePrefix } from '../../crds/backup/volume-backup.ts'
 import { hasReplacedData, isFinished, replacedStateMachine } from '../../crds/machine/volume-transfer.ts'
+import type { Unit } from '../../crds/unit/unit.ts'
+import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 import { type Copy, findCurrent } from '../../lib/data-copies/copies.ts'
 import { findMachine, findReplacingTransfer, type Observed, reportsCopies, type Transfer } from './observed.ts'
 import type { Step } from './steps.ts'
@@ -19,12 +22,20 @@ export function withInferredCopy(
   return copy ? planCopy(copy) : { do: 'create', name, spec: { owner, machineName, inferred: true } }
 }
 
+export function hasOlderAgent(machineName: string | undefined, observed: Observed): boolean {
+  return findMachine(machineName, observed) !== undefined && !reportsCopies(machineName, observed)
+}
+
+/** An older agent leaves no other trace of where an unloaded Unit has run than this message. */
+export function findLastMachine({ status }: Readonly<Unit>): string | undefined {
+  return /^stopped on (\S+)$/.exec(findCondition(status?.conditions, ACTIVE)?.message ?? '')?.[1]
+}
+
 /** The older agent's machine that keeps the state which the transfer has replaced, if that state has no record yet. */
 export function findUnrecordedMachine(transfer: Transfer, observed: Observed): string | undefined {
   const machineName = replacedStateMachine(transfer)
   const isRecorded = observed.copies.some(({ status }) => status?.replacedBy === transfer.metadata.name)
-  const hasOlderAgent = findMachine(machineName, observed) !== undefined && !reportsCopies(machineName, observed)
-  return hasReplacedData(transfer) && hasOlderAgent && !isRecorded ? machineName : undefined
+  return hasReplacedData(transfer) && hasOlderAgent(machineName, observed) && !isRecorded ? machineName : undefined
 }
 
 /** Whether the upgraded agent reports the copy itself, or the older one no longer keeps it. */

@@ -115,7 +115,8 @@ function findSourceRefusal({ metadata, spec }: Transfer, observed: Observed): st
   const volume = boundVolume(spec.claimName, observed)
   if (volume === undefined) return 'the claim has no volume'
   const source = directoryMachine(volume)
-  if (source === undefined) return 'only a volume that Flotilla has provisioned can be moved'
+  if (source === undefined)
+    return 'only a volume that Flotilla has provisioned can be moved; stop the application, back the claim up, and restore it with --to'
   const instead = `to use a backup instead, run: flotilla volume restore pvc/${spec.claimName} -n ${metadata.namespace}`
   if (!hasMachine(source, observed)) return `machine ${source} had the data and has been removed; ${instead}`
   if (!hasReadyMachine(source, observed)) return `machine ${source} has the data and is not ready; ${instead}`

@@ -35,7 +35,7 @@ const movedUnit = new StatefulWorkload(shells, 'unit', 'moved-unit')
 const restoredClaim = new StatefulWorkload(shells, 'claim', 'restored-claim')
 const restoredUnit = new StatefulWorkload(shells, 'unit', 'restored-unit')
 const unloaded = new StatefulWorkload(shells, 'unit', 'unloaded')
-/** These two have run on both machines without a transfer. The second is unloaded, so either copy may be current. */
+/** These two have run on both machines without a transfer. The second is unloaded. */
 const failedOver = new StatefulWorkload(shells, 'unit', 'failed-over', { unitSpec: {} })
 const ambiguous = new StatefulWorkload(shells, 'unit', 'ambiguous')
 /** Moves while the agents are mixed. */
@@ -138,7 +138,7 @@ step('the upgraded server records the copies, also those of an older agent', asy
   await upgradeHost(m1)
   await untilUpgraded(m1, m1)
   await expectTransfersAdopted()
-  await expectRecords(traveler, 'm2: Current')
+  for (const workload of [traveler, unloaded]) await expectRecords(workload, 'm2: Current')
 })
 
 step('a Unit moves from and to the older agent, and each source is discarded', async () => {
@@ -172,7 +172,7 @@ step('the last agent adopts its directories, and nothing has restarted', async (
 })
 
 step('two candidates are both kept and reported', async () => {
-  await expectRecords(failedOver, 'm1: Current', 'm2: LeftBehind')
+  for (const workload of [failedOver, ambiguous]) await expectRecords(workload, 'm1: Current', 'm2: LeftBehind')
   await expectProblems(failedOver, ambiguous)
   for (const workload of [failedOver, ambiguous]) {
     await on(m1, `! flotilla volume discard ${workload.volume}`)
