@@ -1,6 +1,6 @@
 /** Refuses to bind a Unit away from the state that it must stay with, and warns of a Unit that may leave its state. */
 import { isDeepStrictEqual } from 'node:util'
-import { staysWithState } from '../../crds/backup/state-directories.ts'
+import { overlaps, STATE_ROOT, stateDirectories, staysWithState } from '../../crds/backup/state-directories.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner, parentUid } from '../../crds/unit/unit-set.ts'
@@ -21,7 +21,17 @@ export const UNIT_STATE_ADMISSION: AdmissionPlugin = {
     if (refusal) throw rejection(request.kind, object, refusal)
     const isInstance = parentUid(unit) !== undefined
     if (!isInstance && mayLeaveState(unit) && changesDefinition(unit, previous)) request.warn(FAILOVER_WARNING)
+    for (const name of previous ? listDroppedDirectories(unit, previous) : [])
+      request.warn(
+        `the unit no longer uses ${STATE_ROOT}/${name}; its files are kept, but not copied to a new directory`,
+      )
   },
+}
+
+function listDroppedDirectories(unit: Readonly<Unit>, previous: Readonly<Unit>): string[] {
+  if (previous.status?.state?.machineName === undefined || unit.spec.disposableState) return []
+  const named = stateDirectories(unit)
+  return stateDirectories(previous).filter((name) => !named.some((other) => overlaps(name, other)))
 }
 
 function checkBinding(unit: Readonly<Unit>, previous: Readonly<Unit>): string | undefined {

@@ -1,6 +1,7 @@
 /** Keeps the records of a claim in step with its PersistentVolumes. Pure. */
 
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
+import { RELEASE_TIME } from '../../crds/machine/deleted-claims.ts'
 import { isReachableFrom, pinnedMachine } from '../../crds/machine/volume-affinity.ts'
 import {
   directoryMachine,
@@ -85,7 +86,8 @@ function recordReleased(copy: Copy, observed: Observed): Step | undefined {
   const { role, lastUsedTime, replacedBy } = copy.status ?? {}
   const reason = findReason(volume)
   const transfer = observed.transfers.find(({ metadata }) => metadata.uid === volume.spec.claimRef?.uid)
-  const releaseTime = role === 'Current' ? observed.now.toISOString() : undefined
+  const storedTime = reason === 'DeletedInUse' ? volume.metadata.annotations?.[RELEASE_TIME] : undefined
+  const releaseTime = storedTime ?? (role === 'Current' ? observed.now.toISOString() : undefined)
   return record(copy, {
     role: 'Kept',
     reason,

@@ -1,7 +1,7 @@
 /** Decides the next write for the copies of one claim or Unit. Pure. */
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
 import { directoryState } from '../../crds/machine/volume-directories.ts'
-import { type Copy, expiryTime, findCurrent, isKept, mayBeNewerThan } from '../../lib/data-copies/copies.ts'
+import { type Copy, expiryTime, findCurrent, isKept, isLost, mayBeNewerThan } from '../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../lib/data-copies/deletion.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
@@ -71,6 +71,7 @@ function explain(copy: Copy, { copies }: Observed): string | undefined {
   if (role !== 'Kept' || reason === undefined) return report?.message
   const cause = REASON_TEXTS[reason]
   if (isRetained) return `${cause}; kept until an administrator deletes its volume and files`
+  if (isLost(copy)) return `${cause}; its files are unavailable, and it stays listed in case they return`
   const expiry = expiryTime(copy)
   if (expiry === undefined) {
     const comparison = newerThanBackup ? `, and it is newer than the restored backup of ${newerThanBackup}` : ''

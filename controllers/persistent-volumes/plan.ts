@@ -1,7 +1,7 @@
 /** Decides how a PersistentVolumeClaim gets its volume, and what happens to a volume without a claim. Pure. */
 
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
-import { DELETED_IN_USE, isDeletedInUse } from '../../crds/machine/deleted-claims.ts'
+import { DELETED_IN_USE, isDeletedInUse, RELEASE_TIME } from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import {
@@ -307,7 +307,12 @@ function keepForADay(volume: Volume, now: Date): RetainStep | undefined {
   if (status?.phase === 'Released' || metadata.deletionTimestamp) return undefined
   if (!isDeletedInUse(volume) || !isErasedWithClaim(volume)) return undefined
   const expiry = new Date(now.getTime() + SOURCE_RETENTION_MS).toISOString()
-  const annotations = { [DELETED_IN_USE]: null, [KEEP_UNTIL]: expiry, [PREVIOUS_RECLAIM_POLICY]: 'Delete' }
+  const annotations = {
+    [DELETED_IN_USE]: null,
+    [RELEASE_TIME]: now.toISOString(),
+    [KEEP_UNTIL]: expiry,
+    [PREVIOUS_RECLAIM_POLICY]: 'Delete',
+  }
   return { do: 'retain', volume, annotations }
 }
 

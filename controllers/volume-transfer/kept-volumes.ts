@@ -102,7 +102,8 @@ function listReplacedVolumes(transfer: Transfer, observed: Observed): ClaimVolum
 /** No transfer ties together the volumes of claims that were deleted. */
 function listReleasedWith(copy: Copy, observed: Observed): ClaimVolume[] {
   const { owner } = copy.spec
-  const lastUsedMs = ({ status }: Copy): number => Date.parse(status?.lastUsedTime ?? '')
+  // The retained volumes of a recreated namespace have no time, and count as released together.
+  const lastUsedMs = ({ status }: Copy): number => Date.parse(status?.lastUsedTime ?? '') || 0
   const distanceMs = (other: Copy): number => Math.abs(lastUsedMs(other) - lastUsedMs(copy))
   const released = observed
     .listCopies()

@@ -6,6 +6,8 @@ type Volume = Readonly<PersistentVolume>
 
 /** Volume annotation: the uid of its claim, which was deleted while in use. The binder acts on it at the release. */
 export const DELETED_IN_USE = 'flotilla.dev/deleted-in-use'
+/** Volume annotation: when the pods of that claim had stopped. Unlike the DataCopy, it outlives the namespace. */
+export const RELEASE_TIME = 'flotilla.dev/release-time'
 
 export function isDeletedInUse({ metadata, spec }: Volume): boolean {
   const uid = spec.claimRef?.uid

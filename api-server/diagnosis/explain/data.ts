@@ -76,7 +76,7 @@ function explainUnreachable(problem: CopyProblem, data: OwnerData): DataFinding 
 function explainRollback(problem: CopyProblem, data: OwnerData): DataFinding {
   const { copy } = problem
   const { detectionTime, dataTime } = copy.status?.report?.rollback ?? {}
-  const target = dataTime ? `to about ${dataTime}` : 'to an earlier state'
+  const target = dataTime ? `to ${dataTime} or a few minutes later` : 'to an earlier state'
   const backup = findLastWithData(listBackupsOfCopy(copy, data.backups))
   const restore = backup ? [suggestRestore(backup, true)] : []
   const accept = `to keep the data as it is: flotilla volume accept ${ownerKey(copy)}`
@@ -96,7 +96,8 @@ function explainAbandoned(problem: CopyProblem, data: OwnerData): DataFinding {
   const condition = isUnreachable ? ` once ${copy.spec.machineName} is ready` : ''
   const remedies: string[] = []
   if (isDiskAbsent(copy)) remedies.push(`to bring it back once its disk is mounted: ${formatRevertCommand(copy)}`)
-  if (!isLost(copy)) remedies.push(`to bring it back${condition}: ${formatRevertCommand(copy)}`)
+  if (!isLost(copy) && listUnnamedPaths(copy, data.copies).length === 0)
+    remedies.push(`to bring it back${condition}: ${formatRevertCommand(copy)}`)
   if (isLost(copy) || isUnreachable) remedies.push(...suggestReplacements(copy, data))
   remedies.push(`to give it up: ${formatDiscardCommand(copy)}`)
   const isUnit = copy.spec.owner.kind === 'Unit'
@@ -111,10 +112,24 @@ function explainAbandoned(problem: CopyProblem, data: OwnerData): DataFinding {
 }
 
 function describeLeftState(copy: Copy, { copies }: OwnerData): string {
-  const machineName = findCurrent(copies)?.spec.machineName
-  if (copy.status?.generation === undefined)
+  const current = findCurrent(copies)
+  const machineName = current?.spec.machineName
+  const paths = listUnnamedPaths(copy, copies)
+  if (paths.length > 0)
+    return `its StateDirectory= no longer names ${paths.join(', ')} on ${machineName}; to use that state, name it again`
+  const createdMs = (one: Copy | undefined): number => Date.parse(one?.metadata.creationTimestamp ?? '')
+  const hasEarlierData = createdMs(current) < createdMs(copy) || current?.status?.lineage?.backupTime !== undefined
+  if (copy.status?.generation === undefined || hasEarlierData)
     return `it uses its state on ${machineName}, but other state of it ${describeLocation(copy)}`
   return `it was started on ${machineName} without its state, which ${describeLocation(copy)}`
+}
+
+/** Directories that are in place on the unit's own machine are unused only if the unit file has changed. */
+function listUnnamedPaths(copy: Copy, copies: readonly Copy[]): readonly string[] {
+  const { owner, machineName } = copy.spec
+  const { suffix, paths = [] } = copy.status?.report ?? {}
+  const isBesideUnit = owner.kind === 'Unit' && machineName === findCurrent(copies)?.spec.machineName
+  return isBesideUnit && !isLost(copy) && suffix === undefined ? paths : []
 }
 
 function describeDeletedClaim(copy: Copy): string {

@@ -16,6 +16,7 @@ import {
   supersededBy,
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
+import { KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { byHealthPrecheck, MACHINE_PREFIX } from '../indexers.ts'
@@ -40,6 +41,8 @@ export function checkVolume(volume: Readonly<PersistentVolume>, view: View): Hea
   const machine = directoryMachine(volume)
   // A restore has replaced it, typically because its machine or directory was lost.
   if (phase === 'Released' && volume.metadata.annotations?.[REPLACED_BY]) return HEALTHY
+  // Its claim was deleted, and the volume only awaits its expiry.
+  if (phase === 'Released' && volume.metadata.annotations?.[KEEP_UNTIL]) return HEALTHY
   if (phase === 'Failed') return failed(volume, 'VolumeFailed', message)
   const successor = supersededBy(volume)
   if (successor) return failed(volume, 'VolumeSuperseded', describeSuperseded(volume.metadata.name, successor))

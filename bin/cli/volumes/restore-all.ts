@@ -5,6 +5,7 @@ import { sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { BACKUP_REPOSITORIES, CLAIMS, MACHINES, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
 import { type Copy, type CopyProblem, findCopyProblems, ownerKey } from '../../../lib/data-copies/copies.ts'
 import { NOT_ENABLED } from '../../../lib/restic/repository.ts'
@@ -82,10 +83,19 @@ async function restoreApplication(
 
 /** A restored server knows only the backups up to its own, until it has listed the repository. */
 async function checkCatalog({ api, out, signal }: Session): Promise<void> {
-  const repository = await readObjectIfExists(api, BACKUP_REPOSITORIES, REPOSITORY_NAME, { signal })
+  const repository = await readObjectIfExists(api, BACKUP_REPOSITORIES, REPOSITORY_NAME, { signal }).catch(
+    explainForbidden,
+  )
   if (repository === undefined) throw new Error(NOT_ENABLED)
   const error = (repository as BackupRepository).status?.retention?.error
   if (error) out.note(printable(`warning: the list of backups may be out of date: ${error}`))
+}
+
+function explainForbidden(error: unknown): never {
+  if (!isApiError(error, 403)) throw error
+  throw new Error(
+    '--all needs permission to read the whole fleet; "flotilla volume list" shows your lost volumes, and "flotilla volume restore pvc/NAME" restores one',
+  )
 }
 
 async function loadInventory(session: Session, namespace: string | undefined): Promise<Inventory> {

@@ -159,6 +159,7 @@ test('the directory of an earlier StateDirectory= is left behind until the Unit 
   await start('renamed', PINNED)
   await apply('renamed', PINNED, ['StateDirectory=', 'StateDirectory=renamed-2'])
   await awaitReasons('renamed', 'Current,LeftBehind')
+  assert.match(await fleet.why('renamed.service'), 'no longer names /var/lib/renamed')
   assert.match((await fleet.attempt('volume revert unit/renamed.service')).stderr, 'set StateDirectory=renamed')
   await apply('renamed', PINNED)
   await awaitReasons('renamed', 'Current')

@@ -9,8 +9,10 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../../crds/index.ts'
+import { RELEASE_TIME } from '../../../../crds/machine/deleted-claims.ts'
 import {
   isFinished,
+  KEEP_UNTIL,
   PREVIOUS_RECLAIM_POLICY,
   SOLE_REQUEST,
   type TransferStatus,
@@ -186,6 +188,28 @@ test('a revert recreates the claims that were deleted in use', async () => {
   )
   assert.is(fleet.get(PersistentVolumeClaim, 'wal')?.spec.resources?.requests?.storage, '3Gi')
   assert.is(fleet.get(PersistentVolume, 'old-wal')?.spec.persistentVolumeReclaimPolicy, 'Delete')
+})
+
+test('claims that were deleted with their namespace are reverted together, although their records are new', async () => {
+  const fleet = createFleet()
+  for (const [prefix, ageMs] of [
+    ['earlier', 3_600_000],
+    ['gone', 1_000],
+  ] as const) {
+    const annotations = {
+      [RELEASE_TIME]: new Date(fleet.nowMs - ageMs).toISOString(),
+      [KEEP_UNTIL]: new Date(fleet.nowMs + 3_600_000).toISOString(),
+    }
+    for (const claim of CLAIMS) {
+      const name = `${prefix}-${claim}`
+      fleet.put(PersistentVolume, name, fleet.get(PersistentVolume, `old-${claim}`) ?? {})
+      const spec = { persistentVolumeReclaimPolicy: 'Retain', claimRef: { uid: 'deleted' } }
+      fleet.put(PersistentVolume, name, { metadata: { name, annotations }, spec })
+    }
+  }
+  await fleet.run()
+  await request(fleet, 'back', { claimName: 'data', copyName: 'gone-data' })
+  for (const claim of CLAIMS) assert.is(fleet.mountable(claim), `gone-${claim}`)
 })
 
 test.run()
