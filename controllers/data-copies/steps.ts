@@ -52,7 +52,7 @@ export function buildCurrentStatus(copy: Copy, cause: Transfer | Operation, obse
   const previous = findCurrent(observed.copies)
   const continued = operation === 'Move' ? previous?.status?.lineage : undefined
   const wasIntact = previous !== undefined && isAvailable(previous) && !isRolledBack(previous)
-  const followsLoss = generation > 1 && (transfer === undefined || !wasIntact)
+  const followsLoss = generation > 1 && (transfer === undefined || operation === 'Reset' || !wasIntact)
   const begun = {
     id: `${copy.metadata.name}.${generation}`,
     operation,

@@ -81,7 +81,7 @@ const Status = z.strictObject({
     .strictObject({
       id: z.string().describe('Identifies the lineage.'),
       operation: z.enum(ORIGINS).describe('Operation that began the lineage.'),
-      followsLoss: flag('Whether the previous data was unavailable, or the history is unknown.'),
+      followsLoss: flag('Whether the previous data was unavailable or reset, or the history is unknown.'),
       backupTime: text('Time of the backup, if that operation was a restore.'),
     })
     .optional()

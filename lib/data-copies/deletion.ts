@@ -67,6 +67,7 @@ function findUniqueData(copy: Copy, current: Copy, request: DeletionRequest): st
   if (reason === 'Replaced' && request === 'Transfer') return undefined
   if (reason === 'Moved' && lineage !== undefined && lineage.id === current.status?.lineage?.id) return undefined
   if (newerThanBackup) return `it is newer than the restored backup of ${newerThanBackup}`
-  if (precedesLoss) return 'it may have the only copy of data that was lost, left or replaced later'
+  if (precedesLoss || current.status?.lineage?.followsLoss)
+    return 'it may have the only copy of data that was lost, left or replaced later'
   return request === 'Expiry' ? 'the current copy does not continue its data' : undefined
 }

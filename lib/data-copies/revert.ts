@@ -1,6 +1,6 @@
 /** How the CLI and the console request that a kept copy become current. Pure. */
 import type { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, isAvailable, isDisowned, isKept } from './copies.ts'
+import { type Copy, generationOf, isAbandoned, isAvailable, isDisowned, isKept } from './copies.ts'
 
 /** An older agent reports no copies, and finds replaced data only through the transfer that replaced it. */
 export function buildRevertSpec(copy: Copy): Pick<VolumeTransfer['spec'], 'copyName' | 'revertTransferName'> {
@@ -19,4 +19,9 @@ export function findRevertObstacle(copy: Copy): string | undefined {
   if (!isAvailable(copy)) return `is missing on ${machineName}`
   const isRelocated = copy.metadata.namespace !== owner.namespace
   return isRelocated ? `belongs to the deleted namespace ${owner.namespace}, which you must create first` : undefined
+}
+
+/** Whether the owner has run on this copy and left it, so that a revert that names no copy may mean this one. */
+export function isReportedLoss(copy: Copy, copies: readonly Copy[]): boolean {
+  return isAbandoned(copy, copies) && isAvailable(copy) && generationOf(copy) > 0
 }

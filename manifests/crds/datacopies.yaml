@@ -215,7 +215,7 @@ spec:
                         - Recovery
                       description: Operation that began the lineage.
                     followsLoss:
-                      description: Whether the previous data was unavailable, or the history is unknown.
+                      description: Whether the previous data was unavailable or reset, or the history is unknown.
                       type: boolean
                     backupTime:
                       description: Time of the backup, if that operation was a restore.

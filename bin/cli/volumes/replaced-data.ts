@@ -16,7 +16,7 @@ import {
   ownerKey,
 } from '../../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../../lib/data-copies/deletion.ts'
-import { findRevertObstacle } from '../../../lib/data-copies/revert.ts'
+import { findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
 import { awaitApplication, warnOfStop } from './application.ts'
 import { pollCopies } from './copies.ts'
@@ -95,7 +95,8 @@ function isRecorded(transfer: VolumeTransfer, all: readonly Copy[]): boolean {
 }
 
 function suggestRevert(copy: Copy, copies: readonly Copy[]): string {
-  return copies.find(isKept) === copy ? `flotilla volume revert ${ownerKey(copy)}` : formatRevertCommand(copy)
+  const isDefault = copies.find(isKept) === copy && !copies.some((other) => isReportedLoss(other, copies))
+  return isDefault ? `flotilla volume revert ${ownerKey(copy)}` : formatRevertCommand(copy)
 }
 
 /** Prefers the command without `--copy`, which checks the current copy again when the user runs it. */

@@ -1,8 +1,15 @@
 /** `flotilla volume revert`: makes a kept copy current. */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
-import { type Copy, findCurrent, isAvailable, isDisowned, isKept } from '../../../lib/data-copies/copies.ts'
-import { buildRevertSpec, findRevertObstacle } from '../../../lib/data-copies/revert.ts'
+import {
+  type Copy,
+  findCurrent,
+  formatRevertCommand,
+  isAvailable,
+  isDisowned,
+  isKept,
+} from '../../../lib/data-copies/copies.ts'
+import { buildRevertSpec, findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { parseSource } from './backups.ts'
@@ -50,6 +57,14 @@ function chooseCopy(copies: readonly Copy[], target: BackupSource, { copy: name,
   const newest = copies
     .filter((copy) => isKept(copy) && !copy.spec.discard)
     .find(({ status }) => transfer === undefined || status?.replacedBy === transfer)
+  const abandoned = copies.find((copy) => copy !== newest && isReportedLoss(copy, copies))
+  if (newest && abandoned && transfer === undefined) {
+    const choices = [
+      `for the newest: ${formatRevertCommand(newest)}`,
+      `for the one that was left behind: ${formatRevertCommand(abandoned)}`,
+    ]
+    throw new Error(`${sourceKey(target)} has several kept copies; ${choices.join('; ')}`)
+  }
   if (newest) return newest
   const key = sourceKey(target)
   if (transfer !== undefined)

@@ -95,6 +95,7 @@ test('the state of a dynamic user survives a reset, a revert and a move while it
   const machine = await start('dynamic', PINNED, ['DynamicUser=yes'])
   await fleet.run('volume reset unit/dynamic.service')
   assert.is(await readFiles('dynamic'), '')
+  assert.is((await fleet.attempt('volume discard unit/dynamic.service')).code, 1)
   await fleet.run('volume revert unit/dynamic.service')
   await unload('dynamic')
   await fleet.run(`volume move unit/dynamic.service --to ${otherMachine(machine)}`)

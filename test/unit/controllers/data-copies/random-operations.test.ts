@@ -54,14 +54,13 @@ class Scenario {
     return phase === 'Succeeded'
   }
 
-  /** After a restore, the replaced writes stay valued, because they are newer than the backup. */
+  /** Only a revert gives up the replaced writes. After a restore or reset, a deletion must name their copy. */
   async replace(spec: object, seed: number) {
     const replaced = this.findCurrentDirectory()
     const lost = [...this.fleet.directories.values()].filter(({ isErased }) => isErased)
     if (!(await this.transfer(spec, seed))) return
     for (const directory of [replaced, ...lost]) this.stopExpecting(directory?.writes)
-    if (!('backupName' in spec) && !replaced?.isErased)
-      for (const write of replaced?.writes ?? []) this.valued.delete(write)
+    if ('copyName' in spec && !replaced?.isErased) for (const write of replaced?.writes ?? []) this.valued.delete(write)
   }
 
   write() {

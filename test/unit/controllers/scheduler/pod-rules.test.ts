@@ -215,7 +215,9 @@ const claims = new Map(
   }),
 )
 const onSecond = { matchFields: [has('metadata.name', 'In', 'm2')] }
-const volumes = new Map([['v2', { spec: { nodeAffinity: { required: { nodeSelectorTerms: [onSecond] } } } }]])
+const volumes = new Map([
+  ['v2', { metadata: {}, spec: { nodeAffinity: { required: { nodeSelectorTerms: [onSecond] } } } }],
+])
 const storage = { claims, volumes: { get: (name: string) => volumes.get(name), list: () => [] } } as unknown as Storage
 
 for (const [title, pods, expect] of [
