@@ -9,6 +9,7 @@ import { send } from '../../support/ingress/objects.ts'
 import { readPage } from '../../support/manual.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
+import { removeTempDirs } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { expectNoFailedRequest } from './client.ts'
 import { GUIDE_REQUIREMENTS, type ReadmeFleet, startReadmeFleet } from './fleet.ts'
@@ -40,6 +41,7 @@ async function requestOrders(host: string, item?: string): Promise<string[]> {
 
 test.after(async () => {
   for (const fixture of [storage, pebble, fleet]) await fixture?.[Symbol.asyncDispose]()
+  removeTempDirs()
 })
 
 step('the README creates the fleet', async () => {
