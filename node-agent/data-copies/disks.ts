@@ -6,6 +6,7 @@ import { mkdir, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
+import { isWithin } from '../../crds/backup/state-directories.ts'
 import { keyedLimiter } from '../../lib/async/limiter.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
@@ -63,7 +64,7 @@ async function findUnmounted(path: string, recorded: readonly string[], host: Di
   await stat(`${realPath}/.`).catch(() => undefined)
   const mounts = (await listMounts()).filter(({ type }) => type !== 'autofs')
   const mounted = new Set([...TEMPORARY_MOUNTS, '/', ...mounts.map(({ mountPoint }) => mountPoint)])
-  const isLacking = (mountPoint: string): boolean => contains(mountPoint, realPath) && !mounted.has(mountPoint)
+  const isLacking = (mountPoint: string): boolean => isWithin(realPath, mountPoint) && !mounted.has(mountPoint)
 
   const unmounted = parseFstab(readTextOrEmpty(fstabPath)).filter((mountPoint) => !mounted.has(mountPoint))
   const configured = await Promise.all(unmounted.map((mountPoint) => resolveLinks(mountPoint).catch(() => mountPoint)))
@@ -88,7 +89,7 @@ async function findBlankDisk(path: string, host: DiskHost): Promise<string | und
   if (disk === undefined) return undefined
   const file = recordPath(disk.mountPoint, host)
   for (const [usedPath, expected] of Object.entries(await readRecord(file))) {
-    if (!contains(usedPath, realPath) || !(await isBlank(usedPath))) continue
+    if (!isWithin(realPath, usedPath) || !(await isBlank(usedPath))) continue
     const actual = await identify(disk)
     const isClearedByBoot = expected.bootID !== undefined && expected.bootID !== actual.bootID
     if (isClearedByBoot || isDeepStrictEqual(expected, actual)) continue
@@ -114,8 +115,15 @@ export async function recordDisk(path: string, host: DiskHost): Promise<void> {
       const isDeleted = isDeepStrictEqual(expected, actual) && (await readBirthTime(usedPath)) === undefined
       if (isDeleted) delete record[usedPath]
     }
-    await writeRecord(file, { ...record, [realPath]: actual })
+    if (await isStillMounted(realPath, disk, actual, host)) await writeRecord(file, { ...record, [realPath]: actual })
   })
+}
+
+/** A disk can be unmounted at any moment. If its bare mount point were recorded, the disk would be refused later. */
+async function isStillMounted(realPath: string, disk: Mount, identity: FileSystem, host: DiskHost): Promise<boolean> {
+  const current = await findDisk(realPath, host)
+  if (current?.mountPoint !== disk.mountPoint || (await readBirthTime(realPath)) === undefined) return false
+  return isDeepStrictEqual(identity, await identify(current))
 }
 
 /** For a volume that was deleted. A disk is no longer expected once its last volume is gone. */
@@ -134,10 +142,6 @@ export function isVolatile(realPath: string): boolean {
   return VOLATILE_PATH.test(realPath)
 }
 
-export function contains(directory: string, path: string): boolean {
-  return `${path}/`.startsWith(`${directory}/`)
-}
-
 /** The mount of a path, unless it is volatile, or is present whenever the records are. */
 async function findDisk(realPath: string, host: DiskHost): Promise<Mount | undefined> {
   if (isVolatile(realPath)) return undefined
@@ -145,7 +149,7 @@ async function findDisk(realPath: string, host: DiskHost): Promise<Mount | undef
   const mountPoints = mounts.map(({ mountPoint }) => mountPoint)
   const mountPoint = findMountPoint(realPath, mountPoints)
   if (mountPoint === '/' || TEMPORARY_MOUNTS.includes(mountPoint)) return undefined
-  if (contains(mountPoint, await resolveLinks(recordsDirectory(host)))) return undefined
+  if (isWithin(await resolveLinks(recordsDirectory(host)), mountPoint)) return undefined
   // systemd mounts single files, such as /etc/machine-id, only during some boots.
   if (!(await stat(mountPoint)).isDirectory()) return undefined
   return mounts.findLast((mount) => mount.mountPoint === mountPoint)

@@ -1,14 +1,9 @@
 /** Checks and records the disks of a pod's own hostPath volumes. */
 import { dirname, resolve } from 'node:path'
+import { isWithin } from '../../../crds/backup/state-directories.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { resolveLinks } from '../../../lib/os/mount-points.ts'
-import {
-  contains,
-  type DiskHost,
-  findDiskProblem,
-  findUnmountedFstabDisk,
-  recordDisk,
-} from '../../data-copies/disks.ts'
+import { type DiskHost, findDiskProblem, findUnmountedFstabDisk, recordDisk } from '../../data-copies/disks.ts'
 import type { PodVolume } from '../plan.ts'
 import { hasMounted } from './mount-paths.ts'
 
@@ -28,7 +23,7 @@ export function listUsedPaths(pod: Readonly<Pod>, volume: PodVolume): UsedPath[]
   const managedPaths = allMounts.filter(({ isBidirectional }) => isBidirectional).map(({ path }) => path)
   const outermostFirst = managedPaths.toSorted((a, b) => a.length - b.length)
   const paths = new Set(listHostMounts(pod, volume).map(({ path }) => path))
-  return [...paths].map((path) => ({ path, managedPath: outermostFirst.find((managed) => contains(managed, path)) }))
+  return [...paths].map((path) => ({ path, managedPath: outermostFirst.find((managed) => isWithin(path, managed)) }))
 }
 
 /** A subPath may be on another disk than its volume. */

@@ -2,6 +2,7 @@
 import { mkdir, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import * as z from 'zod'
+import { isWithin } from '../../../crds/backup/state-directories.ts'
 import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
 import { syncDirectory, writeDurable } from '../../../lib/os/durable-file.ts'
@@ -9,7 +10,7 @@ import { readTextIfExists } from '../../../lib/os/files.ts'
 import { findMountPoint, listMounts, type Mount, resolveLinks } from '../../../lib/os/mount-points.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { isBlank } from '../../data-copies/contents.ts'
-import { contains, isVolatile, readBootID } from '../../data-copies/disks.ts'
+import { isVolatile, readBootID } from '../../data-copies/disks.ts'
 import { statIfExists } from './host-path.ts'
 
 type Volume = Readonly<PersistentVolume>
@@ -58,7 +59,7 @@ async function mayHaveBeenCleared(path: string, expected: Identity | undefined):
   if (isVolatile(realPath)) return true
   if (expected?.bootID === readBootID()) return false
   const { type } = await findMount(realPath)
-  return contains('/tmp', realPath) || type === 'tmpfs' || type === 'ramfs'
+  return isWithin(realPath, '/tmp') || type === 'tmpfs' || type === 'ramfs'
 }
 
 /** Undefined if the path is missing. */

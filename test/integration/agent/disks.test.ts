@@ -3,6 +3,7 @@
 
 import { execFileSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { PersistentVolume, type Pod } from '../../../crds/kubernetes/index.ts'
@@ -84,10 +85,17 @@ async function startReports(dataDir: string, localPath?: string, type = 'local')
     }
     return until(findAnswer, { what: 'the report', timeoutMs: 20_000 })
   }
+  /** Also outlasts the advance that follows the return of a disk, so that no write is under way afterward. */
+  const advance = async (): Promise<void> => {
+    const isCached = (): boolean => copies.informer.list()[0]?.status?.report?.checkID === String(checks)
+    await until(isCached, { what: 'the agent has received its last report' })
+    await copies.advance(['pvc/default/data'])
+    await copies.advance(['pvc/default/data'])
+  }
   return {
     check,
     setStatus,
-    advance: () => copies.advance(['pvc/default/data']),
+    advance,
     [Symbol.asyncDispose]: async () => {
       stopping.abort()
       await running
@@ -117,6 +125,24 @@ test('an absent or blank disk is missing by any path, until it is retired', asyn
   assert.match(problem, 'a different disk')
   rmSync(problem.split(': rm ')[1] ?? '')
   assert.is(await findDiskProblem(link, host), undefined)
+})
+
+test('a disk that is unmounted while it is being recorded is accepted when it returns', async () => {
+  const host = { dataDir: tempDir() }
+  await using bay = openBay(tempDir())
+  const [image, path] = [createImage(), join(bay.path, 'db')]
+  bay.insert(image)
+  mkdirSync(path)
+  await recordDisk(path, host)
+  // Each round lets the recording proceed by about one more file operation.
+  for (let operations = 0; operations < 20; operations++) {
+    const recording = recordDisk(path, host)
+    for (let done = 0; done < operations; done++) await stat('/')
+    bay.eject()
+    await recording
+    bay.insert(image)
+    assert.is(await findDiskProblem(path, host), undefined)
+  }
 })
 
 test('fstab protects the first use, except on volatile paths', async () => {
