@@ -6,8 +6,17 @@ import { parseUnit, UnitFileError } from '../unit/unit-syntax.ts'
 /** Where systemd creates state directories. With DynamicUser=, they are symbolic links into `private`. */
 export const STATE_ROOT = '/var/lib'
 
+/** Keyed by object, because a Unit is replaced instead of modified. */
+const parsedDirectories = new WeakMap<Readonly<Unit>, readonly string[]>()
+
 /** The unit's StateDirectory= paths, relative to `STATE_ROOT`. A replicated or Global unit has none; its instances do. */
 export function stateDirectories(unit: Readonly<Unit>): string[] {
+  const names = parsedDirectories.get(unit) ?? parseStateDirectories(unit)
+  parsedDirectories.set(unit, names)
+  return [...names]
+}
+
+function parseStateDirectories(unit: Readonly<Unit>): string[] {
   const { content, dropIns = [], unitName = unit.metadata.name } = unit.spec
   if (![{ content }, ...dropIns].some((file) => file.content.includes('StateDirectory')) || isParent(unit)) return []
   const { prefix, instance = '' } = parseUnitName(unitName)

@@ -11,7 +11,7 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 import { createEntry, type Inventory, locateCopiesOf, recordInPlace, resolveDirectories } from './inventory.ts'
-import { listFilled } from './locate.ts'
+import { listDirectoriesInUse, listFilled } from './locate.ts'
 import { findActive, findExpected, findStartObstacle, isElsewhere, type StartFacts } from './plan.ts'
 
 interface Request {
@@ -46,7 +46,7 @@ export async function admit(request: Request, inventory: Inventory): Promise<str
   }
   if (!isInstalled) await acceptCopiedFiles(facts, inventory)
   const entry = await recordInPlace(unit, inventory)
-  users.set(name, { unit, copyName: entry.name })
+  users.set(name, { unit, copyName: entry.name, directories: await listDirectoriesInUse(entry) })
   return undefined
 }
 

@@ -7,6 +7,7 @@ import { uidOf } from '../bound-objects.ts'
 import { effectiveDesiredState, unitNameOf } from '../units/bound-units.ts'
 import { admit } from './admit.ts'
 import type { Inventory } from './inventory.ts'
+import type { DirectoryInUse } from './locate.ts'
 
 export interface GateInput {
   /** The Units that are bound to this machine. */
@@ -14,11 +15,20 @@ export interface GateInput {
   readonly online: boolean
   /** The names of the Units that are still installed, even if they are no longer wanted. */
   readonly installed: ReadonlySet<string>
+  /** Whether systemd has skipped the last start of this systemd unit, perhaps because its state is gone. */
+  readonly isSkipped: (unitName: string) => boolean
+}
+
+export interface StateVerdict {
+  /** Why the Unit must wait. */
+  readonly obstacle: string | undefined
+  /** The recorded directories of a Unit that may start. */
+  readonly directories: readonly DirectoryInUse[]
 }
 
 export interface StateGate {
-  /** Resolves with the reason why a Unit must wait, by UID. The directories of all others have been recorded. */
-  check(input: GateInput): Promise<ReadonlyMap<string, string>>
+  /** Resolves with the verdict on each stateful Unit, by UID. */
+  check(input: GateInput): Promise<ReadonlyMap<string, StateVerdict>>
   /** Why the systemd unit must not be restarted by hand now. */
   checkRestart(unitName: string): Promise<string | undefined>
 }
@@ -31,8 +41,7 @@ interface GateOptions {
   readonly signal: AbortSignal
 }
 
-interface Verdict {
-  readonly obstacle: string | undefined
+interface Verdict extends StateVerdict {
   readonly checkedMs: number
 }
 
@@ -43,32 +52,34 @@ export function createGate(inventory: Inventory, { onChange, onSynced, signal }:
   const { users } = inventory
   const verdicts = new WeakMap<Readonly<Unit>, Verdict>()
 
-  async function checkUnit(unit: Readonly<Unit>, online: boolean, isInstalled = true): Promise<string | undefined> {
+  async function checkUnit(unit: Readonly<Unit>, online: boolean, isInstalled = true): Promise<Verdict> {
     const previous = verdicts.get(unit)
     const copyName = users.get(unit.metadata.name)?.copyName
     const obstacle = await inventory
       .exclusively(() => admit({ unit, online, isInstalled, signal }, inventory))
       .catch(describeFailure)
-    verdicts.set(unit, { obstacle, checkedMs: performance.now() })
+    const directories = users.get(unit.metadata.name)?.directories ?? []
+    const verdict = { obstacle, directories, checkedMs: performance.now() }
+    verdicts.set(unit, verdict)
     const isUnchanged =
       previous && previous.obstacle === obstacle && users.get(unit.metadata.name)?.copyName === copyName
     if (!isUnchanged) onChange(unit.metadata.name)
-    return obstacle
+    return verdict
   }
 
-  async function check(input: GateInput): Promise<Map<string, string>> {
-    const { units, online, installed } = input
+  async function check(input: GateInput): Promise<Map<string, StateVerdict>> {
+    const { units, online, installed, isSkipped } = input
     const wanted = units.filter((unit) => verdicts.has(unit) || usesState(unit))
-    const obstacles = new Map<string, string>()
+    const byUid = new Map<string, StateVerdict>()
     for (const unit of wanted) {
       const verdict = verdicts.get(unit)
       const isRecent = verdict !== undefined && performance.now() - verdict.checkedMs < VERDICT_MS
-      const obstacle = isRecent ? verdict.obstacle : await checkUnit(unit, online, installed.has(unit.metadata.name))
-      if (obstacle) obstacles.set(uidOf(unit), obstacle)
+      const isReusable = isRecent && (verdict.obstacle !== undefined || !isSkipped(unitNameOf(unit)))
+      byUid.set(uidOf(unit), isReusable ? verdict : await checkUnit(unit, online, installed.has(unit.metadata.name)))
     }
     await releaseRemoved(new Set(wanted.map(({ metadata }) => metadata.name)), input)
     if (online) onSynced()
-    return obstacles
+    return byUid
   }
 
   async function releaseRemoved(wantedNames: ReadonlySet<string>, { units, installed }: GateInput): Promise<void> {
@@ -86,7 +97,7 @@ export function createGate(inventory: Inventory, { onChange, onSynced, signal }:
 
   async function checkRestart(unitName: string): Promise<string | undefined> {
     const user = [...users.values()].find(({ unit }) => unitNameOf(unit) === unitName)
-    return user && checkUnit(user.unit, true)
+    return user && (await checkUnit(user.unit, true)).obstacle
   }
 
   return { check, checkRestart }

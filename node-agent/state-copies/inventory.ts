@@ -6,7 +6,7 @@ import { backupNamePrefix, sourceFor } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Directory, Entry, Ledger } from './ledger.ts'
-import { identify, type LocatedCopy, locate, resolveDirectory } from './locate.ts'
+import { type DirectoryInUse, identify, type LocatedCopy, locate, resolveDirectory } from './locate.ts'
 import { findActive, isStillNamed } from './plan.ts'
 
 export interface Inventory {
@@ -24,6 +24,7 @@ export interface User {
   readonly unit: Readonly<Unit>
   /** Undefined while the unit waits for its state, and if that state is disposable. */
   readonly copyName?: string | undefined
+  readonly directories?: readonly DirectoryInUse[]
 }
 
 export function locateCopiesOf(unitName: string, { ledger }: Inventory): Promise<LocatedCopy[]> {

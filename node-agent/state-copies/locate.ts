@@ -21,6 +21,16 @@ export interface LocatedCopy {
   readonly missing?: { readonly message: string; readonly isUnmounted: boolean } | undefined
 }
 
+export interface DirectoryInUse {
+  /** Relative to /var/lib. */
+  readonly name: string
+  /** Without symbolic links. */
+  readonly path: string
+  readonly mountPoint: string
+  /** Zero on a file system without birth times. */
+  readonly birthTimeNs: bigint
+}
+
 interface Candidate {
   readonly path: string
   readonly suffix?: string | undefined
@@ -42,6 +52,19 @@ export async function locate(entry: Entry): Promise<LocatedCopy> {
   }
   const suffix = found.find((candidate) => candidate.suffix)?.suffix
   return { entry, paths: found.map(({ path }) => path), displaced, suffix, missing }
+}
+
+/** The directories of a copy that is in place, except those that systemd has yet to create. */
+export async function listDirectoriesInUse({ directories }: Entry): Promise<DirectoryInUse[]> {
+  const mountPoints = await listMountPoints()
+  const created: DirectoryInUse[] = []
+  for (const { name, id } of directories) {
+    if (id === undefined) continue
+    const path = await resolveDirectory(name)
+    const birthTimeNs = BigInt(/^born (\d+)$/.exec(id)?.[1] ?? 0)
+    created.push({ name, path, mountPoint: findMountPoint(path, mountPoints), birthTimeNs })
+  }
+  return created
 }
 
 async function findDirectory(directory: Directory): Promise<Candidate | undefined> {

@@ -6,6 +6,7 @@ import { hasStoppedFinalizer } from '../../crds/unit/unit-exclusive.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
 import { contentHash, restartHash } from '../../lib/workloads/unit-hash.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
+import type { StateVerdict } from '../state-copies/gate.ts'
 import type { AgentState } from './agent-state.ts'
 import { effectiveDesiredState, unitNameOf } from './bound-units.ts'
 import type { UnitDriver } from './driver.ts'
@@ -13,6 +14,7 @@ import { type Exclusive, isExclusive } from './exclusive.ts'
 import type { DesiredUnit, Observation } from './plan.ts'
 import { filesHash, missingSources, renderUnit, type Sources, unsupportedFields } from './render.ts'
 import { describeStamp, skipNeedlessRestarts } from './restart-stamps.ts'
+import { addStateGuard, isSkippedByGuard } from './state-guard.ts'
 
 export interface ObserveInput {
   readonly machineName: string
@@ -24,8 +26,8 @@ export interface ObserveInput {
   readonly sources: Sources
   /** Whether the unit references a template that may still be created. */
   readonly isWaiting: (unit: Readonly<Unit>) => boolean
-  /** Resolves with the reason why a unit must wait for its state, by UID. */
-  readonly checkState?: () => Promise<ReadonlyMap<string, string>>
+  /** Resolves with the verdict on each stateful unit, by UID. */
+  readonly checkState?: () => Promise<ReadonlyMap<string, StateVerdict>>
   readonly exclusive: Pick<Exclusive, 'gates' | 'refusal' | 'term' | 'dropIns'>
 }
 
@@ -36,15 +38,15 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
   // A claim that completes while the manager is queried is not in `now.units`, and must not be planned again.
   const busy = [...state.inFlight]
   if (state.needsResync) await readInstalled(driver, state)
-  const obstacles = await now.checkState?.()
-  const desired = now.units.map((unit) =>
-    awaitState(desiredUnit(unit, driver, state, now), obstacles?.get(uidOf(unit))),
-  )
-  await skipNeedlessRestarts(desired, state.records, driver)
-  await readStates(driver, state, desired, now.nowMs)
+  const rendered = now.units.map((unit) => desiredUnit(unit, driver, state, now))
+  await skipNeedlessRestarts(rendered, state.records, driver)
+  await readStates(driver, state, rendered, now.nowMs)
+  const verdicts = (await now.checkState?.()) ?? new Map<string, StateVerdict>()
+  const desired = rendered.map((unit) => applyVerdict(unit, verdicts.get(unit.uid), driver))
   const gates = await now.exclusive.gates(desired.filter(({ exclusive }) => exclusive).map(({ uid }) => uid))
   state.expireStarts(now.nowMs)
   forgetFailedStarts(state)
+  forgetSkippedStarts(verdicts, state)
   return {
     machineName: now.machineName,
     epoch: now.epoch,
@@ -64,9 +66,28 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
   }
 }
 
-function awaitState(unit: DesiredUnit, message: string | undefined): DesiredUnit {
-  if (message === undefined) return unit
-  return { ...unit, missing: { reason: 'StateMissing', message, isPending: false } }
+function applyVerdict(unit: DesiredUnit, verdict: StateVerdict | undefined, { kind }: Observer): DesiredUnit {
+  if (verdict === undefined) return unit
+  const { obstacle, directories } = verdict
+  if (obstacle) return { ...unit, missing: { reason: 'StateMissing', message: obstacle, isPending: false } }
+  // Only the system manager keeps state in /var/lib.
+  if (kind !== 'system' || unit.file === undefined || directories.length === 0) return unit
+  const file = addStateGuard(unit.file, directories)
+  return { ...unit, file, filesHash: filesHash(file) }
+}
+
+/** systemd does not retry a start that it has skipped, so the agent starts the unit when its state is back. */
+function forgetSkippedStarts(
+  verdicts: ReadonlyMap<string, StateVerdict>,
+  { records, observed, justStarted }: AgentState,
+): void {
+  for (const [uid, { obstacle, directories }] of verdicts) {
+    const record = records.get(uid)
+    if (!record?.started || justStarted.has(uid)) continue
+    const seen = observed.get(record.unitName)
+    if (seen?.rest?.how !== 'skipped') continue
+    if (obstacle || isSkippedByGuard(seen, directories)) records.set(uid, { ...record, started: false })
+  }
 }
 
 function forget(name: string, { observed, hints }: AgentState): void {

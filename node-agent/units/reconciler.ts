@@ -63,7 +63,8 @@ async function runPass(deps: ReconcilerDeps): Promise<Result> {
   const { driver, state, units, templates, claims, isOnline, onDriverError, onReconciled } = deps
   const input = observeInput(deps)
   const installed = new Set([...state.records.values()].map(({ name }) => name))
-  const checkState = (): Promise<ReadonlyMap<string, string>> => deps.stateCopies.check({ ...input, installed })
+  const isSkipped = (unitName: string): boolean => state.observed.get(unitName)?.rest?.how === 'skipped'
+  const checkState: ObserveInput['checkState'] = () => deps.stateCopies.check({ ...input, installed, isSkipped })
   const observation = await observe(driver, state, { ...input, checkState })
   onDriverError(undefined)
   const actions = plan(observation)

@@ -201,7 +201,7 @@ function credentialsDropIn(section: string, credentials: readonly Credential[], 
 }
 
 /** systemd parses the value as one word and expands specifiers. */
-function escapePath(path: string): string {
+export function escapePath(path: string): string {
   return path
     .replace(/%/g, '%%')
     .replace(/[\\\s"']/g, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, '0')}`)

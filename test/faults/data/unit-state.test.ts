@@ -59,6 +59,40 @@ function awaitReasons(name: string, reasons: string) {
   return until(hasReasons, { what: `the copies of ${name}`, timeoutMs })
 }
 
+function awaitGuard(name: string, machine: string) {
+  const isLoaded = async () => (await fleet.on(machine, `systemctl show -p ExecCondition ${name}`)).includes('stat')
+  return until(isLoaded, { what: `the state guard of ${name}`, timeoutMs })
+}
+
+test('systemd does not restart Units without their state, and they start when it returns', async () => {
+  await fleet.on('m1', 'mkdir /run/bare /var/lib/bare; touch /var/lib/bare/stale; mount --bind /run/bare /var/lib/bare')
+  const cases = [
+    { name: 'gone', lines: [], lose: 'mv gone gone.away', recover: 'mv -T gone.away gone' },
+    { name: 'bare', lines: [], lose: 'umount bare', recover: 'mount --bind /run/bare bare' },
+    {
+      name: 'hook',
+      lines: ['ExecStopPost=/bin/true', 'DynamicUser=yes'],
+      lose: 'mv private/hook hook.away',
+      recover: 'mv -T hook.away private/hook',
+    },
+  ]
+  const runs = cases.map(async ({ name, lines, lose, recover }) => {
+    const logStart = `ExecStartPre=/bin/sh -c 'echo start >>/var/lib/${name}/starts'`
+    await start(name, { ...PINNED, machineName: 'm1' }, ['Restart=always', logStart, ...lines])
+    await awaitGuard(name, 'm1')
+    await fleet.on('m1', `cd /var/lib && ${lose} && systemctl kill --kill-who=main ${name}`)
+    await expectWait(name)
+    await fleet.on('m1', `systemctl restart ${name} && test ! -e /var/lib/${name}/starts`)
+    await fleet.on('m1', `cd /var/lib && ${recover}`)
+    assert.is(await fleet.on(await awaitMachine(name), `cat /var/lib/${name}/starts`), 'start\nstart')
+    await awaitReasons(name, 'Current')
+    // An application may empty its own directory.
+    await fleet.on('m1', `rm /var/lib/${name}/* && systemctl restart ${name} && test -e /var/lib/${name}/starts`)
+    await unload(name)
+  })
+  await Promise.all(runs)
+})
+
 test('a Unit waits for its disk, and starts when the disk is mounted', async () => {
   await fleet.on('m1', 'mkdir -p /run/disk /var/lib/disk; mount --bind /run/disk /var/lib/disk')
   await start('disk', { ...PINNED, machineName: 'm1' })

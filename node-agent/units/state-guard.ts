@@ -1,0 +1,50 @@
+/** Makes systemd skip its own starts of a unit (Restart=, timers, sockets) while the unit's state is missing. Pure. */
+import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
+import type { ObservedUnit } from '../../lib/agent-api/observed-unit.ts'
+import type { DirectoryInUse } from '../state-copies/locate.ts'
+import type { UnitFile } from './driver.ts'
+import { escapePath } from './render.ts'
+
+const STATE_DROP_IN = 'zz-flotilla-state.conf'
+
+/** Fails if the directory $0 was not born at $1 and is empty. Passes if `stat` cannot print birth times. */
+const IDENTITY_SCRIPT =
+  'PATH=/usr/bin:/bin; case $(LC_ALL=C stat -Lc %.9W "$0") in "$1"|[!1-9]*) ;; *) ls -A "$0/" | grep -qvx lost+found;; esac'
+
+/** These settings can hide the host's shell from the unit's commands. */
+const OWN_ROOT = /^\s*(?:RootDirectory|RootImage|TemporaryFileSystem)\s*=/m
+
+export function addStateGuard(file: UnitFile, directories: readonly DirectoryInUse[]): UnitFile {
+  const { dropIns = [] } = file
+  const hasOwnRoot = [file, ...dropIns].some(({ content }) => OWN_ROOT.test(content))
+  const conditions = directories.flatMap(listConditions).map(escapeSpecifiers)
+  const commands = hasOwnRoot ? [] : directories.flatMap(listIdentityChecks)
+  const content = ['[Unit]', ...conditions, '[Service]', ...commands, ''].join('\n')
+  return { ...file, dropIns: [...dropIns, { name: STATE_DROP_IN, content }] }
+}
+
+/** False if one of the unit's own conditions may have caused the skip. */
+export function isSkippedByGuard({ rest }: ObservedUnit, directories: readonly DirectoryInUse[]): boolean {
+  const unmet = rest?.unmet ?? ''
+  if (unmet.startsWith(`ExecCondition=/bin/sh -c ${IDENTITY_SCRIPT}`)) return true
+  return directories.flatMap(listConditions).includes(unmet)
+}
+
+/** systemd evaluates these before it creates the directory. */
+function listConditions({ path, mountPoint }: DirectoryInUse): string[] {
+  const mounts = mountPoint === '/' ? [] : [`ConditionPathIsMountPoint=${mountPoint}`]
+  return [...mounts, `ConditionPathIsDirectory=${path}`]
+}
+
+/** systemd recreates the directory for every command, including an ExecStopPost= that precedes the conditions. */
+function listIdentityChecks({ name, birthTimeNs }: DirectoryInUse): string[] {
+  if (birthTimeNs === 0n) return []
+  const birthTime = String(birthTimeNs).replace(/\d{9}$/, '.$&')
+  const path = escapePath(`${STATE_ROOT}/${name}`)
+  // "+" runs the command as root, and ":" leaves its variables to the shell.
+  return [`ExecCondition=+:/bin/sh -c '${escapeSpecifiers(IDENTITY_SCRIPT)}' ${path} ${birthTime}`]
+}
+
+function escapeSpecifiers(text: string): string {
+  return text.replaceAll('%', '%%')
+}
