@@ -11,6 +11,7 @@ import { FORWARDED_API_HEADER } from '../../../lib/server-api/legacy-forwarding.
 import { type AuditedWrite, beginLegacyWrite, isWriteMethod } from '../../audit/legacy-writes.ts'
 import type { AuditLog } from '../../audit/log.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
+import { warningHeaders } from '../../http/reply.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { type ClientPolicy, DENIAL_MESSAGE } from '../client-policy.ts'
 import {
@@ -88,8 +89,9 @@ export function createFleetV1Api({ registry, authorizer, policy, audit, log }: F
             })
           : undefined
       serve(request, identity, audited)
-        .then(({ status, body }) => {
+        .then(({ status, body, warnings = [] }) => {
           audited?.end(status)
+          for (const warning of warningHeaders(warnings).warning ?? []) response.appendHeader('Warning', warning)
           send(response, status, body === undefined ? '' : JSON.stringify(body))
         })
         .catch((error: unknown) => {

@@ -36,6 +36,8 @@ export interface Call {
 export interface Reply {
   readonly status: number
   readonly body?: unknown
+  /** Sent as Warning headers. */
+  readonly warnings?: readonly string[]
 }
 
 /** Units are parsed on first use, so listing yields to the event loop after this many. */

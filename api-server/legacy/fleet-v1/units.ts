@@ -100,8 +100,8 @@ async function createUnit(
   checkState(name, desired)
   const { apiVersion, kind } = { apiVersion: `${UNIT.group}/${UNIT.version}`, kind: UNIT.kind }
   const object = { apiVersion, kind, metadata: { name }, spec: { content, desiredState: desired } }
-  await registry.create(UNIT, undefined, object, { ownership: OWNERSHIP, author })
-  return { status: 201 }
+  const { warnings } = await registry.create(UNIT, undefined, object, { ownership: OWNERSHIP, author })
+  return { status: 201, warnings }
 }
 
 interface Change {
@@ -118,8 +118,12 @@ async function changeUnit(call: Call, { name, desired, content }: Change, status
   })
   const guard = (object: ApiObject, next?: ApiObject) =>
     call.requirePermission({ verb: 'update', kind: UNIT, name, object, next })
-  await call.registry.update(placeOf(name), change, undefined, { ownership: OWNERSHIP, guard, author: call.author })
-  return { status }
+  const { warnings } = await call.registry.update(placeOf(name), change, undefined, {
+    ownership: OWNERSHIP,
+    guard,
+    author: call.author,
+  })
+  return { status, warnings }
 }
 
 /** Rejects invalid states, which fleet stored for existing units and then could not read. */

@@ -224,6 +224,22 @@ test('a global unit has a state on each machine, under its one name', async () =
   assert.is((await request('DELETE', '/fleet/v1/units/g.n1.service')).status, 404)
 })
 
+test('storing a unit that fails over without its state returns a Warning header', async () => {
+  const put = async (...added: object[]): Promise<string | null> => {
+    const options = [...RUN, { section: 'Service', name: 'StateDirectory', value: 'db' }, ...added]
+    const response = await fetch(`${server.fleetV1Url}/fleet/v1/units/stateful.service`, {
+      method: 'PUT',
+      headers: { 'content-type': 'application/json', connection: 'close' },
+      body: JSON.stringify({ options }),
+    })
+    assert.is(response.status, 201)
+    return response.headers.get('warning')
+  }
+  assert.match(String(await put()), 'Failover=none')
+  assert.is(await put({ section: 'X-Fleet', name: 'Failover', value: 'none' }), null)
+  await request('DELETE', '/fleet/v1/units/stateful.service')
+})
+
 test('all requests are denied without the binding of flotilla:legacy-fleet', async () => {
   await admin.delete(ClusterRoleBinding, 'flotilla:legacy-fleet')
   await until(async () => (await request('GET', '/fleet/v1/units')).status === 403, { what: 'units to be refused' })
