@@ -95,8 +95,14 @@ function describeAbandonedClaims({ state, manifests, services }: ProjectPlan): s
   const activeNames = new Set(services.map(({ workload }) => serviceName(workload.object)))
   const deployed = state.own.filter((each) => isServiceWorkload(each) && activeNames.has(serviceName(each.object)))
   const mounted = new Set(deployed.flatMap(({ object }) => podSources(podTemplate(object).spec).claims))
+  // After "flotilla delete", no workload shows which claims were mounted, so a new claim suggests the rename.
+  const existing = new Set([...state.own, ...state.others].map(({ object }) => objectKey(object)))
+  const addsClaim = manifests.some(({ object }) => object.kind === CLAIMS.kind && !existing.has(objectKey(object)))
+  const workloads = [...state.own, ...manifests].filter(isServiceWorkload)
+  const used = new Set(workloads.flatMap(({ object }) => podSources(podTemplate(object).spec).claims))
   return state.own
-    .filter(({ type, name, object }) => type === CLAIMS && mounted.has(name) && !declared.has(objectKey(object)))
+    .filter(({ type, object }) => type === CLAIMS && !declared.has(objectKey(object)))
+    .filter(({ name }) => mounted.has(name) || (addsClaim && !used.has(name)))
     .map(({ name }) => `the volume pvc/${name} is no longer mounted; its data is kept, but not copied to a new volume`)
 }
 

@@ -114,6 +114,10 @@ test('a renamed volume is reported, and --volumes keeps the one that has left th
   assert.match((await project.apply(0)).stderr, 'the volume pvc/old is no longer mounted')
   assert.match((await project.delete(0, '--volumes')).stderr, 'its volumes: pvc/old')
   assert.equal(await project.names('pvc'), ['PersistentVolumeClaim/old'])
+
+  project.write({ db: { volumes: ['third:/data'] } }, { volumes: { third: {} } })
+  assert.match((await project.apply(0)).stderr, 'the volume pvc/old is no longer mounted')
+  assert.not.match((await project.apply(0)).stderr, 'no longer mounted')
 })
 
 test('the stuck pod of a StatefulSet is replaced by an apply and by an undo', async () => {
