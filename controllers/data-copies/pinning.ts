@@ -7,30 +7,53 @@ import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import { findVolume, type Observed, type Volume } from './observed.ts'
 import type { Step } from './steps.ts'
 
+/** Volume annotation: keeps a later drain or rollout, which may leave pods on only one machine, from pinning it. */
+const USED_ON_SEVERAL = 'flotilla.dev/used-on-several-machines'
+
 export function pinVolume(observed: Observed): Step | undefined {
   const copy = findCurrent(observed.copies)
   const volume = copy && findVolume(copy, observed)
   if (copy === undefined || volume === undefined) return undefined
+  if (isNewlySpread(copy, volume, observed)) return annotate(volume, USED_ON_SEVERAL, 'true')
   const machineName = chooseMachine(copy, volume, observed)
   if (machineName === volume.metadata.annotations?.[PINNED_TO]) return undefined
-  const metadata = { annotations: { [PINNED_TO]: machineName ?? null } }
+  return annotate(volume, PINNED_TO, machineName ?? null)
+}
+
+function annotate(volume: Volume, key: string, value: string | null): Step {
+  const metadata = { annotations: { [key]: value } }
   return { do: 'patch', kind: PersistentVolume, object: volume, patch: { metadata } }
+}
+
+/** Whether the pods of an unpinned ReadWriteMany claim are on several machines, and the volume does not record that. */
+function isNewlySpread({ status }: Copy, volume: Volume, observed: Observed): boolean {
+  if (!status?.report?.isLocal || pinnedMachine(volume) !== undefined || wasSpread(volume)) return false
+  const hasManyWriters = observed.claim?.spec.accessModes?.includes('ReadWriteMany') === true
+  return hasManyWriters && new Set(listPodMachines(observed)).size > 1
+}
+
+function wasSpread({ metadata }: Volume): boolean {
+  return metadata.annotations?.[USED_ON_SEVERAL] === 'true'
+}
+
+function listPodMachines({ pods }: Observed): string[] {
+  return pods.filter((pod) => !isTerminal(pod)).flatMap(({ spec }) => spec.nodeName || [])
 }
 
 function chooseMachine({ spec, status }: Copy, volume: Volume, observed: Observed): string | undefined {
   const isLocal = status?.report?.isLocal
-  if (isLocal === false || isDeclaredShared(volume) || isMeantForManyMachines(observed)) return undefined
+  if (isLocal === false || isDeclaredShared(volume) || wasSpread(volume) || isMeantForManyMachines(observed))
+    return undefined
   const pinned = pinnedMachine(volume)
   if (pinned !== undefined || isLocal === undefined) return pinned
 
   const eligible = observed.machines.filter((machine) => isReachableFrom(volume, machine))
   const isAmbiguous = volume.spec.nodeAffinity?.required === undefined || eligible.length > 1
-  const placed = observed.pods.filter((pod) => pod.spec.nodeName && !isTerminal(pod))
-  const isUsedElsewhere = placed.some((pod) => pod.spec.nodeName !== spec.machineName)
+  const isUsedElsewhere = listPodMachines(observed).some((name) => name !== spec.machineName)
   return isAmbiguous && !isUsedElsewhere ? spec.machineName : undefined
 }
 
 function isMeantForManyMachines({ claim, pods }: Observed): boolean {
-  const allowsMany = claim?.spec.accessModes?.some((mode) => mode === 'ReadWriteMany' || mode === 'ReadOnlyMany')
-  return allowsMany || pods.some(({ metadata }) => controllerOf(metadata)?.kind === 'DaemonSet')
+  const hasManyReaders = claim?.spec.accessModes?.includes('ReadOnlyMany')
+  return hasManyReaders || pods.some(({ metadata }) => controllerOf(metadata)?.kind === 'DaemonSet')
 }

@@ -89,7 +89,7 @@ test('a pod waits for the machine that has its data, until the path is declared 
 
 for (const { name, accessMode, isLocal } of [
   { name: 'network', accessMode: 'ReadWriteOnce', isLocal: false },
-  { name: 'read-write-many', accessMode: 'ReadWriteMany', isLocal: true },
+  { name: 'shared-network', accessMode: 'ReadWriteMany', isLocal: false },
   { name: 'read-only-many', accessMode: 'ReadOnlyMany', isLocal: true },
 ])
   test(`a ${name} volume follows its pod`, async () => {
@@ -103,6 +103,20 @@ test('a volume that is already used on several machines is not pinned', async ()
   await deploy('spread', 'ReadWriteOnce')
   await createPod('spread-other', 'spread', 'm2')
   assert.is(await report('spread', true), undefined)
+})
+
+test('a ReadWriteMany claim on a local disk is pinned', async () => {
+  await deploy('uploads', 'ReadWriteMany')
+  assert.is(await report('uploads', true), 'm1')
+})
+
+test('a ReadWriteMany claim that was used on several machines stays unpinned when one pod is left', async () => {
+  await deploy('cache', 'ReadWriteMany')
+  await createPod('cache-other', 'cache', 'm2')
+  assert.is(await report('cache', true), undefined)
+  await fleet.admin.delete(Pod, 'cache-other', IN_DEFAULT)
+  await replacePod('cache')
+  await waitForCopy('cache', 'm2')
 })
 
 test.run()
