@@ -31,6 +31,7 @@ export const LISTED_KINDS = {
   repositories: kinds.BackupRepository,
   backupPolicies: kinds.BackupPolicy,
   backups: kinds.VolumeBackup,
+  copies: kinds.DataCopy,
   restoreTests: kinds.RestoreTest,
   namespaces: kinds.Namespace,
   networkPolicies: kinds.NetworkPolicy,

@@ -22,6 +22,7 @@ import {
   USED_BYTES,
 } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
+import { isOfReplacedData } from '../../lib/backups/copy-backups.ts'
 import { nextRunMs } from '../../lib/backups/schedule.ts'
 import { type Copy, generationOf, isLost } from '../../lib/data-copies/copies.ts'
 import { BINDING_MODE } from '../persistent-volumes/matching.ts'
@@ -142,11 +143,31 @@ export function pauseBackoffEndMs(
 /** Retries follow after 1, 4, 16, 64 and 256 minutes, unless the schedule comes first. */
 export const MAX_FAILED_KEPT = 5
 
+/**
+ * When the source got files that no backup has tried to save since. An empty start waits for the schedule: it has nothing
+ * to save yet, and its backup could become the default of a restore.
+ */
+function findUnsavedReplacementMs(
+  backups: readonly Readonly<VolumeBackup>[],
+  current: Copy | undefined,
+): number | undefined {
+  const { lineage, origin } = current?.status ?? {}
+  const bringsFiles = ['Revert', 'Import', 'Restore', 'Recovery'].includes(lineage?.operation ?? '')
+  const isUnsaved = bringsFiles && backups.every((backup) => isOfReplacedData(backup, current))
+  return origin && isUnsaved ? Date.parse(origin.time) : undefined
+}
+
 /** When the next scheduled backup is due, given the source's backups, newest first. The first one is due at once. */
-export function dueAtMs({ spec }: Readonly<BackupPolicy>, backups: readonly Readonly<VolumeBackup>[]): number {
+export function dueAtMs(
+  { spec }: Readonly<BackupPolicy>,
+  backups: readonly Readonly<VolumeBackup>[],
+  current?: Copy,
+): number {
   const [last] = backups
   if (spec.suspend || !backups.every(isFinished)) return Number.POSITIVE_INFINITY
   if (last === undefined) return 0
+  const replacementMs = findUnsavedReplacementMs(backups, current)
+  if (replacementMs !== undefined) return replacementMs
   // If the machine's clock is behind, its time would make the same run due again. The start has the controller's time.
   const lastMs = Math.max(backupTimeMs(last), Date.parse(last.status?.startTime ?? '') || 0)
   const scheduledMs = nextRunMs(spec.schedule, lastMs, spec.timeZone)

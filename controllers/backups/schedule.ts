@@ -1,6 +1,6 @@
 /** Creates the VolumeBackups that are due, and deletes old failed ones. */
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
-import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { sourceFor, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
@@ -8,7 +8,7 @@ import { expectsBackups, nextRunMs } from '../../lib/backups/schedule.ts'
 import { ignoreApiError, isApiError, isNamespaceTerminating } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { draftBackup, dueAtMs, MAX_FAILED_KEPT, pauseBackoffEndMs } from './plan.ts'
-import { type Context, findHistory, findPolicy, findSet, isActive, type Subject } from './subjects.ts'
+import { type Context, findCurrentCopy, findHistory, findPolicy, findSet, isActive, type Subject } from './subjects.ts'
 
 const STATEFUL = 'stateful'
 const AT_ONCE = 4
@@ -48,7 +48,8 @@ function findDueTime(subject: Subject, context: Context): number {
   const policy = findPolicy(subject, context)
   if (!policy || deletionTimestamp) return Number.POSITIVE_INFINITY
   if (namespace === undefined && !expectsBackups(subject as Unit, policy)) return Number.POSITIVE_INFINITY
-  const dueMs = dueAtMs(policy, findHistory(subject, context))
+  const current = findCurrentCopy(sourceFor(subject.metadata), context)
+  const dueMs = dueAtMs(policy, findHistory(subject, context), current)
   // A unit that has not started yet has no state directory.
   if (dueMs === 0 && namespace === undefined && !hasStarted(subject as Unit))
     return nextRunMs(policy.spec.schedule, Date.parse(creationTimestamp ?? ''), policy.spec.timeZone)

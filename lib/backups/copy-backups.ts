@@ -38,6 +38,17 @@ export function wasRestoredFrom(backup: Backup, copy: Copy | undefined): boolean
   return Date.parse(copy?.status?.lineage?.backupTime ?? '') === backupTimeMs(backup)
 }
 
+/** Whether the backup is known to be of other data than the current copy's, such as the data before an import. */
+export function isOfReplacedData(backup: Backup, current: Copy | undefined): boolean {
+  const { lineage, origin } = current?.status ?? {}
+  if (lineage === undefined || wasRestoredFrom(backup, current)) return false
+  if (backup.status?.copy?.lineage) return !isOfLineage(backup, current)
+  // A backup of release 0.4.0 records no copy, so the time decides, unless the origin may have kept the data.
+  if (origin === undefined || ['Creation', 'Move', 'Recovery'].includes(origin.operation)) return false
+  const startMs = Date.parse(backup.status?.startTime ?? '') || backupTimeMs(backup)
+  return startMs + ROUNDING_MS <= Date.parse(origin.time)
+}
+
 /** Whether the copy's disk was rolled back, but still has later writes than the backup. */
 export function isDiskNewer(copy: Copy, backup: Backup): boolean {
   return isRolledBack(copy) && Date.parse(copy.status?.report?.rollback?.dataTime ?? '') > backupTimeMs(backup)

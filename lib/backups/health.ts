@@ -15,14 +15,17 @@ import {
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
 import { age } from '../../crds/kind/age.ts'
+import { type Copy, copiesOf, findCurrent } from '../data-copies/copies.ts'
 import { formatBytes } from '../util/quantities.ts'
+import { isOfReplacedData } from './copy-backups.ts'
 import { nextRunMs } from './schedule.ts'
 
 type Backup = Readonly<VolumeBackup>
 
 export interface BackupFacts {
-  /** The backups and tests of other sources are ignored. */
+  /** The backups, copies and tests of other sources are ignored. */
   readonly backups: readonly Backup[]
+  readonly copies?: readonly Copy[] | undefined
   readonly restoreTests?: readonly Readonly<RestoreTest>[] | undefined
   /** The source's policy. Without one, no backup is overdue. */
   readonly policy?: Readonly<BackupPolicy> | undefined
@@ -42,6 +45,8 @@ export interface BackupProblem {
 export interface BackupHealth {
   /** The newest completed backup. */
   readonly latest: Backup | undefined
+  /** The newest completed backup that is not of replaced data. */
+  readonly latestOfCurrent: Backup | undefined
   /** Set if `latest` is suddenly empty. */
   readonly lastWithData: Backup | undefined
   /** Most serious first. A source that awaits its first backup has none. */
@@ -56,6 +61,8 @@ export function judgeBackups(source: BackupSource, facts: BackupFacts): BackupHe
   const history = backupsOf(facts.backups, source)
   const completed = history.filter(({ status }) => status?.phase === 'Completed')
   const [latest] = completed
+  const current = findCurrent(copiesOf(facts.copies ?? [], source))
+  const latestOfCurrent = completed.find((backup) => !isOfReplacedData(backup, current))
   const lastWithData = latest && findSuddenlyEmpty(completed).get(latest)
   const isPaused = facts.repository?.spec.suspend || facts.repository?.spec.readOnly
   const problems = [
@@ -63,7 +70,7 @@ export function judgeBackups(source: BackupSource, facts: BackupFacts): BackupHe
     isPaused ? undefined : (checkFailure(history) ?? checkUnfinished(history, facts) ?? checkSchedule(history, facts)),
     checkRestoreTest(source, facts.restoreTests ?? []),
   ]
-  return { latest, lastWithData, problems: problems.filter((problem) => problem !== undefined) }
+  return { latest, latestOfCurrent, lastWithData, problems: problems.filter((problem) => problem !== undefined) }
 }
 
 /** A dump cannot replace the files from which it was taken, so it is restored to a new claim. */

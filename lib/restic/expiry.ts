@@ -105,6 +105,7 @@ export function describeNeedForBackup(copy: Copy): string | undefined {
   const { machineName } = copy.spec
   if (role === 'Kept' && (reason === 'LeftBehind' || reason === 'DeletedInUse'))
     return `last backup of the data left on ${machineName}`
+  if (role === 'Kept' && reason === 'Replaced') return `last backup of the replaced data on ${machineName}`
   if (role !== 'Current') return undefined
   if (isRolledBack(copy)) return `last backup before the rollback on ${machineName}`
   return isLost(copy) ? `last backup of the data lost on ${machineName}` : undefined

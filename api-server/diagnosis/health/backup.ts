@@ -10,12 +10,13 @@ import {
   sourceKey,
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import { Lease, PersistentVolume, PersistentVolumeClaim, Unit } from '../../../crds/index.ts'
+import { DataCopy, Lease, PersistentVolume, PersistentVolumeClaim, Unit } from '../../../crds/index.ts'
 import { age } from '../../../crds/kind/age.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import { type BackupHealth, type BackupProblem, judgeBackups } from '../../../lib/backups/health.ts'
 import { expectsBackups } from '../../../lib/backups/schedule.ts'
+import { ownerKey } from '../../../lib/data-copies/copies.ts'
 import { type Assessment, type Cause, CONTROL_PLANE, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
 import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
 import type { Indexer } from '../object-index.ts'
@@ -32,6 +33,7 @@ interface History extends BackupHealth {
 }
 
 export const bySource: Indexer = (handle, source) => [backupSourceKey(source.read(handle) as VolumeBackup)]
+const byOwner: Indexer = (handle, source) => [ownerKey(source.read(handle) as DataCopy)]
 export const byState: Indexer = (handle, source) =>
   source.contains(handle, 'StateDirectory') && stateDirectories(source.read(handle) as Unit)[0] ? ['stateful'] : []
 
@@ -57,7 +59,7 @@ export function toBackupProblem(subject: PartialObject, summary: string, { evide
 
 /** The age of the last backup of the control plane, and of each claim and Unit with data, oldest first. */
 export async function listBackupAges(view: View): Promise<Notice[]> {
-  const lastBackupMs = ({ latest }: History): number => (latest ? backupTimeMs(latest) : 0)
+  const lastBackupMs = ({ latestOfCurrent }: History): number => (latestOfCurrent ? backupTimeMs(latestOfCurrent) : 0)
   const histories = (await readHistories(view)).sort((a, b) => lastBackupMs(a) - lastBackupMs(b))
   return [
     { object: { kind: CONTROL_PLANE, name: 'backup' }, message: describeServerBackup(view) },
@@ -114,13 +116,17 @@ async function readHistory(subject: PartialObject, view: View): Promise<History 
   if (!view.canList(VolumeBackup, source.namespace)) return undefined
   const backups = await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source))
   const policy = needsBackups(subject, view) ? findPolicy(subject, view) : undefined
-  const health = judgeBackups(source, { backups, policy, repository: findRepository(view), now: view.now })
+  const mayListCopies = view.canList(DataCopy, source.namespace)
+  const copies = mayListCopies ? await view.listGroup<DataCopy>(DataCopy, byOwner, sourceKey(source)) : []
+  const health = judgeBackups(source, { backups, copies, policy, repository: findRepository(view), now: view.now })
   return { subject, source, ...health }
 }
 
-function describeState({ latest }: History, view: View): string {
-  const time = latest?.status?.snapshotTime
-  return latest ? `was last backed up ${age(time, view.now)} ago, at ${time}` : 'has no backup'
+function describeState({ latest, latestOfCurrent }: History, view: View): string {
+  if (latest === undefined) return 'has no backup'
+  const time = (latestOfCurrent ?? latest).status?.snapshotTime
+  const state = `was last backed up ${age(time, view.now)} ago, at ${time}`
+  return latestOfCurrent ? state : `has no backup of its current data; its previous data ${state}`
 }
 
 function checkHistory(history: History, view: View): Finding[] {
@@ -139,12 +145,13 @@ function checkUnselected({ subject }: History, view: View): Finding[] {
 }
 
 function findNotices(history: History, view: View): string[] {
-  const { subject, source, latest } = history
+  const { subject, source, latest, latestOfCurrent } = history
   if (isStoredElsewhere(subject, view))
     return ['has no backup, because it is not stored on a machine; back it up on its server']
   if (findRepository(view) === undefined && view.canList(BackupRepository))
     return [`${latest ? 'is no longer backed up' : 'has no backup'}; run "flotilla backups enable"`]
-  return latest ? describeWarnings(history) : [`has no backup; run "flotilla volume backup ${sourceKey(source)}"`]
+  if (latestOfCurrent) return describeWarnings(history)
+  return [`${describeState(history, view)}; run "flotilla volume backup ${sourceKey(source)}"`]
 }
 
 function describeWarnings({ latest }: History): string[] {

@@ -103,15 +103,15 @@ function listOwners({ claims, volumes, units, copies, backups, policies }: Volum
 function summarizeVolume(owner: Owner, facts: VolumeFacts): VolumeSummary {
   const { source, status, policy } = owner
   const copies = copiesOf(facts.copies, source)
-  const { latest, problems } = judgeBackups(source, { ...facts, policy })
+  const { latestOfCurrent, problems } = judgeBackups(source, { ...facts, policy })
   const problem = DATA_IS_GONE.includes(status ?? '') ? undefined : (nameCopyProblem(copies) ?? problems[0]?.reason)
   return {
     volume: sourceKey(source),
     status: problem ?? status,
     machine: findCurrent(copies)?.spec.machineName ?? owner.machine,
-    size: owner.size ?? latest?.status?.totalBytes,
+    size: owner.size ?? latestOfCurrent?.status?.totalBytes,
     backups: completedBackups(facts.backups, source).length,
-    lastBackup: latest?.status?.snapshotTime,
+    lastBackup: latestOfCurrent?.status?.snapshotTime,
     lastRestoreTest: lastTestSuccessTime(facts.restoreTests, source),
     copies: copies.map(summarizeCopy),
   }

@@ -55,14 +55,16 @@ function judgeVolumes(
 const volumeBackups = defineItem({
   id: 'volume-backups',
   title: 'Each volume has a schedule and a recent backup',
-  needs: [...VOLUME_FACTS, 'backups', 'now'],
+  needs: [...VOLUME_FACTS, 'backups', 'copies', 'now'],
   judge: (facts) =>
     judgeVolumes(facts, (source, policy) => {
       if (policy === undefined) return failed('not selected by a BackupPolicy', 'flotilla volume schedule --all')
       const backUp = `flotilla volume backup ${shellWord(sourceKey(source))}`
-      const { latest, problems } = judgeBackups(source, { backups: facts.backups, policy, now: facts.now })
+      const { backups, copies, now } = facts
+      const { latest, latestOfCurrent, problems } = judgeBackups(source, { backups, copies, policy, now })
       const [problem] = problems
-      if (problem === undefined) return latest ? undefined : failed('no backup yet', backUp)
+      const missing = latest ? 'no backup of its current data yet' : 'no backup yet'
+      if (problem === undefined) return latestOfCurrent ? undefined : failed(missing, backUp)
       // Another backup would be just as empty, so the user has to decide.
       const explain = `flotilla why ${shellWord(sourceKey(source))}`
       return failed(problem.message, problem.reason === 'BackupEmpty' ? explain : backUp)

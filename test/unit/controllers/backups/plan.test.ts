@@ -6,6 +6,9 @@ import { checkRepositoryUrl } from '../../../../crds/backup/backup-repository.ts
 import { stateDirectories } from '../../../../crds/backup/state-directories.ts'
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
+import { judgeBackups } from '../../../../lib/backups/health.ts'
+import { explainRetention, selectExpired } from '../../../../lib/restic/expiry.ts'
+import { completedBackup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
 
 const at = (time: string) => Date.parse(`2026-03-${time}:00Z`)
 const policy = (name: string, spec: object) =>
@@ -27,6 +30,33 @@ test('the first backup is due at once, later ones on schedule, and retries with 
 test("a run is not due again because the machine's clock is behind", () => {
   const status = { phase: 'Completed', startTime: '2026-03-02T06:00:00.020Z', snapshotTime: '2026-03-02T05:59:57Z' }
   assert.is(dueAtMs(policy('p', {}), [{ metadata: {}, status } as VolumeBackup]), at('02T12:00'))
+})
+
+for (const [operation, dueTime] of [
+  ['Import', '02T08:00'],
+  ['Revert', '02T08:00'],
+  ['Reset', '02T12:00'],
+  ['Failover', '02T12:00'],
+] as const)
+  test(`${operation}: an earlier backup does not count for the new data`, () => {
+    const origin = { operation, time: '2026-03-02T08:00:00Z' }
+    const current = recordedCopy('new', { origin, lineage: { id: 'new', operation } })
+    const judge = (...backups: VolumeBackup[]) => [
+      dueAtMs(policy('p', {}), backups, current),
+      judgeBackups(current.spec.owner, { backups, copies: [current], now: new Date() }).latestOfCurrent,
+    ]
+    const earlier = completedBackup('02T07', takenFrom('old'))
+    const later = completedBackup('02T09', takenFrom('new'))
+    assert.equal(judge(earlier), [at(dueTime), undefined])
+    assert.equal(judge(completedBackup('02T07')), [at(dueTime), undefined])
+    assert.equal(judge(completedBackup('02T09', { phase: 'Failed' }), earlier), [at('02T09:01'), undefined])
+    assert.equal(judge(later, earlier), [at('02T12:00'), later])
+  })
+
+test('a backup of new data does not expire the last backup of the replaced copy', () => {
+  const backups = [completedBackup('02T09', takenFrom('new')), completedBackup('02T07', takenFrom('old'))]
+  const copies = [recordedCopy('new'), recordedCopy('old', { role: 'Kept', reason: 'Replaced' })]
+  assert.equal(selectExpired(explainRetention(backups, { copies, findRetention: () => ({ keepLast: 1 }) })), [])
 })
 
 test('a specific policy takes precedence over the default one', () => {
