@@ -10,6 +10,7 @@ export const STATE_ABSENT_CODE = 410
 export const SourceContent = z.discriminatedUnion('content', [
   z.object({ content: z.literal('rsync') }),
   z.object({ content: z.literal('large-files') }),
+  z.object({ content: z.literal('second-disk') }),
   z.object({ content: z.literal('manifest'), hashKey: z.hex().length(32) }),
 ])
 export type SourceContent = z.infer<typeof SourceContent>

@@ -8,6 +8,7 @@ import { type SourceContent, STATE_ABSENT_CODE } from '../../lib/agent-api/move-
 import { isApiError } from '../../lib/client/api-error.ts'
 import { TerminalError } from '../../lib/controller/controller.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { flatten, receiveListing } from './copy/listing.ts'
 import { type Copy, runFinalPass, runLivePass } from './copy/passes.ts'
 import { DISK_FULL } from './copy/rsync.ts'
 import { retryStep, type Work } from './work.ts'
@@ -27,6 +28,20 @@ export async function copyVolume(data: string, isFinal: boolean, work: Work): Pr
   const startMs = performance.now()
   await runPass()
   if (!isFinal && performance.now() - startMs > LONG_PASS_MS) await runPass()
+}
+
+/** The mount point of the second disk that has the data on the source. Undefined if it has none, or does not report it. */
+export async function findSourceDisk(data: string, work: Work): Promise<string | undefined> {
+  for (const copy of listCopies(data, work)) {
+    try {
+      const listing = receiveListing<string>(await copy.connect({ content: 'second-disk' }), work.signal)
+      for await (const mountPoint of flatten(listing)) return mountPoint
+    } catch (error) {
+      // Release 0.4.0 refuses the request, and a state directory may not exist.
+      work.log.debug({ err: error }, 'the source has not reported its disk')
+    }
+  }
+  return undefined
 }
 
 function listCopies(data: string, work: Work): Copy[] {

@@ -9,8 +9,9 @@ import { findMountPoint, listMountPoints, resolveLinks } from '../../lib/os/moun
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import { requireMountedDisk } from '../data-copies/disks.ts'
 import { receiveImport } from './import/receive.ts'
-import { copyVolume } from './move.ts'
+import { copyVolume, findSourceDisk } from './move.ts'
 import { restoreBackup } from './restore.ts'
+import { findSecondDisk, withSpaceReserve } from './root-disk.ts'
 import { resolveStatePath } from './state-paths.ts'
 import type { ReceiverOptions, Work } from './work.ts'
 
@@ -48,11 +49,21 @@ export async function fillStaging(work: Work): Promise<TransferProgress> {
     // Like a provisioned volume, it is writable for any container user.
     await chmod(data, 0o777)
   } else {
-    await copyVolume(data, isFinal, work)
+    if (await findSecondDisk(staging)) await copyVolume(data, isFinal, work)
+    else progress.note = await copyToRootDisk(data, isFinal, work)
     progress.compared = isFinal
   }
   await runOrThrow('sync', ['--file-system', staging], { timeoutMs: FLUSH_TIMEOUT_MS, signal: work.signal })
   return progress
+}
+
+/** Resolves with a warning if the data leaves a second disk. The status keeps it through the final pass. */
+async function copyToRootDisk(data: string, isFinal: boolean, work: Work): Promise<string | undefined> {
+  await withSpaceReserve(dirname(data), work.signal, (signal) => copyVolume(data, isFinal, { ...work, signal }))
+  const sourceDisk = isFinal ? undefined : await findSourceDisk(data, work)
+  if (sourceDisk === undefined) return undefined
+  const source = `the disk at ${sourceDisk} on ${work.transfer.status?.sourceMachine}`
+  return `warning: the data has moved from ${source} to the root disk of ${work.machineName}`
 }
 
 /** State directories are renamed into place, so those on a second disk are prepared on that disk. */

@@ -18,7 +18,8 @@ export function resolveMoveSource(
   if (!sourceMachine || !isCopying) throw unavailable(`volumetransfer "${name}" is not copying a volume`)
   if (!query.has('content')) throw agentTooOld(machineName)
   const read = SourceContent.safeParse(Object.fromEntries(query)).data
-  if (read === undefined) throw badRequest('content must be rsync, large-files, or manifest with a hashKey')
+  if (read === undefined)
+    throw badRequest('content must be rsync, large-files, second-disk, or manifest with a hashKey')
   const source = selectSource(registry, transfer, query.get('stateDirectory') ?? '')
   return { machine: sourceMachine, request: { read, source, isFinal: phase === 'Finishing' } }
 }

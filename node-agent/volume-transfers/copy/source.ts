@@ -14,6 +14,7 @@ import { findUnmountedDisk } from '../../data-copies/disks.ts'
 import { hasDirectory, volumesRoot } from '../../pods/volumes/presence.ts'
 import { refuseUpgrade } from '../../server/reply.ts'
 import type { UnitDriver } from '../../units/driver.ts'
+import { findSecondDisk } from '../root-disk.ts'
 import { buildManifest } from './build-manifest.ts'
 import { findLargeFiles, type LargeFile, unescapeOctal } from './file-queries.ts'
 import { sendListing } from './listing.ts'
@@ -55,6 +56,7 @@ export async function serveMoveSource(request: IncomingMessage, socket: Duplex, 
     return relayDaemon(daemon, socket)
   }
   acceptUpgrade(request, socket)
+  if (read.content === 'second-disk') return sendListing(socket, () => listSecondDisk(root))
   if (read.content === 'large-files') return sendListing(socket, (signal) => listLargeFiles(root, signal))
   return sendListing(socket, (signal) => buildManifest(root, { hashKey: read.hashKey }, signal))
 }
@@ -64,6 +66,11 @@ function acceptUpgrade(request: IncomingMessage, socket: Duplex): void {
   socket.write(
     `HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: ${TRANSFER_STREAM.protocol}\r\n\r\n`,
   )
+}
+
+async function* listSecondDisk(root: string): AsyncGenerator<string[]> {
+  const mountPoint = await findSecondDisk(root)
+  if (mountPoint) yield [mountPoint]
 }
 
 async function* listLargeFiles(root: string, signal: AbortSignal): AsyncGenerator<LargeFile[]> {

@@ -2,6 +2,7 @@
 /** Copies volumes with real rsync, without an API server. FLOTILLA_TEST_SEEDS sets the number of random trees. */
 import { once } from 'node:events'
 import { mkdirSync, statSync, writeFileSync } from 'node:fs'
+import { mkdtemp, rm } from 'node:fs/promises'
 import { createServer, get } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -21,6 +22,8 @@ import { buildManifest } from '../../../node-agent/volume-transfers/copy/build-m
 import { decodeListing } from '../../../node-agent/volume-transfers/copy/listing.ts'
 import { serveMoveSource } from '../../../node-agent/volume-transfers/copy/source.ts'
 import { copyVolume } from '../../../node-agent/volume-transfers/move.ts'
+import { withSpaceReserve } from '../../../node-agent/volume-transfers/root-disk.ts'
+import { fillStaging } from '../../../node-agent/volume-transfers/staging.ts'
 import type { Work } from '../../../node-agent/volume-transfers/work.ts'
 import { changeTree, describeTree } from '../../support/changing-tree.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
@@ -70,20 +73,21 @@ async function startMove(damage = '') {
           resolve(socket)
         })
     })
-  const runPass = (isFinal: boolean) => {
+  const buildWork = (isFinal: boolean): Work => {
     const upgrade = (_kind: unknown, _name: string, { query }: { query: SourceContent }) =>
       open({ read: query, source: { volume: VOLUME }, isFinal })
     const transfer = { metadata: { name: 'move' }, spec: { claimName: 'data' } }
     const { signal } = new AbortController()
     const work = { client: { upgrade }, transfer, log: console, onProgress: () => {}, signal }
-    return copyVolume(target, isFinal, work as unknown as Work)
+    return work as unknown as Work
   }
   return {
     source,
     target,
     open,
-    livePass: () => runPass(false),
-    finalPass: () => runPass(true),
+    livePass: () => copyVolume(target, false, buildWork(false)),
+    finalPass: () => copyVolume(target, true, buildWork(true)),
+    stage: (dataDir: string) => fillStaging({ ...buildWork(false), dataDir, machineName: 'm2' }),
     assertIdentical: async () => assert.fixture(await describeTree(target), await describeTree(source)),
     [Symbol.dispose]: () => void server.close(),
   }
@@ -100,6 +104,33 @@ for (let seed = 1; seed <= SEEDS; seed++)
     await move.finalPass()
     await move.assertIdentical()
   })
+
+test('a move from a second disk warns only if it arrives on the root disk', async () => {
+  using move = await startMove()
+  toolEnv.PATH = SYSTEM_PATH
+  const disk = join(move.source, '..')
+  await sh('/', `mount -t tmpfs tmpfs ${disk}; mkdir ${move.source}`)
+  // The temporary directory may be on another file system.
+  const onRootDisk = await mkdtemp('/var/lib/flotilla-test-')
+  try {
+    assert.match((await move.stage(onRootDisk)).note ?? '', /from the disk at .*volumes .* to the root disk of m2/)
+    assert.is((await move.stage(join(disk, 'target'))).note, undefined)
+  } finally {
+    await sh('/', `umount -l ${disk}`)
+    await rm(onRootDisk, { recursive: true })
+  }
+})
+
+test('a copy is stopped when it takes the reserved space', async () => {
+  const disk = tempDir()
+  await sh('/', `mount -t tmpfs -o size=10m tmpfs ${disk}`)
+  const write = async (signal: AbortSignal): Promise<void> => {
+    await runOrThrow('sh', ['-c', 'head -c 9M /dev/zero >file; exec sleep 60'], { cwd: disk, signal })
+  }
+  const outcome = await failure(withSpaceReserve(disk, new AbortController().signal, write))
+  await sh('/', `umount -l ${disk}`)
+  assert.match(outcome, 'would fill the root disk')
+})
 
 test('a large file is updated in place, also if its end becomes zeros and its time stays', async () => {
   using move = await startMove()
