@@ -3,7 +3,7 @@ import { DataCopy, Machine, Unit } from '../../crds/index.ts'
 import { isDraining } from '../../crds/machine/drain.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
 import { copiesOf } from '../../lib/data-copies/copies.ts'
-import { describeMachineData } from '../../lib/data-copies/on-machine.ts'
+import { describeMachineData, describePinnedData } from '../../lib/data-copies/on-machine.ts'
 import { mayLeaveState } from '../../lib/workloads/unit-failover.ts'
 import type { AdmissionPlugin, AdmissionRequest } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
@@ -39,11 +39,12 @@ function describeChange(
   if (activeRequest(machine)?.moveVolumes) return []
   if (startsLeavingData(machine, previous)) return describeMachineData(name, listCopies(request, context))
   if (!machine.spec?.unschedulable || previous.spec?.unschedulable) return []
-  // "kubectl drain" begins with a plain cordon, which mentions only the state that an eviction would leave behind.
+  // "kubectl drain" begins with a plain cordon.
   const copies = listCopies(request, context) ?? []
   const atRisk = copies.filter((copy) => copy.spec.machineName === name && mayBeLeftBehind(copy, context))
   const ofSameUnits = atRisk.flatMap(({ spec }) => copiesOf(copies, spec.owner))
-  return describeMachineData(name, ofSameUnits)
+  const others = copies.filter((copy) => !ofSameUnits.includes(copy))
+  return [...describeMachineData(name, ofSameUnits), ...describePinnedData(name, others)]
 }
 
 function mayBeLeftBehind({ spec, status }: DataCopy, { registry }: PluginContext): boolean {

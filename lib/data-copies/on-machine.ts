@@ -78,6 +78,23 @@ export function describeMachineData(machine: string, copies: readonly Copy[] | u
   return sentences
 }
 
+/** The effect of a cordon on the workloads that run only with their data. Takes the copies of those workloads. */
+export function describePinnedData(machine: string, copies: readonly Copy[]): string[] {
+  const current = findSoleDataCopies(machine, copies).filter(({ isCurrent }) => isCurrent)
+  const units = current.filter(({ copy }) => copy.spec.owner.kind === 'Unit')
+  const claims = current.filter(({ copy }) => copy.spec.owner.kind !== 'Unit')
+  const sentences: string[] = []
+  if (units.length > 0)
+    sentences.push(
+      `${machine} stores ${listOwners(units)}; such units stay with their state, and do not start on another machine`,
+    )
+  if (claims.length > 0)
+    sentences.push(
+      `${machine} stores ${listOwners(claims)}; an evicted pod that needs this data stays down until you uncordon ${machine}`,
+    )
+  return sentences
+}
+
 function listOwners(copies: readonly SoleCopy[]): string {
   const names = copies.map(({ copy, isCurrent }) => {
     const { kind, namespace, name } = copy.spec.owner

@@ -102,7 +102,7 @@ test('a drain through the API warns of the data once', async () => {
   assert.is(await patch(`${API}/machines/m3`, { metadata: { labels: { a: 'b' } } }), '')
 })
 
-test('a cordon warns only of state that a drain would leave, also on a disk that is not mounted', async () => {
+test('a cordon warns of the data that a drain would leave or wait for, also on a disk that is not mounted', async () => {
   await fleet.admin.create(Machine, { metadata: { name: 'm4' } })
   await applyFile('roaming.service', CONTENT)
   const unmounted = { state: 'Missing', report: { isDiskAbsent: true } } as const
@@ -113,6 +113,11 @@ test('a cordon warns only of state that a drain would leave, also on a disk that
   assert.match(await cordon(), /only copy of the state of unit.roaming.service.*--move-volumes/)
   await flotilla('set failover roaming.service none')
   assert.not.match(await cordon(), 'only copy')
+  assert.match(await cordon(), /unit.roaming.service; such units stay/)
+  const claim = copyOn('m4', 'pvc/default/data')
+  await fleet.admin.create(DataCopy, { metadata: claim.metadata, spec: claim.spec }, { namespace: 'default' })
+  await patch(`${API}/namespaces/default/datacopies/${claim.metadata.name}/status`, { status: claim.status })
+  assert.match(await cordon(), /claim default.data; an evicted pod/)
 })
 
 test.run()
