@@ -25,6 +25,7 @@ import {
 import { Ingress, IngressClass } from '../crds/kubernetes/network.ts'
 import { DataCopy } from '../crds/machine/data-copy.ts'
 import { Machine } from '../crds/machine/machine.ts'
+import { VolumeTransfer } from '../crds/machine/volume-transfer.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import { createBackoff } from '../lib/async/backoff.ts'
 import { isApiError } from '../lib/client/api-error.ts'
@@ -156,7 +157,8 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
   const { client, log, units } = shared
   const { pods } = workloads
   const copies = createInformer({ client, kind: DataCopy, log })
-  const all = { ...shared, ...workloads, copies }
+  const transfers = createInformer({ client, kind: VolumeTransfer, log })
+  const all = { ...shared, ...workloads, copies, transfers }
   const endpoints = {
     slices: createInformer({ client, kind: EndpointSlice, log }),
     legacyEndpoints: createInformer({ client, kind: Endpoints, log }),
@@ -180,6 +182,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     createStaleTargetCleaner(all),
     createPersistentVolumes(all),
     copies,
+    transfers,
     createDataCopies(all),
     createVolumeTransfers(all),
     createDrainRequests(all),

@@ -24,6 +24,7 @@ import type { Step } from './steps.ts'
 export interface DataCopiesOptions extends ControllerDeps {
   readonly client: ApiReader & ApiWriter
   readonly copies: Informer<DataCopy>
+  readonly transfers: Informer<VolumeTransfer>
   readonly claims: Informer<PersistentVolumeClaim>
   readonly volumes: Informer<PersistentVolume>
   readonly pods: Informer<Pod>
@@ -32,7 +33,6 @@ export interface DataCopiesOptions extends ControllerDeps {
 }
 
 interface Sources extends DataCopiesOptions {
-  readonly transfers: Informer<VolumeTransfer>
   readonly namespaces: Informer<Namespace>
 }
 
@@ -41,9 +41,8 @@ type Enqueue = (ownerKey: string) => void
 /** Must be started by the leader, after the informers have synced. */
 export function createDataCopies(options: DataCopiesOptions): Runnable {
   const { client, log } = options
-  const transfers = createInformer({ client, kind: VolumeTransfer, log })
   const namespaces = createInformer({ client, kind: Namespace, log })
-  const sources: Sources = { ...options, transfers, namespaces }
+  const sources: Sources = { ...options, namespaces }
   const controller = createController({ name: 'data-copies', reconcile: reconcileOwner(sources), workers: 4, log })
   const following: Runnable = {
     name: 'owners of copies',
@@ -53,7 +52,7 @@ export function createDataCopies(options: DataCopiesOptions): Runnable {
       for (const unsubscribe of unsubscribes) unsubscribe()
     },
   }
-  return group('data-copies', [transfers, namespaces, controller, following])
+  return group('data-copies', [namespaces, controller, following])
 }
 
 function followChanges(sources: Sources, enqueue: Enqueue): (() => void)[] {

@@ -3,7 +3,8 @@
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import { directoryMachine, heldBy } from '../../crds/machine/volume-directories.ts'
-import { isFinished, newVolumeName, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { isFinished, newVolumeName, SUPERSEDED_BY, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { findLaterAttempt, isOpenFailure } from '../../lib/data-copies/failed-transfers.ts'
 import { homeOfUnit } from '../../lib/data-copies/movable.ts'
 import { findTransfer, keptVolume, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { endHold, FINALIZER, patch, report, type Step, WAIT } from './steps.ts'
@@ -21,6 +22,7 @@ export function cleanUp(transfer: Transfer, observed: Observed): Step | undefine
     deleteUnfilledClaim(transfer, observed) ??
     recreatePods(transfer) ??
     trackReplacedData(transfer, observed) ??
+    markSuperseded(transfer, observed) ??
     removeObject(transfer, observed)
   )
 }
@@ -44,6 +46,14 @@ function trackReplacedData(transfer: Transfer, observed: Observed): Step | undef
   }
   const hasReplacedData = spec.unitName ? hasReplacedState(transfer, observed) : volume !== undefined
   return status.hasReplacedData === hasReplacedData ? undefined : report(transfer, { hasReplacedData })
+}
+
+/** The mark keeps the failure from becoming a problem again when the later attempt is deleted. */
+function markSuperseded(transfer: Transfer, { transfers }: Observed): Step | undefined {
+  const later = isOpenFailure(transfer) ? findLaterAttempt(transfer, transfers) : undefined
+  return (
+    later && patch(VolumeTransfer, transfer, { metadata: { annotations: { [SUPERSEDED_BY]: later.metadata.name } } })
+  )
 }
 
 function removeObject(transfer: Transfer, observed: Observed): Step | undefined {

@@ -22,6 +22,8 @@ import {
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { isOpenFailure } from '../../lib/data-copies/failed-transfers.ts'
+import { aborted } from '../../lib/time/clock.ts'
 import type { Workload } from '../../lib/workloads/claim-groups.ts'
 import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
 import { createBudgetLookups, type FindBudgets, indexBudgets } from '../drain/budget-lookups.ts'
@@ -49,13 +51,13 @@ export interface VolumeTransfersOptions extends ControllerDeps, WorkloadInformer
   readonly claims: Informer<PersistentVolumeClaim>
   readonly volumes: Informer<PersistentVolume>
   readonly copies: Informer<DataCopy>
+  readonly transfers: Informer<VolumeTransfer>
   readonly pods: Informer<Pod>
   readonly units: Informer<Unit>
   readonly machines: Informer<Machine>
 }
 
 interface Sources extends VolumeTransfersOptions {
-  readonly transfers: Informer<VolumeTransfer>
   readonly findBudgets: FindBudgets
 }
 
@@ -66,10 +68,9 @@ const SWEEP_MS = 60_000
 
 /** Must be started by the leader, after the informers have synced. */
 export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable {
-  const { client, claims, volumes, copies, pods, units, events, log } = options
-  const transfers = createInformer({ client, kind: VolumeTransfer, log, onChange: (key) => controller.enqueue(key) })
+  const { client, claims, volumes, copies, transfers, pods, units, events, log } = options
   const budgets = createInformer({ client, kind: PodDisruptionBudget, log })
-  const sources: Sources = { ...options, transfers, findBudgets: indexBudgets(budgets) }
+  const sources: Sources = { ...options, findBudgets: indexBudgets(budgets) }
   const warnings = { events, objectOf: transfers.get }
   const controller = createController({ name: 'volume-transfer', reconcile: advance(sources), warnings, log })
   const sweeper = createController({ name: 'volume-transfer-sweep', reconcile: sweep(sources), log })
@@ -93,11 +94,20 @@ export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable
     for (const transfer of listOpen()) controller.enqueue(keyOf(transfer))
     sweeper.enqueue('all')
   })
-  return group('volume-transfers', [budgets, transfers, controller, sweeper, trigger])
+  const following: Runnable = {
+    name: 'changed transfers',
+    start: async (signal) => {
+      for (const transfer of transfers.list()) controller.enqueue(keyOf(transfer))
+      const unsubscribe = transfers.subscribe((key) => controller.enqueue(key))
+      await aborted(signal)
+      unsubscribe()
+    },
+  }
+  return group('volume-transfers', [budgets, controller, sweeper, following, trigger])
 }
 
 function byOpenWork(transfer: Transfer): string {
-  return transfer.metadata.finalizers?.length || isRecovering(transfer) ? 'open' : 'closed'
+  return transfer.metadata.finalizers?.length || isRecovering(transfer) || isOpenFailure(transfer) ? 'open' : 'closed'
 }
 
 function byTransferMark(object: ApiObject): string[] {

@@ -2,7 +2,7 @@
 import { sourceKey } from '../../crds/backup/volume-backup.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
-import { SWITCHED_TOGETHER, transferTarget } from '../../crds/machine/volume-transfer.ts'
+import { type ClaimVolume, listSwitchedTogether, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, isKept, newestFirst, ownerKey } from '../../lib/data-copies/copies.ts'
 import { findApplication } from './application.ts'
 import {
@@ -17,11 +17,6 @@ import {
   type Transfer,
   type Volume,
 } from './observed.ts'
-
-export interface ClaimVolume {
-  readonly claimName: string
-  readonly volumeName: string
-}
 
 /** The deleted claims of a pod are released one after the other when it stops. */
 const RELEASE_WINDOW_MS = 60_000
@@ -78,18 +73,13 @@ export function formatSwitchedVolumes(transfer: Transfer, observed: Observed): s
 
 /** The volumes that the application used until it stopped using this one. They may no longer exist. */
 export function findContemporaries(volume: Volume, observed: Observed): ClaimVolume[] {
-  const recorded = volume.metadata.annotations?.[SWITCHED_TOGETHER]
-  if (recorded) return recorded.split(',').map(parseClaimVolume)
+  const recorded = listSwitchedTogether(volume)
+  if (recorded.length > 0) return recorded
   // Release 0.4.0 records the group only in its transfers.
   const replacer = findTransfer(volume.spec.claimRef?.uid, observed)
   if (replacer) return listReplacedVolumes(replacer, observed)
   const copy = findVolumeCopy(volume, observed)
   return copy ? listReleasedWith(copy, observed) : []
-}
-
-function parseClaimVolume(entry: string): ClaimVolume {
-  const [claimName = '', volumeName = ''] = entry.split('=')
-  return { claimName, volumeName }
 }
 
 function listReplacedVolumes(transfer: Transfer, observed: Observed): ClaimVolume[] {

@@ -26,6 +26,8 @@ export const PREVIOUS_RECLAIM_POLICY = 'flotilla.dev/previous-reclaim-policy'
 export const SWITCHED_TOGETHER = 'flotilla.dev/switched-together'
 /** Transfer annotation: its client creates no transfers for the other claims, so the controller adds them at once. */
 export const SOLE_REQUEST = 'flotilla.dev/sole-request'
+/** Transfer annotation: the later attempt because of which a failure is no longer a problem. */
+export const SUPERSEDED_BY = 'flotilla.dev/superseded-by'
 /** The condition that reports whether the application has returned after a transfer has succeeded. */
 export const AVAILABLE = 'Available'
 export type AvailabilityReason =
@@ -202,6 +204,20 @@ export function affects(target: BackupSource, { metadata, spec, status }: Readon
 export function hasReplacedData({ metadata, status }: Readonly<VolumeTransfer>): boolean {
   if (status?.phase !== 'Succeeded') return false
   return status.hasReplacedData ?? Boolean(status.sourceVolume && metadata.finalizers?.length)
+}
+
+export interface ClaimVolume {
+  readonly claimName: string
+  readonly volumeName: string
+}
+
+/** Parses the `SWITCHED_TOGETHER` annotation of a volume. */
+export function listSwitchedTogether({ metadata }: ApiObject): ClaimVolume[] {
+  const entries = metadata.annotations?.[SWITCHED_TOGETHER]?.split(',') ?? []
+  return entries.filter(Boolean).map((entry) => {
+    const [claimName = '', volumeName = ''] = entry.split('=')
+    return { claimName, volumeName }
+  })
 }
 
 export function isFinished({ status }: Readonly<VolumeTransfer>): boolean {

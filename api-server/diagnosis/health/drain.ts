@@ -3,14 +3,9 @@ import { UNDO_ANNOTATION } from '../../../controllers/update/reboot-lock.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
 import { hasActiveRequest, hasFailedRequest, REQUESTED_BY, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import {
-  affects,
-  isFinished,
-  transferOperation,
-  transferTarget,
-  VolumeTransfer,
-} from '../../../crds/machine/volume-transfer.ts'
+import { isFinished, transferOperation, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { findLaterAttempt, isOpenFailure, wasRefused } from '../../../lib/data-copies/failed-transfers.ts'
 import { drainOperation } from '../../../lib/diagnosis/drain.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import type { View } from '../view.ts'
@@ -19,7 +14,6 @@ import {
   failed,
   HEALTHY,
   type HealthResult,
-  latestMs,
   PROGRESSING,
   toBriefAssessment,
   withOperation,
@@ -65,21 +59,17 @@ export function explainDrain(machine: Readonly<Machine>, assessment: Assessment)
 /** The unfinished transfers, and the failed ones that were the last attempt for their data. */
 export function listOpenTransfers(view: View): Readonly<VolumeTransfer>[] {
   const all = view.list<VolumeTransfer>(VolumeTransfer)
-  const changedMs = ({ metadata, status }: Readonly<VolumeTransfer>): number =>
-    latestMs([metadata.creationTimestamp, status?.phaseTime])
-  const oldestFirst = all.toSorted((a, b) => changedMs(a) - changedMs(b))
-  const isLastAttempt = (transfer: Readonly<VolumeTransfer>): boolean =>
-    oldestFirst.findLast((other) => affects(transferTarget(transfer), other)) === transfer
+  const failures = all.filter(isOpenFailure).filter(hasOwnFailure)
   return [
     ...all.filter((transfer) => !isFinished(transfer)),
-    ...oldestFirst.filter(hasOwnFailure).filter(isLastAttempt),
+    ...failures.filter((failure) => findLaterAttempt(failure, all) === undefined),
   ]
 }
 
 /** A drain reports the failure of its transfers, and the first transfer of a group that of the others. */
-function hasOwnFailure({ metadata, spec, status }: Readonly<VolumeTransfer>): boolean {
+function hasOwnFailure({ metadata, spec }: Readonly<VolumeTransfer>): boolean {
   const isFollower = spec.group !== undefined && spec.group.claimNames[0] !== spec.claimName
-  return status?.phase === 'Failed' && !isFollower && metadata.annotations?.[REQUESTED_BY] === undefined
+  return !isFollower && metadata.annotations?.[REQUESTED_BY] === undefined
 }
 
 const TRANSFER_VERBS = {
@@ -93,14 +83,17 @@ const TRANSFER_VERBS = {
 export function assessTransfer(transfer: Readonly<VolumeTransfer>): Assessment {
   const { metadata, spec, status: { phase = NOT_STARTED, message = '' } = {} } = transfer
   const object = `volumetransfer ${metadata.name} -n ${metadata.namespace}`
+  const subject = spec.unitName ? `unit/${spec.unitName}` : `pvc/${spec.claimName}`
+  const activity = `${TRANSFER_VERBS[transferOperation(transfer)]} ${subject}`
   if (phase === 'Failed') {
-    const failure = failed(transfer, 'TransferFailed', message, { since: transfer.status?.phaseTime, inputs: [] })
-    return toBriefAssessment(transfer, 'has failed', failure, [`try again, or dismiss it: kubectl delete ${object}`])
+    const cause = `${activity} failed and is not retried; the cause at that time: ${message}`
+    const failure = failed(transfer, 'TransferFailed', cause, { since: transfer.status?.phaseTime, inputs: [] })
+    const outcome = wasRefused(transfer) ? 'was refused' : 'has failed'
+    return toBriefAssessment(transfer, outcome, failure, [`try again, or dismiss it: kubectl delete ${object}`])
   }
   if (isFinished(transfer)) return toBriefAssessment(transfer, `has succeeded: ${message}`, HEALTHY)
-  const subject = spec.unitName ? `unit/${spec.unitName}` : `pvc/${spec.claimName}`
   const progress = message ? `${phase}: ${message}` : phase
-  const verdict = `is ${TRANSFER_VERBS[transferOperation(transfer)]} ${subject}: ${progress}`
+  const verdict = `is ${activity}: ${progress}`
   return withOperation(toBriefAssessment(transfer, verdict, PROGRESSING), {
     type: 'VolumeTransfer',
     follow: `kubectl get ${object} --watch`,

@@ -54,7 +54,7 @@ const nightly = (status: object, seconds = 3 * DAY, schedule = '@daily') =>
 const locked = (holder: string, seconds: number) =>
   own('UpdatePolicy', {}, { holders: [holder], grants: [{ holder, grantedAt: ago(seconds) }] })
 const transfer = (phase: string, seconds: number) =>
-  own('VolumeTransfer', { claimName: 'data' }, { phase }, written(seconds), `t${seconds}`)
+  own('VolumeTransfer', { claimName: 'data' }, { phase, machineName: 'm1' }, written(seconds), `t${seconds}`)
 const blocked = (phase: string) =>
   own(
     'Machine',
@@ -148,6 +148,12 @@ test('without controllers, only their absence is reported', async () => {
 
 test('a later transfer supersedes a failed one', async () => {
   assert.equal(await listReasons(transfer('Failed', 600), transfer('Succeeded', 60), LEADER), [])
+})
+
+test('a refused transfer is not a problem, and does not hide a failure', async () => {
+  const refused = own('VolumeTransfer', { claimName: 'data' }, { phase: 'Failed' }, written(60), 'refused')
+  assert.equal(await listReasons(refused, LEADER), [])
+  assert.equal(await listReasons(transfer('Failed', 600), refused, LEADER), ['TransferFailed'])
 })
 
 test('each failing condition of a machine is a problem', async () => {

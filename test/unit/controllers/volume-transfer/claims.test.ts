@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { FINALIZER } from '../../../../controllers/volume-transfer/steps.ts'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, VolumeTransfer } from '../../../../crds/index.ts'
 import { isFinished } from '../../../../crds/machine/volume-transfer.ts'
+import { isOpenFailure } from '../../../../lib/data-copies/failed-transfers.ts'
 import { INPUT_STRIDE } from '../../../support/input-counts.ts'
 import { buildPodSpec, DAY_MS, Simulation } from './simulation.ts'
 
@@ -186,6 +187,20 @@ test('a revert of one claim includes the others of its group', async () => {
   await fleet.transfer('back', { claimName: 'data', revertTransferName: 't-data' })
   await fleet.advance(60_000)
   assert.equal([fleet.mountable('data'), fleet.mountable('wal')], ['old-data', 'old-wal'])
+})
+
+test('deleting a failed transfer does not reopen an earlier failure', async () => {
+  const fleet = new Simulation().addApplication(['data'])
+  const listOpen = () => fleet.list(VolumeTransfer).flatMap((one) => (isOpenFailure(one) ? one.metadata.name : []))
+  fleet.progress = { error: 'full' }
+  await fleet.transfer('older', MOVE)
+  await fleet.advance(60_000)
+  await fleet.transfer('newer', MOVE)
+  await fleet.transfer('refused', { ...MOVE, machineName: 'unknown' })
+  assert.equal(listOpen(), ['newer'])
+  fleet.delete(VolumeTransfer, 'newer')
+  await fleet.run()
+  assert.equal(listOpen(), [])
 })
 
 test.run()
