@@ -2,6 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
+import { SWITCHED_TOGETHER } from '../../../crds/machine/volume-transfer.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { MACHINES, MERGE } from '../../support/raw-api.ts'
 
@@ -11,8 +12,8 @@ const COPIES = `${BASE}/datacopies`
 const owner = { kind: 'Unit', namespace: 'kube-system', name: 'db.service' }
 const lineage = { id: 'first', operation: 'Creation' }
 
-async function addCopy(server: TestServer, name: string, machineName: string, status: object) {
-  await server.request('POST', COPIES, { body: { metadata: { name }, spec: { owner, machineName } } })
+async function addCopy(server: TestServer, name: string, machineName: string, status: object, spec: object = {}) {
+  await server.request('POST', COPIES, { body: { metadata: { name }, spec: { owner, machineName, ...spec } } })
   const body = { status: { state: 'Present', lineage, ...status } }
   assert.is((await server.request('PATCH', `${COPIES}/${name}/status`, { type: MERGE, body })).code, 200)
 }
@@ -45,6 +46,25 @@ for (const [refusal, current, kept] of RISKS)
     assert.is((await patch(`${COPIES}/new`, { discard: 'Force' })).code, 403)
     assert.is((await patch(`${COPIES}/old`, { discard: 'Force' })).code, 200)
   })
+
+test('a discard warns of the remaining copies that were switched together', async () => {
+  await using server = await startTestServer()
+  for (const name of ['data', 'wal']) {
+    const metadata = { name, annotations: { [SWITCHED_TOGETHER]: 'data=data,wal=wal' } }
+    const spec = { capacity: { storage: '1Gi' }, accessModes: ['ReadWriteOnce'], hostPath: { path: `/srv/${name}` } }
+    await server.request('POST', '/api/v1/persistentvolumes', { body: { metadata, spec } })
+    const claim = { ...owner, kind: 'PersistentVolumeClaim', name }
+    await addCopy(server, name, 'm1', { role: 'Kept', reason: 'Moved' }, { owner: claim, volumeName: name })
+  }
+  const discard = async (name: string): Promise<string> => {
+    const body = { spec: { discard: 'Force' } }
+    const { code, headers } = await server.request('PATCH', `${COPIES}/${name}`, { type: MERGE, body })
+    assert.is(code, 200)
+    return String(headers.warning ?? '')
+  }
+  assert.match(await discard('data'), /wal was switched together.*--copy wal/)
+  assert.is(await discard('wal'), '')
+})
 
 test('a machine creates and reports only its own copies, and cannot give them a role', async () => {
   await using server = await startTestServer()
