@@ -115,7 +115,8 @@ test('a cordon warns of the data that a drain would leave or wait for, also on a
   assert.not.match(await cordon(), 'only copy')
   assert.match(await cordon(), /unit.roaming.service; such units stay/)
   const claim = copyOn('m4', 'pvc/default/data')
-  await fleet.admin.create(DataCopy, { metadata: claim.metadata, spec: claim.spec }, { namespace: 'default' })
+  const record = { metadata: claim.metadata, spec: { ...claim.spec, volumeName: 'data' } }
+  await fleet.admin.create(DataCopy, record, { namespace: 'default' })
   await patch(`${API}/namespaces/default/datacopies/${claim.metadata.name}/status`, { status: claim.status })
   assert.match(await cordon(), /claim default.data; an evicted pod/)
 })
