@@ -6,6 +6,7 @@ import { mayDelete } from '../../../../lib/data-copies/deletion.ts'
 import { buildRevertSpec, findRevertObstacle } from '../../../../lib/data-copies/revert.ts'
 import { type Action, Actions } from '../components/actions.tsx'
 import { Grid, Panel } from '../components/panels.tsx'
+import { PatchPreview } from '../components/patch-preview.tsx'
 import { call, patch } from '../data/api.ts'
 import { useObjects } from '../data/objects.ts'
 import { isPermitted } from '../data/permissions.ts'
@@ -68,14 +69,20 @@ function discardActions(copy: Copy, copies: readonly Copy[]): Action[] {
   if (copy.spec.discard || (!verdict.isAllowed && !verdict.canForce)) return []
   const { name, namespace } = copy.metadata
   const risk = verdict.isAllowed ? '' : ` You may lose data: ${verdict.refusal}.`
-  const discard = verdict.isAllowed ? 'IfSafe' : 'Force'
+  const path = objectPath(DATA_COPIES, name, namespace)
+  const change = { spec: { discard: verdict.isAllowed ? 'IfSafe' : 'Force' } }
   const action: Action = {
     title: 'Discard',
     targetName: name,
     isDangerous: true,
-    effect: `The copy on ${copy.spec.machineName} is deleted permanently.${risk}`,
+    effect: (
+      <>
+        <p>{`The copy on ${copy.spec.machineName} is deleted permanently.${risk}`}</p>
+        <PatchPreview path={path} change={change} />
+      </>
+    ),
     permission: { verb: 'patch', group: DATA_COPIES.group, resource: DATA_COPIES.plural, namespace, name },
-    run: () => patch(objectPath(DATA_COPIES, name, namespace), { spec: { discard } }),
+    run: () => patch(path, change),
   }
   return [action]
 }
