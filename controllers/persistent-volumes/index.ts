@@ -5,6 +5,7 @@
 
 import type { Logger } from 'pino'
 import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/kubernetes/index.ts'
+import { DELETED_IN_USE } from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, directoryMachine, supersededBy } from '../../crds/machine/volume-directories.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
@@ -191,6 +192,12 @@ async function applyClaimStep(
   const { name, namespace = '', resourceVersion } = claim.metadata
   const call = { namespace, type: 'merge', signal } as const
   if (step.do === 'retain') return retain(step, client, signal)
+  if (step.do === 'mark') {
+    const { metadata } = step.volume
+    const body = { metadata: { uid: metadata.uid, annotations: { [DELETED_IN_USE]: claim.metadata.uid } } }
+    await client.patch(PersistentVolume, metadata.name, { type: 'merge', body, signal })
+    return
+  }
   if (step.do === 'change') {
     const { metadata, ...rest } = step.body
     await client.patch(PersistentVolumeClaim, name, {

@@ -1,7 +1,7 @@
 /** Decides how a PersistentVolumeClaim gets its volume, and what happens to a volume without a claim. Pure. */
 
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
-import { DELETED_IN_USE, isDeletedInUse, RELEASE_TIME } from '../../crds/machine/deleted-claims.ts'
+import { DELETED_IN_USE, isDeletedInUse, needsDeletionMark, RELEASE_TIME } from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import {
@@ -79,6 +79,8 @@ export type ClaimStep =
   | { readonly do: 'take'; readonly volume: Volume }
   /** Raises the volume's capacity to the claim's request. */
   | { readonly do: 'expand'; readonly volume: Volume }
+  /** Records on the volume that its claim was deleted while in use. */
+  | { readonly do: 'mark'; readonly volume: Volume }
   | RetainStep
   | { readonly do: 'wait'; readonly event: EventDetails }
 
@@ -109,9 +111,20 @@ export function planClaim(observed: ObservedClaim): ClaimStep | undefined {
   return { do: 'report', status: { ...status, phase: 'Lost' }, event: warning('ClaimLost', message) }
 }
 
+/**
+ * Protects a claim that was deleted through a server of 0.4.0, which did not mark its volume. A claim with an owner is
+ * erased as that owner's retention policy requests.
+ */
+function markEarlierDeletion(claim: ObservedClaim['claim'], volumes: readonly Volume[]): ClaimStep | undefined {
+  if (claim.metadata.ownerReferences?.length) return undefined
+  const volume = volumes.find((each) => needsDeletionMark(claim, each))
+  return volume && { do: 'mark', volume }
+}
+
 function planDeletion({ claim, volumes, pods, now }: ObservedClaim): ClaimStep | undefined {
   const { finalizers = [] } = claim.metadata
-  if (firstMachine(pods) !== undefined || !finalizers.includes(PROTECTION)) return undefined
+  if (firstMachine(pods) !== undefined) return markEarlierDeletion(claim, volumes)
+  if (!finalizers.includes(PROTECTION)) return undefined
   const bound = volumes.find(({ spec }) => spec.claimRef?.uid === claim.metadata.uid)
   const retention = bound && keepForADay(bound, now)
   if (retention) return retention

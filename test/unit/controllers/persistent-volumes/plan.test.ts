@@ -84,7 +84,7 @@ const brief = (step: ClaimStep | undefined): string => {
   if (step?.do === 'report') return `is ${step.status.phase}`
   if (step?.do === 'expand') return `expand ${step.volume.metadata.name}`
   if (step?.do === 'wait') return step.event.reason
-  if (step?.do === 'retain') return step.do
+  if (step?.do === 'mark' || step?.do === 'retain') return step.do
   return step ? JSON.stringify(step.body) : ''
 }
 
@@ -120,6 +120,13 @@ const LARGER = { volumeName: 'v', resources: { requests: { storage: '2Gi' } } }
 const SOURCE = { kind: 'PersistentVolumeClaim', name: 'original' }
 
 const rows: readonly Row[] = [
+  {
+    title: 'a claim that an older server has deleted while in use gets its data kept',
+    claim: claimWith({ volumeName: 'v' }, GOING, BOUND),
+    volumes: [directory('Bound')],
+    pods: [pod('m1')],
+    expect: 'mark',
+  },
   {
     title: 'delayed binding waits for a pod',
     claim: late(),
