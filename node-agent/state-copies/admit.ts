@@ -52,6 +52,7 @@ export async function admit(request: Request, inventory: Inventory): Promise<str
 
 /** The controller has recorded state for an older agent on this machine, but the host has been reinstalled since. */
 async function recordAbsence(unit: Readonly<Unit>, { ledger, machineName }: Inventory): Promise<void> {
+  if (!staysWithState(unit) || isGlobal(unit.spec)) return
   const location = unit.status?.state
   if (location?.machineName !== machineName || location.copyName !== undefined) return
   if (ledger.list().some(({ unitName }) => unitName === unit.metadata.name)) return

@@ -6,7 +6,7 @@ import { backupNamePrefix, sourceFor } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Directory, Entry, Ledger } from './ledger.ts'
-import { type DirectoryInUse, identify, type LocatedCopy, locate, resolveDirectory } from './locate.ts'
+import { containsFiles, type DirectoryInUse, identify, type LocatedCopy, locate, resolveDirectory } from './locate.ts'
 import { findActive, isStillNamed } from './plan.ts'
 
 export interface Inventory {
@@ -40,6 +40,13 @@ export function resolveDirectories(unit: Readonly<Unit>): Promise<string[]> {
 export async function listUsedPaths({ users }: Inventory): Promise<string[]> {
   const paths = await Promise.all([...users.values()].map(({ unit }) => resolveDirectories(unit)))
   return paths.flat()
+}
+
+/** False for an empty copy, and for directories that their unit has dropped and names again. */
+export async function hasOwnFiles({ entry, paths }: LocatedCopy, { ledger, users }: Inventory): Promise<boolean> {
+  const used = ledger.get(users.get(entry.unitName)?.copyName ?? '')
+  const usedPaths = used === undefined || used.name === entry.name ? [] : (await locate(used)).paths
+  return containsFiles(paths.filter((path) => !usedPaths.includes(path)))
 }
 
 export function createEntry(unitName: string, directories: Directory[]): Entry {

@@ -70,7 +70,8 @@ function describeDisplacement(expected: LocatedCopy, facts: StartFacts): string 
   if (isOutdated(expected, facts)) return superseded
   // Files that have taken the place of the current copy become another copy, and the controller reports the change.
   const lacking = expected.displaced.filter((name) => stateDirectories(unit).includes(name) && !filled.includes(name))
-  if (findActive(unit, copies) || lacking.length === 0) return undefined
+  const replacements = findActive(unit, copies)?.entry.directories ?? []
+  if (lacking.every((name) => replacements.some((directory) => overlaps(directory.name, name)))) return undefined
   return missing ? `${missing.message}; ${suggestRemedies(key)}` : superseded
 }
 

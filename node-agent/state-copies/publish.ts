@@ -4,8 +4,8 @@ import { type CopyReport, DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Copy } from '../../lib/data-copies/copies.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
 import { patchReport } from '../data-copies/report.ts'
-import type { Inventory } from './inventory.ts'
-import { containsFiles, locate } from './locate.ts'
+import { hasOwnFiles, type Inventory } from './inventory.ts'
+import { locate } from './locate.ts'
 import { buildReport, isInPlace, learnRole, UNKNOWN_COPY } from './plan.ts'
 
 /** `records` are the unit's DataCopies on this machine. */
@@ -29,7 +29,8 @@ export async function publishCopies(
   }
 }
 
-async function inspect(record: Copy, { ledger, users, log }: Inventory): Promise<CopyReport> {
+async function inspect(record: Copy, inventory: Inventory): Promise<CopyReport> {
+  const { ledger, users, log } = inventory
   const stored = ledger.get(record.metadata.name)
   if (stored === undefined) return { state: 'Missing', message: UNKNOWN_COPY, inUse: false, isEmpty: false }
   const entry = learnRole(stored, record)
@@ -37,7 +38,7 @@ async function inspect(record: Copy, { ledger, users, log }: Inventory): Promise
   await ledger.put(entry).catch((err: unknown) => log.warn({ err }, 'failed to store the role of a copy, will retry'))
   const copy = await locate(entry)
   const inUse = isInPlace(copy) && users.get(entry.unitName)?.copyName === entry.name
-  return buildReport(copy, inUse, inUse || (await containsFiles(copy.paths)))
+  return buildReport(copy, inUse, inUse || (await hasOwnFiles(copy, inventory)))
 }
 
 /** Fields that are undefined in `report` are removed, and those that it omits are kept. */

@@ -6,9 +6,9 @@ import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, generationOf } from '../../lib/data-copies/copies.ts'
 import { listMountPoints } from '../../lib/os/mount-points.ts'
 import { renameAll } from '../volume-transfers/state-paths.ts'
-import { type Inventory, listUsedPaths } from './inventory.ts'
+import { hasOwnFiles, type Inventory, listUsedPaths } from './inventory.ts'
 import type { Entry } from './ledger.ts'
-import { containsFiles, locate } from './locate.ts'
+import { locate } from './locate.ts'
 import { isInPlace } from './plan.ts'
 
 /** Directories are renamed first, so that a unit or a revert never finds a part of them. */
@@ -36,7 +36,7 @@ async function detach(record: Copy, inventory: Inventory): Promise<string[] | un
   const { discard } = record.spec
   // An empty directory is only forgotten, because an administrator may have prepared its owner and mode.
   if (isInPlace(copy) && !discard && !record.status?.replacedBy) {
-    if (!(await containsFiles(copy.paths))) await ledger.remove(entry.name)
+    if (!(await hasOwnFiles(copy, inventory))) await ledger.remove(entry.name)
     return undefined
   }
 

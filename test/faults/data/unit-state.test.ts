@@ -201,6 +201,16 @@ test('the directory of an earlier StateDirectory= is left behind until the Unit 
   assert.is(await readFiles('renamed'), 'orders')
 })
 
+test('one of two directories is left behind only while the Unit does not name it', async () => {
+  const machine = await start('pair', PINNED, ['StateDirectory=pair-log'])
+  await fleet.on(machine, 'touch /var/lib/pair-log/entry')
+  await apply('pair', PINNED)
+  await awaitReasons('pair', 'Current,LeftBehind')
+  await apply('pair', PINNED, ['StateDirectory=pair-log'])
+  await awaitReasons('pair', 'Current')
+  assert.is(await fleet.on(machine, 'ls /var/lib/pair-log'), 'entry')
+})
+
 test("a Unit returns to its state without touching the directory of a neighbor's that has the same name", async () => {
   await start('twin', { machineName: 'm1' })
   await apply('neighbor', { machineName: 'm2' }, ['StateDirectory=', 'StateDirectory=twin'])
