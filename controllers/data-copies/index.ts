@@ -1,7 +1,7 @@
 /** Maintains the DataCopies of each claim and Unit, and deletes the data of those that expire or are discarded. */
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
 import { type BackupSource, parseSourceKey, sourceKey, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
-import { Namespace, PersistentVolume, PersistentVolumeClaim, type Pod } from '../../crds/kubernetes/index.ts'
+import { Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { affects, transferTarget, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -18,6 +18,7 @@ import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { claimGroupOf, claimKeyOf } from '../persistent-volumes/matching.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import type { Observed, Transfer, Volume } from './observed.ts'
+import { pinVolume } from './pinning.ts'
 import { plan } from './plan.ts'
 import type { Step } from './steps.ts'
 
@@ -142,8 +143,19 @@ async function observeServer(cached: Observed, { client }: Sources, signal: Abor
     owner.kind === 'Unit'
       ? { unit: await client.get(Unit, owner.name, { signal }).catch(ignoreApiError(404)) }
       : await readClaim(cached, client, signal)
+  // A pin would strand a pod on another machine that the cache does not have yet.
+  const pods = pinVolume(cached) ? await listClaimPods(owner, client, signal) : cached.pods
   const transfers = (await client.list(VolumeTransfer, call)).items.filter((transfer) => affects(owner, transfer))
-  return { ...cached, ...objects, copies: copiesOf(named.items, owner), transfers }
+  return { ...cached, ...objects, copies: copiesOf(named.items, owner), pods, transfers }
+}
+
+async function listClaimPods(
+  { namespace, name }: BackupSource,
+  client: ApiReader,
+  signal: AbortSignal,
+): Promise<Pod[]> {
+  const { items } = await client.list(Pod, { namespace, signal })
+  return items.filter((pod) => claimKeysOf(pod).includes(`${namespace}/${name}`))
 }
 
 async function readClaim(

@@ -2,7 +2,8 @@
 /** A hostPath volume without a node affinity, with the real controllers. The test writes the machines' reports. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { DataCopy, Machine, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
+import { MACHINE_LEASES } from '../../../crds/group.ts'
+import { DataCopy, Lease, Machine, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
 import { PINNED_TO, SHARED_PATH } from '../../../crds/machine/volume-affinity.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
@@ -25,6 +26,9 @@ test.before(async () => {
   }
   const status = { conditions: [ready], allocatable: { pods: '100', cpu: '1', memory: '1Gi' } }
   for (const name of ['m1', 'm2']) {
+    // The machines have no agents to renew their leases.
+    const lease = { leaseDurationSeconds: 600, renewTime: new Date().toISOString().replace('Z', '000Z') }
+    await fleet.admin.create(Lease, { metadata: { name, namespace: MACHINE_LEASES }, spec: lease })
     await fleet.admin.create(Machine, { metadata: { name }, spec: { unschedulable: name === 'm1' } })
     await fleet.admin.patch(Machine, name, { ...STATUS, body: { status } })
   }
