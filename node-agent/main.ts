@@ -3,49 +3,43 @@
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { AUTHORITIES_ANNOTATION } from '../crds/access/ca-rotation.ts'
-import { AGENT_FEATURES } from '../crds/machine/agent-features.ts'
 import type { Machine } from '../crds/machine/machine.ts'
 import { Unit } from '../crds/unit/unit.ts'
-import type { ApiClient } from '../lib/client/client.ts'
-import type { KnownServers } from '../lib/client/known-servers.ts'
 import { createRecorder, type EventRecorder } from '../lib/controller/events.ts'
 import { group, type Runnable } from '../lib/controller/runnable.ts'
 import { monotonicUs } from '../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../lib/time/timeouts.ts'
-import packageFile from '../package.json' with { type: 'json' }
 import { backupsRunnable } from './backups/index.ts'
-import { cloudConfigWatch } from './cloud-config/record.ts'
 import { openCompatUnits } from './compat-units/index.ts'
 import { createDataCopies } from './data-copies/index.ts'
-import { type LegacySettings, legacyListeners } from './etcd-v2-forward/listeners.ts'
+import { legacyListeners } from './etcd-v2-forward/listeners.ts'
 import { type LoadedImages, openLoadedImages } from './images/index.ts'
 import { createImageSessions } from './images/sessions.ts'
 import { ingressRunnable } from './ingress/index.ts'
 import { Traffic } from './ingress/traffic.ts'
 import type { Renewal } from './machine/certificate.ts'
-import { readExpiryWarnings } from './machine/expiry-warnings.ts'
-import { type Facts, readAllocatable, readEpoch, readFacts } from './machine/facts.ts'
+import { readAllocatable, readEpoch, readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
 import { createMembership } from './machine/membership.ts'
 import { type Registration, registration, waitUntilNameIsFree } from './machine/registration.ts'
 import { type MachineFacts, statusChange } from './machine/status.ts'
 import { initialSubsystemState, reportTo, type SubsystemState } from './machine/subsystem-state.ts'
+import { createMachineFactsReader } from './machine-facts.ts'
 import { createLogLinks } from './monitoring/log-links.ts'
 import { createMachineNetwork, type MachineNetwork, type NetworkState } from './network/index.ts'
 import { createPolicies } from './network-policy/index.ts'
-import { idleEngineState } from './pods/engine.ts'
+import type { AgentOptions } from './options.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer } from './pods/observed-pod.ts'
-import { openPressureMonitor, type PressureMonitor } from './pods/pressure/monitor.ts'
+import { openPressureMonitor } from './pods/pressure/monitor.ts'
 import { restoreTestsRunnable } from './restore-tests/index.ts'
 import type { ActionEvent } from './server/action.ts'
 import { createDelegatedAccess } from './server/delegated-access.ts'
-import { type AgentEndpoint, type ServeSettings, serveAgent } from './server/server.ts'
+import { serveAgent } from './server/server.ts'
 import { type MachineServices, servicesRunnable } from './services/index.ts'
 import { openStateCopies } from './state-copies/index.ts'
 import { type ManifestState, openStaticObjects, type StaticObjects } from './static/index.ts'
 import { createMachineStats } from './stats/index.ts'
-import type { UnitDriver } from './units/driver.ts'
 import { createExclusive } from './units/exclusive.ts'
 import { type UnitsOptions, unitsRunnable } from './units/index.ts'
 import { type MachineUpdates, machineUpdates } from './update/index.ts'
@@ -53,44 +47,6 @@ import type { UpdateState } from './update/status.ts'
 import { createUploads } from './volume-transfers/import/uploads.ts'
 import { createVolumeReceiver } from './volume-transfers/index.ts'
 import { createVolumeStreams } from './volume-transfers/streams.ts'
-
-interface AgentOptions {
-  readonly client: ApiClient
-  /** The machine's name in the API. */
-  readonly name: string
-  /** Owned by the caller, who closes it after this has settled. */
-  readonly driver: UnitDriver
-  /** Cached objects and records are stored in `<dataDir>/agent`. */
-  readonly dataDir: string
-  /** The endpoint for logs and commands. Disabled by default. */
-  readonly serve?: ServeSettings
-  /** Renews the certificate of both endpoints. */
-  readonly renewal?: Renewal
-  /** The server list that `client` uses, kept up to date. Without it the agent uses a single server. */
-  readonly servers?: KnownServers
-  /** Local listeners for etcd v2, and for fleetctl, that forward to the API servers. Disabled by default. */
-  readonly etcdV2?: LegacySettings
-  /** Puts `docker run` containers into the pod network. */
-  readonly dockerOverlay?: boolean | undefined
-  /** The static manifest directory. Defaults to `<dataDir>/manifests`. */
-  readonly manifests?: string
-  readonly log: Logger
-  readonly signal: AbortSignal
-  /** How long a heartbeat is valid. Defaults to 8,000. */
-  readonly leaseDurationMs?: number
-  /** How long to wait for a server before starting from the disk cache. Defaults to 5,000. */
-  readonly serverWaitMs?: number
-  /** The advertised address. Defaults to the machine's first external address. */
-  readonly address?: string
-  /** Overrides the default path of Docker's socket. */
-  readonly dockerSocket?: string
-  /** Hard eviction thresholds, such as `memory.available<500Mi`. */
-  readonly evictionHard?: string | undefined
-  /** Names and `prefix*` patterns that pods may set in addition to the safe sysctls. */
-  readonly allowedUnsafeSysctls?: readonly string[]
-  /** Tears down the fleet network when the agent stops. */
-  readonly isTemporary?: boolean
-}
 
 /**
  * Runs until `signal` aborts, and leaves all units running. Rejects if startup fails (the endpoint's address is in use,
@@ -349,50 +305,4 @@ async function createNetwork(
     subsystems.pods.some(({ sandboxes }) => sandboxes.some((sandbox) => sandbox.address === address))
   const shared = { ...options, isPodAddress }
   return createMachineNetwork({ ...shared, machineName: options.name, machineID, onState })
-}
-
-function createMachineFactsReader(
-  { driver, address, renewal, serve, dockerSocket, dataDir }: AgentOptions,
-  endpoint: AgentEndpoint | undefined,
-  manager: SubsystemState,
-  pressure: PressureMonitor,
-  loadedImages: LoadedImages,
-): () => Promise<MachineFacts> {
-  const cloudConfig = cloudConfigWatch(dataDir)
-  return async () => {
-    const hasSystemd = driver.kind === 'system' || driver.kind === 'user'
-    const facts = await readFacts({ hasSystemd, address })
-    manager.hostAddress = addressOf(facts)
-    return {
-      facts,
-      agentVersion: packageFile.version,
-      agentFeatures: AGENT_FEATURES,
-      driver: driver.kind,
-      driverError: manager.driverError,
-      network: manager.network,
-      dns: manager.dns,
-      ingress: manager.ingress,
-      pressure: pressure.conditions(),
-      warnings: [pressure.diskWarning() ?? [], readExpiryWarnings(renewal, serve?.tls)].flat(),
-      manifests: manager.manifests,
-      update: manager.update,
-      listens: manager.listens,
-      portConflicts: manager.portConflicts,
-      loadedImages: loadedImages.heldIds(),
-      cloudConfig: await cloudConfig(),
-      docker: manager.docker.isUsed ? manager.docker : idleEngineState(dockerSocket),
-      authorities: renewal?.authorities,
-      endpoint: endpoint && { address: endpointAddress(endpoint, facts), port: endpoint.port },
-    }
-  }
-}
-
-/** A wildcard endpoint is advertised at the machine's own address. */
-function endpointAddress(endpoint: AgentEndpoint, facts: Facts): string {
-  const isEverywhere = endpoint.host === '0.0.0.0' || endpoint.host === '::'
-  return isEverywhere ? addressOf(facts) : endpoint.host
-}
-
-function addressOf({ addresses }: Facts): string {
-  return addresses?.find(({ type }) => type === 'InternalIP')?.address ?? '127.0.0.1'
 }
