@@ -1,10 +1,12 @@
 /** Crash-safe file writes: write a temporary file, sync it, then rename it. */
 import { randomBytes } from 'node:crypto'
 import { open, readdir, rename, stat, unlink } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
+import { runOrThrow } from './command.ts'
 
 const TEMPORARY = /\.[0-9a-f]{12}\.tmp$/
 const ABANDONED_AFTER_MS = 60_000
+const FLUSH_TIMEOUT_MS = 1_800_000
 
 /** Like a system error, it has a `path`: that of the destination, whereas its cause names the temporary file. */
 class FileWriteError extends Error {
@@ -61,6 +63,14 @@ export async function syncDirectory(directory: string): Promise<void> {
   } finally {
     await handle.close()
   }
+}
+
+/**
+ * Flushes the whole file system that holds `path`, for files that another program wrote. Rejects if the disk reports an
+ * error, or after 30 minutes.
+ */
+export async function syncFileSystem(path: string, signal?: AbortSignal): Promise<void> {
+  await runOrThrow('sync', ['-f', resolve(path)], { timeoutMs: FLUSH_TIMEOUT_MS, ...(signal && { signal }) })
 }
 
 interface Owner {
