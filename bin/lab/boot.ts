@@ -31,6 +31,8 @@ export interface BootSpec {
   /** See CreateOptions. */
   readonly system: string | undefined
   /** See CreateOptions. */
+  readonly diskImage: string | undefined
+  /** See CreateOptions. */
   readonly hasSlots: boolean
   /** Contains per-boot files and the console output. */
   readonly runDir: string
@@ -80,7 +82,8 @@ async function writeRunDir({ names, machine, hierarchies, runDir, binds }: BootS
  * a lab cannot run in a worker; sh checks that the parent was still alive at that point. The child of unshare is the
  * machine's PID 1 and dies with it.
  */
-async function launch({ names, machine, dataDir, system = '', hasSlots, runDir }: BootSpec): Promise<ChildProcess> {
+async function launch(spec: BootSpec): Promise<ChildProcess> {
+  const { names, machine, dataDir, system = '', diskImage = '', hasSlots, runDir } = spec
   const script = join(names.runDir, 'host-init')
   const output = await open(join(runDir, 'console'), 'w')
   const guard = '[ "$PPID" = "$FL_SUPERVISOR" ] || exit 1; exec "$@"'
@@ -91,7 +94,7 @@ async function launch({ names, machine, dataDir, system = '', hasSlots, runDir }
   ]
   const given = { FL_NAME: machine, FL_SCRIPT: script, FL_DATA: dataDir, FL_SYSTEM: system, FL_RUN: runDir }
   const slots = hasSlots ? join(names.runDir, 'boot-choice') : ''
-  const env = { ...toolEnv, ...given, FL_SLOTS: slots, FL_SUPERVISOR: String(process.pid) }
+  const env = { ...toolEnv, ...given, FL_IMAGE: diskImage, FL_SLOTS: slots, FL_SUPERVISOR: String(process.pid) }
   try {
     // Detached, so that Ctrl-C reaches only the supervisor.
     return spawn('setpriv', args, { cwd: '/', env, detached: true, stdio: ['ignore', output.fd, output.fd, 'pipe'] })

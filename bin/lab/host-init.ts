@@ -10,8 +10,8 @@ import { bootLoader } from './boot-loader.ts'
  * assembles the root from bind mounts and pivots into it, hiding the old root.
  *
  * Inputs: FL_NAME; FL_SCRIPT (this script); FL_DATA (persistent etc, var and root, or `disk` as an overlay on
- * FL_SYSTEM; boot and slots); FL_SLOTS (the slot selection script, if any); FL_RUN (per-boot cgroups, binds and
- * boot_id). The script writes its host PID to fd 3.
+ * FL_SYSTEM; boot and slots); FL_IMAGE (the disk image, if any); FL_SLOTS (the slot selection script, if any); FL_RUN
+ * (per-boot cgroups, binds and boot_id). The script writes its host PID to fd 3.
  */
 export const hostInit = String.raw`#!/bin/sh
 set -eu
@@ -71,21 +71,34 @@ make_binds() { # two lines each: source, target
   while IFS= read -r source && IFS= read -r target; do bind "$source" "$PWD$target" ,ro; done <"$FL_RUN/binds"
 }
 
+mount_image() { # target, and the directory that is copied into it on the first boot
+  mount -o loop "$FL_IMAGE" "$1"
+  [ ! -e "$FL_DATA/populated" ] || return 0
+  cp -a --remove-destination "$2/." "$1"
+  sync --file-system "$1"
+  : >"$FL_DATA/populated"
+}
+
 share_usr() {
   mount -t tmpfs -o mode=755,size=64m root "$FL_RUN/root"
   cd "$FL_RUN/root"
   mkdir usr etc var proc sys dev run tmp root opt srv home mnt media .old
   for link in bin sbin lib lib64; do ln -s "usr/$link" "$link"; done
   make_usr
-  for kept in etc var root; do mount --bind "$FL_DATA/$kept" "$kept"; done
+  for kept in etc root; do mount --bind "$FL_DATA/$kept" "$kept"; done
+  if [ -n "$FL_IMAGE" ]; then mount_image var "$FL_DATA/var"; else mount --bind "$FL_DATA/var" var; fi
   [ ! -d /etc/alternatives ] || bind /etc/alternatives etc/alternatives ,ro # links into /usr
 }
 
-own_system() { # volatile: synced data survives a crash of the machine, but not of the host
+mount_overlay() { # volatile: synced data survives a crash of the machine, but not of the host
   rm -rf "$FL_DATA/work"
   mkdir -p "$FL_DATA/work"
   layers="lowerdir=$FL_SYSTEM,upperdir=$FL_DATA/disk,workdir=$FL_DATA/work,volatile"
   mount -t overlay -o "$layers" root "$FL_RUN/root"
+}
+
+own_system() {
+  if [ -n "$FL_IMAGE" ]; then mount_image "$FL_RUN/root" "$FL_DATA/disk"; else mount_overlay; fi
   cd "$FL_RUN/root"
   mkdir -p .old
 }

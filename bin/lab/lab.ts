@@ -33,6 +33,11 @@ export interface CreateOptions {
    * the machine shares the host's /usr.
    */
   readonly system?: string
+  /**
+   * A file system image, which only this machine mounts. With `system`, it is a copy of that tree and replaces the
+   * overlay. Otherwise it holds /var.
+   */
+  readonly diskImage?: string | undefined
   /** Adds A/B slots for OS updates. Cannot be combined with `system`. */
   readonly slots?: boolean
   readonly binds?: readonly Bind[]
@@ -168,9 +173,10 @@ function reserve(lab: LabState, spec: BootSpec): Entry {
 }
 
 function bootSpec({ names, hierarchies }: LabState, machine: string, binds: string, options: CreateOptions): BootSpec {
-  const { system, slots: hasSlots = false } = options
+  const { system, diskImage, slots: hasSlots = false } = options
   const dataDir = join(names.dataDir, 'machines', machine)
-  return { names, machine, hierarchies, dataDir, system, hasSlots, runDir: join(names.runDir, machine), binds }
+  const runDir = join(names.runDir, machine)
+  return { names, machine, hierarchies, dataDir, system, diskImage, hasSlots, runDir, binds }
 }
 
 function diskOf({ names }: LabState, machine: string): string {

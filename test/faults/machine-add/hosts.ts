@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { appendFileSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
+import { type DiskOptions, openDebianHosts } from '../../support/lab/debian-hosts.ts'
 import type { ShellResult } from '../../support/manual.ts'
 import { commandPath } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -60,12 +60,12 @@ async function runIn(directory: string, command: string, replies?: readonly Repl
 }
 
 /** `repository` names the packages that apt can provide besides etcd, sshd and sudo. `product` has the build. */
-export async function openSshHosts(repository: readonly string[] = [], product = ROOT) {
+export async function openSshHosts(repository: readonly string[] = [], product = ROOT, disks?: DiskOptions) {
   const directory = tempDir()
   const workstation = (command: string, replies?: readonly Reply[]) => runIn(directory, command, replies)
   const { code, output } = await workstation(setUpWorkstation(product))
   if (code !== 0) throw new Error(output)
-  const hosts = await openDebianHosts({ repository: ['openssh-server', 'sudo', ...repository] })
+  const hosts = await openDebianHosts({ repository: ['openssh-server', 'sudo', ...repository], disks })
   const trust = async (name: string) => {
     const key = await hosts.on(name, 'cat /etc/ssh/ssh_host_ed25519_key.pub')
     appendFileSync(join(directory, 'known_hosts'), `${hosts.machine(name).address} ${key}\n`)

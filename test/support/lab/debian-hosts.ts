@@ -6,6 +6,7 @@ import type { Shell, ShellResult } from '../manual.ts'
 import { runProcess } from '../process.ts'
 import { tempDir } from '../temp-dir.ts'
 import { TIMEOUT_FACTOR } from '../timeouts.ts'
+import { cloneImage, type DiskImage, type FileSystemType, HostDisk } from './host-disk.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../..')
 const BOOT_TIMEOUT_MS = 30_000 * TIMEOUT_FACTOR
@@ -18,6 +19,19 @@ const ADD_REPOSITORY = `echo 'deb [trusted=yes] file:${REPOSITORY} ./' >>/etc/ap
 const silent = () => undefined
 const log = { debug: silent, info: silent, warn: silent }
 
+export interface DiskOptions {
+  readonly fileSystem: FileSystemType
+  /** Hosts start with the packages of `repository` installed, from a cached image. */
+  readonly preinstall?: boolean
+}
+
+export interface DebianHostsOptions {
+  /** The Debian packages that hosts can install in addition to etcd-server. */
+  readonly repository?: readonly string[]
+  /** Gives each host a root disk that can lose writes. The default is an overlay, which is faster and ignores syncs. */
+  readonly disks?: DiskOptions | undefined
+}
+
 export interface DebianHosts extends AsyncDisposable {
   readonly lab: Lab
   /** The lab's, which determines the names of its namespaces. */
@@ -29,6 +43,8 @@ export interface DebianHosts extends AsyncDisposable {
   /** Returns the TCP ports of a host that are reachable from an unrelated host on its network. */
   openPorts(name: string): Promise<number[]>
   machine(name: string): Machine
+  /** Requires the option `disks`. */
+  disk(name: string): HostDisk
   /** Returns a script's trimmed stdout and stderr. Rejects if the script fails. */
   on(name: string, script: string): Promise<string>
   shell(name: string): Shell
@@ -38,7 +54,7 @@ export interface DebianHosts extends AsyncDisposable {
   repack(version: string): Promise<void>
 }
 
-/** Runs a script that fills a cache directory if needed, and returns that directory. */
+/** Runs a script that fills a cache entry if needed, and returns its path. */
 async function cached(script: string, ...args: readonly string[]): Promise<string> {
   const { code, stdout, stderr } = await runProcess([join(ROOT, 'test/support/lab', script), ...args], {
     timeoutMs: TREE_TIMEOUT_MS,
@@ -54,17 +70,23 @@ const FILES = [
   { path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="2m"\n' },
 ]
 
-/** `repository` names the Debian packages that hosts can install in addition to etcd-server. */
-export async function openDebianHosts({ repository = [] as readonly string[] } = {}): Promise<DebianHosts> {
+export async function openDebianHosts({ repository = [], disks }: DebianHostsOptions = {}): Promise<DebianHosts> {
   const system = await cached('debian-tree.sh')
   const source = repository.length > 0 && (await cached('debian-repository.sh', system, ...repository))
+  const preinstalled = source && disks?.preinstall ? [source, ...repository] : []
+  const baseImage = disks && (await cached('debian-disk.sh', system, disks.fileSystem, ...preinstalled))
+  const hostDisks = new Map<string, HostDisk>()
   const packages = tempDir()
   const dataDir = tempDir()
   const lab = await openLab({ dataDir, log })
   const binds = [{ source: packages, target: PACKAGES }, ...(source ? [{ source, target: REPOSITORY }] : [])]
   const copyPackages = (machine: Machine) => machine.exec(['sh', '-c', `cp --update ${PACKAGES}/*.deb /root/`])
   const create = async (name: string): Promise<Machine> => {
-    const machine = await lab.create(name, { system, binds, files: FILES })
+    if (hostDisks.has(name)) throw new Error(`host ${name} already exists`)
+    const directory = join(dataDir, 'machines', name)
+    const image = disks && baseImage ? await createRootImage(baseImage, disks.fileSystem, directory) : undefined
+    const machine = await lab.create(name, { system, diskImage: image?.path, binds, files: FILES })
+    if (image) hostDisks.set(name, new HostDisk(machine, image))
     await machine.waitRunning(BOOT_TIMEOUT_MS)
     await copyPackages(machine)
     if (source) await machine.exec(['sh', '-c', ADD_REPOSITORY], { timeoutMs: COMMAND_TIMEOUT_MS })
@@ -79,7 +101,16 @@ export async function openDebianHosts({ repository = [] as readonly string[] } =
     create,
     shell,
     machine: (name) => machineOf(lab, name),
-    destroy: (name) => machineOf(lab, name).destroy(),
+    disk: (name) => {
+      const disk = hostDisks.get(name)
+      if (!disk) throw new Error(`host ${name} has no disk of its own`)
+      return disk
+    },
+    destroy: async (name) => {
+      await hostDisks.get(name)?.thaw()
+      hostDisks.delete(name)
+      await machineOf(lab, name).destroy()
+    },
     openPorts: async (name) => {
       neighbor ??= create('neighbour')
       return portsSeenBy(await neighbor, machineOf(lab, name).address)
@@ -98,8 +129,19 @@ export async function openDebianHosts({ repository = [] as readonly string[] } =
       await repack(packages, version)
       await copyToAll()
     },
-    [Symbol.asyncDispose]: () => lab.close({ removeData: true }),
+    [Symbol.asyncDispose]: async () => {
+      await Promise.all([...hostDisks.values()].map((disk) => disk.thaw()))
+      await lab.close({ removeData: true })
+    },
   }
+}
+
+/** `directory` is the host's own, which the lab removes with it. */
+async function createRootImage(base: string, type: FileSystemType, directory: string): Promise<DiskImage> {
+  const image: DiskImage = { path: join(directory, 'root.img'), type, mountPoint: '/' }
+  mkdirSync(directory, { recursive: true })
+  await cloneImage(base, image)
+  return image
 }
 
 /** Tries every TCP port; a closed one refuses the connection immediately. */

@@ -1,0 +1,179 @@
+/** The README's three servers from `machine init`, on Debian hosts whose disks can lose writes, fail and hang. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Machine } from '../../../bin/lab/index.ts'
+import { Node } from '../../../crds/kubernetes/index.ts'
+import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import { createServerList } from '../../../lib/client/server-list.ts'
+import type { FileSystemType, HostDisk } from '../../support/lab/host-disk.ts'
+import type { ShellResult } from '../../support/manual.ts'
+import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
+import { commandPath } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+import { openSshHosts, type SshHosts } from '../machine-add/hosts.ts'
+
+export const HOSTS = ['host1', 'host2', 'host3'] as const
+/** Has all of busybox in /bin, and is on every host's disk. */
+export const IMAGE = 'power/busybox:1'
+/** For `suiteOf`. */
+export const NEEDS = ['lab', 'mmdebstrap', 'sshd', 'wireguard', 'docker', 'loop devices', 'xfs'] as const
+
+const PACKAGES = [
+  ...['docker.io', 'nftables', 'conntrack', 'haproxy', 'wireguard-tools', 'wireguard-go'],
+  ...['restic', 'rsync', 'attr'],
+]
+const API_PORT = 6443
+const BOOT_TIMEOUT_MS = 60_000
+
+export interface PowerFleetOptions {
+  /** Default: ext4. */
+  readonly fileSystem?: FileSystemType
+  /** Default: 40, which is longer than a boot. */
+  readonly leaseS?: number
+}
+
+/** Resolves when all machines are Ready, and everything is on their disks. The fleet has no workloads. */
+export async function startPowerFleet(options: PowerFleetOptions = {}): Promise<PowerFleet> {
+  const { fileSystem = 'ext4', leaseS = 40 } = options
+  const fleet = new PowerFleet(await openSshHosts(PACKAGES, undefined, { fileSystem, preinstall: true }))
+  try {
+    await Promise.all([...HOSTS.map((name) => fleet.createHost(name)), fleet.run('bash bin/scripts/package.sh')])
+    await fleet.flotilla(`machine init --lease-duration ${leaseS}s ${HOSTS.map((name) => `root@${name}`).join(' ')}`)
+    // The first host stands in for the workstation's Docker.
+    await fleet.run(`scp ${commandPath('busybox')} root@host1:/tmp/busybox`)
+    await fleet.on('host1', importBusyboxScript(IMAGE, '/tmp/busybox'))
+    await fleet.run(`ssh root@host1 docker save ${IMAGE} >busybox.tar && flotilla image load busybox.tar`)
+    await fleet.waitUntilBack()
+    await fleet.flush()
+    return fleet
+  } catch (error) {
+    await fleet[Symbol.asyncDispose]()
+    throw error
+  }
+}
+
+/** A method that takes a list of hosts acts on them concurrently, and by default on all of `HOSTS`. */
+export class PowerFleet implements AsyncDisposable {
+  readonly hosts: SshHosts
+  #admin: ApiClient | undefined
+
+  constructor(hosts: SshHosts) {
+    this.hosts = hosts
+  }
+
+  /** Fails over between the servers. */
+  get admin(): ApiClient {
+    this.#admin ??= connect({
+      kubeconfigPath: join(this.hosts.directory, 'fleet.kubeconfig'),
+      servers: createServerList(HOSTS.map((name) => ({ host: this.address(name), port: API_PORT }))),
+    })
+    return this.#admin
+  }
+
+  address(name: string): string {
+    return this.hosts.machine(name).address
+  }
+
+  /** Boots a host that `machine add root@NAME` can reach. */
+  async createHost(name: string): Promise<void> {
+    await this.hosts.create(name)
+    // Without the fixture's agent.env, the host gets the lease of the fleet.
+    await this.on(name, 'rm /etc/flotilla/agent.env && sync --file-system /')
+  }
+
+  /** Runs a shell command on the workstation, and resolves with any exit code. */
+  shell(command: string): Promise<ShellResult> {
+    return this.hosts.workstation(command)
+  }
+
+  /** Like `shell`, but rejects if the command fails. Returns its trimmed stdout and stderr. */
+  async run(command: string): Promise<string> {
+    const { code, output } = await this.shell(command)
+    if (code !== 0) throw new Error(`$ ${command}\n${output}(exit code ${code})`)
+    return output.trim()
+  }
+
+  /** Rejects if the command fails; use `shell` for one that may, such as `flotilla status`. */
+  flotilla(args: string): Promise<string> {
+    return this.run(`flotilla ${args}`)
+  }
+
+  /** Sends the request to the server on `via`, by default the first host that is on. Rejects if kubectl fails. */
+  kubectl(args: string, via?: string): Promise<string> {
+    const server = via ?? HOSTS.find((name) => this.hosts.machine(name).state === 'on') ?? HOSTS[0]
+    const url = `https://${this.address(server)}:${API_PORT}`
+    return this.run(`kubectl --cache-dir kubectl-cache --request-timeout 20s --server ${url} ${args}`)
+  }
+
+  /** Applies objects or YAML documents with `flotilla apply`, without waiting for them. */
+  apply(...manifests: readonly (object | string)[]): Promise<string> {
+    const documents = manifests.map((manifest) => (typeof manifest === 'string' ? manifest : JSON.stringify(manifest)))
+    return this.flotilla(`apply -f - <<'MANIFEST'\n---\n${documents.join('\n---\n')}\nMANIFEST`)
+  }
+
+  /** Writes a file on the workstation, and returns its name. */
+  write(name: string, content: string | Uint8Array): string {
+    writeFileSync(join(this.hosts.directory, name), content)
+    return name
+  }
+
+  /** Runs a script as root on a host, and returns its trimmed output. Rejects if the script fails. */
+  on(name: string, script: string): Promise<string> {
+    return this.hosts.on(name, script)
+  }
+
+  /** For `makeReadOnly`, `fail`, `hang`, `thaw`, `snapshot` and `rollBack`. `cut` and `boot` repair a disk. */
+  disk(name: string): HostDisk {
+    return this.hosts.disk(name)
+  }
+
+  async flush(names: readonly string[] = HOSTS): Promise<void> {
+    await Promise.all(names.map((name) => this.disk(name).flush()))
+  }
+
+  /** Cuts the power, which loses unflushed writes. Note that Docker flushes the disk whenever it creates a container. */
+  async cut(names: readonly string[] = HOSTS): Promise<void> {
+    const cutOne = async (name: string): Promise<void> => {
+      await this.disk(name).cutPower()
+      // The network namespace outlives the host, and would refuse connections instead of ignoring them.
+      await this.hosts.machine(name).cut()
+    }
+    await Promise.all(names.map(cutOne))
+  }
+
+  /** Resolves as soon as the hosts accept commands, because Flotilla may be waiting for a quorum; see `waitUntilBack`. */
+  async boot(names: readonly string[] = HOSTS): Promise<void> {
+    const bootOne = async (name: string): Promise<void> => {
+      const host = this.hosts.machine(name)
+      await host.heal()
+      await host.start()
+      await until(() => isSshdActive(host), { what: `sshd on ${name}`, timeoutMs: BOOT_TIMEOUT_MS })
+    }
+    await Promise.all(names.map(bootOne))
+  }
+
+  /** Waits until the agents have reported Ready in their hosts' current boots. */
+  async waitUntilBack(names: readonly string[] = HOSTS): Promise<void> {
+    for (const name of names) {
+      const bootId = this.hosts.machine(name).bootId()?.replaceAll('-', '')
+      const isBack = async (): Promise<boolean> => {
+        const { status } = await this.admin.get(Node, name)
+        const ready = status?.conditions?.find(({ type }) => type === 'Ready')
+        return ready?.status === 'True' && status?.nodeInfo?.bootID?.replaceAll('-', '') === bootId
+      }
+      await until(isBack, { what: `${name} is Ready after its boot`, timeoutMs: BOOT_TIMEOUT_MS })
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#admin?.close()
+    await this.hosts[Symbol.asyncDispose]()
+  }
+}
+
+async function isSshdActive(host: Machine): Promise<boolean> {
+  // Until the init script has changed its root and started systemd, a command would see the files of the test's host.
+  if (readFileSync(`/proc/${host.pid()}/comm`, 'utf8') !== 'systemd\n') return false
+  const { code } = await host.exec(['systemctl', 'is-active', 'ssh'])
+  return code === 0
+}
