@@ -1,7 +1,7 @@
 /** Persists the last applied state of fleet-wide objects, for a boot without a server. */
-import { mkdir, readFile, rm } from 'node:fs/promises'
+import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { writeDurable } from '../lib/os/durable-file.ts'
+import { removeDurable, writeDurable } from '../lib/os/durable-file.ts'
 
 export interface Checkpoint<T> {
   /** Undefined if nothing is stored. */
@@ -41,7 +41,7 @@ export function createCheckpoint<T>(dataDir: string, name: string, nowMs: () => 
     },
     remove: async () => {
       written = undefined
-      await rm(file, { force: true })
+      await removeDurable(file)
     },
   }
 }

@@ -4,10 +4,10 @@
  * A copy is durable before it is acted on: it is written to a temporary file, fsynced and renamed, and the directory is
  * fsynced once per batch. A file truncated by a power loss never has the final name.
  */
-import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { mkdir, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ApiObject } from '../crds/kind/kind.ts'
-import { replaceSynced, syncDirectory } from '../lib/os/durable-file.ts'
+import { removeDurable, replaceSynced, syncDirectory } from '../lib/os/durable-file.ts'
 
 export interface ObjectCache<T extends ApiObject> {
   /** Returns all objects by UID. Unreadable files are reported to `onDamaged` and left in place. */
@@ -33,7 +33,7 @@ export function openObjectCache<T extends ApiObject>(dataDir: string, kind: stri
       await syncDirectory(directory)
     },
     remove: async (uids) => {
-      await Promise.all(uids.map((uid) => rm(fileOf(directory, uid), { force: true })))
+      await Promise.all(uids.map((uid) => removeDurable(fileOf(directory, uid))))
     },
   }
 }

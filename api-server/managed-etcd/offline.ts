@@ -2,6 +2,7 @@
 import { constants, existsSync } from 'node:fs'
 import { cp, mkdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { openPki } from '../pki/files.ts'
 import { chooseAddresses, hostOf } from './addresses.ts'
 import { ensureEtcdCertificates } from './certificates.ts'
@@ -93,6 +94,7 @@ export async function replaceMember<T>(
     await writeMemberFile(dataDir, (await readMemberFile(staging)) as MemberFile)
     await commit()
     await rename(openEtcdDataDir(staging).path, data.path)
+    await syncDirectory(dataDir)
     return { result, aside }
   } finally {
     await rm(staging, { recursive: true, force: true })

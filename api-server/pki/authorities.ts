@@ -3,8 +3,8 @@
  * newest first, so that its readers trust both.
  */
 import { X509Certificate } from 'node:crypto'
-import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { removeDurable } from '../../lib/os/durable-file.ts'
 import {
   CA_DAYS,
   CA_RENEWAL_DAYS,
@@ -110,7 +110,7 @@ export async function addAuthority(directory: string, [current]: Authorities, ne
 
 export async function dropOldAuthority(directory: string, [{ certificate }]: Authorities, nowMs: number) {
   await writeCertificate(directory, NEWEST, certificate)
-  for (const extension of ['key', 'crt']) await rm(join(directory, `${OLD_CA_NAME}.${extension}`), { force: true })
+  for (const extension of ['key', 'crt']) await removeDurable(join(directory, `${OLD_CA_NAME}.${extension}`))
   return openAuthorities(directory, nowMs)
 }
 

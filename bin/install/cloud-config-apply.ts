@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { isBootstrapUrl } from '../../lib/join/bootstrap-url.ts'
+import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { applySteps } from '../../node-agent/cloud-config/apply.ts'
 import { type DaemonSettings, readDaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
 import type { Finding } from '../../node-agent/cloud-config/findings.ts'
@@ -109,6 +110,7 @@ export async function applySource(source: Source, run: Run, context: CommandCont
       scripts.filter(({ runs }) => runs !== 'early'),
       target,
     )
+    if (changes > 0) await syncSystemDirectories()
     if (read.is !== 'ignition') return
     const isNew = changed.size > 0 || !(await isIgnitionApplied(dataDir, sha256))
     if (isNew) await activateUnits(config.activated ?? [], print)

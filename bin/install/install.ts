@@ -17,6 +17,7 @@ import { run } from '../../lib/os/command.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { findExternalAddress, findSourceAddress } from '../../lib/os/external-address.ts'
 import { readTextIfExists } from '../../lib/os/files.ts'
+import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
@@ -309,6 +310,8 @@ export async function systemctl(...argv: readonly string[]): Promise<string> {
   const what = `systemctl ${argv.join(' ')}`
   const { code, stdout, stderr } = await run('systemctl', argv, { ...SYSTEMD_TOOL_OPTIONS, what })
   if (code !== 0) throw new Error(`${what}: ${stderr.trim() || `exit status ${code}`}`)
+  // systemd does not flush its links, and the program that they start may have just been unpacked.
+  if (argv.includes('enable') || argv.includes('disable')) await syncSystemDirectories()
   return stdout.trim()
 }
 

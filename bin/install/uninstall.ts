@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { assessDeparture, type Departure } from '../../api-server/managed-etcd/departure.ts'
+import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { removeCompatUnits } from '../../node-agent/compat-units/generator.ts'
@@ -38,6 +39,7 @@ export async function uninstall(context: CommandContext, isForced: boolean): Pro
   const hasRemovedPods = await removePods(context)
   await stopUnits(context)
   if (await leaveNetwork(DATA_DIR, print)) await print('fleet network: removed')
+  await syncSystemDirectories()
   await print(`data and settings are kept in ${DATA_DIR} and ${CONFIG_DIR}`)
   return hasRemovedPods ? 0 : 1
 }

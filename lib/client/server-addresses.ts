@@ -1,9 +1,10 @@
 /** The addresses of API servers that are known without a request: from a kubeconfig, and from a daemon's cache file. */
 import { readFileSync } from 'node:fs'
-import { mkdir, rename, writeFile } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { KubeConfig } from '@kubernetes/client-node'
 import { bracketed } from '../http/host.ts'
+import { writeDurable } from '../os/durable-file.ts'
 import type { ServerAddress } from './server-list.ts'
 
 /** The name in every server's certificate. */
@@ -46,8 +47,8 @@ function isAddress(value: unknown): value is ServerAddress {
   return typeof host === 'string' && Number.isInteger(port) && serverName === SERVER_NAME
 }
 
+/** Durable, because the configured server may have been removed, which leaves only this list. */
 export async function writeServers(file: string, servers: readonly ServerAddress[]): Promise<void> {
   await mkdir(dirname(file), { recursive: true, mode: 0o700 })
-  await writeFile(`${file}.new`, JSON.stringify(servers), { mode: 0o600 })
-  await rename(`${file}.new`, file)
+  await writeDurable(file, JSON.stringify(servers), 0o600)
 }

@@ -1,8 +1,9 @@
 /** Crash-safe file writes: write a temporary file, sync it, then rename it. */
 import { randomBytes } from 'node:crypto'
-import { open, readdir, rename, stat, unlink } from 'node:fs/promises'
+import { lstat, open, readdir, rename, rm, stat, unlink } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { runOrThrow } from './command.ts'
+import { ignoreErrno } from '../util/errors.ts'
+import { runOrThrow, userToolEnv } from './command.ts'
 
 const TEMPORARY = /\.[0-9a-f]{12}\.tmp$/
 const ABANDONED_AFTER_MS = 60_000
@@ -55,6 +56,13 @@ export async function replaceSynced(path: string, content: string): Promise<void
   await rename(stagedPath, path)
 }
 
+/** Removes a file or a directory tree, so that a power cut cannot bring it back. Writes nothing if it is absent. */
+export async function removeDurable(path: string): Promise<void> {
+  if (!(await lstat(path).catch(ignoreErrno('ENOENT')))) return
+  await rm(path, { recursive: true, force: true })
+  await syncDirectory(dirname(path))
+}
+
 /** A new or renamed file survives a power loss only after its directory is synced. */
 export async function syncDirectory(directory: string): Promise<void> {
   const handle = await open(directory, 'r')
@@ -70,7 +78,8 @@ export async function syncDirectory(directory: string): Promise<void> {
  * error, or after 30 minutes.
  */
 export async function syncFileSystem(path: string, signal?: AbortSignal): Promise<void> {
-  await runOrThrow('sync', ['-f', resolve(path)], { timeoutMs: FLUSH_TIMEOUT_MS, ...(signal && { signal }) })
+  const options = { env: userToolEnv(), timeoutMs: FLUSH_TIMEOUT_MS, ...(signal && { signal }) }
+  await runOrThrow('sync', ['-f', resolve(path)], options)
 }
 
 interface Owner {

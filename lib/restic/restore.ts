@@ -5,6 +5,7 @@ import { type BackupSource, sourceKey } from '../../crds/backup/volume-backup.ts
 import { retry } from '../async/retry.ts'
 import { waitFor } from '../async/wait-for.ts'
 import { runOrThrow } from '../os/command.ts'
+import { syncFileSystem } from '../os/durable-file.ts'
 import { errorMessage } from '../util/errors.ts'
 import { type Repository, redact } from './repository.ts'
 import { ResticError, type ResticOptions, restic } from './run.ts'
@@ -39,7 +40,6 @@ interface Download extends RestoreOptions {
   readonly supportsResume: boolean
 }
 
-const SYNC_TIMEOUT_MS = 600_000
 const DIG_TIMEOUT_MS = 6 * 3_600_000
 /** Longer than the retries of restic 0.14, after which it goes on with the other files. */
 const STALL_LIMIT_MS = 75_000
@@ -68,7 +68,7 @@ export async function restoreSnapshot(repository: Repository, options: RestoreOp
     await downloadThroughOutages({ ...options, ...features, repository, snapshot, cacheDir, target })
     const directories = await findDirectories(snapshot, target)
     if (!features.supportsSparse) await digHoles(target, join(staging, 'times'), signal)
-    await runOrThrow('sync', ['-f', target], { timeoutMs: SYNC_TIMEOUT_MS, signal })
+    await syncFileSystem(target, signal)
     return directories
   } catch (error) {
     await rm(staging, { recursive: true, force: true })

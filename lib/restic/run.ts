@@ -85,11 +85,6 @@ const STOP_GRACE_MS = 3_000
 const MAX_OUTPUT_CHARS = 64 * 1024 * 1024
 const MAX_ERROR_LINES = 8
 
-/** The cache that an agent's backups and restores share. */
-export function resticCacheDir(dataDir: string): string {
-  return join(dataDir, 'agent', 'restic-cache')
-}
-
 /** A command prefix for low CPU and I/O weight. `nice` alone has no effect on processes in other cgroups. */
 export function lowPriority(hasSystemd: boolean): string[] {
   // With cgroup v1, a weight makes systemd take over that hierarchy and later delete Docker's cgroups in it.

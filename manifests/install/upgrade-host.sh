@@ -31,6 +31,8 @@ require_digest() { [[ $1 =~ ^[0-9a-f]{64}$ ]] || fail 'the digest is invalid'; }
 require_id() { [[ $1 =~ ^[[:alnum:]_][[:alnum:]_.-]{0,99}$ ]] || fail 'the ID of the attempt is invalid'; }
 has_digest() { [[ $(sha256sum <"$1") == "$2 "* ]]; }
 create_directories() { install -d -m 700 "$state" "$packages" "$attempts" || fail "cannot write to $state"; }
+# The unit, the program and the state may be on different file systems.
+flush() { sync -f /etc /usr "$state"; }
 # keep_newest DIRECTORY COUNT
 keep_newest() { ls -t "$1" | tail -n "+$(($2 + 1))" | xargs -I {} rm -f "$1/{}"; }
 
@@ -161,7 +163,7 @@ repack_installed() {
 clean_up() {
   nft delete table ip flotilla-upgrade 2>/dev/null
   systemctl --quiet disable "$unit" 2>/dev/null
-  rm -rf "$work"/{root,*.deb} "$agent_drop_in" "$unit_file" "$work"
+  rm -rf "$work"/{root,*.deb} "$agent_drop_in" "$unit_file"{.new,} "$work"
   systemctl daemon-reload
 }
 
@@ -194,7 +196,7 @@ start() {
   printf '%s\n' "$script" >"$state/upgrade.sh" && sync -f "$state" || fail "cannot write to $state"
   # The client's disconnection must no longer remove the files.
   ignore_signals
-  cat >"$unit_file" <<UNIT || fail "cannot write $unit_file"
+  cat >"$unit_file.new" <<UNIT || fail "cannot write $unit_file"
 [Unit]
 Description=Flotilla upgrade to $version
 StartLimitIntervalSec=0
@@ -207,6 +209,8 @@ RestartSec=2
 [Install]
 WantedBy=multi-user.target
 UNIT
+  # A unit file that a power cut has left empty could never start, and would block all later upgrades.
+  sync "$unit_file.new" && mv "$unit_file"{.new,} || fail "cannot write $unit_file"
   systemctl --quiet enable --now "$unit" || exit $EXIT_REFUSED
   trap - EXIT
   print_attempt "$id"
@@ -279,7 +283,7 @@ prepare_table_for_old_agent() {
 # 0.3.0 clients read $state/result.
 finish() {
   { echo "$1" && cat "$work/failure"; } | tee "$attempts/$(<"$work/id")" "$state/result.new" || exit
-  sync -f "$state" && mv "$state/result"{.new,} && sync "$state" || exit
+  flush && mv "$state/result"{.new,} && sync "$state" || exit
   remove_abandoned_copies
   keep_newest "$attempts" $MAX_ATTEMPTS
   if [[ $1 == upgraded ]]; then remove_older_versions; fi
@@ -297,7 +301,7 @@ run() {
     # "start" may have been killed before it enabled the service.
     systemctl --quiet --no-reload enable "$unit" || exit
     wait_for_dpkg >"$work/reason" || { mv "$work"/{reason,failure} && finish unchanged; }
-    echo 'the upgrade was interrupted, as by a reboot' >"$work/failure" && sync -f "$state" || exit
+    echo 'the upgrade was interrupted, as by a reboot' >"$work/failure" && flush || exit
     if try_new_package >"$work/reason" 2>&1; then : >"$work/failure" && finish upgraded; fi
     mv "$work"/{reason,failure}
   fi

@@ -1,7 +1,8 @@
 /** Runs `restic backup` once, and reads its result. */
 import { lstatSync } from 'node:fs'
 import * as z from 'zod'
-import { lowPriority, ResticError, type ResticOptions, restic, resticCacheDir } from '../../lib/restic/run.ts'
+import { resticCacheDir } from '../../lib/restic/cache.ts'
+import { lowPriority, ResticError, type ResticOptions, restic } from '../../lib/restic/run.ts'
 import { DUMP_FILE, FIRST_PASS, SNAPSHOT_ID_LENGTH, tagOptions } from '../../lib/restic/snapshots.ts'
 import type { Job, Member } from './job.ts'
 

@@ -1,6 +1,7 @@
 /** Takes one set of backups, and confirms it in the repository. docs/design/backup-capture.md explains the methods. */
 import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
-import { ResticError, resticCacheDir } from '../../lib/restic/run.ts'
+import { resticCacheDir } from '../../lib/restic/cache.ts'
+import { ResticError } from '../../lib/restic/run.ts'
 import { saveVerdict } from '../../lib/restic/verdicts.ts'
 import { saveDump } from './dump.ts'
 import { saveFrozen } from './frozen.ts'

@@ -3,7 +3,7 @@ import { readFile, readlink, rm, symlink } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { run, runOrThrow } from '../../lib/os/command.ts'
-import { writeDurable } from '../../lib/os/durable-file.ts'
+import { syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
 import { unappliedKeys } from './accounts.ts'
 import { appendToFile, ensureDirectory, ensureLink, prepareFilePath, writeFile } from './filesystem.ts'
 import type { History } from './history.ts'
@@ -140,6 +140,7 @@ async function setPasswordOnce(step: PasswordStep, { root, history, instanceID }
   const mustLock = isLocked && !/^[!*]/.test((await readPasswordHash(user, root)) ?? '')
   if (mustLock) await runOrThrow('usermod', ['--lock', ...prefixOption(root), user])
   if (isExpired) await runOrThrow('chage', ['--lastday', '0', ...chrootOption(root), user])
+  await syncDirectory(join(root, 'etc'))
   await history.markDone(action, scope)
   if (mustLock) return `user ${user}: password locked`
   return password && `user ${user}: password set${isExpired ? ', to be changed at the next login' : ''}`

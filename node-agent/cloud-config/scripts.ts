@@ -3,6 +3,7 @@ import { chmod, mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { run, runOrThrow, toolEnv } from '../../lib/os/command.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
+import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import type { History } from './history.ts'
 import { sha256Of } from './record.ts'
@@ -70,6 +71,8 @@ async function runScript(name: string, file: string, options: ScriptOptions): Pr
     const { code } = await withDeadline(signal, timeoutMs, (deadline) =>
       run('systemd-run', ['--collect', '--quiet', ...args, file], { timeoutMs: 2 * timeoutMs, signal: deadline }),
     )
+    // The script does not run again, so a power cut must not undo it.
+    await syncSystemDirectories()
     await print(code === 0 ? `${name}: finished` : `warning: ${name} failed (${journal}); continuing`)
   } catch (error) {
     if (!(error instanceof DeadlineError)) throw error

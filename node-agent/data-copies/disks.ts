@@ -2,14 +2,14 @@
  * Records the disk on which each volume is stored, so that neither a bare mount point nor a blank disk is taken for the
  * volume. `agent/disks` has one file per mount point. It is read for every check, so deleting it retires the disk.
  */
-import { mkdir, rm, stat } from 'node:fs/promises'
+import { mkdir, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { isWithin } from '../../crds/backup/state-directories.ts'
 import { keyedLimiter } from '../../lib/async/limiter.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
-import { syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
+import { removeDurable, syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
 import { listIfExists, readTextIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
 import { findMountPoint, listMounts, type Mount, parseFstab, resolveLinks } from '../../lib/os/mount-points.ts'
 import { isBlank, readBirthTime } from './contents.ts'
@@ -134,7 +134,7 @@ export async function forgetPath(path: string, host: DiskHost): Promise<void> {
   const file = recordPath(disk.mountPoint, host)
   await exclusively(file, async () => {
     const { [realPath]: _, ...others } = await readRecord(file)
-    await (Object.keys(others).length > 0 ? writeRecord(file, others) : rm(file, { force: true }))
+    await (Object.keys(others).length > 0 ? writeRecord(file, others) : removeDurable(file))
   })
 }
 

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { overlaps } from '../../crds/backup/state-directories.ts'
 import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, generationOf } from '../../lib/data-copies/copies.ts'
+import { removeDurable, syncDirectory } from '../../lib/os/durable-file.ts'
 import { listMountPoints } from '../../lib/os/mount-points.ts'
 import { renameAll } from '../volume-transfers/state-paths.ts'
 import { hasOwnFiles, type Inventory, listUsedPaths } from './inventory.ts'
@@ -21,7 +22,7 @@ export async function removeCopy(record: Copy, inventory: Inventory): Promise<vo
   const { name } = record.metadata
   const detached = await exclusively(() => detach(record, inventory))
   if (detached === undefined) return
-  for (const path of detached) await rm(path, RECURSIVE)
+  for (const path of detached) await removeDurable(path)
   await exclusively(() => ledger.remove(name))
   log.info({ copy: name, paths: detached }, 'removed a discarded copy of unit state')
 }
@@ -69,4 +70,5 @@ async function markDiscarded(path: string): Promise<string> {
 
 async function emptyDirectory(path: string): Promise<void> {
   for (const name of await readdir(path)) if (name !== 'lost+found') await rm(join(path, name), RECURSIVE)
+  await syncDirectory(path)
 }

@@ -1,6 +1,6 @@
 /** Puts a Unit's state in place, and sets aside the state that was there. Every step can be repeated after a crash. */
 import { mkdir, readdir } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { overlaps, STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import {
   readsFromSource,
@@ -12,6 +12,7 @@ import {
 import { Unit } from '../../crds/unit/unit.ts'
 import { isRunning } from '../../lib/agent-api/observed-unit.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
+import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { listMountPoints } from '../../lib/os/mount-points.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { containsFiles } from '../state-copies/locate.ts'
@@ -45,6 +46,7 @@ async function stageMove(work: Work): Promise<TransferProgress> {
   const progress = await fillStaging(work)
   // A directory that the source lacks must not be taken over from an earlier run on this machine.
   for (const path of listPaths(work)) await mkdir(join(stagedData(work), encodeURIComponent(path)), { recursive: true })
+  await syncDirectory(stagedData(work))
   return progress
 }
 
@@ -107,7 +109,10 @@ async function createEmpty(paths: readonly string[], suffix: string): Promise<vo
   const renames: Rename[] = []
   for (const path of destinations) if (await containsFiles([path])) renames.push(await planSetAside(path, suffix))
   await renameAll(renames)
-  for (const path of destinations) await mkdir(path, { recursive: true })
+  for (const path of destinations) {
+    await mkdir(path, { recursive: true })
+    await syncDirectory(dirname(path))
+  }
 }
 
 async function planSetAside(path: string, suffix: string): Promise<Rename> {

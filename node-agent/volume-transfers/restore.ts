@@ -5,9 +5,9 @@ import { STATE_ROOT, stateDirectories } from '../../crds/backup/state-directorie
 import { sourceOf, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { listIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
+import { resticCacheDir } from '../../lib/restic/cache.ts'
 import { loadRepository } from '../../lib/restic/repository.ts'
 import { type RestoredDirectory, restoreSnapshot } from '../../lib/restic/restore.ts'
-import { resticCacheDir } from '../../lib/restic/run.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { retryStep, type Work } from './work.ts'
 

@@ -4,7 +4,7 @@ import { chmod, mkdir, readlink, rm, symlink } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { newVolumeName, type TransferProgress } from '../../crds/machine/volume-transfer.ts'
-import { runOrThrow } from '../../lib/os/command.ts'
+import { syncDirectory, syncFileSystem } from '../../lib/os/durable-file.ts'
 import { findMountPoint, listMountPoints, resolveLinks } from '../../lib/os/mount-points.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import { requireMountedDisk } from '../data-copies/disks.ts'
@@ -14,8 +14,6 @@ import { restoreBackup } from './restore.ts'
 import { findSecondDisk, withSpaceReserve } from './root-disk.ts'
 import { resolveStatePath } from './state-paths.ts'
 import type { ReceiverOptions, Work } from './work.ts'
-
-const FLUSH_TIMEOUT_MS = 1_800_000
 
 /** A staging directory is on the file system of its destinations, or is a link to one that is. */
 export function stagingRoots({ dataDir, machineName }: ReceiverOptions): { claim: string; unit: string } {
@@ -53,7 +51,7 @@ export async function fillStaging(work: Work): Promise<TransferProgress> {
     else progress.note = await copyToRootDisk(data, isFinal, work)
     progress.compared = isFinal
   }
-  await runOrThrow('sync', ['--file-system', staging], { timeoutMs: FLUSH_TIMEOUT_MS, signal: work.signal })
+  await syncFileSystem(staging, work.signal)
   return progress
 }
 
@@ -83,6 +81,7 @@ async function linkToStateDisk(staging: string, work: Work): Promise<void> {
   const target = join(disk, `.flotilla-restore-${basename(staging)}`)
   await mkdir(dirname(staging), { recursive: true, mode: 0o700 })
   await symlink(target, staging).catch(ignoreErrno('EEXIST'))
+  await syncDirectory(dirname(staging))
   await mkdir(target, { recursive: true, mode: 0o700 })
 }
 

@@ -56,7 +56,7 @@ export const backup: Benchmark = {
     const login = Object.values(storage.env).map(encodeURIComponent).join(':')
     const byHand = `export RESTIC_REPOSITORY='${storage.url.replace('://', `://${login}@`)}'
 export RESTIC_PASSWORD=$(printf 'restic:%s' '${key}' | sha256sum | cut -c 1-64)
-start=$(date +%s%N); restic backup -q --host m1.first-pass --cache-dir /var/lib/flotilla/agent/restic-cache ${DATA} && echo $(($(date +%s%N) - start))`
+start=$(date +%s%N); restic backup -q --host m1.first-pass --cache-dir /var/lib/flotilla/agent/restic-cache/boot-* ${DATA} && echo $(($(date +%s%N) - start))`
     report(`first backup of ${megabytes} MB`)
     await fill('block', `${megabytes}MB`, '1MB')
     await backUp()

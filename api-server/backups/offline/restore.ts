@@ -1,6 +1,7 @@
 /** Restores a verified backup into the store and the data directory of a stopped server. */
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { syncDirectory } from '../../../lib/os/durable-file.ts'
 import { migratedStoreDirectory, storeDirectory } from '../../store/embedded/directories.ts'
 import { readEmbeddedStore } from '../../store/embedded/embedded.ts'
 import { acquireLock } from '../../store/embedded/owner-lock.ts'
@@ -88,6 +89,7 @@ async function retireEmbeddedStore<T>(request: RestoreRequest, restore: () => Pr
     rmSync(retiredPath, { recursive: true, force: true })
     renameSync(directory, retiredPath)
     rmSync(join(retiredPath, 'owner'), { force: true })
+    await syncDirectory(dataDir)
     onNotice(`moved the old store in ${dataDir} to ${retiredPath}: delete it once the restore is verified`)
     return result
   } finally {

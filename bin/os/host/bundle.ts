@@ -3,6 +3,7 @@ import { X509Certificate } from 'node:crypto'
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { runOrThrow } from '../../../lib/os/command.ts'
+import { syncDirectory, syncFileSystem } from '../../../lib/os/durable-file.ts'
 import {
   CA_DAYS,
   CA_RENEWAL_DAYS,
@@ -117,7 +118,9 @@ export async function buildBundle(path: string, { compatible, version, files }: 
     const { certificateFile, keyFile, authorityFile } = signer
     const by = ['--cert', certificateFile, '--key', keyFile, '--keyring', authorityFile]
     await runOrThrow('rauc', ['bundle', ...by, join(work, 'bundle'), join(work, 'release.raucb')], quietly)
+    await syncFileSystem(work)
     await rename(join(work, 'release.raucb'), path)
+    await syncDirectory(dirname(path))
   } finally {
     await rm(work, { recursive: true, force: true })
   }

@@ -1,10 +1,10 @@
 /** `flotilla update init`: writes the GRUB, RAUC and systemd configuration for an A/B host. */
 
 import { createHash } from 'node:crypto'
-import { mkdir, rm, symlink } from 'node:fs/promises'
+import { mkdir, symlink } from 'node:fs/promises'
 import { arch } from 'node:os'
 import { dirname, join } from 'node:path'
-import { writeDurable } from '../../../lib/os/durable-file.ts'
+import { removeDurable, syncDirectory, writeDurable } from '../../../lib/os/durable-file.ts'
 import { readTextIfExists } from '../../../lib/os/files.ts'
 import { KEYRING } from '../../../lib/os/installation.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
@@ -59,7 +59,7 @@ async function reconcileFile(dir: string, path: string, wanted: string | undefin
   if (current === wanted) return wanted && 'unchanged'
   if (current !== undefined && !isLegacyHostFile(path, current)) return KEPT
   if (wanted === undefined) {
-    await rm(file)
+    await removeDurable(file)
     return 'removed'
   }
   await mkdir(dirname(file), { recursive: true })
@@ -73,6 +73,7 @@ async function enable(dir: string): Promise<void> {
     const link = join(dir, UNIT_DIRECTORY, wantedBy, name)
     await mkdir(dirname(link), { recursive: true })
     await symlink(`../${name}`, link).catch(ignoreErrno('EEXIST'))
+    await syncDirectory(dirname(link))
   }
 }
 

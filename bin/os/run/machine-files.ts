@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { syncFileSystem } from '../../../lib/os/durable-file.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { step } from '../../cli/terminal/progress.ts'
 import type { DiskImage } from '../inputs.ts'
@@ -40,6 +41,7 @@ export async function prepareDisk(directory: string, { image, diskSize, reset }:
       await runTool(['qemu-img', 'resize', '-f', 'qcow2', partial, String(diskSize)], context)
     })
     await writeFile(originFile, origin)
+    await syncFileSystem(partial)
     await rename(partial, disk)
   } finally {
     await rm(partial, { force: true })

@@ -16,4 +16,5 @@ cat >"$next"
 echo "$2  $next" | sha256sum --check --quiet
 sync "$next"
 mv "$next" "$file"
+sync "$(dirname "$file")"
 systemctl reload docker.service

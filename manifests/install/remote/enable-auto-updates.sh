@@ -19,3 +19,4 @@ Unattended-Upgrade::Automatic-Reboot "false";
 CONFIG
 systemctl --quiet unmask apt-daily.timer apt-daily-upgrade.timer
 systemctl --quiet enable --now apt-daily.timer apt-daily-upgrade.timer
+sync -f /etc /usr /var/lib

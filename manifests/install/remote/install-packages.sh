@@ -63,6 +63,8 @@ install_packages() {
   if [ "$with_etcd" = true ]; then
     systemctl --quiet disable --now etcd 2>/dev/null || true
   fi
+  # dpkg flushes the files that it unpacks, but not what the packages' scripts write, such as enabled units.
+  sync -f /etc /usr /var/lib
   if [ "$has_failed" = true ]; then
     fail 'apt failed:' "$(echo "$log" | grep -E '^(E|dpkg|dpkg-deb): |Depends:|No space' | head -n 7)"
   fi

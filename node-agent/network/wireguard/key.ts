@@ -1,8 +1,8 @@
 /** The machine's WireGuard key. The private key exists only in a file that root can read, and in the device. */
 import { createPrivateKey, createPublicKey, randomBytes } from 'node:crypto'
-import { mkdir, readFile, rm } from 'node:fs/promises'
+import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { writeDurable } from '../../../lib/os/durable-file.ts'
+import { removeDurable, writeDurable } from '../../../lib/os/durable-file.ts'
 import { digestOf } from '../listing.ts'
 
 export interface Key {
@@ -32,5 +32,5 @@ export async function ensureKey(dataDir: string, identity: readonly unknown[]): 
 }
 
 export function removeKeys(dataDir: string): Promise<void> {
-  return rm(directoryOf(dataDir), { recursive: true, force: true })
+  return removeDurable(directoryOf(dataDir))
 }

@@ -32,7 +32,7 @@ import type { Informer } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import type { EventDetails, EventRecorder } from '../../../lib/controller/events.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
-import { syncDirectory } from '../../../lib/os/durable-file.ts'
+import { removeDurable, syncDirectory } from '../../../lib/os/durable-file.ts'
 import { aborted } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
@@ -234,7 +234,7 @@ function checkVolume(
     if (isToBeRemoved(volume)) {
       if (await findUnmountedDisk(path, options)) return { requeueAfterMs: DISK_POLL_MS }
       await rm(fillStateDirectory(path), { recursive: true, force: true })
-      await rm(path, { recursive: true, force: true })
+      await removeDurable(path)
       await rm(join(claimsOf(options), name), { force: true })
       await records.forget(name)
       await forgetPath(path, options)

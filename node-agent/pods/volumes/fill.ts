@@ -26,8 +26,7 @@ import {
 } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
-import { runOrThrow } from '../../../lib/os/command.ts'
-import { syncDirectory, writeDurable } from '../../../lib/os/durable-file.ts'
+import { syncDirectory, syncFileSystem, writeDurable } from '../../../lib/os/durable-file.ts'
 import { listIfExists } from '../../../lib/os/files.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { pathOf } from './handles.ts'
@@ -46,7 +45,6 @@ export type Copy = (destination: string) => Promise<boolean>
 const READY = 'ready'
 const SUB_PATH = 'sub-path'
 const COPY_PREFIX = 'copy-'
-const FLUSH_TIMEOUT_MS = 1_800_000
 /** The modes of a new volume in Flotilla and in Docker. */
 const NEW_MODE = 0o777
 const DOCKER_MODE = 0o755
@@ -91,7 +89,7 @@ async function fill({ root, subPath }: FillTarget, target: FileHandle, copy: Cop
     if (isNew) await writeDurable(join(state, SUB_PATH), subPath, 0o600)
     if (!isCopied) return
     const hasFiles = !(await isEmptyDirectory(draft))
-    if (hasFiles) await runOrThrow('sync', ['--file-system', draft], { timeoutMs: FLUSH_TIMEOUT_MS })
+    if (hasFiles) await syncFileSystem(draft)
     await rename(draft, join(state, READY))
     await syncDirectory(state)
     await moveIn(join(state, READY), target)

@@ -5,6 +5,7 @@ import type { Readable } from 'node:stream'
 import type { ImportSettings, TransferProgress } from '../../../crds/machine/volume-transfer.ts'
 import { childController } from '../../../lib/async/abort.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
+import { syncFileSystem } from '../../../lib/os/durable-file.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { checkRoom, watchSpace } from '../../backups/staging/scratch.ts'
@@ -42,7 +43,7 @@ export async function receiveImport(staging: string, data: string, work: Work): 
   const summary = `${describeSize(contents, bytes)}, ${await describeRoot(directory)}`
   const result = { bytes, note: [summary, ...warnings].join('; ') }
   await writeFile(resultFile, JSON.stringify(result))
-  await runOrThrow('sync', ['--file-system', staging], longCommand)
+  await syncFileSystem(staging, signal)
   await rename(directory, data)
   return result
 }

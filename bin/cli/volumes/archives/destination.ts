@@ -8,6 +8,7 @@ import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import { describeTarFailure, startTar } from '../../../../lib/archive/tar-process.ts'
 import { run } from '../../../../lib/os/command.ts'
+import { syncDirectory, syncFileSystem } from '../../../../lib/os/durable-file.ts'
 import { errorMessage, ignoreErrno } from '../../../../lib/util/errors.ts'
 import type { Session } from '../../client/session.ts'
 import { findLocalTar } from './local-tar.ts'
@@ -81,6 +82,7 @@ async function openFile(path: string): Promise<Destination> {
         await rename(partial, path)
       })
       await cleanUp()
+      await syncParent(partial)
     },
     cleanUp,
   }
@@ -100,7 +102,9 @@ async function openDirectory(session: Session, path: string): Promise<Destinatio
       if (result.code !== 0)
         throw new Error(`cannot extract into ${path}: ${describeTarFailure(result)}; export to a .tar file instead`)
       if (copy.status === 'rejected') throw copy.reason
+      await syncFileSystem(partial, signal)
       await rename(partial, resolve(path))
+      await syncParent(partial)
       if (result.diagnostic) out.note(`warning: not all attributes were kept: ${result.diagnostic}`)
       if (process.getuid?.() !== 0)
         out.note('warning: the owners were not kept, so all files are yours; to keep them, export to a .tar file')
@@ -111,6 +115,11 @@ async function openDirectory(session: Session, path: string): Promise<Destinatio
       await rm(partial, { recursive: true, force: true })
     },
   }
+}
+
+/** The user's directory may be write-only, or on a share that cannot sync directories. */
+async function syncParent(path: string): Promise<void> {
+  await syncDirectory(dirname(path)).catch(ignoreErrno('EACCES', 'EINVAL', 'ENOTSUP'))
 }
 
 /** A rename can replace an empty directory, unless it is a mount point. The shell would not follow its own. */

@@ -1,6 +1,8 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isOwnedByPod, volumeClaimName } from '../../../../crds/kubernetes/pod/sources.ts'
+import { syncDirectory } from '../../../../lib/os/durable-file.ts'
+import { ignoreErrno } from '../../../../lib/util/errors.ts'
 import { uidOf } from '../../../bound-objects.ts'
 import { applyFsGroup } from '../fs-group.ts'
 import { statIfExists } from '../host-path.ts'
@@ -30,6 +32,8 @@ export const claimVolume: VolumeType = {
     const marker = join(podDirectory(dataDir, uidOf(pod)), 'fs-group', volume.name)
     if (await statIfExists(marker)) return acquired
     await applyFsGroup(path, fsGroup, fsGroupChangePolicy)
+    // The volume may be on another disk than the marker. Some network file systems cannot sync a directory.
+    await syncDirectory(path).catch(ignoreErrno('EINVAL', 'EACCES'))
     await mkdir(dirname(marker), { recursive: true })
     await writeFile(marker, '')
     return acquired
