@@ -32,12 +32,23 @@ export interface PowerFleetOptions {
   readonly leaseS?: number
 }
 
-/** Resolves when all machines are Ready, and everything is on their disks. The fleet has no workloads. */
-export async function startPowerFleet(options: PowerFleetOptions = {}): Promise<PowerFleet> {
-  const { fileSystem = 'ext4', leaseS = 40 } = options
+/** The hosts and the package, before `machine init`. */
+export async function openPowerHosts(fileSystem: FileSystemType = 'ext4'): Promise<PowerFleet> {
   const fleet = new PowerFleet(await openSshHosts(PACKAGES, undefined, { fileSystem, preinstall: true }))
   try {
     await Promise.all([...HOSTS.map((name) => fleet.createHost(name)), fleet.run('bash bin/scripts/package.sh')])
+    return fleet
+  } catch (error) {
+    await fleet[Symbol.asyncDispose]()
+    throw error
+  }
+}
+
+/** Resolves when all machines are Ready, and everything is on their disks. The fleet has no workloads. */
+export async function startPowerFleet(options: PowerFleetOptions = {}): Promise<PowerFleet> {
+  const { fileSystem, leaseS = 40 } = options
+  const fleet = await openPowerHosts(fileSystem)
+  try {
     await fleet.flotilla(`machine init --lease-duration ${leaseS}s ${HOSTS.map((name) => `root@${name}`).join(' ')}`)
     // The first host stands in for the workstation's Docker.
     await fleet.run(`scp ${commandPath('busybox')} root@host1:/tmp/busybox`)
@@ -68,6 +79,12 @@ export class PowerFleet implements AsyncDisposable {
       servers: createServerList(HOSTS.map((name) => ({ host: this.address(name), port: API_PORT }))),
     })
     return this.#admin
+  }
+
+  /** Makes `admin` read the workstation's kubeconfig again, as is necessary after a CA rotation. */
+  async reconnect(): Promise<void> {
+    await this.#admin?.close()
+    this.#admin = undefined
   }
 
   address(name: string): string {
