@@ -4,6 +4,7 @@ import { AGENT_FEATURES } from '../crds/machine/agent-features.ts'
 import packageFile from '../package.json' with { type: 'json' }
 import { cloudConfigWatch } from './cloud-config/record.ts'
 import type { LoadedImages } from './images/index.ts'
+import { describeCrashes } from './machine/crashes.ts'
 import { readExpiryWarnings } from './machine/expiry-warnings.ts'
 import { type Facts, readFacts } from './machine/facts.ts'
 import type { MachineFacts } from './machine/status.ts'
@@ -35,7 +36,11 @@ export function createMachineFactsReader(
       dns: manager.dns,
       ingress: manager.ingress,
       pressure: pressure.conditions(),
-      warnings: [pressure.diskWarning() ?? [], readExpiryWarnings(renewal, serve?.tls)].flat(),
+      warnings: [
+        pressure.diskWarning() ?? [],
+        describeCrashes(manager.crashesMs ?? [], Date.now()) ?? [],
+        readExpiryWarnings(renewal, serve?.tls),
+      ].flat(),
       manifests: manager.manifests,
       update: manager.update,
       listens: manager.listens,

@@ -18,6 +18,7 @@ import { createImageSessions } from './images/sessions.ts'
 import { ingressRunnable } from './ingress/index.ts'
 import { Traffic } from './ingress/traffic.ts'
 import type { Renewal } from './machine/certificate.ts'
+import { crashDetector } from './machine/crashes.ts'
 import { readAllocatable, readEpoch, readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
 import { createMembership } from './machine/membership.ts'
@@ -114,6 +115,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     ...(await openCompatUnits(options, network)),
     events,
     beat,
+    crashDetector({ dataDir, log, onState: reportTo(manager, 'crashesMs', register) }),
     register,
     ...(endpoint ? [load.recorder] : []),
     ...work,

@@ -2,6 +2,7 @@
 
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { RESIZED } from '../../crds/kubernetes/pod/resize.ts'
+import { HOST_CRASHED } from '../../crds/machine/host-crash.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
@@ -50,7 +51,7 @@ export function findPodFailure(pod: Readonly<Pod>, machine: Readonly<Machine> | 
 
 function findCrash(pod: Readonly<Pod>, { name, lastState }: ContainerStatus): Failure | undefined {
   const exit = lastState?.terminated
-  if (!exit?.startedAt || !exit.finishedAt || exit.reason === RESIZED) return undefined
+  if (!exit?.startedAt || !exit.finishedAt || exit.reason === RESIZED || exit.reason === HOST_CRASHED) return undefined
   const atMs = Date.parse(exit.finishedAt)
   if (atMs - Date.parse(exit.startedAt) < MIN_RUN_MS) return undefined
   // A container that fails its liveness probe may still shut down cleanly.

@@ -1,5 +1,5 @@
 /** The Machine conditions that announce a failure. Each exists only while it is True, and affects no workload. */
-export const MACHINE_WARNINGS = ['DiskSpaceLow', 'CertificateExpiring', 'KeyringExpiring'] as const
+export const MACHINE_WARNINGS = ['DiskSpaceLow', 'CertificateExpiring', 'KeyringExpiring', 'HostCrashed'] as const
 
 export interface MachineWarning {
   readonly type: (typeof MACHINE_WARNINGS)[number]

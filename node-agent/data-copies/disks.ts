@@ -12,6 +12,7 @@ import { runOrThrow } from '../../lib/os/command.ts'
 import { removeDurable, syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
 import { listIfExists, readTextIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
 import { findMountPoint, listMounts, type Mount, parseFstab, resolveLinks } from '../../lib/os/mount-points.ts'
+import { readBootID } from '../machine/boot.ts'
 import { isBlank, readBirthTime } from './contents.ts'
 
 export interface DiskHost {
@@ -162,10 +163,6 @@ async function identify({ mountPoint, type }: Mount): Promise<FileSystem> {
   if (!type.startsWith('ext')) return { birthTime }
   const id = await runOrThrow('stat', ['--file-system', '--format=%i', mountPoint], { timeoutMs: STAT_TIMEOUT_MS })
   return { birthTime, id: id.trim() }
-}
-
-export function readBootID(): string {
-  return readTextOrEmpty('/proc/sys/kernel/random/boot_id').trim()
 }
 
 function recordsDirectory({ dataDir }: DiskHost): string {

@@ -14,6 +14,7 @@ import { parseEnclosingRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { findExternalAddress } from '../../lib/os/external-address.ts'
 import { isPodNetworkLink } from '../network/names.ts'
+import { readInitStartTicks } from './boot.ts'
 
 type Status = NonNullable<Machine['status']>
 
@@ -79,10 +80,7 @@ export async function readFacts(options: {
  * gets a new init process.
  */
 export async function readEpoch(): Promise<string> {
-  const [bootId, init] = await Promise.all([readTrimmed(BOOT_ID), readTrimmed('/proc/1/stat')])
-  // Field 22, counted from the end of the command name, is the start time of PID 1 in clock ticks.
-  const startTicks = init.slice(init.lastIndexOf(')') + 2).split(' ')[19] ?? ''
-  return `${bootId}/${startTicks}`
+  return `${await readTrimmed(BOOT_ID)}/${readInitStartTicks()}`
 }
 
 async function readMachineId(): Promise<string> {

@@ -15,6 +15,7 @@ import type { MachineFacts } from './status.ts'
 export interface SubsystemState {
   driverError: string | undefined
   hostAddress: string
+  crashesMs?: readonly number[]
   /** Undefined if the fleet has no network. */
   network: NetworkState | undefined
   /** Undefined if there is nothing to report. */

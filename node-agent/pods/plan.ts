@@ -41,6 +41,7 @@ export interface Health {
 }
 
 export interface PodView extends ResizeView {
+  readonly bootTimeMs?: number
   /** Start failures by container name; '' is the sandbox. */
   readonly startFailures: ReadonlyMap<string, StartFailure>
   /** Restart backoff by container name. Absent until the second exit. */

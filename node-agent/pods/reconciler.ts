@@ -20,6 +20,7 @@ import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { DeadlineError } from '../../lib/time/deadline.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { LoadedImages } from '../images/index.ts'
+import { readBootTimeMs } from '../machine/boot.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../network-policy/index.ts'
 import type { MachineServices } from '../services/index.ts'
@@ -296,6 +297,7 @@ function syncPod(
     isPressureVictim,
     isShutdownVictim: tools.records.isShutdownVictim(uidOf(pod)),
     deletedAtMs,
+    bootTimeMs: readBootTimeMs(),
     nowMs,
   }
   const { steps, requeueAtMs } = planPod(view)

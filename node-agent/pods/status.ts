@@ -1,6 +1,7 @@
 /** Computes a pod's status from its observed containers. Pure. */
 import { RESIZE_CONDITIONS, RESIZED } from '../../crds/kubernetes/pod/resize.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { HOST_CRASHED } from '../../crds/machine/host-crash.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import { withDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
 import type { EngineContainer } from './engine.ts'
@@ -30,6 +31,9 @@ const UNKNOWN_EXIT = {
   reason: 'ContainerStatusUnknown',
   message: 'The container was removed from Docker before its exit was observed',
 }
+/** Docker's exit code for a container whose processes are gone when Docker starts. */
+const LOST_EXIT_CODE = 255
+const CRASH_EXIT = { reason: HOST_CRASHED, message: 'The host crashed or lost power while the container was running' }
 
 type Condition = NonNullable<PodStatus['conditions']>[number]
 
@@ -109,6 +113,9 @@ export function computePodStatus(view: PodView, { address }: Host): PodStatus {
 function withDisruption(status: PodStatus, view: PodView, now: Date): PodStatus {
   const reason = 'TerminationByKubelet'
   if (view.isPressureVictim) return withDisruptionTarget(status, { reason, message: view.evictionMessage ?? '' }, now)
+  const isCrashVictim = status.containerStatuses?.some(({ state }) => state?.terminated?.reason === HOST_CRASHED)
+  if (isCrashVictim && status.phase === 'Failed')
+    return withDisruptionTarget(status, { reason, message: CRASH_EXIT.message }, now)
   if (!view.isShutdownVictim || status.phase !== 'Failed') return status
   return withDisruptionTarget({ ...SHUT_DOWN, ...status }, { reason, message: SHUT_DOWN.message }, now)
 }
@@ -211,10 +218,22 @@ function terminated(view: PodView, ended: EngineContainer): NonNullable<Containe
     reason: exitReason(view, ended),
     ...(message && { message }),
     ...(isExitUnknown(ended) && UNKNOWN_EXIT),
+    ...(wasStoppedByCrash(view, ended) && CRASH_EXIT),
     startedAt: seconds(ended.startedAt) ?? null,
     finishedAt: seconds(ended.finishedAt) ?? null,
     containerID: `docker://${id}`,
   }
+}
+
+/** The run began in an earlier boot, and Docker noticed its end only in this one. */
+function wasStoppedByCrash({ pod, bootTimeMs = 0 }: PodView, ended: EngineContainer): boolean {
+  if (ended.exitCode !== LOST_EXIT_CODE) return false
+  if (Date.parse(ended.startedAt ?? '') < bootTimeMs && bootTimeMs < Date.parse(ended.finishedAt ?? '')) return true
+  // After a further boot, only the status remembers the cause.
+  const { initContainerStatuses = [], containerStatuses = [] } = pod.status ?? {}
+  return [...initContainerStatuses, ...containerStatuses]
+    .flatMap(({ state, lastState }) => [state?.terminated, lastState?.terminated])
+    .some((exit) => exit?.reason === HOST_CRASHED && exit.containerID === `docker://${ended.id}`)
 }
 
 function exitReason(view: PodView, ended: EngineContainer): string {

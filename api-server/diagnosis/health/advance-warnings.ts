@@ -9,9 +9,10 @@ import { CA_EXPIRY_ANNOTATION, userOf, userTokenName } from '../../../crds/acces
 import { Machine, Namespace, PersistentVolumeClaim, Pod, Secret, UpdatePolicy } from '../../../crds/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import * as network from '../../../crds/kubernetes/network.ts'
+import { UNCLEAN_SHUTDOWN } from '../../../crds/machine/host-crash.ts'
 import { isMachineWarning } from '../../../crds/machine/machine-warnings.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import type { Assessment, Problem } from '../../../lib/diagnosis/report.ts'
+import type { Assessment, Notice, Problem } from '../../../lib/diagnosis/report.ts'
 import type { Ingress } from '../../../lib/ingress/class.ts'
 import { CA_DAYS } from '../../../lib/pki/certificates.ts'
 import { bundleExpiryMs, describeExpiry, KEYRING_WARNING_MS, MAX_WARNING_MS } from '../../../lib/pki/expiry.ts'
@@ -35,7 +36,16 @@ export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
     ...view.list(network.Ingress),
     ...listUserTokens(view),
   ]
-  return objects.flatMap((object) => checkObject(object, view).map((warning) => toProblem(object, warning)))
+  const found = objects.flatMap((object) => checkObject(object, view).map((warning) => toProblem(object, warning)))
+  return found.filter(({ cause }) => cause.reason !== UNCLEAN_SHUTDOWN)
+}
+
+/** A host that has recovered from an occasional crash needs no action. */
+export function findCrashNotices(view: View): Notice[] {
+  return view.list<Machine>(Machine).flatMap((machine) => {
+    const crash = checkMachine(machine).find(({ reason }) => reason === UNCLEAN_SHUTDOWN)
+    return crash ? { object: toObjectRef(machine), message: crash.message } : []
+  })
 }
 
 export function explainAdvanceWarnings(object: PartialObject, assessment: Assessment, view: View): Assessment {

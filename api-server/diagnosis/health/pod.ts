@@ -5,6 +5,7 @@ import { ConfigMap, Machine, NetworkPolicy, PersistentVolumeClaim, type Pod, Sec
 import { healthCheckOverrides } from '../../../crds/kubernetes/docker-annotations.ts'
 import { RESIZED } from '../../../crds/kubernetes/pod/resize.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
+import { HOST_CRASHED } from '../../../crds/machine/host-crash.ts'
 import { DEFAULT_SERVICE_RANGE } from '../../../crds/subnet/service-range.ts'
 import { isRestartingProbeFailure } from '../../../lib/diagnosis/message-compat.ts'
 import { explainEgress, type Policy } from '../../../lib/diagnosis/network-policy.ts'
@@ -111,6 +112,8 @@ export async function checkPod(pod: Readonly<Pod>, view: View): Promise<HealthRe
   const result = await checkPodState(pod, view)
   const { cause } = result
   if (cause?.object.kind !== pod.kind) return result
+  // No edit of the workload explains a crash of its host.
+  if (cause.reason === HOST_CRASHED) return { ...result, cause: { ...cause, machine: pod.spec.nodeName, inputs: [] } }
   const egress = findEgressLimit(pod, result, view)
   const message = egress?.isBlocking ? `${cause.message}; ${egress.description}` : cause.message
   const policies = (egress?.policies ?? []).map((name) => createObjectRef(NetworkPolicy, pod.metadata.namespace, name))
@@ -186,6 +189,7 @@ export function logDetails(
 
 function describeExit(container: string, { exitCode, reason, message }: Exit): string {
   if (reason === 'StartError') return `${container} cannot start: ${message}`
+  if (reason === HOST_CRASHED) return `${container} was stopped because its host crashed or lost power`
   const note = reason === 'OOMKilled' ? ' (OOMKilled: it ran out of memory)' : ''
   return `${container} exited with code ${exitCode}${note}`
 }
@@ -211,7 +215,7 @@ async function checkCrashLoop(
   const { name, state = {}, lastState, restartCount } = status
   const exit = state.terminated ?? lastState?.terminated
   const isCompletedInit = isInitContainer(pod, name) && state.terminated?.exitCode === 0
-  if (exit === undefined || isCompletedInit || exit.reason === RESIZED) return undefined
+  if (exit === undefined || isCompletedInit || exit.reason === RESIZED || exit.reason === HOST_CRASHED) return undefined
   const ranMs = Date.parse(exit.finishedAt ?? '') - Date.parse(exit.startedAt ?? '') || 0
   const hasRecovered = view.isOlderThan(state.running?.startedAt, Math.max(0, ranMs) + RECOVERY_MS)
   const isFinished = exit.exitCode === 0 && pod.spec.restartPolicy !== 'Always' && !isSidecar(pod, name)

@@ -10,7 +10,8 @@ import { readTextIfExists } from '../../../lib/os/files.ts'
 import { findMountPoint, listMounts, type Mount, resolveLinks } from '../../../lib/os/mount-points.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { isBlank } from '../../data-copies/contents.ts'
-import { isVolatile, readBootID } from '../../data-copies/disks.ts'
+import { isVolatile } from '../../data-copies/disks.ts'
+import { readBootID } from '../../machine/boot.ts'
 import { statIfExists } from './host-path.ts'
 
 type Volume = Readonly<PersistentVolume>

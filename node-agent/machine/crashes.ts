@@ -1,0 +1,75 @@
+/** Detects that the host has crashed: the previous boot ended while the agent was running. */
+import { mkdir, readFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { HOST_CRASHED, REPEATED_CRASHES, UNCLEAN_SHUTDOWN } from '../../crds/machine/host-crash.ts'
+import type { MachineWarning } from '../../crds/machine/machine-warnings.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { writeDurable } from '../../lib/os/durable-file.ts'
+import { aborted } from '../../lib/time/clock.ts'
+import { formatTime } from '../../lib/time/format.ts'
+import { readBootID, readBootTimeMs } from './boot.ts'
+
+const BootRecord = z.object({
+  /** The boot in which the agent runs. Absent once it has stopped in an orderly way. */
+  bootID: z.string().optional(),
+  /** When the host came back from each recent crash, oldest first. */
+  crashesMs: z.array(z.number()),
+})
+type BootRecord = z.output<typeof BootRecord>
+
+interface Options {
+  readonly dataDir: string
+  readonly log: Logger
+  /** Called once, with the recent crashes. */
+  readonly onState: (crashesMs: readonly number[]) => void
+}
+
+const NOTICE_MS = 24 * 3_600_000
+const PROBLEM_MS = 3_600_000
+const MIN_REPEATED = 3
+const MAX_RECORDED = 100
+
+export function crashDetector({ dataDir, log, onState }: Options): Runnable {
+  const path = join(dataDir, 'agent', 'boot.json')
+  const save = (record: BootRecord): Promise<void> =>
+    writeRecord(path, record).catch((err: unknown) => log.warn({ err }, 'failed to record the boot'))
+  const start = async (signal: AbortSignal): Promise<void> => {
+    const previous = await readRecord(path)
+    const bootID = readBootID()
+    const hasCrashed = previous.bootID !== undefined && previous.bootID !== bootID
+    if (hasCrashed) log.warn('the host restarted without shutting down')
+    const crashesMs = [...previous.crashesMs, ...(hasCrashed ? [readBootTimeMs()] : [])].slice(-MAX_RECORDED)
+    onState(crashesMs)
+    await save({ bootID, crashesMs })
+    await aborted(signal)
+    await save({ crashesMs })
+  }
+  return { name: 'crash detector', start }
+}
+
+export function describeCrashes(crashesMs: readonly number[], nowMs: number): MachineWarning | undefined {
+  const recent = crashesMs.filter((atMs) => nowMs - atMs < NOTICE_MS)
+  const lastMs = recent.at(-1)
+  if (lastMs === undefined) return undefined
+  const isRepeated = recent.length >= MIN_REPEATED && nowMs - lastMs < PROBLEM_MS
+  const frequency = recent.length > 1 ? ` ${recent.length} times within a day` : ''
+  const message =
+    `the host crashed or lost power${frequency}, and booted again at ${formatTime(new Date(lastMs))}; ` +
+    'on the host, "journalctl -b -1 -e" shows the end of the previous boot'
+  return { type: HOST_CRASHED, reason: isRepeated ? REPEATED_CRASHES : UNCLEAN_SHUTDOWN, message }
+}
+
+async function readRecord(path: string): Promise<BootRecord> {
+  try {
+    return BootRecord.parse(JSON.parse(await readFile(path, 'utf8')))
+  } catch {
+    return { crashesMs: [] } // the first start, or a damaged file
+  }
+}
+
+async function writeRecord(path: string, record: BootRecord): Promise<void> {
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 })
+  await writeDurable(path, `${JSON.stringify(record)}\n`, 0o600)
+}
