@@ -1,6 +1,5 @@
 /** Runs the diagnosis on the watch cache, with the state of the servers and the store that only a server knows. */
 
-import { MACHINE_LEASES } from '../../crds/group.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import {
@@ -18,7 +17,7 @@ import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { formatBytes } from '../../lib/util/quantities.ts'
 import { announcedStatuses } from '../reconcilers/endpoint-reconciler.ts'
 import { readServerStatus, type StatusSource } from '../reconcilers/server-status.ts'
-import { type Entry, managedFieldsOf, objectOf, parseWithLazyManagedFields } from '../registry/entry.ts'
+import { type Entry, managedFieldsOf, objectOf } from '../registry/entry.ts'
 import type { Feed } from '../registry/feed.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { CanRead, ControlPlaneState, Diagnoser, Handle, ObjectSource, Viewer } from './source.ts'
@@ -29,7 +28,8 @@ export interface Permissions {
 }
 
 export interface DiagnosisService {
-  fleet(permissions: Permissions): Promise<FleetReport>
+  /** `isStoreSuspect` shortens the wait for the store, which has already failed to answer the caller. */
+  fleet(permissions: Permissions, isStoreSuspect?: boolean): Promise<FleetReport>
   objects(permissions: Permissions, query: ObjectQuery): Promise<ObjectReport>
   backupAges(): Promise<readonly Notice[]>
   /** The number of problems by the kind of their top-level object, including zeros. */
@@ -43,6 +43,8 @@ interface DiagnosisOptions extends StatusSource {
 type StoreFailure = ControlPlaneState['storeFailures'][number]
 
 const STORE_TIMEOUT_MS = 3_000
+/** Not scaled by the lease, so that `flotilla status` reports a lost quorum within 10 s. */
+const SUSPECT_STORE_TIMEOUT_MS = 2_500
 /** Polling clients share one query of etcd's members. */
 const MEMBERS_CACHE_MS = 2_000
 /** A new member normally responds within a few seconds. */
@@ -57,19 +59,22 @@ export function createDiagnosisService(options: DiagnosisOptions, registry: Regi
   const checkMembers = createMemberCheck(options.controlPlane, async () => !(await checkStore(registry)))
   let loading: Promise<Diagnoser> | undefined
   /** Without a store, the answer comes from the cache and reports the outage. */
-  const prepare = async ({ canRead, canSeeServers }: Permissions): Promise<readonly [Diagnoser, Viewer]> => {
+  const prepare = async (
+    { canRead, canSeeServers }: Permissions,
+    storeTimeoutMs?: number,
+  ): Promise<readonly [Diagnoser, Viewer]> => {
     loading ??= import('./index.ts').then(({ createDiagnoser }) => createDiagnoser(createCacheSource(registry.feed)))
-    const [diagnoser, outage] = await Promise.all([loading, checkStore(registry)])
+    const [diagnoser, outage] = await Promise.all([loading, checkStore(registry, storeTimeoutMs)])
     const controlPlane = async (): Promise<ControlPlaneState> => {
       const [own, members] = await Promise.all([readServerStatus(options), outage ? [outage] : checkMembers()])
       const { statuses, olderServers } = announcedStatuses(registry)
       const others = statuses.filter(({ name, disk }) => name !== own.name || (disk && disk.path !== dataDir))
       return { servers: [own, ...others], olderServers, storeFailures: members }
     }
-    return [diagnoser, { canRead, controlPlane: canSeeServers ? controlPlane : undefined }]
+    return [diagnoser, { canRead, storeOutage: outage, controlPlane: canSeeServers ? controlPlane : undefined }]
   }
-  const fleet = async (permissions: Permissions): Promise<FleetReport> => {
-    const [diagnoser, viewer] = await prepare(permissions)
+  const fleet = async (permissions: Permissions, isStoreSuspect = false): Promise<FleetReport> => {
+    const [diagnoser, viewer] = await prepare(permissions, isStoreSuspect ? SUSPECT_STORE_TIMEOUT_MS : undefined)
     return diagnoser.fleet(viewer)
   }
   return {
@@ -92,9 +97,12 @@ export function createDiagnosisService(options: DiagnosisOptions, registry: Regi
 }
 
 /** Also brings the cache up to date with writes through other servers. */
-async function checkStore(registry: Registry): Promise<StoreFailure | undefined> {
+async function checkStore(
+  registry: Registry,
+  timeoutMs = scaledTimeout(STORE_TIMEOUT_MS),
+): Promise<StoreFailure | undefined> {
   try {
-    await withDeadline(undefined, scaledTimeout(STORE_TIMEOUT_MS), () => registry.cacheSync.ensure())
+    await withDeadline(undefined, timeoutMs, () => registry.cacheSync.ensure())
     return undefined
   } catch (error) {
     const effect = 'so nothing can change and this report may be outdated'
@@ -209,8 +217,8 @@ function createCacheSource(feed: Feed): ObjectSource {
     count: (kind) => cacheOf(kind)?.entries.size ?? 0,
     list: (kind, namespace) => cacheOf(kind)?.entries.from('', namespace === undefined ? '' : `${namespace}/`) ?? [],
     find: (kind, key) => cacheOf(kind)?.entries.get(key),
-    // The managedFields of a machine's Lease hold the server's time of the last heartbeat.
-    read: (handle) => (handle.namespace === MACHINE_LEASES ? parseWithLazyManagedFields : objectOf)(handle as Entry),
+    read: (handle) => objectOf(handle as Entry),
+    findHeartbeatArrival: (handle) => feed.heartbeats.findArrival(handle as Entry),
     readStatus: (handle) => readStatus(bytesOf(handle)),
     readGeneration: (handle) => readGeneration(bytesOf(handle)),
     readManagedFields: (handle) => managedFieldsOf(handle as Entry),

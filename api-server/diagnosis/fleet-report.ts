@@ -23,11 +23,12 @@ import type { Ingress } from '../../lib/ingress/class.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { assess, CHECKED_KINDS } from './assess.ts'
 import { findPlainTextWarning } from './explain/pod-network.ts'
-import { findAdvanceWarnings } from './health/advance-warnings.ts'
+import { findAdvanceWarnings, findCrashNotices } from './health/advance-warnings.ts'
 import { checkBackups } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
 import { withDataProblems } from './health/data.ts'
 import { awaitsNamespaceDeletion, findTerminating } from './health/deletion.ts'
+import { findSilentMachines } from './health/heartbeats.ts'
 import { findCertificateNotices } from './health/ingress.ts'
 import { findFailingWorkloads } from './health/repeated-failures.ts'
 import { checkRestoreTests } from './health/restore-test.ts'
@@ -52,7 +53,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
   const assessments = await assessCandidates(view)
   const unhealthy = assessments.filter(({ health }) => health !== 'healthy')
   const notable = assessments.filter(({ health, object }) => health === 'healthy' && NOTABLE.has(object.kind))
-  const controlPlane = assessControlPlane(await state, view)
+  const controlPlane = assessControlPlane(await state, view, viewer.storeOutage)
   const problems = await withDataProblems([...controlPlane, ...unhealthy].flatMap(toProblems), view)
   const backups = await checkBackups(view)
   problems.push(...backups.problems, ...(await checkRestoreTests(view)), ...(await findAdvanceWarnings(view)))
@@ -67,13 +68,10 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
     counts: Object.fromEntries(COUNTED.map((kind) => [kind.kind, view.count(kind)])),
     problems,
     problemCount: problems.length,
-    progressing: unhealthy
-      .filter(({ health }) => health === 'progressing')
-      .sort((a, b) => Number(!a.operation) - Number(!b.operation))
-      .slice(0, MAX_PROGRESSING)
-      .map(toNotice),
+    progressing: listProgressing(unhealthy, viewer.storeOutage ? [] : findSilentMachines(view)),
     notices: [
       ...[...controlPlane, ...notable].filter(({ tone }) => tone === 'warn').map(toNotice),
+      ...findCrashNotices(view),
       ...findNotices(view),
       ...findManualReboots(view),
       ...backups.notices,
@@ -95,9 +93,16 @@ function toProblems({ object, verdict, cause, affected = 1, otherCauses, isDown,
   return [problem, ...(otherCauses ?? []).map((other) => ({ ...problem, cause: other }))]
 }
 
-function toNotice({ object, verdict, waitingFor, operation }: Assessment): Notice {
+function listProgressing(unhealthy: readonly Assessment[], silent: readonly Notice[]): Notice[] {
+  const progressing = unhealthy.filter(({ health }) => health === 'progressing').map(toNotice)
+  return [...silent, ...progressing]
+    .sort((a, b) => Number(!a.operation) - Number(!b.operation) || Number(!a.isDown) - Number(!b.isDown))
+    .slice(0, MAX_PROGRESSING)
+}
+
+function toNotice({ object, verdict, waitingFor, operation, isDown }: Assessment): Notice {
   const message = waitingFor ? `${verdict}; ${waitingFor.message}` : verdict
-  return { object, message, ...(operation && { operation }) }
+  return { object, message, ...(operation && { operation }), ...(isDown && { isDown }) }
 }
 
 /** Omits what is healthy and unremarkable. */

@@ -32,7 +32,7 @@ export function createDiagnoser(source: ObjectSource, now: () => Date = () => ne
 async function assessRef(ref: ObjectRef, view: View, viewer: Viewer): Promise<Assessment> {
   if (ref.kind === CONTROL_PLANE) {
     const checks = await view.memoize('control plane', async () =>
-      assessControlPlane(await viewer.controlPlane?.(), view),
+      assessControlPlane(await viewer.controlPlane?.(), view, viewer.storeOutage),
     )
     const known = checks.map(({ object }) => object.name).join(', ') || 'none'
     const check = checks.find(({ object }) => object.name === ref.name)

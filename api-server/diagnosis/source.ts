@@ -2,6 +2,7 @@
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import type { Cause, FleetReport, Notice, ObjectQuery, ObjectReport } from '../../lib/diagnosis/report.ts'
 import type { ServerStatus } from '../../lib/server-api/server-status.ts'
+import type { Arrival } from '../registry/heartbeat-times.ts'
 
 /** A handle to one version of an object. */
 export interface Handle {
@@ -26,6 +27,8 @@ export interface ObjectSource {
   readLabels(handle: Handle): Readonly<Record<string, string>> | undefined
   /** Whether the object's JSON contains the text. */
   contains(handle: Handle, text: string): boolean
+  /** Absent if the source does not watch the store. */
+  findHeartbeatArrival?(lease: Handle): Arrival
   revision(): bigint
   /** The keys that changed after `revision`, or undefined if they are no longer known. */
   changedSince(kind: Kind, revision: bigint): readonly string[] | undefined
@@ -43,6 +46,8 @@ export interface ControlPlaneState {
 }
 
 export interface Viewer {
+  /** Set if the store does not answer. Every caller is told, because the cache may be outdated. */
+  readonly storeOutage?: ControlPlaneState['storeFailures'][number] | undefined
   readonly canRead: CanRead
   /** Undefined if the caller may not see the servers' state. Never rejects. */
   readonly controlPlane: (() => Promise<ControlPlaneState>) | undefined

@@ -1,9 +1,10 @@
 /** One request's view of the fleet. Every read goes through it, so the checks see only what the caller may read. */
 
-import { EVENT_NAMESPACE } from '../../crds/group.ts'
-import { Event, Namespace } from '../../crds/index.ts'
+import { EVENT_NAMESPACE, MACHINE_LEASES } from '../../crds/group.ts'
+import { Event, Lease, Namespace } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import type { ObjectQuery, ObjectRef } from '../../lib/diagnosis/report.ts'
+import type { Arrival } from '../registry/heartbeat-times.ts'
 import { byHealthPrecheck, byWarningTarget, labelGroups, NO_NAMESPACE } from './indexers.ts'
 import { forEachYielding, type Indexer, type Indexes, type ObjectIndex } from './object-index.ts'
 import { type CanRead, type Handle, type ObjectSource, objectKey } from './source.ts'
@@ -48,6 +49,14 @@ export class View {
     const type = this.findKind({ kind, group: apiVersion.split('/').at(-2) ?? '' })
     const handle = type && source.find(type, objectKey(metadata.namespace, metadata.name))
     return ((handle && source.readManagedFields(handle)) ?? []) as readonly Write[]
+  }
+
+  /** The last heartbeat of a machine, which the caller must be allowed to see. */
+  findHeartbeat(machineName: string): (Arrival & { readonly lease: Readonly<Lease> }) | undefined {
+    const { source } = this.#shared
+    const handle = source.find(Lease, objectKey(MACHINE_LEASES, machineName))
+    const arrival = handle && source.findHeartbeatArrival?.(handle)
+    return handle && arrival && { ...arrival, lease: this.#parse(handle) as Lease }
   }
 
   /** Computes a value once per request. */

@@ -19,6 +19,7 @@ import {
 } from '../store/store.ts'
 import { kindPrefix, objectsPrefix } from './entry.ts'
 import { noSuchPath, StatusError } from './errors.ts'
+import { HeartbeatTimes } from './heartbeat-times.ts'
 import { LOGS_PREFIX, LogCache } from './history/records.ts'
 import { KindCache } from './kind-cache.ts'
 import { ServedKinds } from './served-kinds.ts'
@@ -35,6 +36,7 @@ export class Feed {
   readonly #store: Store
   readonly log: Logger
   readonly kinds: ServedKinds
+  readonly heartbeats = new HeartbeatTimes()
   /** Called with `<namespace or ->/<name>` after an object of any kind has changed or was reloaded. Must not throw. */
   onChange: ((key: string, kind: Kind) => void) | undefined
   readonly #caches = new Map<string, KindCache>()
@@ -159,6 +161,7 @@ export class Feed {
       }
     }
     for (const cache of this.#caches.values()) cache.reset(at)
+    this.heartbeats.recordLoad()
     this.#advance(at)
   }
 
@@ -215,6 +218,7 @@ export class Feed {
     this.#logs = logs
     for (const loading of this.#loading) loading.invalidate()
     for (const [cache, loading] of loaded) cache.replaceWith(loading.finish(), at)
+    this.heartbeats.recordLoad()
     this.#advance(at)
     this.#reportAll(this.#caches.values())
     this.log.warn({ missedAfter, revision: at }, 'reloaded the watch cache after a compaction')
@@ -255,7 +259,10 @@ export class Feed {
       for (const cache of place.caches)
         if (type === 'put') cache.put(place.key, kv.value, kv.modified)
         else cache.remove(place.key, kv.modified)
-      if (place.caches[0]) this.onChange?.(place.key, place.caches[0].kind)
+      const [stored] = place.caches
+      if (stored === undefined) continue
+      this.heartbeats.recordChange(stored, place.key)
+      this.onChange?.(place.key, stored.kind)
     }
     const last = batch.at(-1)
     if (last !== undefined) this.#advance(last.kv.modified)

@@ -33,6 +33,11 @@ export interface FailoverCall {
   readonly signal?: AbortSignal | undefined
 }
 
+interface RaceLimits {
+  readonly timeoutMs: number
+  readonly graceMs?: number
+}
+
 /** The known addresses lead to a fleet and to a restored copy of it, or to a copy alone. */
 export class FleetMismatchError extends Error {
   constructor(url: string) {
@@ -49,6 +54,8 @@ const DISCOVERY_INTERVAL_MS = 30_000
 const CHECK_TIMEOUT_MS = 4_000
 /** How long to wait for a ready server once an unready one has responded. */
 const READY_GRACE_MS = 3_000
+/** Not scaled by the lease, so that an outage is reported within 10 s. */
+const QUICK_CHECK: RaceLimits = { timeoutMs: 7_000, graceMs: 2_000 }
 
 export class Failover {
   readonly #options: FailoverOptions
@@ -60,6 +67,7 @@ export class Failover {
   #fleetID: string | undefined
   #config: ClientConfig | undefined
   #hasSelected: boolean
+  #isReady = true
   #checking: Promise<void> | undefined
   #timer: NodeJS.Timeout | undefined
 
@@ -111,13 +119,20 @@ export class Failover {
   }
 
   /** Checks the server in use, and selects another if it fails. Rejects if none responds. */
-  async check(): Promise<ClientConfig | undefined> {
-    this.#checking ??= this.#select().finally(() => {
+  async check(limits?: RaceLimits): Promise<ClientConfig | undefined> {
+    this.#checking ??= this.#select(limits).finally(() => {
       this.#checking = undefined
       this.#scheduleCheck()
     })
     await this.#checking
     return this.#config
+  }
+
+  /** Selects the first server without waiting out an outage. False if no server reaches its store. */
+  async findReadyServer(signal: AbortSignal): Promise<boolean> {
+    const limits = this.urls.length > 1 ? QUICK_CHECK : undefined
+    if (!this.#hasSelected) await withDeadline(signal, scaledTimeout(COMMAND_TIMEOUT_MS), () => this.check(limits))
+    return this.#isReady
   }
 
   async close(): Promise<void> {
@@ -138,8 +153,9 @@ export class Failover {
     this.#timer = setTimeout(() => void this.check().catch(() => undefined), intervalMs).unref()
   }
 
-  async #select(): Promise<void> {
-    const { connection, config, isReady } = await this.#findServer()
+  async #select(limits: RaceLimits | undefined): Promise<void> {
+    const { connection, config, isReady } = await (limits ? this.#race(limits) : this.#findServer())
+    this.#isReady = isReady
     const previous = this.#current
     this.#current = connection
     if (connection !== previous) previous.abandon()
@@ -155,13 +171,13 @@ export class Failover {
 
   /** The server in use must fail its check and then lose a race, so that one lost packet interrupts no stream. */
   async #findServer(): Promise<ProbeResult> {
-    if (!this.#hasSelected) return this.#race(scaledTimeout(COMMAND_TIMEOUT_MS))
+    if (!this.#hasSelected) return this.#race({ timeoutMs: scaledTimeout(COMMAND_TIMEOUT_MS) })
     const timeoutMs = scaledTimeout(CHECK_TIMEOUT_MS)
     const result = await this.#current.probe({ timeoutMs, signal: this.#closed.signal }).catch(() => undefined)
-    return result && this.#isUsable(result) ? result : this.#race(timeoutMs)
+    return result && this.#isUsable(result) ? result : this.#race({ timeoutMs })
   }
 
-  async #race(timeoutMs: number): Promise<ProbeResult> {
+  async #race({ timeoutMs, graceMs = scaledTimeout(READY_GRACE_MS) }: RaceLimits): Promise<ProbeResult> {
     const stop = childController(this.#closed.signal)
     setMaxListeners(0, stop.signal)
     const results: ProbeResult[] = []
@@ -175,7 +191,7 @@ export class Failover {
       })
       results.push(result)
       if (this.#isUsable(result)) return
-      grace ??= setTimeout(() => stop.abort(), scaledTimeout(READY_GRACE_MS))
+      grace ??= setTimeout(() => stop.abort(), graceMs)
       throw new Error(`${connection.url} is not ready`)
     }
     // Without a winner, `results` has the servers that responded.

@@ -1,7 +1,10 @@
 /** The diagnosis API: what the API server reports about the fleet or about single objects. Runs in browsers too. */
 import type { EndpointSlice } from '../../crds/kubernetes/index.ts'
 
-/** GET returns a `FleetReport`. POST takes an `ObjectQuery` and returns an `ObjectReport`. */
+/**
+ * GET returns a `FleetReport`; with `?unready`, the caller has found no ready server and the store gets less time to
+ * answer. POST takes an `ObjectQuery` and returns an `ObjectReport`.
+ */
 export const DIAGNOSIS_PATH = '/flotilla.dev/diagnosis'
 
 export interface ObjectRef {
@@ -106,6 +109,8 @@ export interface Notice {
   readonly object: ObjectRef
   readonly message: string
   readonly operation?: Operation | undefined
+  /** Set for a silent machine, and for a workload with no available replica, until its grace period ends. */
+  readonly isDown?: true | undefined
 }
 
 export interface FleetReport {
@@ -190,4 +195,9 @@ export const hostOfMemberName = (name: string): string => name.replace(/-[0-9a-f
 /** Such a problem puts data at risk, but says nothing about the health of a workload. */
 export function concernsOnlyData({ cause }: Problem): boolean {
   return cause.category === 'Backup' || cause.category === 'Data'
+}
+
+/** The rest of a report with this problem may be outdated. */
+export function isStoreOutage({ cause }: Problem): boolean {
+  return cause.reason === 'StoreUnavailable' || cause.reason === 'QuorumLost'
 }

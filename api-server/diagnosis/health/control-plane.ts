@@ -16,6 +16,7 @@ import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.ts'
 import type { ControlPlaneState } from '../source.ts'
 import type { View } from '../view.ts'
+import { findClockOffsetMs } from './heartbeats.ts'
 
 type Failure = Omit<Cause, 'object'>
 
@@ -45,9 +46,14 @@ const MAX_NAMED = 5
 const MAX_CLOCK_SKEW_MS = 30_000
 
 /** One assessment for each check that the caller may see. `state` is undefined if the servers' state is hidden. */
-export function assessControlPlane(state: ControlPlaneState | undefined, view: View): Assessment[] {
+export function assessControlPlane(
+  state: ControlPlaneState | undefined,
+  view: View,
+  storeOutage?: Failure,
+): Assessment[] {
+  const storeFailures = state?.storeFailures ?? (storeOutage && [storeOutage])
   const results: Readonly<Record<string, CheckResult | undefined>> = {
-    store: state && { verdict: 'is available', failures: state.storeFailures, next: 'flotilla etcd status' },
+    store: storeFailures && { verdict: 'is available', failures: storeFailures, next: 'flotilla etcd status' },
     leader: checkLeader(view),
     disk: state && checkDisks(state.servers),
     certificates: state && checkCertificates(state.servers, view.now.getTime()),
@@ -174,20 +180,12 @@ function checkCredentials(view: View): CheckResult | undefined {
   return { verdict: 'are not about to expire', failures, next }
 }
 
-/** A machine's Lease holds the time of its last renewal twice: by its own clock, and by the server's. */
-function machineClockOffsetMs({ metadata, spec }: Readonly<Lease>): number {
-  const owners = (metadata.managedFields ?? []) as readonly { readonly time?: string; readonly fieldsV1?: object }[]
-  const renewal = owners.find(({ fieldsV1 }) => JSON.stringify(fieldsV1 ?? {}).includes('f:renewTime'))
-  return Date.parse(spec?.renewTime ?? '') - Date.parse(renewal?.time ?? '')
-}
-
 function checkClocks(servers: readonly ServerStatus[], view: View): CheckResult | undefined {
   if (!view.canList(Lease, MACHINE_LEASES)) return undefined
-  const machines = view.list<Lease>(Lease, MACHINE_LEASES).flatMap((lease) => {
-    const machine = view.get<Machine>(Machine, undefined, lease.metadata.name)
-    if (machine === undefined || !isMachineReady(machine)) return []
-    return [{ host: `machine ${machine.metadata.name}`, offsetMs: machineClockOffsetMs(lease) }]
-  })
+  const machines = view
+    .list<Machine>(Machine)
+    .filter(isMachineReady)
+    .map((machine) => ({ host: `machine ${machine.metadata.name}`, offsetMs: findClockOffsetMs(machine, view) }))
   const others = servers.map(({ name, clockOffsetMs }) => ({ host: `server ${name}`, offsetMs: clockOffsetMs ?? 0 }))
   const failures = [...others, ...machines]
     .filter(({ offsetMs }) => Math.abs(offsetMs) > MAX_CLOCK_SKEW_MS)

@@ -92,9 +92,9 @@ export function firstFailure(parts: readonly HealthResult[]): HealthResult | und
   return { health: 'failed', cause, affected: failures.length, ...(otherCauses.length > 0 && { otherCauses }) }
 }
 
-/** Marks a failure that leaves no replica available. */
+/** Marks an object that has no available replica. */
 export function withAvailability(result: HealthResult, available: number, desired: number): HealthResult {
-  return result.cause && available === 0 && desired > 0 ? { ...result, isDown: true } : result
+  return result.health !== 'healthy' && available === 0 && desired > 0 ? { ...result, isDown: true } : result
 }
 
 export function isAnyProgressing(parts: readonly HealthResult[]): boolean {

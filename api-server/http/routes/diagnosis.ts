@@ -45,7 +45,7 @@ export async function diagnosisRoutes(app: FastifyInstance, { access, ...sources
       const report =
         request.method === 'POST'
           ? await sources.diagnosis.objects(permissions, await readQuery(request))
-          : await reportFleet(sources, permissions, request.record.query.get('limit'))
+          : await reportFleet(sources, permissions, request.record.query)
       sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
     },
   })
@@ -63,11 +63,16 @@ export function permissionsOf(identity: Identity, { authorizer }: Access): Permi
   }
 }
 
-async function reportFleet(sources: Omit<DiagnosisOptions, 'access'>, permissions: Permissions, limit: string | null) {
+async function reportFleet(
+  sources: Omit<DiagnosisOptions, 'access'>,
+  permissions: Permissions,
+  query: URLSearchParams,
+) {
+  const limit = query.get('limit')
   if (limit !== null && !/^\d{1,9}$/.test(limit)) throw badRequest('limit must be a whole number')
   const serverVersion = permissions.canSeeServers ? packageFile.version : undefined
   const simulated = permissions.canRead(Machine) ? sources.findNotices() : []
-  const [found, notices] = await Promise.all([sources.diagnosis.fleet(permissions), simulated])
+  const [found, notices] = await Promise.all([sources.diagnosis.fleet(permissions, query.has('unready')), simulated])
   const report = { ...found, notices: [...notices, ...found.notices], serverVersion }
   return limit === null ? report : { ...report, problems: report.problems.slice(0, Number(limit)) }
 }

@@ -35,12 +35,16 @@ export interface Api extends Requests, Sockets, Pick<Transport, 'stream'> {
   readonly caCertificate: string | undefined
   /** Fails over if necessary, and updates the kubeconfig. Undefined if the server is too old to list the others. */
   refreshServers(): Promise<ClientConfig | undefined>
+  /** As the first call, takes only seconds during an outage. False if no server reaches its store. */
+  findReadyServer(signal: AbortSignal): Promise<boolean>
   close(): Promise<void>
 }
 
 type Environment = Readonly<Record<string, string | undefined>>
 
 const PONG_TIMEOUT_MS = 15_000
+const NO_QUORUM =
+  'Unless this computer is cut off, the fleet has no quorum: after a restart, a server answers only once most servers are running.'
 
 /** Reads the kubeconfig, throwing if there is none. The first call connects to any healthy server of its fleet. */
 export function openApi(choice: KubeconfigChoice, env: Environment, onWarning?: (text: string) => void): Api {
@@ -91,7 +95,20 @@ function createApi(source: FailoverOptions, chosenNamespace?: string): Api {
     openSocket: (path, signal) =>
       callServer(failover, (connection) => openSession(connection, path, signal), { signal, isRepeatable: false }),
     refreshServers: () => callServer(failover, () => failover.check(), { isRepeatable: true }),
+    findReadyServer: (signal) => findReadyServer(failover, signal),
     close: () => failover.close(),
+  }
+}
+
+async function findReadyServer(failover: Failover, signal: AbortSignal): Promise<boolean> {
+  try {
+    return await failover.findReadyServer(signal)
+  } catch (error) {
+    if (error instanceof FleetMismatchError || signal.aborted) throw error
+    const others = failover.urls.slice(1)
+    if (others.length === 0) throw new UnreachableError(failover.server, error)
+    const quorum = isAuthenticationFailure(error) ? '' : ` ${NO_QUORUM}`
+    throw new UnreachableError(failover.server, error, ` Also tried ${others.join(', ')}.${quorum}`)
   }
 }
 

@@ -30,9 +30,10 @@ const MAX_EVIDENCE_BYTES = 2 ** 20
 /** An older server answers 403 to users who may not get arbitrary paths. */
 const isUnsupported = (error: unknown): boolean => isApiError(error, 403, 404, 405)
 
-export async function readFleetReport({ api, signal }: Reader): Promise<FleetReport> {
+export async function readFleetReport({ api, signal }: Reader, isServerReady = true): Promise<FleetReport> {
+  const query = isServerReady ? {} : { unready: 'true' }
   try {
-    return (await api.request('GET', DIAGNOSIS_PATH, { signal })).value as FleetReport
+    return (await api.request('GET', DIAGNOSIS_PATH, { query, signal })).value as FleetReport
   } catch (error) {
     const openLocally = getDiagnosisFallback()
     if (!openLocally || !isUnsupported(error)) throw error

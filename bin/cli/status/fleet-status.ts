@@ -1,21 +1,21 @@
 /** `flotilla status` without arguments: the size of the fleet and its problems. */
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { NAMESPACES, objectPath } from '../../../lib/client/resources.ts'
 import type { Evidence } from '../../../lib/diagnosis/evidence.ts'
 import {
   CONTROL_PLANE,
   concernsOnlyData,
-  type FleetReport,
   formatOperation,
   formatRef,
+  isStoreOutage,
   type Notice,
   type Problem,
 } from '../../../lib/diagnosis/report.ts'
-import { formatCause, formatEvidence, readEvidence, readFleetReport } from '../client/diagnosis.ts'
+import { abbreviateList } from '../../../lib/util/text.ts'
+import { formatCause, formatEvidence, readEvidence } from '../client/diagnosis.ts'
 import type { Session } from '../client/session.ts'
 import { type Paint, printable } from '../terminal/output.ts'
 import type { InactivePolicy } from './inactive-policies.ts'
+import { readFleet, type ScopedReport } from './read-fleet.ts'
 
 interface FleetOptions {
   readonly isJson: boolean
@@ -32,11 +32,6 @@ interface ProblemSummary {
   readonly text: string
   /** The command that shows details. */
   readonly command: string
-}
-
-interface ScopedReport extends FleetReport {
-  /** Set if the problems and notices are limited to a namespace. The counts always cover the fleet. */
-  readonly scope?: { readonly namespace: string; readonly problemsElsewhere: number }
 }
 
 interface FleetSummary extends ScopedReport {
@@ -57,15 +52,7 @@ const MAX_NAMED = 5
 export async function printFleetStatus(session: Session, options: FleetOptions): Promise<boolean> {
   const { isJson, isAll, lines, namespace } = options
   const { api, out, signal } = session
-  const versionRead = api.request('GET', '/version', { signal })
-  const [version, report, inactive] = await Promise.all([
-    versionRead,
-    namespace ? readNamespaceReport(session, namespace) : readFleetReport(session),
-    // Loading the schemas is slow, so it happens while the server works on the report.
-    namespace
-      ? []
-      : versionRead.then(async () => (await import('./inactive-policies.ts')).findInactivePolicies(session)),
-  ])
+  const { version, report, inactive } = await readFleet(session, namespace)
   // An empty report would pass for a healthy fleet.
   const { notChecked, counts, problemCount } = report
   const isBlind = ['Machine', 'Unit', ...Object.keys(counts)].every(
@@ -75,7 +62,7 @@ export async function printFleetStatus(session: Session, options: FleetOptions):
     throw new Error(
       'nothing was checked, because you may not list any machine, unit or workload; ask for the role "view"',
     )
-  const roots = groupByCause(report.problems).slice(0, MAX_SHOWN)
+  const roots = report.problems.some(isStoreOutage) ? [] : groupByCause(report.problems).slice(0, MAX_SHOWN)
   const evidence = new Map(
     await Promise.all(roots.map(async ([root]) => [root, await readEvidence(session, root.cause, lines)] as const)),
   )
@@ -83,7 +70,7 @@ export async function printFleetStatus(session: Session, options: FleetOptions):
   const approvals = report.notices.filter(({ object }) => object.kind === 'UpdatePolicy')
   const summary: FleetSummary = {
     server: api.server,
-    version: (version.value as { gitVersion?: string }).gitVersion ?? 'unknown',
+    version,
     ...report,
     problems: report.problems.map((problem) => ({ ...problem, ...evidence.get(problem) })),
     trouble: [
@@ -99,24 +86,6 @@ export async function printFleetStatus(session: Session, options: FleetOptions):
   if (isJson) await out.json(summary)
   else await out.write(`${summaryLines(summary, isAll, out.paint).join('\n')}\n`)
   return report.problemCount > 0 || findUnlistedFailure(report) !== undefined
-}
-
-/** Rejects if the namespace does not exist, because a misspelled one would pass for healthy. */
-async function readNamespaceReport(session: Session, namespace: string): Promise<ScopedReport> {
-  const { api, signal } = session
-  await api.request('GET', objectPath(NAMESPACES, namespace), { signal }).catch(ignoreApiError(403))
-  const report = await readFleetReport(session)
-  const isInside = ({ object }: Problem | Notice): boolean =>
-    (object.kind === NAMESPACES.kind ? object.name : object.namespace) === namespace
-  const problems = report.problems.filter(isInside)
-  return {
-    ...report,
-    scope: { namespace, problemsElsewhere: report.problemCount - problems.length },
-    problems,
-    problemCount: problems.length,
-    progressing: report.progressing.filter(isInside),
-    notices: report.notices.filter(isInside),
-  }
 }
 
 /** A report may count a failed unit without a problem: a rollout is replacing it, or the server is older. */
@@ -201,9 +170,14 @@ function summaryLines(summary: FleetSummary, isAll: boolean, paint: Paint): stri
   if (unlisted) lines.push('', paint('bad', unlisted))
   else if (machines.total === 0 && !notChecked.includes('Machine'))
     lines.push('', 'no machine has joined: run "flotilla token create" to add one')
-  else if (problems.length + inactive.length === 0)
-    lines.push('', paint('good', scope ? 'no problems found in this namespace' : 'no problems found'))
+  else if (problems.length + inactive.length === 0) lines.push('', describeAbsenceOfProblems(summary, paint))
   return lines
+}
+
+function describeAbsenceOfProblems({ progressing, scope }: ScopedReport, paint: Paint): string {
+  const down = progressing.filter(({ isDown }) => isDown).map(({ object }) => printable(formatRef(object)))
+  if (down.length === 0) return paint('good', scope ? 'no problems found in this namespace' : 'no problems found')
+  return paint('warn', `unavailable, but not yet overdue: ${abbreviateList(down, MAX_NAMED)}; check again shortly`)
 }
 
 function problemLines(

@@ -36,7 +36,7 @@ export function Overview() {
   })
   const headline = failure === undefined ? healthHeadline(report, isEmpty) : 'Health unknown'
   const namespace = confinedNamespace()
-  const isHealthy = failure === undefined && report?.problemCount === 0 && !isEmpty
+  const isHealthy = failure === undefined && report?.problemCount === 0 && !isEmpty && countUnavailable(report) === 0
   return (
     <>
       <Title title={headline} note={isHealthy && <Shape tone="well" />}>
@@ -64,8 +64,13 @@ export function Overview() {
 function healthHeadline(report: FleetReport | undefined, isEmpty: boolean): string {
   if (report === undefined) return 'Loading'
   const count = report.problemCount
+  if (count === 0 && countUnavailable(report) > 0) return `${formatCount(countUnavailable(report))} not available yet`
   if (count === 0) return isEmpty ? 'The fleet is empty' : 'No problems'
   return count === 1 ? '1 problem needs attention' : `${formatCount(count)} problems need attention`
+}
+
+function countUnavailable({ progressing }: FleetReport): number {
+  return progressing.filter(({ isDown }) => isDown).length
 }
 
 function FirstSteps() {

@@ -1,0 +1,30 @@
+/** What the arrival of a machine's heartbeats shows before its lease expires. */
+import { Machine } from '../../../crds/index.ts'
+import { humanDuration } from '../../../crds/kind/age.ts'
+import type { Notice } from '../../../lib/diagnosis/report.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import type { View } from '../view.ts'
+import { toObjectRef } from './result.ts'
+
+/** An agent renews four times per lease, and a renewal times out after an eighth. */
+const SILENT_SHARE = 3 / 8
+
+/** The machines that are still Ready, but have missed a heartbeat. */
+export function findSilentMachines(view: View): Notice[] {
+  const ready = view.list<Machine>(Machine).filter(isMachineReady)
+  return ready.flatMap((machine): Notice[] => {
+    const heartbeat = view.findHeartbeat(machine.metadata.name)
+    const leaseMs = (heartbeat?.lease.spec?.leaseDurationSeconds ?? 0) * 1_000
+    if (heartbeat === undefined || leaseMs === 0) return []
+    const silenceMs = view.now.getTime() - heartbeat.atMs
+    if (silenceMs <= leaseMs * SILENT_SHARE) return []
+    const message = `has sent no heartbeat for ${humanDuration(silenceMs)}, and is considered lost after ${humanDuration(leaseMs)}`
+    return [{ object: toObjectRef(machine), message, isDown: true }]
+  })
+}
+
+/** How far the machine's clock is ahead of this server's. 0 until this server has seen a heartbeat arrive. */
+export function findClockOffsetMs({ metadata }: Readonly<Machine>, view: View): number {
+  const heartbeat = view.findHeartbeat(metadata.name)
+  return heartbeat?.isObserved ? Date.parse(heartbeat.lease.spec?.renewTime ?? '') - heartbeat.atMs : 0
+}

@@ -1,0 +1,51 @@
+/** Reads what `flotilla status` prints. While the store is down, it sends no request that would wait for the store. */
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { NAMESPACES, objectPath } from '../../../lib/client/resources.ts'
+import { type FleetReport, isStoreOutage, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
+import { readFleetReport } from '../client/diagnosis.ts'
+import type { Session } from '../client/session.ts'
+import type { InactivePolicy } from './inactive-policies.ts'
+
+export interface ScopedReport extends FleetReport {
+  /** Set if the problems and notices are limited to a namespace. The counts always cover the fleet. */
+  readonly scope?: { readonly namespace: string; readonly problemsElsewhere: number }
+}
+
+interface Fleet {
+  readonly version: string
+  readonly report: ScopedReport
+  readonly inactive: readonly InactivePolicy[]
+}
+
+/** Rejects if the namespace does not exist, because a misspelled one would pass for healthy. */
+export async function readFleet(session: Session, namespace: string | undefined): Promise<Fleet> {
+  const { api, signal } = session
+  const isServerReady = await api.findReadyServer(signal)
+  const versionRead = api.request('GET', '/version', { signal })
+  const [{ value }, report, policies] = await Promise.all([
+    versionRead,
+    readFleetReport(session, isServerReady),
+    // Loading the schemas is slow, so it happens while the server works on the report.
+    namespace ? undefined : versionRead.then(() => import('./inactive-policies.ts')),
+  ])
+  const version = (value as { gitVersion?: string }).gitVersion ?? 'unknown'
+  const hasStore = !report.problems.some(isStoreOutage)
+  if (namespace && hasStore)
+    await api.request('GET', objectPath(NAMESPACES, namespace), { signal }).catch(ignoreApiError(403))
+  const inactive = policies && hasStore ? await policies.findInactivePolicies(session) : []
+  return { version, report: namespace ? limitToNamespace(report, namespace) : report, inactive }
+}
+
+function limitToNamespace(report: FleetReport, namespace: string): ScopedReport {
+  const isInside = ({ object }: Problem | Notice): boolean =>
+    (object.kind === NAMESPACES.kind ? object.name : object.namespace) === namespace
+  const problems = report.problems.filter((problem) => isInside(problem) || isStoreOutage(problem))
+  return {
+    ...report,
+    scope: { namespace, problemsElsewhere: report.problemCount - problems.length },
+    problems,
+    problemCount: problems.length,
+    progressing: report.progressing.filter(isInside),
+    notices: report.notices.filter(isInside),
+  }
+}

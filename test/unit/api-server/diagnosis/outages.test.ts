@@ -1,0 +1,75 @@
+/** Crashed hosts, silent machines, workloads in their grace period, and a lost store. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { createDiagnoser } from '../../../../api-server/diagnosis/index.ts'
+import { createMemorySource } from '../../../../api-server/diagnosis/memory-source.ts'
+import { MACHINE_LEASES } from '../../../../crds/group.ts'
+import { KINDS } from '../../../../crds/index.ts'
+import { deployment, manifest, podSpec } from '../../../support/workload-objects.ts'
+import {
+  ago,
+  assessFirst,
+  condition,
+  createTestDiagnoser,
+  M1,
+  machine,
+  NOW,
+  pod,
+  READY,
+  running,
+  stored,
+} from './fixtures.ts'
+
+const test = suite('outages')
+
+test('exits that crashes of the host have caused are not a crash loop', async () => {
+  const assessExit = async (reason: string) => {
+    const lastState = { terminated: { exitCode: 255, reason, startedAt: ago(40), finishedAt: ago(10) } }
+    const { assessment } = await assessFirst([pod({ ...running(5), restartCount: 3, lastState }, { isReady: true })])
+    return assessment.cause?.reason
+  }
+  assert.equal([await assessExit('Error'), await assessExit('HostCrashed')], ['CrashLoopBackOff', undefined])
+})
+
+test('one crash of a host is a notice, and repeated ones are a problem', async () => {
+  const countEntries = async (reason: string) => {
+    const { report } = await assessFirst([
+      machine({ conditions: [READY, condition('HostCrashed', 'True', 5, reason)] }),
+    ])
+    return [report.notices, report.problems].map((all) => all.filter(({ object }) => object.name === 'm1').length)
+  }
+  assert.equal(await countEntries('UncleanShutdown'), [1, 0])
+  assert.equal(await countEntries('RepeatedCrashes'), [0, 1])
+})
+
+test('a workload is down during its grace period if no replica is available', async () => {
+  const isDown = async (availableReplicas: number) => {
+    const web = stored(deployment('web', podSpec(), { replicas: 2 }), { replicas: 2, availableReplicas })
+    return (await assessFirst([web])).report.progressing.map((notice) => notice.isDown)
+  }
+  assert.equal([await isDown(0), await isDown(1)], [[true], [undefined]])
+})
+
+test('a machine is silent by the arrival of its heartbeat, whatever its own clock says', async () => {
+  const countSilent = async (arrivedSeconds: number, claimedSeconds: number) => {
+    const spec = { leaseDurationSeconds: 40, renewTime: ago(claimedSeconds) }
+    const lease = stored(manifest('coordination.k8s.io/v1', 'Lease', 'm1', { spec }), {}, { namespace: MACHINE_LEASES })
+    const findHeartbeatArrival = () => ({ atMs: Date.parse(ago(arrivedSeconds)), isObserved: true })
+    const diagnoser = createDiagnoser({ ...createMemorySource(KINDS, [M1, lease]), findHeartbeatArrival }, () => NOW)
+    const { progressing } = await diagnoser.fleet({ canRead: () => true, controlPlane: undefined })
+    return progressing.filter(({ isDown }) => isDown).length
+  }
+  assert.equal([await countSilent(16, 0), await countSilent(10, 600)], [1, 0])
+})
+
+test('a caller who may not see the servers is told that the store is down', async () => {
+  const [diagnoser] = createTestDiagnoser([])
+  const storeOutage = { reason: 'StoreUnavailable', message: 'no quorum' }
+  const { problems } = await diagnoser.fleet({ canRead: () => false, controlPlane: undefined, storeOutage })
+  assert.equal(
+    problems.map(({ cause }) => cause.reason),
+    ['StoreUnavailable'],
+  )
+})
+
+test.run()
