@@ -172,9 +172,11 @@ async function checkAvailability(
 
 function findMemberFailures({ members, conditions }: EtcdReport, quotaBytes: number): StoreFailure[] {
   const space = conditions.find(({ type }) => type === 'SpaceLeft')
+  const consistent = conditions.find(({ type }) => type === 'Consistent')
   return [
     ...members.flatMap(checkJoin),
     ...(space?.status === 'False' ? [{ reason: 'StoreFull', message: space.message }] : []),
+    ...(consistent?.status === 'False' ? [{ reason: 'StoreCorrupt', message: consistent.message }] : []),
     ...members
       .filter(({ alarms }) => alarms.includes('CORRUPT'))
       .map(({ name }) => ({

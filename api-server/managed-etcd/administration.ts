@@ -16,6 +16,8 @@ import {
   type MemberState,
 } from '../store/etcd/cluster.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
+import type { ConsistencyCheck } from './consistency.ts'
+import { consistencyCondition } from './consistency-plan.ts'
 import type { LocalMember } from './maintenance.ts'
 
 interface AdministrationDeps {
@@ -23,10 +25,13 @@ interface AdministrationDeps {
   readonly urls: () => readonly string[]
   readonly tls: EtcdTls
   readonly observedSeconds?: MemberMonitor['observedSeconds']
+  readonly consistency?: ConsistencyCheck
 }
 
 const STATE_TIMEOUT_MS = 1_500
 const DEFRAGMENT_TIMEOUT_MS = 300_000
+const CORRUPT_ALARM =
+  'etcd has a CORRUPT alarm, which the servers clear once the running members have the same data: run "flotilla etcd status"'
 
 interface ProbedMember {
   readonly member: Member
@@ -39,7 +44,7 @@ export function createEtcdAdmin(deps: AdministrationDeps) {
   // Each check of the quorum must see the result of the previous removal.
   const oneAtATime = limiter(1)
   return {
-    members: () => use((cluster) => report(cluster, deps)),
+    members: ({ compare = false } = {}) => use((cluster) => report(cluster, deps, compare)),
     remove: (name: string) => oneAtATime(() => use((cluster) => remove(cluster, name, deps.tls))),
     defragment: () => use(defragment),
     disarm: () => use(disarm),
@@ -70,12 +75,17 @@ async function withCluster<T>(
   }
 }
 
-async function report(cluster: EtcdCluster, { observedSeconds }: AdministrationDeps) {
-  const [probed, alarms] = await Promise.all([probeMembers(cluster), cluster.alarms().catch((): Alarm[] => [])])
+async function report(cluster: EtcdCluster, { observedSeconds, consistency }: AdministrationDeps, compare: boolean) {
+  const [probed, alarms, verdict] = await Promise.all([
+    probeMembers(cluster),
+    cluster.alarms().catch((): Alarm[] => []),
+    compare ? consistency?.check() : consistency?.verdict,
+  ])
   const members = probed.map(
     (each): MemberReport => ({ ...reportOf(each, alarms), observedSeconds: observedSeconds?.(each.member) ?? 0 }),
   )
-  return { members, conditions: conditionsOf(members) }
+  const consistent = verdict && consistencyCondition(verdict)
+  return { members, conditions: [...conditionsOf(members), ...(consistent ? [consistent] : [])] }
 }
 
 async function probeMembers(cluster: EtcdCluster): Promise<ProbedMember[]> {
@@ -225,13 +235,7 @@ async function disarm(cluster: EtcdCluster) {
   const alarms = await cluster.alarms()
   const corrupt = alarms.filter(({ what }) => what === 'CORRUPT')
   for (const alarm of alarms.filter(({ what }) => what === 'NOSPACE')) await cluster.disarm(alarm)
-  if (corrupt.length > 0)
-    throw new StatusError(
-      409,
-      'Conflict',
-      `the data of ${corrupt.map(({ memberId }) => formatMemberId(memberId)).join(', ')} differs from the others': remove that member and join it again`,
-      {},
-    )
+  if (corrupt.length > 0) throw new StatusError(409, 'Conflict', CORRUPT_ALARM, {})
   return { disarmed: alarms.length }
 }
 
@@ -244,6 +248,8 @@ interface MemberMonitorDeps {
   readonly onUrls: (urls: readonly string[]) => Promise<void>
   /** Called when the cluster no longer lists the local member. Its etcd may be unable to learn that itself. */
   readonly onRemoved: () => void
+  /** Called at each poll while the alarm is active. */
+  readonly onCorruptAlarm: () => void
   /** Called when the last member with this host name has left the cluster. */
   readonly onHostRemoved: (hostname: string) => void
   readonly log: Logger
@@ -282,6 +288,7 @@ export function createMemberMonitor(deps: MemberMonitorDeps): MemberMonitor {
     const members = await cluster.members(signal)
     const alarms = (await cluster.hasErrors(signal)) ? await cluster.alarms(signal) : []
     track(members)
+    if (alarms.some(({ what }) => what === 'CORRUPT')) deps.onCorruptAlarm()
     problem = problemOf(members, alarms)
     absences = members.some(({ name }) => name === deps.name) ? 0 : absences + 1
     if (absences >= ABSENT_POLLS) deps.onRemoved()
@@ -332,7 +339,6 @@ function problemOf(members: readonly Member[], alarms: readonly Alarm[]): string
       .filter((alarm) => alarm.what === what)
       .map(({ memberId }) => members.find(({ ID }) => ID === memberId)?.name ?? memberId)
   const [full, corrupt] = [namesOf('NOSPACE'), namesOf('CORRUPT')]
-  if (corrupt.length > 0)
-    return `the data of ${corrupt.join(', ')} differs from the others': remove that member and join it again`
+  if (corrupt.length > 0) return CORRUPT_ALARM
   return full.length > 0 ? noSpaceMessage(full) : undefined
 }

@@ -3,6 +3,7 @@
  * the membership. Bootstrap flags apply only to the first start; later starts read `etcd-member.json`.
  */
 
+import { setMaxListeners } from 'node:events'
 import type { MemberReport } from '../../lib/server-api/control-plane.ts'
 import type { ControlPlane } from '../http/routes/control-plane.ts'
 import type { RotationParticipants } from '../pki/ca-rotation.ts'
@@ -14,9 +15,11 @@ import { sharedHost } from './addresses.ts'
 import { createEtcdAdmin, createMemberAdmin, createMemberMonitor } from './administration.ts'
 import { readClusterCa } from './certificates.ts'
 import { explainFailure } from './failures.ts'
+import { createMemberGuard } from './guard.ts'
 import { type LocalMember, runMaintenance } from './maintenance.ts'
 import { writeMemberFile } from './member.ts'
 import { waitForLeader } from './readiness.ts'
+import { createStoreRouting } from './routing.ts'
 import {
   type ManagedEtcdOptions,
   type MemberContext,
@@ -35,7 +38,7 @@ export interface ManagedEtcd {
   readonly servers: RotationParticipants
   /** The host at which the other servers reach this one, unless etcd was given a network of its own. */
   readonly host: string | undefined
-  /** Resolves with the cause if the member was removed or its data is damaged. The server must then stop. */
+  /** Resolves with the cause if the member was removed, is damaged or has lost its disk. The server must then stop. */
   readonly failed: Promise<Error>
   /** Defragments the local member and reloads its CA when needed, until `stop`. */
   startMaintenance(registry: Registry): void
@@ -49,19 +52,17 @@ export const TIMEOUTS = { attemptMs: 1_000, callMs: 10_000 }
 /** Resolves when the store can be opened. On failure or abort, stops etcd and rejects. */
 export async function startManagedEtcd(options: ManagedEtcdOptions, signal: AbortSignal): Promise<ManagedEtcd> {
   const context = await prepareMemberContext(options)
-  return manageMember(context, await startMember(context, signal))
+  return manageMember(context, await startMember(context, signal), signal)
 }
 
-function manageMember(context: MemberContext, started: Started): ManagedEtcd {
+async function manageMember(context: MemberContext, started: Started, signal: AbortSignal): Promise<ManagedEtcd> {
   const { options, data } = context
   const { child, member, pki, certificates, socket } = started
   const { dataDir, log, quotaBytes } = options
   const tls = socket ? certificates.clientVia(socket.url) : certificates.client
-  const followers = new Set<(urls: readonly string[]) => void>()
+  const currentUrls = (): readonly string[] => monitor.urls
+  const routing = createStoreRouting(member.clientUrl, currentUrls)
   const removalListeners = new Set<(hostname: string) => void>()
-  const useEndpoints = (endpoints: readonly string[]): void => {
-    for (const use of followers) use(endpoints)
-  }
   const urls = [member.clientUrl, ...member.endpoints.filter((url) => url !== member.clientUrl)]
   let onRemoved = (): void => undefined
   const unlisted = new Promise<Error>((resolve) => {
@@ -71,6 +72,7 @@ function manageMember(context: MemberContext, started: Started): ManagedEtcd {
     ownUrl: member.clientUrl,
     name: member.name,
     onRemoved,
+    onCorruptAlarm: () => consistency.wake(),
     onHostRemoved(hostname) {
       for (const listener of removalListeners) listener(hostname)
     },
@@ -78,17 +80,28 @@ function manageMember(context: MemberContext, started: Started): ManagedEtcd {
     tls,
     log,
     async onUrls(endpoints) {
-      useEndpoints(endpoints)
+      routing.refresh()
       await writeMemberFile(dataDir, { ...member, endpoints: [...endpoints] })
     },
   })
   const stop = new AbortController()
+  setMaxListeners(0, stop.signal)
+  const guard = createMemberGuard(context, started, { urls: currentUrls, tls, routing }, stop.signal)
+  const { consistency } = guard
   const monitoring = monitor.run(stop.signal)
   const stopRenewal = pki.startRenewal(certificates.renew, log)
-  const operations = createEtcdAdmin({ urls: () => monitor.urls, tls, observedSeconds: monitor.observedSeconds })
-  const withoutLocalMember = createBypass(member.clientUrl, () => monitor.urls, useEndpoints)
-  const { servers, local } = controlMember(context, started, { ...operations, withoutLocalMember }, stop.signal)
+  const operations = createEtcdAdmin({ urls: currentUrls, tls, consistency, observedSeconds: monitor.observedSeconds })
+  const { servers, local } = controlMember(context, started, { ...operations, ...routing }, stop.signal)
   let maintaining: Promise<void> | undefined
+  const stopAll = async (): Promise<void> => {
+    stop.abort()
+    await Promise.all([stopRenewal(), monitoring, maintaining, guard.stopped()])
+    await child.stop()
+  }
+  await guard.start(signal).catch(async (error: unknown) => {
+    await stopAll()
+    throw error
+  })
   return {
     etcd: {
       endpoints: urls,
@@ -96,28 +109,32 @@ function manageMember(context: MemberContext, started: Started): ManagedEtcd {
       isDedicated: true,
       quotaBytes,
       timeouts: TIMEOUTS,
-      watchEndpoints: (use) => void followers.add(use),
+      watchEndpoints: routing.watch,
+      beforeReadAll: () => consistency.requireIntactSource(),
     },
     controlPlane: {
       check: { name: 'etcd', live: false, failing: () => monitor.problem },
       countVoters: () => monitor.urls.length,
-      credentials: async () => ({ ...(await readClusterCa(dataDir)), endpoints: monitor.urls }),
+      async credentials() {
+        await consistency.requireIntactSource()
+        return { ...(await readClusterCa(dataDir)), endpoints: monitor.urls }
+      },
       onHostRemoved: (listener) => void removalListeners.add(listener),
       quotaBytes: local.quotaBytes,
       ...operations,
     },
     host: sharedHost(member),
-    failed: Promise.race([unlisted, child.failed.then((failure) => explainFailure(failure, member, data))]),
+    failed: Promise.race([
+      unlisted,
+      guard.failed,
+      child.failed.then((failure) => explainFailure(failure, member, data)),
+    ]),
     pki,
     servers,
     startMaintenance(registry) {
       maintaining = runMaintenance({ registry, local, members: operations.members, log }, stop.signal)
     },
-    async stop() {
-      stop.abort()
-      await Promise.all([stopRenewal(), monitoring, maintaining])
-      await child.stop()
-    },
+    stop: stopAll,
   }
 }
 
@@ -152,24 +169,6 @@ function controlMember(
     reloadCa: servers.reload,
   }
   return { servers, local }
-}
-
-/** Returns a function that sends this server's requests to the other members while `work` pauses the local one. */
-function createBypass(
-  ownUrl: string,
-  allUrls: () => readonly string[],
-  useEndpoints: (urls: readonly string[]) => void,
-): ControlDeps['withoutLocalMember'] {
-  return async (work) => {
-    useEndpoints(allUrls().filter((url) => url !== ownUrl))
-    try {
-      await work()
-      // The store would stay with the other member, which may pause next.
-      useEndpoints([ownUrl])
-    } finally {
-      useEndpoints(allUrls())
-    }
-  }
 }
 
 interface TrustDeps {

@@ -1,11 +1,12 @@
 /** Temporary members for the backup and the restore of a stopped server. Neither needs a quorum. */
 import { constants, existsSync } from 'node:fs'
-import { cp, mkdir, rename, rm } from 'node:fs/promises'
+import { cp, mkdir, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { openPki } from '../pki/files.ts'
 import { chooseAddresses, hostOf } from './addresses.ts'
 import { ensureEtcdCertificates } from './certificates.ts'
+import { DIFFERS_FROM_MAJORITY } from './consistency.ts'
 import { readDatabaseSummary } from './database.ts'
 import { missingDataError, rejectVersionStep } from './failures.ts'
 import { type ManagedEtcd, startManagedEtcd, TIMEOUTS } from './index.ts'
@@ -30,6 +31,7 @@ export async function startMemberCopy(
   const stored = await readMemberFile(dataDir)
   if (stored?.phase !== 'member') throw new Error(notAMemberMessage(stored))
   if (!(await data.hasData())) throw missingDataError(stored, data)
+  await rejectWrongData(data.path)
   rejectVersionStep(context, stored, await readDatabaseSummary(data))
   const copy = copyPath ?? `${data.path}.copy`
   const pidFile = copyPath === undefined ? join(dataDir, 'etcd-copy.pid') : `${copyPath}.pid`
@@ -49,6 +51,16 @@ export async function startMemberCopy(
     await remove()
     throw error
   }
+}
+
+/** Other damage, such as a truncated log, leaves a database that is worth saving. */
+async function rejectWrongData(directory: string): Promise<void> {
+  const marker = join(directory, 'damaged')
+  const cause = await readFile(marker, 'utf8').catch(() => '')
+  if (cause.includes(DIFFERS_FROM_MAJORITY))
+    throw new Error(
+      `the etcd data in ${directory} is damaged (${DIFFERS_FROM_MAJORITY}): back up another server. If no other copy is left, delete ${marker} and try again`,
+    )
 }
 
 interface MemberReplacement<T> {

@@ -101,7 +101,8 @@ export async function superviseEtcd(options: ChildOptions): Promise<EtcdChild> {
     async stop() {
       stop.abort()
       await ended
-      await rm(options.pidFile, { force: true })
+      // A stale file is harmless, and a failed disk must not hide why the server stops.
+      await rm(options.pidFile, { force: true }).catch(() => undefined)
     },
   }
 }

@@ -10,7 +10,7 @@ export interface OpenOptions extends EmbeddedOptions {
   /** Connection options for the etcd backend. */
   readonly etcd?: Pick<
     EtcdOptions,
-    'endpoints' | 'tls' | 'prefix' | 'timeouts' | 'watchEndpoints' | 'isDedicated' | 'quotaBytes'
+    'endpoints' | 'tls' | 'prefix' | 'timeouts' | 'watchEndpoints' | 'beforeReadAll' | 'isDedicated' | 'quotaBytes'
   >
 }
 

@@ -24,7 +24,7 @@ export interface MemberReport {
 }
 
 export interface Condition {
-  readonly type: 'Available' | 'FaultTolerant' | 'SpaceLeft'
+  readonly type: 'Available' | 'FaultTolerant' | 'SpaceLeft' | 'Consistent'
   readonly status: 'True' | 'False'
   readonly message: string
 }

@@ -21,7 +21,8 @@ export interface ControlPlane {
   /** As last observed. */
   countVoters(): number
   credentials(): Promise<ControlPlaneCredentials>
-  members(): Promise<object>
+  /** With `compare`, compares the members' data now instead of reporting the last result. */
+  members(options?: { readonly compare?: boolean }): Promise<object>
   /** `member` is a name or an ID. */
   remove(member: string): Promise<object>
   /** Calls the listener when a host no longer has a member, whichever server removed it. */
@@ -63,7 +64,10 @@ export async function controlPlaneRoutes(app: FastifyInstance, { access, control
     log.warn({ user: caller?.identity.user, source }, 'sending the CA key to a client')
     return plane.credentials()
   })
-  add('GET', 'members', (plane) => plane.members())
+  add('GET', 'members', (plane, { url }) => {
+    const query = new URLSearchParams(url.split('?')[1])
+    return plane.members({ compare: query.get('compare') === 'true' })
+  })
   add('DELETE', 'members/:name', (plane, { path }) => plane.remove(decodeURIComponent(path.split('/').at(-1) ?? '')))
   add('POST', 'defrag', (plane) => plane.defragment())
   add('POST', 'disarm', (plane) => plane.disarm())

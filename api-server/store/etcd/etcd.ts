@@ -33,6 +33,8 @@ export interface EtcdOptions {
   readonly tls?: EtcdTls
   /** Registers a callback that receives the members' URLs whenever they change. */
   readonly watchEndpoints?: (use: (urls: readonly string[]) => void) => void
+  /** Runs before the store is read for a backup, and prevents that by rejecting. */
+  readonly beforeReadAll?: () => Promise<void>
   /** The prefix of all keys. */
   readonly prefix?: string
   /** No other application writes to this etcd, which allows deletes while it is full. */
@@ -77,7 +79,7 @@ export async function openEtcdStore(options: EtcdOptions): Promise<EtcdStore> {
   options.watchEndpoints?.((now) => endpoints.update(now))
   try {
     const opened = await openMeta(endpoints, layout, (options.now ?? Date.now)())
-    return createStore(assemble(options, endpoints, layout, opened))
+    return createStore(assemble(options, endpoints, layout, opened), options)
   } catch (error) {
     endpoints.close()
     throw error
@@ -116,7 +118,10 @@ function assemble(options: EtcdOptions, endpoints: Endpoints, layout: Layout, me
   return { endpoints, layout, metadata, hub, live, compaction, now }
 }
 
-function createStore({ endpoints, layout, metadata, hub, live, compaction, now }: Parts): EtcdStore {
+function createStore(
+  { endpoints, layout, metadata, hub, live, compaction, now }: Parts,
+  { beforeReadAll }: EtcdOptions,
+): EtcdStore {
   const { revisions, clusterName, firstRevision } = metadata
   const span = () => ({ compacted: compaction.compacted, revision: live.revision })
   const reads = new EtcdReads({ endpoints, layout, revisions, span })
@@ -124,6 +129,10 @@ function createStore({ endpoints, layout, metadata, hub, live, compaction, now }
   const progress = { revision: () => live.revision, confirmedRevision: () => writes.confirmedRevision }
   const stopIdentityWatch = watchIdentity({ endpoints, layout, metadata, hub, ...progress })
   const replays = { endpoints, layout, revisions, hub, live, span, replayQueue: limiter(MAX_CONNECTING_REPLAYS) }
+  const readAll: Store['readAll'] = async ({ signal } = {}) => {
+    await beforeReadAll?.()
+    return reads.readAll(clusterName, signal)
+  }
   let closing: Promise<void> | undefined
 
   async function close(): Promise<void> {
@@ -154,9 +163,8 @@ function createStore({ endpoints, layout, metadata, hub, live, compaction, now }
     },
     watch: (range, options) => watchFrom(replays, range, options),
     compact: (before, options) => compaction.compact(before, options),
-    readAll: ({ signal } = {}) => reads.readAll(clusterName, signal),
-    snapshot: async (file, options = {}) =>
-      writeSnapshot(file, await reads.readAll(clusterName, options.signal), options),
+    readAll,
+    snapshot: async (file, options = {}) => writeSnapshot(file, await readAll(options), options),
     compactByPolicy: () => compaction.compactByPolicy(),
     [Symbol.asyncDispose]: () => {
       closing ??= close()

@@ -125,6 +125,8 @@ const MAINTENANCE = {
     dbSizeInUse: int64(9),
     isLearner: flag(10),
   }),
+  HashKVRequest: message({ revision: int64(1) }),
+  HashKVResponse: message({ ...HEADER, hash: of('uint32', 2), compact_revision: int64(3) }),
   MoveLeaderRequest: message({ targetID: uint64(1) }),
   MoveLeaderResponse: message(HEADER),
   DefragmentRequest: message({}),
@@ -155,7 +157,7 @@ const SERVICES = {
   KV: service('Range', 'Txn', 'Compact'),
   Watch: { methods: { Watch: WATCH } },
   Cluster: service('MemberAdd', 'MemberRemove', 'MemberUpdate', 'MemberList', 'MemberPromote'),
-  Maintenance: service('Alarm', 'Status', 'Defragment', 'MoveLeader'),
+  Maintenance: service('Alarm', 'Status', 'Defragment', 'HashKV', 'MoveLeader'),
 }
 
 /** Longs as text: revisions become bigint, and the ids of members and clusters use all 64 bits. */

@@ -51,7 +51,7 @@ export async function members(session: Session, { output }: ClusterOptions): Pro
 export async function clusterStatus(session: Session, { output }: ClusterOptions): Promise<number> {
   checkFormat(output)
   const { out } = session
-  const cluster = (await requestControlPlane(session, 'GET', 'members')) as Cluster
+  const cluster = (await requestControlPlane(session, 'GET', 'members?compare=true')) as Cluster
   if (output === 'json') await out.json(cluster)
   else {
     for (const condition of cluster.conditions) await out.line(formatCondition(condition, out.paint))

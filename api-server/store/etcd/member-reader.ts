@@ -1,0 +1,53 @@
+/** Reads the state of one member's own copy of the data, without failover. No call writes to a disk. */
+import { createEndpoint, type EtcdTls } from './endpoint.ts'
+import { isCompacted } from './errors.ts'
+import type { EtcdResponse } from './messages.ts'
+
+export interface KeyspaceHash {
+  readonly hash: number
+  readonly compactRevision: string
+}
+
+/** Calls resolve with undefined if they fail. */
+export interface MemberReader {
+  /** A linearizable read, which succeeds only once the member has applied every committed write. */
+  readRevision(): Promise<bigint | undefined>
+  /** Hashes the keys and their history up to `revision`. Fails if that is compacted. */
+  readHash(revision: bigint): Promise<KeyspaceHash | undefined>
+  close(): void
+}
+
+interface HashResponse extends EtcdResponse {
+  readonly hash: number
+  readonly compact_revision: string
+}
+
+const READ_TIMEOUT_MS = 2_000
+/** A hash reads the whole database. */
+const HASH_TIMEOUT_MS = 20_000
+const EMPTY_READ = { key: Buffer.from('health'), count_only: true }
+
+export function createMemberReader(url: string, tls: EtcdTls, signal: AbortSignal): MemberReader {
+  const endpoint = createEndpoint(url, tls)
+  const hashAt = (revision: bigint): Promise<HashResponse> =>
+    endpoint.call('Maintenance.HashKV', { revision: String(revision) }, { timeoutMs: HASH_TIMEOUT_MS, signal })
+  /** etcd rejects the revision of its last compaction, even if nothing was written since. 0 selects the newest. */
+  const hashIfNewest = async (revision: bigint): Promise<HashResponse | undefined> => {
+    const response = await hashAt(0n).catch(() => undefined)
+    return response?.header?.revision === String(revision) ? response : undefined
+  }
+  return {
+    async readRevision() {
+      const limits = { timeoutMs: READ_TIMEOUT_MS, signal }
+      const response = await endpoint.call('KV.Range', EMPTY_READ, limits).catch(() => undefined)
+      return response?.header ? BigInt(response.header.revision) : undefined
+    },
+    async readHash(revision) {
+      const response = await hashAt(revision).catch((error: unknown) =>
+        isCompacted(error) ? hashIfNewest(revision) : undefined,
+      )
+      return response && { hash: response.hash, compactRevision: response.compact_revision }
+    },
+    close: () => endpoint.close(),
+  }
+}

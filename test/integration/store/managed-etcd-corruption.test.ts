@@ -1,0 +1,4 @@
+// deadline: 90 s
+import { etcdCorruptionSuite } from '../../suites/etcd-corruption.ts'
+
+etcdCorruptionSuite("the host's etcd", () => ['etcd', 'etcd', 'etcd'])
