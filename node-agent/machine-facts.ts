@@ -42,6 +42,7 @@ export function createMachineFactsReader(
         readExpiryWarnings(renewal, serve?.tls),
       ].flat(),
       manifests: manager.manifests,
+      failingLoops: manager.failingLoops,
       update: manager.update,
       listens: manager.listens,
       portConflicts: manager.portConflicts,

@@ -21,6 +21,7 @@ import type { Renewal } from './machine/certificate.ts'
 import { crashDetector } from './machine/crashes.ts'
 import { readAllocatable, readEpoch, readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
+import { runMonitored } from './machine/loop-health.ts'
 import { createMembership } from './machine/membership.ts'
 import { type Registration, registration, waitUntilNameIsFree } from './machine/registration.ts'
 import { type MachineFacts, statusChange } from './machine/status.ts'
@@ -123,8 +124,9 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     stateCopies,
     restoreTestsRunnable({ ...options, network, services, loadedImages }),
   ]
+  const onCondition = reportTo(manager, 'failingLoops', register)
   try {
-    await group('agent', parts).start(signal)
+    await runMonitored(group('agent', parts), { conditions: register.conditions, onCondition }, signal)
   } finally {
     stopping.abort()
     await endpoint?.closed

@@ -73,6 +73,21 @@ export function isAuthenticationFailure(error: unknown): boolean {
   return isApiError(error, 401) || UNTRUSTED.test(innermost(error).code)
 }
 
+const requestFailures = new WeakSet<object>()
+
+/** A `catch` handler for API requests, whose timeouts and socket errors look like those of any other call. */
+export function rethrowAsRequestFailure(error: unknown): never {
+  if (error instanceof Error) requestFailures.add(error)
+  throw error
+}
+
+/** Whether the error, or one of its causes, is that of an API request. */
+export function isRequestFailure(error: unknown): boolean {
+  return (
+    error instanceof Error && (error instanceof ApiError || requestFailures.has(error) || isRequestFailure(error.cause))
+  )
+}
+
 /** A reset during the TLS handshake has the same code as one after the request. */
 const connectFailures = new WeakSet<object>()
 

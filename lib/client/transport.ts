@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream'
 import { type Dispatcher, request as send } from 'undici'
 import { withDeadline } from '../time/deadline.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
-import { ApiError, isAuthenticationFailure } from './api-error.ts'
+import { ApiError, isAuthenticationFailure, rethrowAsRequestFailure } from './api-error.ts'
 import type { Access, Credentials } from './credentials.ts'
 
 export type Query = Readonly<Record<string, string | undefined>>
@@ -120,7 +120,7 @@ export function createTransport(
         if (method === 'GET' && isClosedSocket(error)) return await attempt(method, path, options, signal)
         throw new Error(`${method} ${path}: ${messageOf(error)}`, { cause: error })
       }
-    })
+    }).catch(rethrowAsRequestFailure)
   return {
     exchange,
     request: async <T>(...call: Parameters<Transport['exchange']>) => (await exchange(...call)).value as T,

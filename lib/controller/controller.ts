@@ -11,6 +11,7 @@ import { scaledTimeout } from '../time/timeouts.ts'
 import { errorMessage } from '../util/errors.ts'
 import type { ServerLoad } from './batching.ts'
 import type { EventRecorder, Subject } from './events.ts'
+import { type HealthOptions, type HealthTracker, trackHealth } from './health.ts'
 import { createQueue, type QueueOptions, type WorkQueue } from './queue.ts'
 import type { Runnable } from './runnable.ts'
 
@@ -45,7 +46,7 @@ export interface ControllerDeps {
   readonly load?: ServerLoad
 }
 
-export interface ControllerOptions extends QueueOptions {
+export interface ControllerOptions extends QueueOptions, Pick<HealthOptions, 'isHandled'> {
   readonly name: string
   readonly reconcile: Reconcile
   readonly log: Logger
@@ -136,10 +137,18 @@ export function createController(options: ControllerOptions): Controller {
       runningQueues.delete(queue)
       // Pending timers would keep the process alive. A restarted controller enqueues its keys again.
       queue.clear()
+      for (const { health } of failing.values()) health.close()
       failing.clear()
       recovering.clear()
     },
   }
+}
+
+interface KeyFailure {
+  readonly attempts: number
+  readonly sinceMs: number
+  readonly isConflict: boolean
+  readonly health: HealthTracker
 }
 
 interface Run {
@@ -147,7 +156,7 @@ interface Run {
   readonly queue: WorkQueue
   readonly stats: ControllerStats
   /** Consecutive failures by key. */
-  readonly failing: Map<string, { readonly attempts: number; readonly sinceMs: number; readonly isConflict: boolean }>
+  readonly failing: Map<string, KeyFailure>
   /** When each failing key first succeeded again, oldest first. */
   readonly recovering: Map<string, number>
   readonly signal: AbortSignal
@@ -181,6 +190,7 @@ async function runOnce(name: string, run: Run): Promise<Outcome> {
       )
     })
     const failure = failing.get(name)
+    failure?.health.end()
     if (failure?.isConflict) resetBackoff(name, run)
     else if (failure && !recovering.has(name)) recovering.set(name, monotonicMs(run))
     if (requeueAfterMs !== undefined) queue.add(name, { afterMs: Math.min(requeueAfterMs, MAX_REQUEUE_MS) })
@@ -195,6 +205,7 @@ const monotonicMs = ({ options }: Run): number => (options.clock ?? systemClock)
 
 function resetBackoff(name: string, { queue, failing, recovering }: Run): void {
   queue.forget(name)
+  failing.get(name)?.health.close()
   failing.delete(name)
   recovering.delete(name)
 }
@@ -214,10 +225,11 @@ function handleFailure(name: string, error: unknown, run: Run, log: Logger): voi
     return
   }
   const nowMs = monotonicMs(run)
-  const { attempts: earlier = 0, sinceMs = nowMs } = failing.get(name) ?? {}
+  const { attempts: earlier = 0, sinceMs = nowMs, health = trackKey(name, run) } = failing.get(name) ?? {}
+  health.end(error)
   const attempts = earlier + 1
   const isConflict = isStaleWrite(error)
-  failing.set(name, { attempts, sinceMs, isConflict })
+  failing.set(name, { attempts, sinceMs, isConflict, health })
   recovering.delete(name)
   const isPersistent = attempts >= PERSISTENT.attempts && nowMs - sinceMs >= scaledTimeout(PERSISTENT.ms)
   const isExpected = isConflict && !isPersistent
@@ -231,6 +243,11 @@ function handleFailure(name: string, error: unknown, run: Run, log: Logger): voi
   stats.failures++
   log.warn({ name, attempts, afterMs, err: error }, 'reconcile failed')
   if (isPersistent) warn('keeps failing and will retry')
+}
+
+/** A reconcile has a deadline, so one that is stuck fails. */
+function trackKey(key: string, { options, signal }: Run): HealthTracker {
+  return trackHealth(signal, { ...options, name: `${options.name}: ${key}` })
 }
 
 /** The target of a write was created, modified or deleted after the cache last saw it. */

@@ -6,13 +6,17 @@
 import { type BackoffOptions, backoffMs } from '../async/backoff.ts'
 import { type Clock, sleep, systemClock } from '../time/clock.ts'
 import type { Result } from './controller.ts'
+import { type HealthOptions, type HealthTracker, trackHealth } from './health.ts'
 
 /** Sync again immediately, without coalescing. */
 export const AGAIN: Result = { requeueAfterMs: 0 }
 
-export interface LoopOptions {
+/** `error` is a failure that did not end the sync. It counts against the loop's health, but causes no retry. */
+export type SyncResult = Result & { readonly error?: unknown }
+
+export interface LoopOptions extends HealthOptions {
   /** Must be idempotent. Calls never overlap. */
-  readonly sync: () => Promise<Result>
+  readonly sync: () => Promise<SyncResult>
   /** The delay after a sync that is DONE. By default, the loop waits for `wake`. */
   readonly resyncMs?: number
   /** Without it, a failed sync rejects the run. */
@@ -44,9 +48,9 @@ export interface Loop {
 export function createLoop(clock: Clock = systemClock): Loop {
   const { wake, wait } = createWaker(clock)
 
-  const run = async (options: LoopOptions, signal: AbortSignal): Promise<void> => {
+  const repeat = async (options: LoopOptions, health: HealthTracker, signal: AbortSignal): Promise<void> => {
     const { coalesceMs = 0, initialDelayMs, until } = options
-    const attemptSync = createAttempt(options, signal)
+    const attemptSync = createAttempt(options, health, signal)
     if (initialDelayMs !== undefined) await wait(initialDelayMs, signal)
     while (!signal.aborted && !until?.()) {
       const startedMs = clock.monotonicMs()
@@ -59,6 +63,11 @@ export function createLoop(clock: Clock = systemClock): Loop {
     }
   }
 
+  const run: Loop['run'] = (options, signal) => {
+    const health = trackHealth(signal, options)
+    return repeat(options, health, signal).finally(health.close)
+  }
+
   return { wake, run }
 }
 
@@ -68,14 +77,21 @@ export function runLoop(options: LoopOptions, signal: AbortSignal): Promise<void
 }
 
 /** The returned function syncs once, and resolves with the delay until the next sync, if one is due. */
-function createAttempt({ sync, resyncMs, retry }: LoopOptions, signal: AbortSignal): () => Promise<number | undefined> {
+function createAttempt(
+  { sync, resyncMs, retry }: LoopOptions,
+  health: HealthTracker,
+  signal: AbortSignal,
+): () => Promise<number | undefined> {
   let failures = 0
   return async () => {
+    health.begin()
     try {
-      const { requeueAfterMs } = await sync()
+      const { requeueAfterMs, error } = await sync()
+      health.end(error)
       failures = 0
       return requeueAfterMs ?? resyncMs
     } catch (error) {
+      health.end(error)
       if (retry === undefined) throw error
       if (!signal.aborted) retry.onError(error)
       return typeof retry.delayMs === 'number' ? retry.delayMs : backoffMs(retry.delayMs, failures++)

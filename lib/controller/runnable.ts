@@ -1,5 +1,7 @@
 /** Long-lived parts, and groups of them that start in order and stop in reverse (controllers before their caches). */
 import { setMaxListeners } from 'node:events'
+import { setParentSignal } from '../async/abort.ts'
+import { setRunnableName } from './health.ts'
 
 export interface Runnable {
   readonly name: string
@@ -33,7 +35,7 @@ async function runAll(members: readonly Runnable[], signal: AbortSignal, markRea
   try {
     for (const member of members) {
       if (end.signal.aborted) break
-      started.push(startOne(member, end))
+      started.push(startOne(member, end, signal))
       await Promise.race([member.ready, end.terminated])
     }
     if (!end.signal.aborted) markReady()
@@ -71,8 +73,10 @@ function trackTermination(parent: AbortSignal): Termination {
   }
 }
 
-function startOne(member: Runnable, end: Termination): RunningTask {
+function startOne(member: Runnable, end: Termination, parent: AbortSignal): RunningTask {
   const stopping = new AbortController()
+  setParentSignal(stopping.signal, parent)
+  setRunnableName(stopping.signal, member.name)
   // Each of the member's workers adds a listener.
   setMaxListeners(0, stopping.signal)
   const fail = (cause?: unknown): void => {

@@ -19,6 +19,7 @@ import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
+import { isExpectedListenError } from '../listen-errors.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { ensureDnsAddress } from './address.ts'
 import { followClientNamespaces } from './client-namespaces.ts'
@@ -92,7 +93,8 @@ export async function serveDns(
     return DONE
   }
   const onError = (error: unknown): void => warnOnce('the DNS server cannot listen; retrying', error)
-  await loop.run({ sync, resyncMs: RETRY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
+  const health = { name: 'DNS server', isLongRunning: true, isHandled: isExpectedListenError }
+  await loop.run({ ...health, sync, resyncMs: RETRY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
   await Promise.all([following, followingClients])
 }
 

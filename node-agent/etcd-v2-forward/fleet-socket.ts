@@ -10,6 +10,7 @@ import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { listenOnSocket } from '../../lib/os/unix-socket.ts'
+import { isExpectedListenError } from '../listen-errors.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createRelayServer, isBelow, type RelayedApi, type Upstream } from './forward.ts'
 import { send } from './relay.ts'
@@ -57,7 +58,8 @@ export function fleetSocket(options: FleetSocketOptions): Runnable {
     }
     const warnOnce = createWarnOnce(log)
     const onError = (error: unknown): void => warnOnce(`cannot serve fleetctl on ${path}; retrying`, error)
-    await loop.run({ sync, resyncMs: RESYNC_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
+    const retry = { delayMs: RETRY_MS, onError }
+    await loop.run({ sync, resyncMs: RESYNC_MS, retry, isHandled: isExpectedListenError }, signal)
     await close()
   }
   return { name: 'fleet socket', start }

@@ -5,6 +5,7 @@ import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { listenOnSocket } from '../../lib/os/unix-socket.ts'
+import { isExpectedListenError } from '../listen-errors.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createRelayServer, ETCD_V2, type Upstream } from './forward.ts'
 
@@ -25,7 +26,8 @@ export function rootSocket({ path, log, ...upstream }: RootSocketOptions): Runna
     }
     const warnOnce = createWarnOnce(log)
     const onError = (error: unknown): void => warnOnce(`cannot serve etcd v2 on ${path}; retrying`, error)
-    await createLoop().run({ sync, resyncMs: RESYNC_MS, retry: { delayMs: RESYNC_MS, onError } }, signal)
+    const retry = { delayMs: RESYNC_MS, onError }
+    await createLoop().run({ sync, resyncMs: RESYNC_MS, retry, isHandled: isExpectedListenError }, signal)
     await close()
   }
   return { name: 'etcd v2 socket', start }

@@ -26,7 +26,7 @@ export function ingressRunnable(options: IngressOptions): Runnable {
       hasLeftovers = false
       return AGAIN
     }
-    await loop.run({ sync }, signal)
+    await loop.run({ sync, isLongRunning: true }, signal)
     await watching
   }
   return { name: 'ingress', start }

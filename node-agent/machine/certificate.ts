@@ -211,7 +211,7 @@ async function runChecks(
   const wakeOnClockSteps = async (): Promise<void> => {
     while (await sleepUntilClockStep(systemClock, MAX_SLEEP_MS, signal)) loop.wake()
   }
-  await Promise.all([loop.run({ sync }, signal), wakeOnClockSteps()])
+  await Promise.all([loop.run({ sync, isLongRunning: true }, signal), wakeOnClockSteps()])
 }
 
 function retryMs({ validFrom, validTo }: X509Certificate): number {

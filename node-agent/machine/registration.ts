@@ -5,6 +5,7 @@
  */
 import type { Logger } from 'pino'
 import { MACHINE_LEASES } from '../../crds/group.ts'
+import type { Condition } from '../../crds/kind/metadata.ts'
 import { Lease } from '../../crds/kubernetes/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
@@ -103,6 +104,8 @@ export interface Registration extends Runnable {
   readonly wake: () => void
   /** Ends the wait for the first renewal, and requests a status update if Ready is waiting for the lease. */
   readonly onLeaseRenewed: () => void
+  /** The Machine's conditions as last read or written. */
+  readonly conditions: () => readonly Condition[]
 }
 
 interface RegistrationState {
@@ -131,7 +134,8 @@ export function registration(options: RegistrationOptions): Registration {
     markRenewed()
     if (needsLease(state.known)) wake()
   }
-  return { name: 'registration', wake, onLeaseRenewed, start: (signal) => run(options, state, signal) }
+  const conditions = (): readonly Condition[] => state.known?.status?.conditions ?? []
+  return { name: 'registration', wake, conditions, onLeaseRenewed, start: (signal) => run(options, state, signal) }
 }
 
 function needsLease(machine: Readonly<Machine> | undefined): boolean {

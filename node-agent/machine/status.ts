@@ -8,6 +8,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { MACHINE_WARNINGS, type MachineWarning } from '../../crds/machine/machine-warnings.ts'
 import { NETWORK_READY, PEERS_REACHABLE } from '../../crds/machine/network-isolation.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
+import { RECONCILE_FAILING } from '../../crds/machine/reconcile-failing.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { INGRESS_READY } from '../../lib/ingress/class.ts'
 import { INGRESS_EXCLUDED, isExcluded } from '../../lib/ingress/machines.ts'
@@ -31,6 +32,7 @@ const OPTIONAL_CONDITIONS: readonly string[] = [
   PEERS_REACHABLE,
   NAMES_READY,
   MANIFESTS_READ,
+  RECONCILE_FAILING,
   INGRESS_EXCLUDED,
   ...MACHINE_WARNINGS,
 ]
@@ -60,6 +62,7 @@ export interface MachineFacts {
   readonly isAwaitingLease?: boolean
   /** Undefined if the fleet has no network. */
   readonly network?: NetworkState | undefined
+  readonly failingLoops?: NewCondition | undefined
   readonly dns?: DnsState | undefined
   /** The ingress proxy: null if the fleet has no Ingress to serve, undefined until that is known. */
   readonly ingress?: Pick<NewCondition, 'status' | 'reason' | 'message'> | null | undefined
@@ -165,6 +168,7 @@ function conditionsOf(
     driverError: problem,
     network,
     dns,
+    failingLoops,
     docker,
     manifests,
     ingress,
@@ -192,6 +196,7 @@ function conditionsOf(
     ...(network === undefined ? [] : [{ type: NETWORK_READY, ...about, ...networkReady(network) }]),
     ...(network?.isAwaitingPeers ? [{ ...AWAITING_PEERS, ...about }] : []),
     ...(dns === undefined ? [] : [{ type: NAMES_READY, ...about, ...namesReady(dns) }]),
+    ...(failingLoops ? [{ ...failingLoops, ...about }] : []),
     ...(ingress ? [{ type: INGRESS_READY, ...about, ...ingress }] : []),
     ...(ingress === null && isExcluded({ metadata }) ? [{ ...EXCLUDED_FROM_INGRESS, ...about }] : []),
     ...(manifests?.files ? [{ type: MANIFESTS_READ, ...about, ...manifestsRead(manifests) }] : []),

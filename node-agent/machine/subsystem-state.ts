@@ -21,6 +21,7 @@ export interface SubsystemState {
   /** Undefined if there is nothing to report. */
   dns: DnsState | undefined
   ingress?: MachineFacts['ingress']
+  failingLoops?: MachineFacts['failingLoops']
   portConflicts?: MachineFacts['portConflicts']
   docker: EngineState
   /** The pods as of the last Docker query. */

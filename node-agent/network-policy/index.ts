@@ -68,7 +68,7 @@ export function createPolicies(options: PoliciesOptions): Policies {
         await serve(options, syncer, loop, signal)
         return AGAIN
       }
-      await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
+      await loop.run({ sync, resyncMs: RESYNC_MS, isLongRunning: true }, signal)
       syncer.follow(undefined)
       for (const unsubscribe of unsubscribes) unsubscribe()
     },

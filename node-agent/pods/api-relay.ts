@@ -13,6 +13,7 @@ import { failOver, type ServerList } from '../../lib/client/server-list.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
+import { isExpectedListenError } from '../listen-errors.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import { claimableAddress } from '../network/service-overlap.ts'
 import { createWarnOnce } from '../warn-once.ts'
@@ -54,7 +55,8 @@ export async function relayApi({ servers, network, log }: RelayOptions, signal: 
   const onError = (error: unknown): void =>
     warnOnce('API relay failed; pods cannot reach the API through this agent', error)
   // Another agent on this host may hold the address; keep retrying to take over.
-  await loop.run({ sync, resyncMs: RETRY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
+  const health = { name: 'API relay', isLongRunning: true, isHandled: isExpectedListenError }
+  await loop.run({ ...health, sync, resyncMs: RETRY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
   unsubscribe()
 }
 

@@ -88,7 +88,17 @@ export async function runEvictions(options: EvictionOptions): Promise<void> {
   }
   const onError = (err: unknown): void => log.warn({ err }, 'eviction check failed')
   const retry = { delayMs: MONITOR_INTERVAL_MS, onError }
-  await runLoop({ sync, initialDelayMs: MONITOR_INTERVAL_MS, resyncMs: MONITOR_INTERVAL_MS, retry }, signal)
+  await runLoop(
+    {
+      name: 'evictions',
+      isLongRunning: true,
+      sync,
+      initialDelayMs: MONITOR_INTERVAL_MS,
+      resyncMs: MONITOR_INTERVAL_MS,
+      retry,
+    },
+    signal,
+  )
 }
 
 function isUp({ containers }: ObservedPod): boolean {

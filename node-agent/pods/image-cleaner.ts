@@ -80,7 +80,16 @@ export function createImageCleaner(
         return DONE
       }
       const onError = (err: unknown): void => log.warn({ err }, 'image garbage collection failed')
-      await runLoop({ sync, resyncMs: EVERY_MS, retry: { delayMs: EVERY_MS, onError } }, signal)
+      await runLoop(
+        {
+          name: 'image garbage collection',
+          isLongRunning: true,
+          sync,
+          resyncMs: EVERY_MS,
+          retry: { delayMs: EVERY_MS, onError },
+        },
+        signal,
+      )
     },
   }
 }

@@ -126,7 +126,7 @@ export async function reconcile(options: ReconcilerOptions, signal: AbortSignal)
     onPods?.([])
     return DONE
   }
-  await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
+  await loop.run({ sync, resyncMs: RESYNC_MS, isLongRunning: true }, signal)
 }
 
 /** The relay keeps running while Docker is unavailable, because the containers may too. */
@@ -140,7 +140,10 @@ async function whilePodsExist(options: ReconcilerOptions, signal: AbortSignal): 
   }
   const onError = (error: unknown): void => reportFailure(error, options)
   // A loop of its own, so that changes of pods do not speed up the attempts to connect.
-  await runLoop({ sync, retry: { delayMs: ENGINE_RETRY_MS, onError }, until: () => !pods.hasPods() }, signal)
+  await runLoop(
+    { sync, isLongRunning: true, retry: { delayMs: ENGINE_RETRY_MS, onError }, until: () => !pods.hasPods() },
+    signal,
+  )
   leaving.abort()
   await relaying
 }

@@ -45,7 +45,7 @@ export function restoreTestsRunnable(host: Host): Runnable {
     start: async (signal) => {
       await Promise.all([
         tests.start(signal),
-        loop.run({ sync: () => sync(signal), resyncMs: RESYNC_MS, retry }, signal),
+        loop.run({ sync: () => sync(signal), resyncMs: RESYNC_MS, retry, isLongRunning: true }, signal),
       ])
     },
   }

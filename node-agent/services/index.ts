@@ -125,7 +125,7 @@ async function run(options: RunOptions, loop: Loop, signal: AbortSignal): Promis
     await serve(options, loop, signal)
     return AGAIN
   }
-  await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
+  await loop.run({ sync, resyncMs: RESYNC_MS, isLongRunning: true }, signal)
   unsubscribe()
 }
 

@@ -52,6 +52,8 @@ export async function openStateCopies(options: Options): Promise<StateCopies> {
     name: 'discarded unit state',
     reconcile: remove(records, inventory),
     timeoutMs: REMOVAL_TIMEOUT_MS,
+    // The DataCopy reports the failures.
+    isHandled: () => true,
     log,
   })
   const reportAll = (): void => {

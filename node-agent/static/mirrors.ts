@@ -45,19 +45,19 @@ export async function reconcileMirrors<K extends Kind>(options: MirrorsOptions<K
   const limit = limiter(MAX_CONCURRENCY)
   const unsubscribes = [informer.subscribe(loop.wake), staticObjects.subscribe(loop.wake)]
   let last: { readonly failure: string; readonly times: number } | undefined
-  const attempt = async (action: Action): Promise<string | undefined> => {
+  const attempt = async (action: Action): Promise<Error | undefined> => {
     try {
       await applyMirrorAction(action, options, signal)
       return undefined
     } catch (error) {
-      return `${kind.kind} ${keyOf(action.object)}: ${(error as Error).message}`
+      return new Error(`${kind.kind} ${keyOf(action.object)}: ${errorMessage(error)}`, { cause: error })
     }
   }
   const sync = async (): Promise<Result> => {
     const actions = planMirrors(objectsIn(staticObjects), objectsIn(informer))
     const outcomes = await Promise.all(actions.map((action) => limit(() => attempt(action))))
     const failure = outcomes.find((outcome) => outcome !== undefined)
-    if (failure !== undefined) throw new Error(failure)
+    if (failure !== undefined) throw failure
     last = undefined
     return DONE
   }

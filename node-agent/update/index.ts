@@ -260,7 +260,9 @@ async function runUpdateLoop(
     }
   }
   const retry = { delayMs: RETRY_MS, onError }
-  await observer.loop.run({ sync, initialDelayMs: SERVER_WAIT_MS, resyncMs: RESYNC_MS, retry }, signal)
+  // `status.update` reports the failures.
+  const health = { isLongRunning: true, isHandled: () => true }
+  await observer.loop.run({ ...health, sync, initialDelayMs: SERVER_WAIT_MS, resyncMs: RESYNC_MS, retry }, signal)
 }
 
 /** Reads the policy on demand: a watch would send every machine each reboot lock change of all the others. */

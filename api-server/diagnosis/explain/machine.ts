@@ -10,6 +10,7 @@ import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import { CERTIFICATE_EXPIRED, REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
 import { findDisconnection, isIsolated, NETWORK_UNAVAILABLE } from '../../../crds/machine/network-isolation.ts'
 import { REACHABLE, REACHABLE_REASONS } from '../../../crds/machine/reachable.ts'
+import { RECONCILE_FAILING } from '../../../crds/machine/reconcile-failing.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
@@ -107,6 +108,7 @@ function otherConditions({ status }: Readonly<Machine>): string[] {
         type === INGRESS_EXCLUDED ||
         reason === FIREWALL_BLOCKED ||
         isDockerOverlayProblem({ reason }) ||
+        type === RECONCILE_FAILING ||
         (type !== 'Ready' && (isPressure(type) ? status === 'True' : status !== 'True' || type === DRAINED)),
     )
     .map(({ type, reason, message }) => `${type}: ${reason}: ${message}`)

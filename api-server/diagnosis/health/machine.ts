@@ -12,6 +12,7 @@ import {
   NETWORK_UNAVAILABLE,
   PEERS_UNREACHABLE,
 } from '../../../crds/machine/network-isolation.ts'
+import { RECONCILE_FAILING } from '../../../crds/machine/reconcile-failing.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { describeMachineData } from '../../../lib/data-copies/on-machine.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
@@ -84,7 +85,7 @@ export function checkMachine(machine: Readonly<Machine>, view: View): HealthResu
   const conditions = (machine.status?.conditions ?? []).filter(({ type }) => !isConsequence(type, machine))
   const parts = conditions.map((condition) => checkCondition(machine, condition, view))
   parts.push(checkUpdate(machine, view), checkBlockedReboot(machine))
-  parts.push(checkServiceRange(machine, view), checkDrainRequest(machine, view))
+  parts.push(checkServiceRange(machine, view), checkDrainRequest(machine, view), checkAgentLoops(machine, view))
   const isBusy = isAnyProgressing(parts) || isRebooting(machine, view)
   return { ...(firstFailure(parts) ?? (isBusy ? PROGRESSING : HEALTHY)), affected: undefined }
 }
@@ -114,6 +115,17 @@ function checkCondition(machine: Readonly<Machine>, condition: Condition, view: 
   if (isRebooting(machine, view)) return PROGRESSING
   const isConfirmed = type === NETWORK_READY && isIsolated(machine)
   return isConfirmed ? failure(name) : afterGrace(failure(name), graceMs, view)
+}
+
+function checkAgentLoops(machine: Readonly<Machine>, view: View): HealthResult {
+  const condition = findCondition(machine.status?.conditions, RECONCILE_FAILING)
+  if (condition?.status !== 'True' || isRebooting(machine, view)) return HEALTHY
+  const details = { machine: machine.metadata.name, since: condition.lastTransitionTime, inputs: [] }
+  return afterGrace(
+    failed(machine, RECONCILE_FAILING, describeCondition(condition), details),
+    CONTROLLER_GRACE_MS,
+    view,
+  )
 }
 
 function describeCondition({ type, status, message }: Condition): string {

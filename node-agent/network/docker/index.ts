@@ -92,7 +92,7 @@ export function createDockerOverlay(options: OverlayOptions) {
     return result
   }
   const start = async (signal: AbortSignal): Promise<void> => {
-    await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
+    await loop.run({ name: 'Docker overlay', isLongRunning: true, sync, resyncMs: RESYNC_MS }, signal)
     releaseWaiters()
   }
   return {

@@ -28,7 +28,10 @@ export function createDataWaits(onChange: () => void, signal: AbortSignal): Requ
       }
       return DONE
     }
-    void runLoop({ sync, initialDelayMs: POLL_MS, resyncMs: POLL_MS, until: () => wait.isOver }, signal)
+    void runLoop(
+      { name: 'volumes', sync, initialDelayMs: POLL_MS, resyncMs: POLL_MS, until: () => wait.isOver },
+      signal,
+    )
     return wait
   }
   return async (key, findProblem) => {
