@@ -20,7 +20,7 @@ async function collect(session: Session<Check>): Promise<Evidence> {
 
 export const FAULTS_MODE: Mode<Check, Evidence> = {
   needs: ['lab', 'nftables', 'docker', 'etcd', 'haproxy', 'rauc', 'loop devices'],
-  programs: [],
+  programs: ['xfs_io'],
   judges: JUDGES,
   controls: CONTROLS,
   logs: "each host's logs and records are in lab/machines/HOST/etc/soak",

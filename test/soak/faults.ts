@@ -1,12 +1,9 @@
 /** Injects the faults of a schedule into this run's hosts, and records when each was in effect. */
-import { rm } from 'node:fs/promises'
-import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { labNames } from '../../bin/lab/names.ts'
-import { run } from '../../lib/os/command.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { type Cut, networkFaults } from '../support/lab/lab-network-faults.ts'
-import { mountsBelow } from '../support/temp-dir.ts'
+import { until } from '../support/until.ts'
 import type { InjectedFault } from './evidence.ts'
 import type { SoakFleet } from './fleet.ts'
 import { findDaemons } from './processes.ts'
@@ -71,11 +68,32 @@ function processFaults({ lab }: Hosts) {
   }
 }
 
-async function fillDisk(volatile: string): Promise<Undo> {
-  if (!mountsBelow(volatile).includes(volatile)) throw new Error(`${volatile} is not a file system of its own`)
-  const ballast = join(volatile, 'ballast')
-  await run('dd', ['if=/dev/zero', `of=${ballast}`, 'bs=1M', 'count=1024'], { timeoutMs: 120_000 })
-  return () => rm(ballast)
+function diskFaults({ host, disk }: Hosts) {
+  /** Only a new mount repairs such a disk, so the fault ends with a power cycle. */
+  const breakDisk = (fault: 'makeReadOnly' | 'fail') => async (name: string) => {
+    await disk(name)[fault]()
+    return async () => {
+      await disk(name).cutPower()
+      await host(name).start()
+    }
+  }
+  return {
+    'read-only disk': breakDisk('makeReadOnly'),
+    'fail disk': breakDisk('fail'),
+    'hang disk': async (name: string) => {
+      await disk(name).hang()
+      return () => disk(name).thaw()
+    },
+    'fill disk': async (name: string) => {
+      await disk(name).fill()
+      const empty = async (): Promise<boolean> => {
+        await disk(name).empty()
+        return true
+      }
+      // The host may be rebooting for an update.
+      return () => until(empty, { what: `free space on ${name}`, timeoutMs: 30_000 })
+    },
+  }
 }
 
 async function createFaults(fleet: Hosts): Promise<Record<FaultKind, Fault>> {
@@ -90,7 +108,7 @@ async function createFaults(fleet: Hosts): Promise<Record<FaultKind, Fault>> {
   }
   return {
     'power off': async (name) => {
-      await host(name).kill()
+      await disk(name).cutPower()
       return () => host(name).start()
     },
     'freeze host': async (name) => {
@@ -106,7 +124,7 @@ async function createFaults(fleet: Hosts): Promise<Record<FaultKind, Fault>> {
       await host(name).isolate(SERVERS)
       return () => host(name).heal()
     },
-    'fill disk': (name) => fillDisk(join(disk(name), 'var')),
+    ...diskFaults(fleet),
     'kill server': kill('server'),
     'kill etcd': kill('etcd'),
     'kill controllers': kill('controllers'),

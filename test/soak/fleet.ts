@@ -1,8 +1,8 @@
 /**
  * Three servers with managed etcd members and three machines, each a lab host with its own systemd. They are set up
- * with `flotilla install` and `flotilla join`, like real hosts. Each has /var on a tmpfs of limited size.
+ * with `flotilla install` and `flotilla join`, like real hosts. Each has /var on a small ext4 disk.
  */
-import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import pino from 'pino'
 import { type CreateOptions, type Machine as Host, type Lab, openLab } from '../../bin/lab/index.ts'
@@ -11,7 +11,8 @@ import { serveReleases } from '../../bin/up/releases.ts'
 import { withSlots } from '../../bin/up/slots.ts'
 import { type ApiClient, connect } from '../../lib/client/client.ts'
 import { createServerList } from '../../lib/client/server-list.ts'
-import { runOrThrow } from '../../lib/os/command.ts'
+import { run, runOrThrow } from '../../lib/os/command.ts'
+import { HostDisk } from '../support/lab/host-disk.ts'
 import { loadTarget, type Target } from '../support/linearizability/target.ts'
 import { importBusyboxScript } from '../support/pods/import-busybox.ts'
 import { commandPath } from '../support/requirements.ts'
@@ -26,7 +27,8 @@ export const API_PORT = 6443
 const PRODUCT = '/opt/flotilla'
 const NODE = '/opt/node'
 const LOGS = '/etc/soak/logs'
-const VAR_SIZE = '768m'
+const VAR_IMAGE = 'var.img'
+const VAR_SIZE = '1G'
 const SETUP_TIMEOUT_MS = 240_000
 
 export interface SoakFleet {
@@ -39,8 +41,10 @@ export interface SoakFleet {
   /** One for each of `SERVERS`. */
   readonly targets: readonly Target[]
   host(name: string): Host
-  /** The directory with a host's etc, root and var. */
-  disk(name: string): string
+  /** Has a host's etc and root, which no fault affects. */
+  hostDirectory(name: string): string
+  /** A host's /var. */
+  disk(name: string): HostDisk
 }
 
 export interface SoakFleetOptions {
@@ -57,7 +61,7 @@ export interface SoakFleetOptions {
 
 const dropIn = (unit: string, content: string) => ({ path: `/etc/systemd/system/${unit}.d/soak.conf`, content })
 
-/** The journal is in /var, where it would lose the messages about a full disk. */
+/** The journal is in /var, where it would lose the messages about a bad disk. */
 const logToFile = (part: string, more = '') =>
   dropIn(`flotilla-${part}.service`, `[Service]\nStandardOutput=append:${LOGS}/${part}.log\n${more}\n`)
 
@@ -105,14 +109,16 @@ function machineContent(name: string, authority: string, restartsAgent: boolean)
   }
 }
 
-async function prepareDisk(disk: string, { defer }: SoakFleetOptions): Promise<void> {
-  const volatile = join(disk, 'var')
-  for (const directory of [volatile, join(disk, LOGS)]) await mkdir(directory, { recursive: true })
-  await prepareRecords(disk)
-  await runOrThrow('mount', ['-t', 'tmpfs', '-o', `size=${VAR_SIZE},mode=755`, 'tmpfs', volatile])
-  defer(() => runOrThrow('umount', ['--lazy', volatile]))
-  const save = 'journalctl --directory="$0/var/log/journal" --output=short-monotonic >"$0$1/journal.log" 2>&1 || true'
-  defer(() => runOrThrow('sh', ['-c', save, disk, LOGS], { timeoutMs: SETUP_TIMEOUT_MS }))
+/** Runs in a mount namespace of its own, after the host has stopped. */
+const SAVE_JOURNAL = `mount -o loop ${VAR_IMAGE} var &&
+journalctl --directory=var/log/journal --output=short-monotonic >.${LOGS}/journal.log 2>&1`
+
+async function prepareHost(directory: string, { defer }: SoakFleetOptions): Promise<void> {
+  const options = { cwd: directory, timeoutMs: SETUP_TIMEOUT_MS }
+  await mkdir(join(directory, LOGS), { recursive: true })
+  await prepareRecords(directory)
+  await runOrThrow('mkfs.ext4', ['-q', '-m', '0', '-e', 'remount-ro', VAR_IMAGE, VAR_SIZE], options)
+  defer(() => run('unshare', ['--mount', 'sh', '-c', SAVE_JOURNAL], options))
 }
 
 async function shell(host: Host, script: string, signal: AbortSignal): Promise<string> {
@@ -143,29 +149,38 @@ async function install(host: SoakFleet['host'], { leaseS, signal, report }: Soak
 export async function startSoakFleet(options: SoakFleetOptions): Promise<SoakFleet> {
   const { directory, product, restartsAgents, signal, report, defer } = options
   const [dataDir, releases] = [join(directory, 'lab'), join(directory, 'releases')]
-  const disk = (name: string) => join(dataDir, 'machines', name)
+  const hostDirectory = (name: string) => join(dataDir, 'machines', name)
   const log = pino({ level: 'warn' })
-  for (const name of [...SERVERS, ...MACHINES]) await prepareDisk(disk(name), options)
+  for (const name of [...SERVERS, ...MACHINES]) await prepareHost(hostDirectory(name), options)
   const lab = await openLab({ dataDir, log, signal })
   defer(() => lab.close())
+  const disks = new Map<string, HostDisk>()
+  defer(() => Promise.all([...disks.values()].map((each) => each.thaw())))
   const { authority } = await openSigner(releases)
   defer(await serveReleases({ directory: releases, host: lab.hostAddress, log }))
   const binds = [
     { source: product, target: PRODUCT },
     { source: process.execPath, target: NODE },
   ]
-  const boot = async (name: string, content: CreateOptions) =>
-    (await lab.create(name, { ...content, binds, signal })).waitRunning(SETUP_TIMEOUT_MS, signal)
+  const boot = async (name: string, content: CreateOptions): Promise<void> => {
+    const diskImage = join(hostDirectory(name), VAR_IMAGE)
+    const created = await lab.create(name, { ...content, diskImage, binds, signal })
+    disks.set(name, new HostDisk(created, { path: diskImage, type: 'ext4', mountPoint: '/var' }))
+    await created.waitRunning(SETUP_TIMEOUT_MS, signal)
+  }
   report('booting six hosts')
   await Promise.all([
     ...SERVERS.map((name) => boot(name, SERVER_CONTENT)),
     ...MACHINES.map((name) => boot(name, machineContent(name, authority, restartsAgents))),
   ])
   const host = (name: string) => lab.machines().find((each) => each.name === name) as Host
+  const disk = (name: string) => disks.get(name) as HostDisk
   await install(host, options)
+  // Docker does not sync the image that the test has imported.
+  for (const name of MACHINES) await disk(name).flush()
 
   const kubeconfigPath = join(directory, 'kubeconfig')
-  const original = await readFile(join(disk(SERVERS[0]), 'var/lib/flotilla/kubeconfig'), 'utf8')
+  const original = await shell(host(SERVERS[0]), 'cat /var/lib/flotilla/kubeconfig', signal)
   const url = `https://${host(SERVERS[0]).address}:${API_PORT}`
   await writeFile(kubeconfigPath, original.replace(/https:\/\/[^\s"']+/, url), { mode: 0o600 })
   const targets = SERVERS.map((name) => ({ ...loadTarget(kubeconfigPath), host: host(name).address }))
@@ -174,5 +189,5 @@ export async function startSoakFleet(options: SoakFleetOptions): Promise<SoakFle
     servers: createServerList(targets.map(({ host, port }) => ({ host, port }))),
   })
   defer(() => admin.close())
-  return { lab, dataDir, releases, admin, targets, host, disk }
+  return { lab, dataDir, releases, admin, targets, host, hostDirectory, disk }
 }

@@ -1,10 +1,10 @@
-/** The scripts with which workloads record what they do on their machine's disk, and the readers of those records. */
+/** The scripts with which workloads record what they do on their machine, and the readers of those records. */
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { runOrThrow } from '../../lib/os/command.ts'
 import type { Acknowledgment, RecordedRun } from './evidence.ts'
 
-/** On a machine. It persists across reboots, and is outside /var, which faults fill. */
+/** On a machine. It is outside /var, so that no power cut or disk fault loses or delays a record. */
 export const RECORDS = '/etc/soak'
 export const V2_LEDGER = '/v2/keys/ledger'
 
@@ -47,9 +47,9 @@ export function nowS(): number {
   return Number.parseFloat(readFileSync('/proc/uptime', 'utf8'))
 }
 
-/** `disk` is a machine's disk as the host sees it. */
-export async function prepareRecords(disk: string): Promise<void> {
-  const directory = join(disk, RECORDS)
+/** `root` is the directory with a machine's etc. */
+export async function prepareRecords(root: string): Promise<void> {
+  const directory = join(root, RECORDS)
   mkdirSync(join(directory, 'runs'), { recursive: true })
   for (const [name, content] of Object.entries({ 'record.sh': RECORD, 'write.sh': WRITE, acknowledged: '' }))
     writeFileSync(join(directory, name), content)
@@ -57,8 +57,8 @@ export async function prepareRecords(disk: string): Promise<void> {
 }
 
 /** Omits a process that was killed before it wrote its first line. */
-export function readRuns(disk: string, machine: string): RecordedRun[] {
-  const directory = join(disk, RECORDS, 'runs')
+export function readRuns(root: string, machine: string): RecordedRun[] {
+  const directory = join(root, RECORDS, 'runs')
   return readdirSync(directory).flatMap((invocation) => {
     const [name = '', version = '', token, from, to, code] = readFileSync(join(directory, invocation), 'utf8').split(
       ' ',
@@ -69,8 +69,8 @@ export function readRuns(disk: string, machine: string): RecordedRun[] {
   })
 }
 
-export function readAcknowledgments(disk: string, host: string): Acknowledgment[] {
-  const lines = readFileSync(join(disk, RECORDS, 'acknowledged'), 'utf8').split('\n')
+export function readAcknowledgments(root: string, host: string): Acknowledgment[] {
+  const lines = readFileSync(join(root, RECORDS, 'acknowledged'), 'utf8').split('\n')
   return lines.slice(0, -1).map((line) => {
     const [value = '', at] = line.split(' ')
     return { host, value, atS: Number(at) }

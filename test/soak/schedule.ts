@@ -12,6 +12,9 @@ const HOST_FAULTS = [
   'cut both',
   'cut from servers',
   'fill disk',
+  'read-only disk',
+  'fail disk',
+  'hang disk',
 ] as const
 export const SERVER_FAULTS = [
   ...HOST_FAULTS,
@@ -51,7 +54,14 @@ const TWO_HOSTS_CHANCE = 0.15
 /** An update restarts every agent. Later rounds have none, so that a leak has time to show. */
 const UPDATE_ROUNDS = [1, 3]
 /** These restart a Flotilla process. */
-const FATAL: readonly FaultKind[] = ['power off', 'kill server', 'kill controllers', 'kill agent']
+const FATAL: readonly FaultKind[] = [
+  'power off',
+  'read-only disk',
+  'fail disk',
+  'kill server',
+  'kill controllers',
+  'kill agent',
+]
 
 export function shuffled<T>(random: Random, items: readonly T[]): T[] {
   const rest = [...items]

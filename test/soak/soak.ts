@@ -110,11 +110,14 @@ export class Soak {
   }
 
   #runs() {
-    return MACHINES.flatMap((name) => readRuns(this.#fleet.disk(name), name))
+    return MACHINES.flatMap((name) => readRuns(this.#fleet.hostDirectory(name), name))
   }
 
   #allAcknowledged(): Acknowledgment[] {
-    return [...this.#acknowledged, ...MACHINES.flatMap((name) => readAcknowledgments(this.#fleet.disk(name), name))]
+    return [
+      ...this.#acknowledged,
+      ...MACHINES.flatMap((name) => readAcknowledgments(this.#fleet.hostDirectory(name), name)),
+    ]
   }
 
   #workloads() {

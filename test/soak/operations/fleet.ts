@@ -39,7 +39,7 @@ export class Fleet {
   static async open(directory: string, product: string): Promise<Fleet> {
     const logs = join(directory, 'logs')
     mkdirSync(logs)
-    return new Fleet(await openSshHosts(PACKAGES, product), logs)
+    return new Fleet(await openSshHosts(PACKAGES, product, { fileSystem: 'ext4' }), logs)
   }
 
   async close(): Promise<void> {
@@ -90,6 +90,8 @@ export class Fleet {
     // Without the fixture's agent.env, the host gets the lease of the fleet.
     await this.hosts.on(name, 'rm /etc/flotilla/agent.env && tar -C / -xf host.tar && apt-get -qq install sqlite3')
     await installPrograms((script) => this.hosts.on(name, script))
+    // A power cut must not lose the test's own files.
+    await this.hosts.disk(name).flush()
     return name
   }
 

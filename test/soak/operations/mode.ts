@@ -21,8 +21,8 @@ function describe({ steps }: Evidence): string {
 /** `named` replaces the steps that the seed or the controls would choose. */
 export function operationsMode(named: readonly Step[] | undefined): Mode<Check, Evidence> {
   return {
-    needs: ['lab', 'mmdebstrap', 'sshd', 'wireguard', 'compose', 'restic', 'rclone', 'postgresql'],
-    programs: ['sqlite3'],
+    needs: ['lab', 'mmdebstrap', 'sshd', 'wireguard', 'compose', 'restic', 'rclone', 'postgresql', 'loop devices'],
+    programs: ['sqlite3', 'xfs_io'],
     judges: JUDGES,
     controls: CONTROLS,
     logs: 'the commands and the journals are in logs',

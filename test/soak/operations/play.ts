@@ -122,8 +122,7 @@ async function startFleet(run: Run, session: Session<Check>, operator: Operator)
   const { fleet, report, signal } = run
   report('installing three hosts')
   await installFleet(operator)
-  const { lab, dataDir, machine: host } = fleet.hosts
-  const disk = (name: string): string => fleet.pathOn(name, '')
+  const { lab, dataDir, disk, machine: host } = fleet.hosts
   const player = new Player(run, await createInjector({ lab, dataDir, host, disk }, report, signal), session.directory)
   await deployApplications(operator)
   const { unanswered, reported } = await settle(operator, new Set())

@@ -5,8 +5,8 @@
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { open, stat, writeFile } from 'node:fs/promises'
-import { basename } from 'node:path'
+import { open, rm, stat, statfs, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
 import type { Machine } from '../../../bin/lab/index.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { run, runOrThrow, toolEnv } from '../../../lib/os/command.ts'
@@ -37,6 +37,7 @@ fsfreeze --freeze /proc/self/fd/3 || exit
 echo frozen
 read -r _
 fsfreeze --unfreeze /proc/self/fd/3`
+const BALLAST = 'ballast'
 const FSCK_REPAIRED = 1
 
 async function copySparse(source: string, target: string): Promise<void> {
@@ -62,7 +63,7 @@ export class HostDisk {
     this.#image = image
   }
 
-  /** Discards all unflushed writes and kills the host, which can then boot again. Also clears every other fault. */
+  /** Discards all unflushed writes and kills the host, which can then boot again. Also repairs a bad disk. */
   cutPower(): Promise<void> {
     return this.#queue(async () => {
       await this.#thaw()
@@ -108,6 +109,23 @@ export class HostDisk {
   /** Does nothing unless the disk is hung. */
   thaw(): Promise<void> {
     return this.#queue(() => this.#thaw())
+  }
+
+  /** Takes all free space until `empty`. */
+  fill(): Promise<void> {
+    return this.#inject(async ({ path }) => {
+      const ballast = join(path, BALLAST)
+      const { bavail, bsize } = await statfs(path)
+      // Either may fail with ENOSPC. The first is fast, and the second takes what remains.
+      await run('fallocate', ['--length', String(bavail * bsize), ballast], SLOW)
+      await run('dd', ['if=/dev/zero', `of=${ballast}`, 'bs=4k', 'oflag=append', 'conv=notrunc'], SLOW)
+    })
+  }
+
+  /** Flushes, so that a power cut cannot bring the ballast back. */
+  async empty(): Promise<void> {
+    await this.#inject(({ path }) => rm(join(path, BALLAST), { force: true }))
+    await this.flush()
   }
 
   /** Writes all cached data, as the kernel does by itself after about 30 s. */

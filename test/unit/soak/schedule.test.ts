@@ -24,7 +24,9 @@ test('every kind of fault occurs within eight rounds', () => {
 
 test('one server and one machine are never killed', () => {
   for (const lane of [0, 1]) {
-    const fatal = stepsOf(firstRounds(1, 100), lane).filter(({ kind }) => /power|kill (server|contr|agent)/.test(kind))
+    const fatal = stepsOf(firstRounds(1, 100), lane).filter(({ kind }) =>
+      /power|(read-only|fail) disk|kill (server|contr|agent)/.test(kind),
+    )
     assert.is(new Set(fatal.flatMap(({ hosts }) => hosts)).size, 2)
   }
 })

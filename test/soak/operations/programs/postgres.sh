@@ -7,5 +7,6 @@ if [ ! -d $PGDATA ]; then
   printf '%s\n' 'create extension amcheck' 'create table rows (id int primary key, body text)' | postgres --single postgres
   printf '%s\n' shared_buffers=2MB min_wal_size=2MB max_wal_size=4MB checkpoint_timeout=30s jit=off \
     dynamic_shared_memory_type=mmap >>$PGDATA/postgresql.conf
+  initdb --sync-only
 fi
 exec postgres -h '' -k /tmp

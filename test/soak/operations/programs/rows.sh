@@ -13,7 +13,7 @@ handle() {
   case ${0##*/}:$row in
     notes:) [ ! -e /data/rows ] || cat /data/rows ;;
     notes:health) ;;
-    notes:*) head -c $bytes /dev/urandom >>/data/bodies && echo "$row" >>/data/rows && sync /data/rows ;;
+    notes:*) head -c $bytes /dev/urandom >>/data/bodies && echo "$row" >>/data/rows && sync /data/bodies /data/rows /data ;;
     *:) ${0##*/} 'select id from rows' ;;
     *:health) ${0##*/} 'select id from rows limit 1' ;;
     db:*) db "insert into rows values ($row, repeat(md5(random()::text), $bytes / 40)) on conflict do nothing" ;;
