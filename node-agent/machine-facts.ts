@@ -34,6 +34,7 @@ export function createMachineFactsReader(
       driverError: manager.driverError,
       network: manager.network,
       dns: manager.dns,
+      serverOutage: manager.serverOutage,
       ingress: manager.ingress,
       pressure: pressure.conditions(),
       warnings: [

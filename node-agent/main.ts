@@ -21,6 +21,7 @@ import type { Renewal } from './machine/certificate.ts'
 import { crashDetector } from './machine/crashes.ts'
 import { readAllocatable, readEpoch, readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
+import { localServerRunnable } from './machine/local-server.ts'
 import { runMonitored } from './machine/loop-health.ts'
 import { createMembership } from './machine/membership.ts'
 import { type Registration, registration, waitUntilNameIsFree } from './machine/registration.ts'
@@ -111,7 +112,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const ingress = ingressRunnable({ ...options, machineName: name, network, events, traffic, onState })
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers, loadedImages]
   const parts = [
-    ...createAuxiliaryRunnables(options, manager),
+    ...createAuxiliaryRunnables(options, manager, register),
     backupsRunnable({ ...options, copies }),
     ...(await openCompatUnits(options, network)),
     events,
@@ -224,12 +225,13 @@ function createServicesRunnable(
   })
 }
 
-function createAuxiliaryRunnables(options: AgentOptions, manager: SubsystemState): Runnable[] {
+function createAuxiliaryRunnables(options: AgentOptions, manager: SubsystemState, register: Registration): Runnable[] {
   const { client, servers, etcdV2, renewal, log } = options
   const machine = { client, address: () => manager.hostAddress, pods: () => manager.pods, log }
   return [
     ...(servers ? [servers.follow(client)] : []),
     ...(renewal ? [renewal] : []),
+    ...(options.driver.kind === 'system' ? [localServerRunnable(reportTo(manager, 'serverOutage', register))] : []),
     ...(etcdV2 ? legacyListeners({ ...etcdV2, onTlsRenewal: renewal?.subscribe, machine, log }) : []),
   ]
 }

@@ -1,9 +1,11 @@
 /** Chooses where the local member listens and what it advertises, and checks those addresses against this host. */
+
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, isIPv6, type Server } from 'node:net'
 import { bracketed } from '../../lib/http/host.ts'
 import { findExternalAddress, findSourceAddress } from '../../lib/os/external-address.ts'
+import { formatRejoinCommand } from '../../lib/os/server-service.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import type { MemberFile } from './member.ts'
 
@@ -114,8 +116,11 @@ async function mustMove({ listen, url }: Endpoint, isPinned: boolean, choice: Ho
   // Behind NAT or a name, the other members do not depend on the local address.
   if (!isPinned && bound !== advertised) return true
   if (isOtherHost && isRequested && (host !== previous || (await isLocal(host)))) return true
+  const remedy = isPinned
+    ? 'correct --etcd-listen-client and --etcd-listen-peer'
+    : `pass --advertise-host NEW-ADDRESS; for an installed server, run ${formatRejoinCommand()}, or "flotilla install server --advertise-host NEW-ADDRESS" on its host`
   throw new Error(
-    `this server's etcd uses ${bound}, which is not an address of this host. If the address has changed, ${isPinned ? 'correct --etcd-listen-client and --etcd-listen-peer' : 'pass --advertise-host NEW-ADDRESS; for an installed server, run "flotilla install server --advertise-host NEW-ADDRESS"'}`,
+    `this server's etcd uses ${bound}, which is not an address of this host. If the address has changed, ${remedy}`,
   )
 }
 

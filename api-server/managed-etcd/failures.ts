@@ -1,6 +1,8 @@
 /** The errors of a member that cannot run on its data, each with its recovery procedure. */
+
 import { readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { formatRejoinCommand } from '../../lib/os/server-service.ts'
 import { checkVersionStep, minorOf } from './binary.ts'
 import type { DatabaseSummary } from './database.ts'
 import type { EtcdDataDir, MemberFile } from './member.ts'
@@ -13,7 +15,7 @@ export class MemberRemovedError extends Error {}
 const markerOf = ({ path }: EtcdDataDir, kind: PermanentFailure['kind']): string => join(path, kind)
 
 const rejoinSteps = ({ path }: EtcdDataDir): string =>
-  `stop this server, move ${path} away, and join again with the command that "flotilla token create --server" prints on another server`
+  `rejoin it with ${formatRejoinCommand()} (without SSH: stop it, move ${path} away, and join again with the command from "flotilla token create --server")`
 
 function recoverySteps({ clientUrl, endpoints }: MemberFile, data: EtcdDataDir): string {
   const restore = `restore a backup with "flotilla restore FILE --data-dir ${dirname(data.path)} --store etcd --cluster-init --force"`

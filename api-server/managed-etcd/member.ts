@@ -1,17 +1,19 @@
 /**
  * The local etcd member's on-disk state: its identity, addresses and data directory. etcd itself stores the membership.
  */
+
 import { randomBytes } from 'node:crypto'
 import { mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import * as z from 'zod'
 import { writeDurable } from '../../lib/os/durable-file.ts'
+import { formatRejoinCommand } from '../../lib/os/server-service.ts'
 
 const address = z.string().regex(/^(?:\[[0-9a-fA-F:]+\]|[^:/[\]\s]+):\d{1,5}$/)
 
 /** `<data-dir>/etcd-member.json`. */
-const MemberFile = z.object({
+export const MemberFile = z.object({
   /** The etcd member name, which is unique in the cluster. */
   name: z.string().min(1),
   /**
@@ -49,7 +51,7 @@ export async function readMemberFile(dataDir: string): Promise<MemberFile | unde
     return MemberFile.parse(JSON.parse(text))
   } catch (cause) {
     throw new Error(
-      `${file} is damaged: restore a backup with --cluster-init --force, or remove the file and ${dataDir}/etcd and join again`,
+      `${file} is damaged: restore a backup with --cluster-init --force, or rejoin the other servers with ${formatRejoinCommand()}`,
       { cause },
     )
   }

@@ -4,9 +4,6 @@ import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { openEtcdDataDir } from './member.ts'
 
-/** EX_CONFIG. systemd restarts neither the server nor the controllers after it. */
-export const EXIT_REMOVED = 78
-
 export function isRemovedServer(dataDir: string): boolean {
   return existsSync(join(openEtcdDataDir(dataDir).path, 'removed'))
 }

@@ -1,8 +1,10 @@
 /** Starts the local member: as a new cluster, by joining one, or from its existing data. */
+
 import { existsSync } from 'node:fs'
 import { mkdir, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { Logger } from 'pino'
+import { formatRejoinCommand } from '../../lib/os/server-service.ts'
 import type { ControlPlaneCredentials } from '../../lib/server-api/control-plane.ts'
 import { openPki, type Pki } from '../pki/files.ts'
 import { chooseAddresses, type ListenFlags } from './addresses.ts'
@@ -166,7 +168,7 @@ async function requireBootstrapMode(
   const { bootstrapMode: mode, dataDir } = options
   if (stored === undefined && (await data.hasData()))
     throw new Error(
-      `${data.path} contains data, but ${dataDir}/etcd-member.json is missing: put the file back, restore a backup with --cluster-init --force, or move the directory away`,
+      `${data.path} contains data, but ${dataDir}/etcd-member.json is missing: put the file back, restore a backup with --cluster-init --force, or rejoin the other servers with ${formatRejoinCommand()}`,
     )
   if (mode?.do === 'join') return mode
   if (stored?.phase === 'member') throw missingDataError(stored, data)
@@ -176,7 +178,8 @@ async function requireBootstrapMode(
 }
 
 export function notAMemberMessage(stored: MemberFile | undefined): string {
-  if (stored?.phase === 'joining') return 'this server has not finished joining: start it with --join KUBECONFIG again'
+  if (stored?.phase === 'joining')
+    return `this server has not finished joining: start it with --join KUBECONFIG again, or run ${formatRejoinCommand()}`
   return 'no etcd is configured: use --etcd-endpoints URL,… for an existing etcd, --cluster-init to create a cluster here, or --join KUBECONFIG to join existing servers'
 }
 

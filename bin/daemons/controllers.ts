@@ -1,17 +1,19 @@
 /**
  * Runs the controllers, either as `flotilla controllers` against any reachable API server, or in the process of `up`.
  */
+
 import { once } from 'node:events'
 import { hostname } from 'node:os'
 import { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
 import { addressText, parseListen } from '../../api-server/address.ts'
 import type { ApiServer } from '../../api-server/main.ts'
-import { EXIT_REMOVED, isRemovedServer } from '../../api-server/managed-etcd/removal.ts'
+import { isRemovedServer } from '../../api-server/managed-etcd/removal.ts'
 import { CONTROLLER_CONNECTIONS, runControllers } from '../../controllers/main.ts'
 import { connect } from '../../lib/client/client.ts'
 import { knownServers } from '../../lib/client/known-servers.ts'
 import { serverOf, serversFile } from '../../lib/client/server-addresses.ts'
+import { EXIT_REMOVED } from '../../lib/os/server-service.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { checkCertificateValidity, loadKubeconfig } from '../cli/client/kubeconfig.ts'
 import { createLog, stopSignal } from './daemon.ts'

@@ -1,12 +1,15 @@
 /** `flotilla server`: runs the API server, with a managed etcd if requested. */
 
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
+import type { Logger } from 'pino'
 import { readKeyFile } from '../../api-server/backups/key-files.ts'
 import { startApiServer } from '../../api-server/main.ts'
 import { MemberRemovedError } from '../../api-server/managed-etcd/failures.ts'
-import { EXIT_REMOVED } from '../../api-server/managed-etcd/removal.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { readHostNetworks } from '../../lib/os/host-networks.ts'
+import { DATA_DIR } from '../../lib/os/installation.ts'
+import { EXIT_REMOVED, SERVER_RUN_DIR } from '../../lib/os/server-service.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { type BackupScheduleFlags, describeBackups, isSystemdService, resolveBackupSchedule } from './backup-flags.ts'
 import { createLog, openDataDir, stopSignal } from './daemon.ts'
@@ -18,6 +21,7 @@ import {
   startManagedEtcdFromFlags,
 } from './etcd-flags.ts'
 import { explainStartFailure } from './full-disk.ts'
+import { recordInitialized, rejectMissingData } from './missing-data.ts'
 import { type OidcFlags, resolveOidcFlags } from './oidc-flags.ts'
 import {
   type AuditFlags,
@@ -27,6 +31,7 @@ import {
   legacyListen,
   resolveAuditFlags,
 } from './server-flags.ts'
+import { publishFailure, publishServing } from './server-state.ts'
 import { certificateNamesOf, openSharedConsole } from './shared-console.ts'
 
 export interface ServerFlags
@@ -42,16 +47,36 @@ export interface ServerFlags
   readonly store: 'embedded' | 'etcd' | 'memory'
 }
 
-export function server(flags: ServerFlags): Promise<void> {
-  return serve(flags).catch((error: unknown) => {
+export async function server(flags: ServerFlags): Promise<void> {
+  const signal = stopSignal()
+  try {
+    await serve(flags, signal).catch((error: unknown) => explainStartFailure(error, flags.dataDir))
+  } catch (error) {
     if (error instanceof MemberRemovedError) process.exitCode = EXIT_REMOVED
-    explainStartFailure(error, flags.dataDir)
-  })
+    if (!signal.aborted) await recordFailure(flags, error)
+    throw error
+  }
 }
 
-async function serve(flags: ServerFlags): Promise<void> {
+/** A custom unit file, or one from an earlier release, lacks the directories for the server's state. */
+function isInstalledServer({ dataDir }: ServerFlags): boolean {
+  return isSystemdService() && dataDir === DATA_DIR && existsSync(SERVER_RUN_DIR)
+}
+
+async function recordStart({ store }: ServerFlags, log: Logger): Promise<void> {
+  const warn = (err: unknown): void => log.warn({ err }, 'cannot record that the server has started')
+  await publishServing().catch(warn)
+  if (store !== 'memory') await recordInitialized().catch(warn)
+}
+
+/** Never rejects, because a failed write must not hide the cause. */
+async function recordFailure(flags: ServerFlags, error: unknown): Promise<void> {
+  if (isInstalledServer(flags)) await publishFailure(error).catch(() => undefined)
+}
+
+async function serve(flags: ServerFlags, signal: AbortSignal): Promise<void> {
   await openDataDir(flags.dataDir)
-  const signal = stopSignal()
+  await rejectMissingData(flags)
   const log = createLog(flags.logLevel, 'server')
   const etcdV2 = await etcdV2Settings(flags)
   const backups = resolveBackupSchedule(flags, isSystemdService())
@@ -80,11 +105,13 @@ async function serve(flags: ServerFlags): Promise<void> {
       own?.startMaintenance(running.registry)
       // Least-privilege credentials for the controllers on this host.
       await writeDurable(join(flags.dataDir, 'controllers.kubeconfig'), await running.controllersKubeconfig(), 0o600)
+      if (isInstalledServer(flags)) await recordStart(flags, log)
       for (const sentence of running.notices) console.log(sentence)
       if (backups) console.log(describeBackups(backups, flags.dataDir))
       console.log(`ready: kubeconfig ${running.kubeconfigPath}`)
       const closeConsole = await openSharedConsole(flags, running, log, console.log)
       const failure = await Promise.race([aborted(signal), running.failed, ...(own ? [own.failed] : [])])
+      if (failure) await recordFailure(flags, failure) // a hung disk can block the shutdown
       await closeConsole()
       if (failure) throw failure
     } finally {

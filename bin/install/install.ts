@@ -19,6 +19,7 @@ import { findExternalAddress, findSourceAddress } from '../../lib/os/external-ad
 import { readTextIfExists } from '../../lib/os/files.ts'
 import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
+import { JOIN_REQUEST_FILE } from '../../lib/os/server-service.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { openApi, openPinnedApi } from '../cli/client/api.ts'
@@ -75,7 +76,8 @@ export async function installServer(settings: Settings, { print, signal }: Insta
   const backups = installedSchedule(saved, settings, DATA_DIR)
   const hasNewSandbox = await prepareBackups(backups, DATA_DIR)
   if (hasNewSandbox) await systemctl('daemon-reload')
-  const [previousAddress, previousState] = await Promise.all([memberAddress(), property('server', 'ActiveState')])
+  const [previousAddress, wasInUse] = await Promise.all([memberAddress(), isServiceInUse('server')])
+  if (settings.has('FLOTILLA_JOIN') || settings.has('FLOTILLA_DISCOVERY')) await requestJoin()
   if (settings.get('FLOTILLA_STORE') === 'embedded' || BOOTSTRAP_SETTINGS.some((name) => settings.has(name)))
     for (const name of BOOTSTRAP_SETTINGS) if (!settings.has(name)) await removeSetting('server', name)
   await install('server', { settings, isOutdated: hasNewSandbox || !existsSync(forControllers) }, print)
@@ -84,9 +86,10 @@ export async function installServer(settings: Settings, { print, signal }: Insta
     await api.request('GET', '/version', { signal }).finally(() => api.close())
     return existsSync(forControllers)
   }).catch(async (error: unknown) => {
-    if (error instanceof StartFailedError) await revertServer(saved, previousState === 'active', print)
+    if (error instanceof StartFailedError) await revertServer(saved, wasInUse, print)
     throw error
   })
+  await rm(joinPath(DATA_DIR, JOIN_REQUEST_FILE), { force: true })
   await moveMachine(previousAddress, await memberAddress(), print)
   const lease = new Map([...settings].filter(([name]) => name === 'FLOTILLA_LEASE_DURATION'))
   await install('controllers', { settings: lease }, print)
@@ -95,12 +98,17 @@ export async function installServer(settings: Settings, { print, signal }: Insta
   await print('next: run "flotilla token create" to get the command that joins a machine to this fleet', 'next')
 }
 
+async function requestJoin(): Promise<void> {
+  await mkdir(DATA_DIR, { recursive: true, mode: 0o700 })
+  await writeDurable(joinPath(DATA_DIR, JOIN_REQUEST_FILE), '', PRIVATE)
+}
+
 /** Settings that failed would otherwise be merged into the corrected command's. */
-async function revertServer(saved: string, wasActive: boolean, print: InstallContext['print']): Promise<void> {
+async function revertServer(saved: string, wasInUse: boolean, print: InstallContext['print']): Promise<void> {
   await (saved === '' ? rm(settingsOf('server'), { force: true }) : writeDurable(settingsOf('server'), saved, PRIVATE))
   await prepareBackups(installedSchedule(saved, new Map(), DATA_DIR), DATA_DIR).catch(() => undefined)
   await systemctl('daemon-reload')
-  if (!wasActive) return
+  if (!wasInUse) return
   await systemctl('enable', '--now', serviceOf('server'))
   await print(`${serviceOf('server')}: restarted with its previous settings`)
 }

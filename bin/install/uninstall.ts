@@ -1,10 +1,12 @@
 /** `flotilla uninstall`, which the removal of the package also runs. Keeps data and settings. */
+
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { assessDeparture, type Departure } from '../../api-server/managed-etcd/departure.ts'
 import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
+import { SERVER_RECORD_DIR, SERVER_RUN_DIR } from '../../lib/os/server-service.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { removeCompatUnits } from '../../node-agent/compat-units/generator.ts'
 import { PROXY_SERVICE, RUN_DIRECTORY } from '../../node-agent/ingress/state.ts'
@@ -32,7 +34,8 @@ export async function uninstall(context: CommandContext, isForced: boolean): Pro
   await removeServices(print)
   // These exist only on a machine with an Ingress or with pods.
   for (const unit of [PROXY_SERVICE, ORDER_UNIT]) await systemctl('stop', unit).catch(() => undefined)
-  await rm(RUN_DIRECTORY, { recursive: true, force: true })
+  for (const directory of [RUN_DIRECTORY, SERVER_RUN_DIR, SERVER_RECORD_DIR])
+    await rm(directory, { recursive: true, force: true })
   await removeCompatUnits()
   await removeBackupDropIn()
   await systemctl('daemon-reload')

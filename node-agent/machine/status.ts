@@ -9,6 +9,7 @@ import { MACHINE_WARNINGS, type MachineWarning } from '../../crds/machine/machin
 import { NETWORK_READY, PEERS_REACHABLE } from '../../crds/machine/network-isolation.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { RECONCILE_FAILING } from '../../crds/machine/reconcile-failing.ts'
+import { SERVER_DOWN, type ServerOutage } from '../../crds/machine/server-down.ts'
 import { type NewCondition, setCondition } from '../../lib/controller/conditions.ts'
 import { INGRESS_READY } from '../../lib/ingress/class.ts'
 import { INGRESS_EXCLUDED, isExcluded } from '../../lib/ingress/machines.ts'
@@ -31,6 +32,7 @@ const OPTIONAL_CONDITIONS: readonly string[] = [
   NETWORK_READY,
   PEERS_REACHABLE,
   NAMES_READY,
+  SERVER_DOWN,
   MANIFESTS_READ,
   RECONCILE_FAILING,
   INGRESS_EXCLUDED,
@@ -64,6 +66,7 @@ export interface MachineFacts {
   readonly network?: NetworkState | undefined
   readonly failingLoops?: NewCondition | undefined
   readonly dns?: DnsState | undefined
+  readonly serverOutage?: ServerOutage | undefined
   /** The ingress proxy: null if the fleet has no Ingress to serve, undefined until that is known. */
   readonly ingress?: Pick<NewCondition, 'status' | 'reason' | 'message'> | null | undefined
   /** MemoryPressure and DiskPressure; healthy when False. */
@@ -169,6 +172,7 @@ function conditionsOf(
     network,
     dns,
     failingLoops,
+    serverOutage,
     docker,
     manifests,
     ingress,
@@ -197,6 +201,7 @@ function conditionsOf(
     ...(network?.isAwaitingPeers ? [{ ...AWAITING_PEERS, ...about }] : []),
     ...(dns === undefined ? [] : [{ type: NAMES_READY, ...about, ...namesReady(dns) }]),
     ...(failingLoops ? [{ ...failingLoops, ...about }] : []),
+    ...(serverOutage ? [{ type: SERVER_DOWN, ...about, ...serverOutage, status: 'True' as const }] : []),
     ...(ingress ? [{ type: INGRESS_READY, ...about, ...ingress }] : []),
     ...(ingress === null && isExcluded({ metadata }) ? [{ ...EXCLUDED_FROM_INGRESS, ...about }] : []),
     ...(manifests?.files ? [{ type: MANIFESTS_READ, ...about, ...manifestsRead(manifests) }] : []),

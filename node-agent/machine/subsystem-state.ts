@@ -20,6 +20,7 @@ export interface SubsystemState {
   network: NetworkState | undefined
   /** Undefined if there is nothing to report. */
   dns: DnsState | undefined
+  serverOutage?: MachineFacts['serverOutage']
   ingress?: MachineFacts['ingress']
   failingLoops?: MachineFacts['failingLoops']
   portConflicts?: MachineFacts['portConflicts']

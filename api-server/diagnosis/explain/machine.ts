@@ -11,6 +11,7 @@ import { CERTIFICATE_EXPIRED, REJOIN_HINT } from '../../../crds/machine/machine-
 import { findDisconnection, isIsolated, NETWORK_UNAVAILABLE } from '../../../crds/machine/network-isolation.ts'
 import { REACHABLE, REACHABLE_REASONS } from '../../../crds/machine/reachable.ts'
 import { RECONCILE_FAILING } from '../../../crds/machine/reconcile-failing.ts'
+import { SERVER_DOWN } from '../../../crds/machine/server-down.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
@@ -105,6 +106,7 @@ function otherConditions({ status }: Readonly<Machine>): string[] {
       ({ type, status, reason }) =>
         reason === REACHABLE_REASONS.tunneled ||
         type === NETWORK_UNAVAILABLE ||
+        type === SERVER_DOWN ||
         type === INGRESS_EXCLUDED ||
         reason === FIREWALL_BLOCKED ||
         isDockerOverlayProblem({ reason }) ||

@@ -17,6 +17,7 @@ import { BACKUP_LEASE_NAMESPACE, readBackupStatus } from '../../backups/status.t
 import type { ControlPlaneState } from '../source.ts'
 import type { View } from '../view.ts'
 import { findClockOffsetMs } from './heartbeats.ts'
+import { explainStoreFailures } from './server-outages.ts'
 
 type Failure = Omit<Cause, 'object'>
 
@@ -51,7 +52,7 @@ export function assessControlPlane(
   view: View,
   storeOutage?: Failure,
 ): Assessment[] {
-  const storeFailures = state?.storeFailures ?? (storeOutage && [storeOutage])
+  const storeFailures = state ? explainStoreFailures(state, view.list<Machine>(Machine)) : storeOutage && [storeOutage]
   const results: Readonly<Record<string, CheckResult | undefined>> = {
     store: storeFailures && { verdict: 'is available', failures: storeFailures, next: 'flotilla etcd status' },
     leader: checkLeader(view),

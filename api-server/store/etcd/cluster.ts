@@ -2,10 +2,11 @@
  * A client for the Cluster and Maintenance services of etcd's rpc.proto: membership, status, defragmentation and
  * alarms.
  */
+
 import { UnavailableError } from '../store.ts'
 import { createEndpoint, type EtcdTls } from './endpoint.ts'
 import { Endpoints } from './endpoints.ts'
-import { isCompacted } from './errors.ts'
+import { extractConnectError, isCompacted } from './errors.ts'
 import type { EtcdResponse, Member, MemberResponse, StatusResponse } from './messages.ts'
 
 export type { Member } from './messages.ts'
@@ -166,7 +167,7 @@ async function callMember<T>(
     return await use(endpoint)
   } catch (cause) {
     const { details } = cause as { details?: string }
-    throw new UnavailableError(`${url} is not responding: ${details ?? String(cause)}`, { cause })
+    throw new UnavailableError(`${url} is not responding: ${extractConnectError(details ?? String(cause))}`, { cause })
   } finally {
     endpoint.close()
   }

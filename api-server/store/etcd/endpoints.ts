@@ -4,6 +4,7 @@
  * A request that may have been sent is retried only if it is idempotent. One that was certainly not processed (no
  * connection, no leader) is always retried on the next endpoint. An election triggers the retries at once.
  */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ServiceError } from '@grpc/grpc-js'
 import type { Logger } from 'pino'
@@ -11,7 +12,14 @@ import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { UnavailableError, UnknownOutcomeError } from '../store.ts'
 import { ElectionMonitor, LeaderChangedError, type PendingCall, rejectOnElection } from './elections.ts'
 import { type CallLimits, createEndpoint, type Endpoint, type EtcdTls } from './endpoint.ts'
-import { classifyError, type ErrorOutcome, isCompacted, isFutureRevision, toStoreError } from './errors.ts'
+import {
+  classifyError,
+  type ErrorOutcome,
+  extractConnectError,
+  isCompacted,
+  isFutureRevision,
+  toStoreError,
+} from './errors.ts'
 import type { EtcdResponse, StatusResponse } from './messages.ts'
 
 export interface Timeouts {
@@ -239,7 +247,10 @@ export class Endpoints {
     if (outcome === 'refused' || outcome === 'decided') throw asUnknownOutcome(toStoreError(failure), sent && writes)
     this.failOver(endpoint, failure.details)
     if (outcome === 'unknown' && !isIdempotent)
-      throw asUnknownOutcome(new UnavailableError(`${endpoint.url} is not responding: ${failure.details}`), writes)
+      throw asUnknownOutcome(
+        new UnavailableError(`${endpoint.url} is not responding: ${extractConnectError(failure.details)}`),
+        writes,
+      )
     return outcome
   }
 
@@ -268,12 +279,6 @@ export class Endpoints {
 /** Converts `error` to an unknown outcome if an earlier attempt may have been committed. */
 function asUnknownOutcome(error: Error, mayBeCommitted: boolean | undefined): Error {
   return mayBeCommitted ? new UnknownOutcomeError(error.message) : error
-}
-
-/** Extracts the cause from grpc-js' "No connection established. Last error: … Resolution note: ". */
-function extractConnectError(details: string): string {
-  // bounded input: a message of grpc-js
-  return /Last error: (?:Error: )?(.*?)\.? Resolution note/s.exec(details)?.[1] ?? details
 }
 
 /** Rejects when `signal` aborts, without cancelling `promise`, which other callers may share. */

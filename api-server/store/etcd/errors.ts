@@ -69,3 +69,9 @@ function isOutOfRange(error: unknown, words: RegExp): boolean {
   const { code, details } = error as Partial<ServiceError>
   return code === status.OUT_OF_RANGE && words.test(details ?? '')
 }
+
+/** Extracts the cause from grpc-js' "No connection established. Last error: … Resolution note: ". */
+export function extractConnectError(details: string): string {
+  const [message = ''] = details.split(/\.? Resolution note:/)
+  return message.replace(/^No connection established\. Last error: (?:Error: )?/, '')
+}

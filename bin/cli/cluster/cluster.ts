@@ -1,6 +1,11 @@
 /** `flotilla etcd`: administers the managed etcd through a server. */
 
+import { Machine } from '../../../crds/machine/machine.ts'
+import { typedClient } from '../../../lib/client/typed-client.ts'
+import { describeServerOutage } from '../../../lib/diagnosis/server-outage.ts'
 import { CONTROL_PLANE_PATH, type Condition, type MemberReport } from '../../../lib/server-api/control-plane.ts'
+import { findHostMachines } from '../../../lib/server-api/membership.ts'
+import { withDeadline } from '../../../lib/time/deadline.ts'
 import { leaveRemovedServer } from '../client/removed-server.ts'
 import type { Session } from '../client/session.ts'
 import { checkFormat } from '../status/assessment-text.ts'
@@ -25,6 +30,7 @@ interface Defragmented {
 
 /** Defragmentation rewrites each member's database, which can be gigabytes. */
 const DEFRAG_TIMEOUT_MS = 900_000
+const MACHINES_TIMEOUT_MS = 3_000
 const COLUMNS = ['name', 'id', 'role', 'status', 'version', 'size', 'in use', 'address'].map((name) => ({ name }))
 
 async function requestControlPlane(
@@ -51,7 +57,8 @@ export async function members(session: Session, { output }: ClusterOptions): Pro
 export async function clusterStatus(session: Session, { output }: ClusterOptions): Promise<number> {
   checkFormat(output)
   const { out } = session
-  const cluster = (await requestControlPlane(session, 'GET', 'members?compare=true')) as Cluster
+  const reported = (await requestControlPlane(session, 'GET', 'members?compare=true')) as Cluster
+  const cluster = { ...reported, members: await addOutageCauses(reported.members, session) }
   if (output === 'json') await out.json(cluster)
   else {
     for (const condition of cluster.conditions) await out.line(formatCondition(condition, out.paint))
@@ -59,6 +66,20 @@ export async function clusterStatus(session: Session, { output }: ClusterOptions
     for (const { name, problem } of cluster.members) if (problem) await out.line(`\n${name}: ${printable(problem)}`)
   }
   return cluster.conditions.some(({ type, status }) => type !== 'FaultTolerant' && status === 'False') ? 1 : 0
+}
+
+/** The agents' reports are optional, because listing Machines needs a quorum and another permission. */
+async function addOutageCauses(listed: readonly MemberReport[], session: Session): Promise<readonly MemberReport[]> {
+  if (listed.every(({ answers }) => answers)) return listed
+  const machines = await withDeadline(session.signal, MACHINES_TIMEOUT_MS, (signal) =>
+    typedClient(session.api).list(Machine, { signal }),
+  ).catch(() => undefined)
+  return listed.map((member) => {
+    if (member.problem === undefined) return member
+    const hosts = findHostMachines(member, machines?.items ?? [])
+    const causes = hosts.flatMap((machine) => describeServerOutage(machine) ?? [])
+    return { ...member, problem: [member.problem, ...causes].join('; ') }
+  })
 }
 
 export async function remove(session: Session, member: string): Promise<number> {

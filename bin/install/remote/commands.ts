@@ -49,7 +49,7 @@ function addAdd(machine: Command, io: Io): void {
     .description(
       'Installs Flotilla on Debian hosts over SSH, and joins them to the fleet. If the kubeconfig does not exist, creates a fleet on the first host and writes that file; unlike "machine init", without encryption. Run it again to continue after a failure.',
     )
-    .option('--server', 'make the hosts servers as well as machines; three servers tolerate one failure')
+    .option('--server', 'make the hosts servers as well as machines, or rejoin servers that are down')
     .action((hosts, options) =>
       runLocalCommand(io, async (context) => (await import('./add.ts')).addMachines(hosts, options, context, io)),
     )

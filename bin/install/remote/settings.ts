@@ -55,7 +55,7 @@ function assertMatches<T>(flag: string, requested: T | undefined, actual: T | un
 
 /** Moving several etcd members at once would lose the quorum. */
 async function assertServersKeepAddresses({ flotilla }: Fleet, candidates: readonly Candidate[]): Promise<void> {
-  const servers = candidates.filter(({ host, address }) => host.isServer && address !== undefined)
+  const servers = candidates.filter(({ host, address, repair }) => host.isServer && !repair && address !== undefined)
   const machines = servers.length > 0 ? await listMachines(flotilla) : []
   for (const { target, name, address } of servers) {
     const current = machines.find(({ metadata }) => metadata.name === name)?.status?.addresses

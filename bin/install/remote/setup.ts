@@ -2,6 +2,7 @@
  * The phases of `machine init` and `machine add` that change hosts: installs packages, creates a fleet if there is
  * none, and joins the hosts. Nothing records progress, so a second run performs the steps that are still missing.
  */
+
 import { hasSecureDefaults } from '../../../crds/access/fleet-settings.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { printable } from '../../cli/terminal/output.ts'
@@ -17,6 +18,7 @@ import { fetchKubeconfig, saveServerContexts } from './kubeconfig.ts'
 import { readPodNetwork, readSettings } from './objects.ts'
 import { findRebuild } from './packages.ts'
 import { findNetworkFaults } from './pod-network.ts'
+import { repairServers } from './repair/apply.ts'
 import { shellCommand } from './scripts.ts'
 import type { ResolvedContext } from './settings.ts'
 import { checkMachine, checkServer, installFirstServer, installPackages, joinFleet, toFlags } from './steps.ts'
@@ -31,7 +33,7 @@ export async function setUpHosts(survey: Survey, context: ResolvedContext): Prom
     return candidate
   })
   if (survey.fleet) {
-    await addToFleet(installed, survey.fleet, context)
+    await addToFleet(await repairServers(installed, survey.fleet, context), survey.fleet, context)
     return survey.fleet
   }
 

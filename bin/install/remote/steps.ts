@@ -120,7 +120,7 @@ async function deleteToken(fleet: Fleet, joinUrl: string): Promise<void> {
   await fleet.flotilla('token', 'delete', id)
 }
 
-function runStep(host: Host, { title, script, input }: Step, context: CommandContext): Promise<string> {
+export function runStep(host: Host, { title, script, input }: Step, context: CommandContext): Promise<string> {
   const work = (): Promise<string> => host.run(script, input)
   return step(context, `${host.target}: ${title}`, work, () => host.target)
 }
