@@ -32,7 +32,7 @@ step('a server with a damaged database rejoins', async () => {
   const damage = `truncate -s 20000 ${DATA}/etcd/member/snap/db`
   await hosts.on('third', `systemctl stop flotilla-server && ${damage} && systemctl start flotilla-server`)
   assert.match(await hosts.serverReports('third', 'is damaged'), 'join again')
-  await hosts.follow(PAGE, 'Rejoining a server')
+  await hosts.follow(PAGE, 'Rejoining by hand')
   await hosts.checkData('third')
 })
 
@@ -42,7 +42,7 @@ step('a removed server stays stopped until it rejoins', async () => {
   await until(() => hosts.on('third', 'systemctl is-failed flotilla-server'), { what: 'a failed service' })
   // Commands on that host use the other servers.
   assert.match(await hosts.on('third', 'flotilla get machines'), 'third')
-  await hosts.follow(PAGE, 'Rejoining a server')
+  await hosts.follow(PAGE, 'Rejoining by hand')
   await hosts.checkData('third')
 })
 
