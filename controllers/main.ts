@@ -137,7 +137,7 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
   })
   const leaderClient = gatedClient(client, (signal, call) => load.track(election.whileLeading(signal, call)))
   const shared = { ...options, client: leaderClient, machines, units, leases, events, load }
-  const lifecycle = createMachineLifecycle({ ...shared, pods: workloads.pods })
+  const lifecycle = createMachineLifecycle({ ...shared, ...workloads })
   const all = group('controllers of this process', [
     ...[...following, machines, units, leases, ...Object.values(workloads)],
     ...[events, leaderLease, election],

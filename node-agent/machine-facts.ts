@@ -1,6 +1,8 @@
 /** Collects the state of the agent's subsystems for the Machine's status. */
 
 import { AGENT_FEATURES } from '../crds/machine/agent-features.ts'
+import { DISK_FAILURE } from '../crds/machine/machine-faults.ts'
+import { withDeadline } from '../lib/time/deadline.ts'
 import packageFile from '../package.json' with { type: 'json' }
 import { cloudConfigWatch } from './cloud-config/record.ts'
 import type { LoadedImages } from './images/index.ts'
@@ -14,6 +16,8 @@ import { idleEngineState } from './pods/engine.ts'
 import type { PressureMonitor } from './pods/pressure/monitor.ts'
 import type { AgentEndpoint } from './server/server.ts'
 
+const READ_TIMEOUT_MS = 3_000
+
 export function createMachineFactsReader(
   { driver, address, renewal, serve, dockerSocket, dataDir }: AgentOptions,
   endpoint: AgentEndpoint | undefined,
@@ -21,10 +25,16 @@ export function createMachineFactsReader(
   pressure: PressureMonitor,
   loadedImages: LoadedImages,
 ): () => Promise<MachineFacts> {
-  const cloudConfig = cloudConfigWatch(dataDir)
-  return async () => {
-    const hasSystemd = driver.kind === 'system' || driver.kind === 'user'
+  const hasSystemd = driver.kind === 'system' || driver.kind === 'user'
+  const checkCloudConfig = cloudConfigWatch(dataDir)
+  const readHost = withLastResult<Pick<MachineFacts, 'facts' | 'cloudConfig'>>(async (last) => {
+    if (last && manager.diskFailures?.some(({ type }) => type === DISK_FAILURE)) return last
     const facts = await readFacts({ hasSystemd, address })
+    const hasBecomeUnreadable = last?.facts.machineID && !facts.machineID
+    return hasBecomeUnreadable ? last : { facts, cloudConfig: await checkCloudConfig() }
+  })
+  return async () => {
+    const { facts, cloudConfig } = await readHost()
     manager.hostAddress = addressOf(facts)
     return {
       facts,
@@ -48,11 +58,32 @@ export function createMachineFactsReader(
       listens: manager.listens,
       portConflicts: manager.portConflicts,
       loadedImages: loadedImages.heldIds(),
-      cloudConfig: await cloudConfig(),
+      cloudConfig,
+      diskFailures: manager.diskFailures,
       docker: manager.docker.isUsed ? manager.docker : idleEngineState(dockerSocket),
       authorities: renewal?.authorities,
       endpoint: endpoint && { address: endpointAddress(endpoint, facts), port: endpoint.port },
     }
+  }
+}
+
+/** Falls back to the last result if `read` fails or hangs, so that a failed disk cannot prevent its own report. */
+function withLastResult<T>(read: (last: T | undefined) => Promise<T>): () => Promise<T> {
+  let last: T | undefined
+  let inFlight: Promise<T> | undefined
+  const refresh = async (): Promise<T> => {
+    try {
+      last = await read(last)
+      return last
+    } finally {
+      inFlight = undefined
+    }
+  }
+  return () => {
+    inFlight ??= refresh()
+    const [reading, fallback] = [inFlight, last]
+    if (fallback === undefined) return reading
+    return withDeadline(undefined, READ_TIMEOUT_MS, () => reading).catch(() => fallback)
   }
 }
 

@@ -19,6 +19,8 @@ import { ingressRunnable } from './ingress/index.ts'
 import { Traffic } from './ingress/traffic.ts'
 import type { Renewal } from './machine/certificate.ts'
 import { crashDetector } from './machine/crashes.ts'
+import { diskMonitor } from './machine/disks/monitor.ts'
+import type { DiskUsers } from './machine/disks/targets.ts'
 import { readAllocatable, readEpoch, readFacts } from './machine/facts.ts'
 import { heartbeat } from './machine/heartbeat.ts'
 import { localServerRunnable } from './machine/local-server.ts'
@@ -111,7 +113,9 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const onState = reportTo(manager, 'ingress', register)
   const ingress = ingressRunnable({ ...options, machineName: name, network, events, traffic, onState })
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers, loadedImages]
+  const { dockerDirectories } = pressure
   const parts = [
+    createDiskMonitor(options, manager, register, { dockerDirectories, listCopies: records.list }),
     ...createAuxiliaryRunnables(options, manager, register),
     backupsRunnable({ ...options, copies }),
     ...(await openCompatUnits(options, network)),
@@ -223,6 +227,16 @@ function createServicesRunnable(
     onDnsState,
     onPortConflicts,
   })
+}
+
+function createDiskMonitor(
+  { dataDir, driver, log }: AgentOptions,
+  manager: SubsystemState,
+  register: Registration,
+  users: Pick<DiskUsers, 'dockerDirectories' | 'listCopies'>,
+): Runnable {
+  const onConditions = reportTo(manager, 'diskFailures', register)
+  return diskMonitor({ ...users, dataDir, hasSystemUnits: driver.kind === 'system', onConditions, log })
 }
 
 function createAuxiliaryRunnables(options: AgentOptions, manager: SubsystemState, register: Registration): Runnable[] {

@@ -15,7 +15,7 @@ export type Finding = Problem & { readonly others: string[] }
 export type Observation = ReturnType<typeof observe>
 
 /** While an object has one of these, the report hides its other problems. */
-const OUTAGES = ['MachineNotReady', 'CertificateExpired', 'UpdateHalted']
+const OUTAGES = ['MachineNotReady', 'DiskFailure', 'CertificateExpired', 'UpdateHalted']
 /** These replace the warning that announced them, which is then not resolved. */
 const ESCALATIONS = ['DiskPressure', 'StoreFull', 'KeyringExpired', 'KubeconfigExpired', 'CertificateUnusable']
 const IMPAIRMENTS = ['NoLeader', 'DiskPressure', 'MemoryPressure', 'DockerNotReady', 'NetworkNotReady']

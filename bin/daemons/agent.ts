@@ -49,9 +49,10 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const allowedUnsafeSysctls = parseAllowedSysctls(flags.allowedUnsafeSysctls ?? '')
   if (flags.waitForKubeconfig) await waitForContent(flags.kubeconfig)
   const signal = stopSignal()
-  const log = createLog(flags.logLevel, 'agent')
+  const log = createLog(flags.logLevel, 'agent', { mayDropLines: true })
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
-  await openDataDir(dataDir)
+  // The agent must run to report a read-only disk.
+  await openDataDir(dataDir, { mayBeReadOnly: true })
   // Not fatal: units must start and keep running without a server.
   const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
   if (outdated !== undefined) log.error(outdated)

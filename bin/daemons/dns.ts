@@ -8,6 +8,6 @@ export interface DnsFlags {
 }
 
 export async function runDns({ dataDir, logLevel }: DnsFlags): Promise<void> {
-  await openDataDir(dataDir)
-  await serveDns({ dataDir, log: createLog(logLevel, 'names') }, stopSignal())
+  await openDataDir(dataDir, { mayBeReadOnly: true })
+  await serveDns({ dataDir, log: createLog(logLevel, 'names', { mayDropLines: true }) }, stopSignal())
 }

@@ -4,7 +4,7 @@ import { directoryState } from '../../crds/machine/volume-directories.ts'
 import { type Copy, expiryTime, findCurrent, isKept, isLost, mayBeNewerThan } from '../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../lib/data-copies/deletion.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { isMachineReadable } from '../../lib/workloads/machine-state.ts'
 import { planClaim } from './claims.ts'
 import { planDeletion } from './deletion.ts'
 import { findMachine, findReplacingTransfer, findVolume, type Observed } from './observed.ts'
@@ -34,7 +34,7 @@ export function plan(observed: Observed): Step | undefined {
 function findState(copy: Copy, observed: Observed): CopyStatus['state'] {
   const machine = findMachine(copy.spec.machineName, observed)
   if (machine === undefined) return 'MachineRemoved'
-  if (!isMachineReady(machine)) return 'Unreachable'
+  if (!isMachineReadable(machine)) return 'Unreachable'
   const volume = findVolume(copy, observed)
   // An older agent reports a missing directory only on the volume.
   const isMissing = copy.status?.report?.state === 'Missing' || (volume && directoryState(volume) === 'Missing')

@@ -18,6 +18,7 @@ import {
 } from '../../crds/machine/drain.ts'
 import { isMovingVolumes } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { findPodFault } from '../../crds/machine/machine-faults.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
@@ -171,14 +172,11 @@ function planMachineDrain(
   const movingAway = units.filter((unit) => isMovingFrom(unit, name))
   const pods = isFullDrain ? classifyPods(name, allPods) : NO_PODS
   const most = drainParallelism(machine ?? {})
+  // A machine that cannot stop its pods would otherwise keep all others waiting behind the first.
+  const terminating = findPodFault(machine) ? 0 : pods.terminating.length
   // Units and pods share the concurrency limit.
-  const { taken: movedGroups, held: blocked } = choose(
-    leaving,
-    movingAway.length + pods.terminating.length,
-    most,
-    limits,
-  )
-  const podEvictionLimit = Math.max(0, most - movingAway.length - pods.terminating.length - movedGroups.flat().length)
+  const { taken: movedGroups, held: blocked } = choose(leaving, movingAway.length + terminating, most, limits)
+  const podEvictionLimit = Math.max(0, most - movingAway.length - terminating - movedGroups.flat().length)
   const lastReplicas = findLastReplicas(podEvictionLimit > 0 ? pods.toEvict : [], limits)
   const staying = parties.filter(({ blockedReason }) => blockedReason !== undefined)
   return {

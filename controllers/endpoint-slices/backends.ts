@@ -2,7 +2,7 @@
 import { isIPv4 } from 'node:net'
 import type { EndpointSlice, Pod, Service } from '../../crds/kubernetes/index.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { isReady, isTerminal, servingPorts } from '../../lib/workloads/pod-state.ts'
+import { hasLostContainers, isReady, isTerminal, servingPorts } from '../../lib/workloads/pod-state.ts'
 import { isLeavingMachine, isServing } from '../../lib/workloads/unit-state.ts'
 
 export type Endpoint = EndpointSlice['endpoints'][number]
@@ -15,10 +15,10 @@ export interface Backend {
   readonly ports: Ports
 }
 
-/** Returns undefined if the pod has no IPv4 address or has terminated. */
+/** Returns undefined if the pod has no IPv4 address, has terminated or has lost its containers. */
 export function backendOfPod(service: Readonly<Service>, pod: Readonly<Pod>): Backend | undefined {
   const { metadata, spec, status } = pod
-  if (!status?.podIP || !isIPv4(status.podIP) || isTerminal(pod)) return undefined
+  if (!status?.podIP || !isIPv4(status.podIP) || isTerminal(pod) || hasLostContainers(pod)) return undefined
   const isNamed = spec.hostname && spec.subdomain === service.metadata.name
   const named = servingPorts(pod).map(({ name, containerPort, protocol }) => ({ name, port: containerPort, protocol }))
   const { name, namespace = '', uid = '' } = metadata

@@ -5,6 +5,8 @@
  */
 import { zoneOf } from '../../crds/kubernetes/node-labels.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { findDiskFailure, findPodFault } from '../../crds/machine/machine-faults.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
 import type { EventDetails, EventRecorder } from '../../lib/controller/events.ts'
 import { isMarkedUnknown } from './plan.ts'
 
@@ -119,4 +121,24 @@ function describe(name: string, { size, unhealthy }: Zone, intervalMs: number): 
     ? ['PodEvictionRateLimited', `limited to one machine every ${intervalMs / 1_000} s`]
     : ['PodEvictionSuspended', 'suspended']
   return { type: 'Warning', reason, message: `${cause}, so pod eviction is ${effect}. ${next}` }
+}
+
+export interface FaultSuspension {
+  /** The Event that explains why pods stay. Undefined if they may be replaced. */
+  readonly ofPods: EventDetails | undefined
+  readonly includesUnits: boolean
+}
+
+/**
+ * A failure of the disk or of Docker on most of the ready machines has a common cause, such as shared storage or a bad
+ * package, and moving workloads would not help.
+ */
+export function findFaultSuspension(ready: readonly Readonly<Machine>[]): FaultSuspension {
+  const includesUnits = ready.filter(findDiskFailure).length >= ready.length * UNHEALTHY_SHARE
+  const podHosts = ready.filter(({ status }) => findCondition(status?.conditions, 'DockerReady')?.reason !== 'NoDocker')
+  const faulty = podHosts.filter(findPodFault).length
+  if (faulty === 0 || faulty < podHosts.length * UNHEALTHY_SHARE) return { ofPods: undefined, includesUnits }
+  const cause = `${faulty} of ${podHosts.length} machines cannot start pods`
+  const message = `${cause}, so pod eviction is suspended. For the causes, run: flotilla status`
+  return { ofPods: { type: 'Warning', reason: 'PodEvictionSuspended', message }, includesUnits }
 }

@@ -32,12 +32,13 @@ import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { machineOfPod } from '../../lib/workloads/pod-state.ts'
 import { machinesOfUnit, setNotActive } from '../../lib/workloads/unit-state.ts'
 import { createEvictionLimiter } from './eviction-limiter.ts'
+import { createFaultPlanner, type FaultSources, type LifecycleActions } from './faults/index.ts'
 import { createLeaseMonitor, type LeaseMonitor } from './lease-monitor.ts'
 import { type Action, LEASE_EXPIRED, plan, planFinalizer, READY, UNIQUE } from './plan.ts'
-import { applyToPod, type PodAction, planPods } from './pods.ts'
+import { applyToPod, planPods } from './pods.ts'
 import { type SchedulableMachines, schedulableMachines } from './schedulable.ts'
 
-export interface LifecycleOptions extends ControllerDeps {
+export interface LifecycleOptions extends ControllerDeps, Pick<FaultSources, 'claims' | 'volumes' | 'deployments'> {
   readonly client: Pick<ApiReader, 'list'> & Pick<ApiWriter, 'patch' | 'delete'>
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly units: Pick<Informer<Unit>, 'get' | 'groups' | 'inGroup' | 'subscribe'>
@@ -70,7 +71,8 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
       ? MAX_INTERVAL_MS
       : Math.min(leaseDurationMs / CHECKS_PER_LEASE, MAX_INTERVAL_MS)
   const limiter = createEvictionLimiter(options.events)
-  const evaluate = (): { readonly actions: Action[]; readonly ofPods: PodAction[] } => {
+  const planFaults = createFaultPlanner(options, clock)
+  const evaluate = (): LifecycleActions => {
     const nowMs = clock.monotonicMs()
     const inUse = new Set([...units.groups(machinesOfUnit).keys(), ...pods.groups(machineOfPod).keys()].filter(Boolean))
     // A machine deleted before this process started gets a full lease from now. One without units is forgotten.
@@ -93,9 +95,11 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
       leaseMsOf: leaseMonitor.leaseMsOf,
       nowMs,
     })
+    const ofLostPods = throttled.size === 0 ? unlimited : planPods({ ...observed, throttled })
+    const ofFaults = planFaults(known.machines)
     return {
-      actions: plan({ ...known, units: [...affectedUnits] }),
-      ofPods: throttled.size === 0 ? unlimited : planPods({ ...observed, throttled }),
+      actions: [...plan({ ...known, units: [...affectedUnits] }), ...ofFaults.actions],
+      ofPods: [...ofLostPods, ...ofFaults.ofPods],
     }
   }
   const reconcile: Reconcile = async (_, context) => {
@@ -264,10 +268,10 @@ type Release = Extract<Action, { do: 'release' }>
 
 /** Clears the holder first, so that the next machine can claim the unit at once. An interrupted release is resumed. */
 async function release({ client, events, clock }: ApplyDeps, action: Release, signal: AbortSignal): Promise<void> {
-  const { unit, machine, reason } = action
+  const { unit, machine, reason, keepsHolder, eventReason = 'MachineLost' } = action
   const { name } = unit.metadata
   let { resourceVersion } = unit.metadata
-  if (unit.status?.machineName === machine) {
+  if (unit.status?.machineName === machine && !keepsHolder) {
     const body = { metadata: { resourceVersion }, status: notHeld(unit, reason, clock) }
     const after = await client.patch(Unit, name, { type: 'merge', subresource: 'status', body, signal })
     resourceVersion = after.metadata.resourceVersion
@@ -277,7 +281,7 @@ async function release({ client, events, clock }: ApplyDeps, action: Release, si
     const body = { metadata: { resourceVersion }, spec: { machineName: '' } }
     await client.patch(Unit, name, { type: 'merge', body, signal })
   }
-  events.record(unit, { type: 'Warning', reason: 'MachineLost', message: reason })
+  events.record(unit, { type: 'Warning', reason: eventReason, message: reason })
 }
 
 /** The status last reported by the agent can no longer be trusted. */

@@ -27,7 +27,16 @@ export type Action =
   /** Sets Ready=Unknown. */
   | { readonly do: 'mark'; readonly machine: Readonly<Machine>; readonly reason: string }
   /** Unbinds the unit for rescheduling. */
-  | { readonly do: 'release'; readonly unit: Readonly<Unit>; readonly machine: string; readonly reason: string }
+  | {
+      readonly do: 'release'
+      readonly unit: Readonly<Unit>
+      readonly machine: string
+      readonly reason: string
+      /** Leaves it to the agent to confirm that the unit has stopped. */
+      readonly keepsHolder?: boolean
+      /** Defaults to MachineLost. */
+      readonly eventReason?: string
+    }
   /** Records an Event that the unit stays on its lost machine. */
   | { readonly do: 'keep'; readonly unit: Readonly<Unit>; readonly machine: string; readonly reason: string }
   /** Marks the state of a unit that stays as unknown. */

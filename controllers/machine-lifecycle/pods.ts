@@ -30,11 +30,13 @@ export interface ObservedPods {
 export interface PodAction {
   /**
    * `doubt`: the pod stays and its state is unknown. `replace`: it is deleted gracefully. `remove`: it is
-   * force-deleted, because its machine no longer exists to confirm the deletion.
+   * force-deleted, because its machine cannot confirm the deletion.
    */
   readonly do: 'doubt' | 'replace' | 'remove'
   readonly pod: Readonly<Pod>
   readonly reason: string
+  /** Set if the machine is not lost. Its agent then keeps reporting the pod's readiness. */
+  readonly eventReason?: string
 }
 
 /**
@@ -84,7 +86,9 @@ export function applyToPod(
   signal: AbortSignal,
 ): Promise<boolean> {
   const message = action.reason
-  const conditions = buildUnreadyConditions(action.pod, message, now)
+  const conditions = action.eventReason
+    ? action.pod.status?.conditions
+    : buildUnreadyConditions(action.pod, message, now)
   const pod = { ...action.pod, status: { ...action.pod.status, conditions } }
   return writeUnlessChanged(async () => {
     if (action.do === 'doubt') {
@@ -96,7 +100,7 @@ export function applyToPod(
     if (action.do === 'remove')
       await deleteDisruptedPod(client, pod, { reason: 'DeletionByPodGC', message }, { graceSeconds: 0, now, signal })
     else await deleteDisruptedPod(client, pod, { reason: 'DeletionByTaintManager', message }, { now, signal })
-    events.record(pod, { type: 'Warning', reason: LOST, message })
+    events.record(pod, { type: 'Warning', reason: action.eventReason ?? LOST, message })
   })
 }
 

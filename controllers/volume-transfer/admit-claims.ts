@@ -14,6 +14,7 @@ import { findKeptVolumeRefusal, findRevertedVolume } from './kept-volumes.ts'
 import { collectMembers, draftMissingMembers, findAbsentClaims, findGroupFailure, findRequest } from './members.ts'
 import {
   boundVolume,
+  describeUnusable,
   findVolumeCopy,
   hasMachine,
   hasReadyMachine,
@@ -119,7 +120,8 @@ function findSourceRefusal({ metadata, spec }: Transfer, observed: Observed): st
     return 'only a volume that Flotilla has provisioned can be moved; stop the application, back the claim up, and restore it with --to'
   const instead = `to use a backup instead, run: flotilla volume restore pvc/${spec.claimName} -n ${metadata.namespace}`
   if (!hasMachine(source, observed)) return `machine ${source} had the data and has been removed; ${instead}`
-  if (!hasReadyMachine(source, observed)) return `machine ${source} has the data and is not ready; ${instead}`
+  if (!hasReadyMachine(source, observed))
+    return `machine ${source} has the data and ${describeUnusable(source, observed)}; ${instead}`
   const copy = findVolumeCopy(volume, observed)
   if (copy && isDiskAbsent(copy)) return `its disk is not mounted on ${source}; mount it and try again, or, ${instead}`
   return isMissing(volume, observed) ? `the directory is missing on ${source}; ${instead}` : undefined

@@ -16,7 +16,15 @@ import { findRevertObstacle } from '../../lib/data-copies/revert.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import type { Refusal } from './choose-machine.ts'
 import { describeRival, findRefusal } from './failures.ts'
-import { findReverted, hasMachine, hasReadyMachine, type Observed, type Transfer } from './observed.ts'
+import {
+  describeUnusable,
+  findReverted,
+  hasMachine,
+  hasReadyMachine,
+  hasWritableMachine,
+  type Observed,
+  type Transfer,
+} from './observed.ts'
 import { placeUnits } from './place-units.ts'
 import { fail, report, type Step } from './steps.ts'
 import {
@@ -106,7 +114,7 @@ function admitMove(request: Request, observed: Observed): Admission {
   const key = `unit/${unit.metadata.name}`
   if (home === undefined) return { refusal: `${key} has no state on any machine yet` }
   if (!hasReadyMachine(home, observed)) {
-    const condition = hasMachine(home, observed) ? 'is not ready' : 'has been removed'
+    const condition = hasMachine(home, observed) ? describeUnusable(home, observed) : 'has been removed'
     return { refusal: `the state of ${key} is on ${home}, which ${condition}; ${suggestRestore(unit)}` }
   }
   if (transfer.spec.machineName === home) return { phase: 'Succeeded', message: `the unit is already on ${home}` }
@@ -121,7 +129,7 @@ function admitMove(request: Request, observed: Observed): Admission {
 function admitNewData(request: Request, observed: Observed): Admission {
   const { transfer, unit, home } = request
   const { machineName = home } = transfer.spec
-  if (machineName === home && hasReadyMachine(home, observed)) return admitInPlace(request, observed)
+  if (machineName === home && hasWritableMachine(home, observed)) return admitInPlace(request, observed)
 
   const units = findAffectedUnits(unit, observed)
   const own = stateDirectories(unit)
@@ -203,7 +211,7 @@ function isExpendable(unit: Readonly<Unit>, observed: Observed): boolean {
 
 /** If the unit cannot return to the state that it has left, as on a drained machine, the state is copied to the unit. */
 function admitCopyingBack({ unit, home }: Request, copy: Copy, observed: Observed): Admission | undefined {
-  if (home === undefined || !hasReadyMachine(home, observed)) return undefined
+  if (home === undefined || !hasWritableMachine(home, observed)) return undefined
   const sourceMachine = copy.spec.machineName
   const units = findAffectedUnits(unit, observed)
   // Another unit that shares the directories would lose its own data.
@@ -231,6 +239,6 @@ function describeRelocation(
   home: string | undefined,
   observed: Observed,
 ): TransferStatus {
-  const setsAside = home !== undefined && hasReadyMachine(home, observed) && !findSharedState(units, home, observed)
+  const setsAside = home !== undefined && hasWritableMachine(home, observed) && !findSharedState(units, home, observed)
   return { ...describeUnits(units), machineName, sourceMachine: setsAside ? home : undefined }
 }

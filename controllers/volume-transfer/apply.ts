@@ -13,8 +13,9 @@ import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import type { ControllerDeps } from '../../lib/controller/controller.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { DEFAULT_CLASS, directoryFor } from '../persistent-volumes/plan.ts'
-import { boundVolume, hasReadyMachine, type Observed, type Transfer, targetVolumeName } from './observed.ts'
+import { boundVolume, type Observed, type Transfer, targetVolumeName } from './observed.ts'
 import type { Step } from './steps.ts'
+import { isAbandoned } from './stop-pods.ts'
 
 export interface Context extends Pick<ControllerDeps, 'events'> {
   readonly client: ApiReader & ApiWriter
@@ -76,7 +77,7 @@ async function stopPod(pod: Readonly<Pod>, leader: Transfer, context: Context): 
   const { client, observed, call } = context
   const { name, uid = '' } = pod.metadata
   if (transferOperation(leader) !== 'Move') {
-    const force = hasReadyMachine(pod.spec.nodeName, observed) ? {} : { graceSeconds: 0 }
+    const force = isAbandoned(pod, leader, observed) ? { graceSeconds: 0 } : {}
     const message = `VolumeTransfer ${leader.metadata.name} replaces its volume`
     return deleteDisruptedPod(client, pod, { reason: 'DeletionByVolumeReplacement', message }, { ...call, ...force })
   }

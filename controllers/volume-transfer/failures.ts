@@ -2,6 +2,7 @@
 import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { isFinished, REQUIRED_VERSIONS, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import {
+  describeUnusable,
   findMemberUids,
   findReverted,
   hasReadyMachine,
@@ -74,7 +75,7 @@ export function findMachineFailure(transfer: Transfer, observed: Observed): stri
   }
   if (progress?.error) return `${machineName}: ${progress.error}`
   const lost = [machineName, sourceMachine].find((name) => name && !hasReadyMachine(name, observed))
-  if (lost) return `machine ${lost} is not ready`
+  if (lost) return `machine ${lost} ${describeUnusable(lost, observed)}`
   if (progress === undefined && phaseAgeMs(transfer, observed) > AGENT_TIMEOUT_MS)
     return `the agent on ${machineName} has not started to copy; upgrade it if it is older than the server`
   if (operation === 'Move' && progress?.completed === 'Finishing' && !progress.compared)

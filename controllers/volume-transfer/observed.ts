@@ -2,13 +2,14 @@
 import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { findDiskFailure } from '../../crds/machine/machine-faults.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryState } from '../../crds/machine/volume-directories.ts'
 import { newVolumeName, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { Copy } from '../../lib/data-copies/copies.ts'
 import type { ClaimScope } from '../../lib/workloads/claim-groups.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { isMachineReadable, isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import type { BudgetLookups } from '../drain/budget.ts'
 import type { Overlay } from '../drain/budget-lookups.ts'
 
@@ -42,8 +43,22 @@ export function hasMachine(name: string | undefined, { machines }: Observed): bo
   return machines.some((machine) => machine.metadata.name === name)
 }
 
+/** A machine whose disk cannot be read is treated like a lost one. */
 export function hasReadyMachine(name: string | undefined, { machines }: Observed): boolean {
-  return machines.some((machine) => machine.metadata.name === name && isMachineReady(machine))
+  return machines.some((machine) => machine.metadata.name === name && isMachineReadable(machine))
+}
+
+export function hasWritableMachine(name: string | undefined, { machines }: Observed): boolean {
+  return machines.some((machine) => machine.metadata.name === name && isMachineWritable(machine))
+}
+
+export function hasFailedDisk(name: string | undefined, { machines }: Observed): boolean {
+  return machines.some((machine) => machine.metadata.name === name && findDiskFailure(machine) !== undefined)
+}
+
+/** Why a machine cannot take part in a transfer, as a predicate for its name. */
+export function describeUnusable(name: string | undefined, observed: Observed): string {
+  return hasFailedDisk(name, observed) ? 'has a failed disk' : 'is not ready'
 }
 
 /** The volume that a claim is bound to. A claim can name any volume, so the volume must name the claim too. */
@@ -70,7 +85,9 @@ export function isGone(volume: Volume, observed: Observed): boolean {
 
 /** Whether the volume's machine is not ready, or was removed. */
 export function isUnreachable(volume: Volume, observed: Observed): boolean {
-  const isReachable = observed.machines.some((machine) => isMachineReady(machine) && isReachableFrom(volume, machine))
+  const isReachable = observed.machines.some(
+    (machine) => isMachineReadable(machine) && isReachableFrom(volume, machine),
+  )
   const copy = findVolumeCopy(volume, observed)
   // A hostPath volume without an affinity is reachable from every machine, but only one has its data.
   const isMachineLost = copy !== undefined && !hasReadyMachine(copy.spec.machineName, observed)

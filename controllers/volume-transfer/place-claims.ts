@@ -14,7 +14,7 @@ import { describeRival } from './failures.ts'
 import { findRevertedVolume } from './kept-volumes.ts'
 import {
   boundVolume,
-  hasReadyMachine,
+  hasWritableMachine,
   isGone,
   isUnreachable,
   type Members,
@@ -43,7 +43,7 @@ export function placeClaims(members: Members, observed: Observed): Placement {
     const refusal =
       findUnreachableRevert(members, machine, observed) ?? findDivergingTransfer(staying, machine, observed)
     // Data that stays where it is strands no pod, even on a cordoned machine.
-    if (refusal || (machine === home && hasReadyMachine(home, observed))) return refusal
+    if (refusal || (machine === home && hasWritableMachine(home, observed))) return refusal
     return findSplit(staying, machine, isMove, observed) ?? unsuitable.get(machine)
   }
   const preferred = [
@@ -151,7 +151,7 @@ function findUnsuitableMachines(
     const subject = user === ANY_POD ? '' : ` for pod ${user.metadata.name}`
     const isRelevant = (rule: string): boolean => {
       // Pods that nothing describes yet may tolerate the taints of a machine that the user has chosen.
-      if (user === ANY_POD) return !isRequested || rule === 'ready'
+      if (user === ANY_POD) return !isRequested || rule === 'ready' || rule === 'disk'
       // These rules would compare a template with the application's own pods, which are about to leave their machine.
       return !(user.workload && users.length > 1 && INTER_POD_RULES.includes(rule))
     }

@@ -2,11 +2,12 @@
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { PersistentVolume, type Pod } from '../../crds/kubernetes/index.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
-import type { TransferStatus } from '../../crds/machine/volume-transfer.ts'
+import { type TransferStatus, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import {
   boundVolume,
+  hasFailedDisk,
   hasReadyMachine,
   type Members,
   type Observed,
@@ -16,6 +17,9 @@ import {
 import { hold, report, type Step, WAIT } from './steps.ts'
 
 type StoppedPod = NonNullable<TransferStatus['pods']>[number]
+
+/** The time for an agent to kill a pod and confirm it. */
+const CONFIRMATION_MS = 10_000
 
 /** The pods are listed after the holds are in effect, so no later pod can mount a volume. */
 export function holdClaims(members: Members, observed: Observed): Step | undefined {
@@ -60,8 +64,15 @@ export function stopPods(members: Members, observed: Observed): Step | undefined
   )
   const running = [...new Set(recorded)].filter(isOnMachine)
   if (running.length === 0) return undefined
-  const pods = running.filter((pod) => !pod.metadata.deletionTimestamp || !hasReadyMachine(pod.spec.nodeName, observed))
+  const pods = running.filter((pod) => !pod.metadata.deletionTimestamp || isAbandoned(pod, members[0], observed))
   return pods.length > 0 ? { do: 'stop', leader: members[0], pods } : WAIT
+}
+
+/** Whether the transfer does not wait for the pod's agent. On a failed disk, the agent gets the pod's grace period. */
+export function isAbandoned({ metadata, spec }: Readonly<Pod>, leader: Transfer, observed: Observed): boolean {
+  if (!hasFailedDisk(spec.nodeName, observed) || transferOperation(leader) === 'Move')
+    return !hasReadyMachine(spec.nodeName, observed)
+  return observed.now.getTime() > Date.parse(metadata.deletionTimestamp ?? '') + CONFIRMATION_MS
 }
 
 /** After its agent has confirmed the deletion, a pod remains only for its finalizers. */

@@ -18,11 +18,11 @@ import {
 import { Unit } from '../../crds/unit/unit.ts'
 import { homeOfUnit } from '../../lib/data-copies/movable.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { isMachineReadable } from '../../lib/workloads/machine-state.ts'
 import { findDataRefusal } from './admit-unit.ts'
 import { awaitReplicas } from './availability.ts'
 import { CANCELED, findMachineFailure } from './failures.ts'
-import { hasMachine, hasReadyMachine, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
+import { hasFailedDisk, hasMachine, hasReadyMachine, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
 import { endHold, fail, hold, patch, report, type Step, WAIT } from './steps.ts'
 import { findCurrentCopy, isStateful } from './unit-groups.ts'
 
@@ -70,7 +70,10 @@ function planHeld(transfer: Transfer, observed: Observed): Step {
   const unheld = units.findLast((unit) => heldBy(unit) !== transfer.metadata.uid)
   if (unheld) return hold(Unit, unheld, transfer)
   if (phase === 'Copying') return report(transfer, { phase: 'Stopping' })
-  const running = units.find((unit) => isStillInstalled(unit, observed))
+  // A move needs the final state, but other transfers do not wait for a machine that can no longer change it.
+  const isMove = transferOperation(transfer) === 'Move'
+  const awaited = units.filter((unit) => isMove || !hasFailedDisk(homeOfUnit(unit), observed))
+  const running = awaited.find((unit) => isStillInstalled(unit, observed))
   if (running === undefined) return report(transfer, { phase: 'Finishing' })
   if (phaseAgeMs(transfer, observed) < STOP_TIMEOUT_MS) return WAIT
   return fail(transfer, `unit/${running.metadata.name} did not stop on ${homeOfUnit(running)}`)
@@ -83,7 +86,7 @@ function planHeld(transfer: Transfer, observed: Observed): Step {
 function isStillInstalled(unit: Readonly<Unit>, observed: Observed): boolean {
   const current = findCurrentCopy(unit, observed)
   const machine = observed.machines.find(({ metadata }) => metadata.name === current?.spec.machineName)
-  const isReporting = machine !== undefined && isMachineReady(machine) && hasAgentFeature(machine, DATA_COPY_REPORTS)
+  const isReporting = machine !== undefined && isMachineReadable(machine) && hasAgentFeature(machine, DATA_COPY_REPORTS)
   return hasReadyMachine(unit.status?.machineName, observed) || (isReporting && current?.status?.report?.inUse === true)
 }
 

@@ -5,6 +5,7 @@ import { Conditions, Quantity, Taint } from '../kind/metadata.ts'
 import { AgentFeatures } from './agent-features.ts'
 import { checkDrainRequest, DrainRequest, DrainStatus, dropCanceledRequest } from './drain-fields.ts'
 import { MachineSockets } from './listening-sockets.ts'
+import { type MachineConditions, summarizeFault } from './machine-faults.ts'
 import { PortConflicts } from './port-conflicts.ts'
 
 const Resources = z.record(z.string(), Quantity)
@@ -283,6 +284,13 @@ export const Machine = defineKind({
       description: 'Value of the label zone or topology.kubernetes.io/zone.',
       priority: 1,
       cell: ({ metadata: { labels } }) => labels?.zone ?? labels?.['topology.kubernetes.io/zone'] ?? null,
+    },
+    {
+      name: 'Fault',
+      type: 'string',
+      jsonPath: '.status.conditions[?(@.type=="DiskFailure")].type',
+      description: 'Failure of a disk or of Docker.',
+      cell: (machine) => summarizeFault(machine as MachineConditions) ?? null,
     },
   ],
 })

@@ -5,7 +5,7 @@ import { isDraining } from '../../crds/machine/drain.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findCondition } from '../controller/conditions.ts'
-import { isMachineReady } from '../workloads/machine-state.ts'
+import { isMachineWritable } from '../workloads/machine-state.ts'
 
 type Image = Readonly<LoadedImage>
 
@@ -34,7 +34,7 @@ export function lacksDocker({ status }: Readonly<Machine>): boolean {
 
 /** Whether a copy on this machine is available, and is expected to stay so. */
 export function isLastingHolder(machine: Readonly<Machine>): boolean {
-  return isMachineReady(machine) && !isDraining(machine) && !activeRequest(machine)?.remove
+  return isMachineWritable(machine) && !isDraining(machine) && !activeRequest(machine)?.remove
 }
 
 export function canReceiveCopy(machine: Readonly<Machine>, { spec }: Image): boolean {

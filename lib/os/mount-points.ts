@@ -6,6 +6,11 @@ import { ignoreErrno } from '../util/errors.ts'
 export interface Mount {
   readonly mountPoint: string
   readonly type: string
+  /** The device, for a file system that has one. */
+  readonly source: string
+  /** It was mounted read-only. A file system that stops writing after an error changes only `superOptions`. */
+  readonly isReadOnly: boolean
+  readonly superOptions: readonly string[]
   /** A directory that is bound onto itself, as by systemd's sandboxing. The same files are there without the mount. */
   readonly isSelfBind: boolean
 }
@@ -20,15 +25,16 @@ function unescapePath(path: string): string {
 export async function listMounts(): Promise<Mount[]> {
   const lines = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n').filter(Boolean)
   const entries = lines.map((line) => {
-    const [id, parentID, device, root = '', mountPoint = '', ...rest] = line.split(' ')
-    const type = rest[rest.indexOf('-') + 1] ?? ''
-    return { id, parentID, device, type, root: unescapePath(root), mountPoint: unescapePath(mountPoint) }
+    const [id, parentID, device, root = '', mountPoint = '', options = '', ...rest] = line.split(' ')
+    const [type = '', source = '', superOptions = ''] = rest.slice(rest.indexOf('-') + 1)
+    const details = { type, source, isReadOnly: options.startsWith('ro'), superOptions: superOptions.split(',') }
+    return { id, parentID, device, details, root: unescapePath(root), mountPoint: unescapePath(mountPoint) }
   })
   const byID = new Map(entries.map((entry) => [entry.id, entry]))
-  return entries.map(({ parentID, device, root, mountPoint, type }) => {
+  return entries.map(({ parentID, device, root, mountPoint, details }) => {
     const parent = byID.get(parentID)
     const coveredPath = parent && join(parent.root, relative(parent.mountPoint, mountPoint))
-    return { mountPoint, type, isSelfBind: parent?.device === device && coveredPath === root }
+    return { mountPoint, ...details, isSelfBind: parent?.device === device && coveredPath === root }
   })
 }
 

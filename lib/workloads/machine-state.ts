@@ -1,12 +1,20 @@
 /** A machine's readiness. */
-import type { Condition } from '../../crds/kind/metadata.ts'
-import { findCondition } from '../controller/conditions.ts'
 
-interface MachineConditions {
-  readonly status?: { readonly conditions?: readonly Condition[] | undefined } | undefined
-}
+import { findDiskFailure, type MachineConditions } from '../../crds/machine/machine-faults.ts'
+import { findCondition } from '../controller/conditions.ts'
 
 /** Whether the machine exists, renews its lease and can run workloads. */
 export function isMachineReady(machine: MachineConditions | undefined): boolean {
   return findCondition(machine?.status?.conditions, 'Ready')?.status === 'True'
+}
+
+/** Whether the machine is ready, and can read the data that it stores. */
+export function isMachineReadable(machine: MachineConditions | undefined): boolean {
+  const failure = findDiskFailure(machine)
+  return isMachineReady(machine) && (failure === undefined || failure.reason === 'ReadOnly')
+}
+
+/** Whether the machine is ready, and can store data. */
+export function isMachineWritable(machine: MachineConditions | undefined): boolean {
+  return isMachineReady(machine) && findDiskFailure(machine) === undefined
 }

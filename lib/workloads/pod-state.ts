@@ -22,6 +22,11 @@ export function isReady({ status }: Readonly<Pod>): boolean {
   return status?.conditions?.some(({ type, status: value }) => type === 'Ready' && value === 'True') ?? false
 }
 
+/** The agent cannot manage the pod's containers, but knows that they do not run. */
+export function hasLostContainers({ status }: Readonly<Pod>): boolean {
+  return status?.conditions?.some(({ type, reason }) => type === 'Ready' && reason === 'ContainersLost') ?? false
+}
+
 /**
  * The definition of an available pod, for every operation that disrupts pods or waits for them: it is ready, and
  * neither terminal nor being deleted. On a lost machine, Ready is False. Rollouts also wait for `minReadySeconds`.

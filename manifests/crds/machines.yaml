@@ -84,6 +84,10 @@ spec:
           jsonPath: .metadata.labels.zone
           description: Value of the label zone or topology.kubernetes.io/zone.
           priority: 1
+        - name: Fault
+          type: string
+          jsonPath: .status.conditions[?(@.type=="DiskFailure")].type
+          description: Failure of a disk or of Docker.
       subresources:
         status: {}
       schema:

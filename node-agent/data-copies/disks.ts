@@ -176,7 +176,7 @@ function recordPath(mountPoint: string, host: DiskHost): string {
   return join(recordsDirectory(host), name.replaceAll('%2F', '-') + RECORD_SUFFIX)
 }
 
-async function listRecordedMountPoints(host: DiskHost): Promise<string[]> {
+export async function listRecordedMountPoints(host: DiskHost): Promise<string[]> {
   const names = (await listIfExists(recordsDirectory(host))).filter((name) => name.endsWith(RECORD_SUFFIX))
   return names.map((name) => `/${decodeURIComponent(name.slice(0, -RECORD_SUFFIX.length).replaceAll('-', '/'))}`)
 }

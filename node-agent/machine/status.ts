@@ -5,6 +5,7 @@ import { AUTHORITIES_ANNOTATION } from '../../crds/access/ca-rotation.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { DISK_CONDITIONS } from '../../crds/machine/machine-faults.ts'
 import { MACHINE_WARNINGS, type MachineWarning } from '../../crds/machine/machine-warnings.ts'
 import { NETWORK_READY, PEERS_REACHABLE } from '../../crds/machine/network-isolation.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
@@ -37,6 +38,7 @@ const OPTIONAL_CONDITIONS: readonly string[] = [
   RECONCILE_FAILING,
   INGRESS_EXCLUDED,
   ...MACHINE_WARNINGS,
+  ...DISK_CONDITIONS,
 ]
 const AWAITING_PEERS: NewCondition = {
   type: PEERS_REACHABLE,
@@ -71,6 +73,7 @@ export interface MachineFacts {
   readonly ingress?: Pick<NewCondition, 'status' | 'reason' | 'message'> | null | undefined
   /** MemoryPressure and DiskPressure; healthy when False. */
   readonly pressure?: readonly NewCondition[]
+  readonly diskFailures?: readonly NewCondition[] | undefined
   readonly warnings?: readonly MachineWarning[]
   readonly manifests?: ManifestState | undefined
   /** Undefined until it is known. */
@@ -178,6 +181,7 @@ function conditionsOf(
     ingress,
     isAwaitingLease,
     pressure = [],
+    diskFailures = [],
     warnings = [],
   }: MachineFacts,
   metadata: Machine['metadata'],
@@ -206,6 +210,7 @@ function conditionsOf(
     ...(ingress === null && isExcluded({ metadata }) ? [{ ...EXCLUDED_FROM_INGRESS, ...about }] : []),
     ...(manifests?.files ? [{ type: MANIFESTS_READ, ...about, ...manifestsRead(manifests) }] : []),
     ...(docker === undefined || isUnused(docker) ? [] : [{ type: DOCKER_READY, ...about, ...dockerReady(docker) }]),
+    ...diskFailures.map((failure) => ({ ...failure, ...about })),
     ...warnings.map((warning) => ({ ...warning, ...about, status: 'True' as const })),
   ]
   return [

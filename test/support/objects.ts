@@ -26,6 +26,16 @@ export function machine(
   }
 }
 
+const FAULTS = {
+  disk: { type: 'DiskFailure', status: 'True', reason: 'ReadOnly' },
+  docker: { type: 'DockerReady', status: 'False', reason: 'Unreachable' },
+} as const
+
+export function withFault(healthy: Machine, fault: keyof typeof FAULTS): Machine {
+  const condition = { ...FAULTS[fault], message: 'set by a test', lastTransitionTime: '2026-01-01T00:00:00Z' }
+  return { ...healthy, status: { ...healthy.status, conditions: [...(healthy.status?.conditions ?? []), condition] } }
+}
+
 export interface UnitFacts {
   readonly spec?: Partial<Unit['spec']>
   readonly status?: Unit['status']

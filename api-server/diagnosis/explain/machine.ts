@@ -6,6 +6,7 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
+import { DISK_CONDITIONS, DISK_FAILURE, describeFault, findPodFault } from '../../../crds/machine/machine-faults.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import { CERTIFICATE_EXPIRED, REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
 import { findDisconnection, isIsolated, NETWORK_UNAVAILABLE } from '../../../crds/machine/network-isolation.ts'
@@ -53,11 +54,25 @@ export function explainMachine({ machine, units, pods = [], policy }: MachineSna
     }
   const because = [`${ready.reason}: ${ready.message}`, ...facts]
   if (ready.status === 'True') {
-    const { next, ...rest } = availability(machine)
+    const { next, ...rest } = explainFault(machine) ?? availability(machine)
     return { ...rest, because, next: [...next, ...suggestUpdateSteps(machine, policy)] }
   }
   const verdict = isSilent ? 'has stopped sending heartbeats' : 'is not ready'
   return { verdict, tone: 'bad', because, next: nextFor(name, ready) }
+}
+
+function explainFault(machine: Readonly<Machine>): Omit<Explanation, 'because'> | undefined {
+  const fault = findPodFault(machine)
+  if (fault === undefined) return undefined
+  const { name } = machine.metadata
+  const drain = `to move the workloads that still run there: flotilla drain ${name}`
+  if (fault.type !== DISK_FAILURE) {
+    const next = [`flotilla exec ${name} -- journalctl -u docker -n 30`, drain]
+    return { verdict: `${describeFault(fault)}, and takes no new pods`, tone: 'bad', next }
+  }
+  const restore = 'to restore a volume on another machine: flotilla volume restore pvc/NAME --to MACHINE'
+  const next = [`run "dmesg" on ${name}, repair or replace the disk, and reboot`, drain, restore]
+  return { verdict: `${describeFault(fault)}, and takes no new workloads`, tone: 'bad', next }
 }
 
 function availability({ metadata, spec, status }: Readonly<Machine>): Omit<Explanation, 'because'> {
@@ -107,6 +122,7 @@ function otherConditions({ status }: Readonly<Machine>): string[] {
         reason === REACHABLE_REASONS.tunneled ||
         type === NETWORK_UNAVAILABLE ||
         type === SERVER_DOWN ||
+        DISK_CONDITIONS.includes(type) ||
         type === INGRESS_EXCLUDED ||
         reason === FIREWALL_BLOCKED ||
         isDockerOverlayProblem({ reason }) ||

@@ -4,6 +4,7 @@ import { DataCopy, Machine, Pod, Subnet, Unit, UpdatePolicy } from '../../../crd
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { DRAINED } from '../../../crds/machine/drain.ts'
+import { DISK_CONDITIONS, findDiskFailure, findPodFault } from '../../../crds/machine/machine-faults.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
 import { CERTIFICATE_EXPIRED } from '../../../crds/machine/machine-removal.ts'
 import {
@@ -18,7 +19,7 @@ import { describeMachineData } from '../../../lib/data-copies/on-machine.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
 import { FIREWALL_BLOCKED } from '../../../lib/ingress/machines.ts'
-import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { isMachineReady, isMachineWritable } from '../../../lib/workloads/machine-state.ts'
 import { explainMachine } from '../explain/machine.ts'
 import { describePeers } from '../explain/pod-network.ts'
 import { byMachine } from '../indexers.ts'
@@ -79,9 +80,19 @@ export function checkBoundMachine(workload: PartialObject, name: string, view: V
   return failed(workload, 'MachineNotFound', `its machine ${name} does not exist`, { machine: name })
 }
 
+/** Attributes an unavailable unit or pod to a fault that keeps its machine from starting it. Undefined if there is none. */
+export function checkMachineFault(kind: 'Pod' | 'Unit', name: string, view: View): HealthResult | undefined {
+  const machine = view.get<Machine>(Machine, undefined, name)
+  const fault = kind === 'Pod' ? findPodFault(machine) : findDiskFailure(machine)
+  return machine && fault && checkCondition(machine, fault, view)
+}
+
 export function checkMachine(machine: Readonly<Machine>, view: View): HealthResult {
   const down = checkMachineReady(machine, view)
   if (down) return down
+  // The machine's other failures follow from that of its disk.
+  const disk = findDiskFailure(machine)
+  if (disk) return { ...checkCondition(machine, disk, view), affected: undefined }
   const conditions = (machine.status?.conditions ?? []).filter(({ type }) => !isConsequence(type, machine))
   const parts = conditions.map((condition) => checkCondition(machine, condition, view))
   parts.push(checkUpdate(machine, view), checkBlockedReboot(machine))
@@ -100,7 +111,7 @@ function checkCondition(machine: Readonly<Machine>, condition: Condition, view: 
   const { type, status, reason, lastTransitionTime: since } = condition
   const failure = (name: string) =>
     failed(machine, name, describeCondition(condition), { machine: machine.metadata.name, since, inputs: [] })
-  if (isPressure(type)) return status === 'True' ? failure(type) : HEALTHY
+  if (isReportedByType(type)) return status === 'True' ? failure(type) : HEALTHY
   // NetworkReady reports the fault. If it has none, the machine is about to be restored.
   if (type === NETWORK_UNAVAILABLE) return status === 'True' ? PROGRESSING : HEALTHY
   if (isProblemWhileTrue(condition)) return failure(reason)
@@ -128,6 +139,10 @@ function checkAgentLoops(machine: Readonly<Machine>, view: View): HealthResult {
   )
 }
 
+function isReportedByType(type: string): boolean {
+  return isPressure(type) || DISK_CONDITIONS.includes(type)
+}
+
 function describeCondition({ type, status, message }: Condition): string {
   return status === 'False' ? `${type} is False: ${message}` : `${type}: ${message}`
 }
@@ -147,7 +162,7 @@ export async function assessMachine(machine: Readonly<Machine>, view: View): Pro
   const policy = view.query && findUpdatePolicy(machine, view.list<UpdatePolicy>(UpdatePolicy))
   const snapshot = { machine, policy, units: await bound<Unit>(Unit), pods: await bound<Pod>(Pod) }
   const explanation = explainMachine(snapshot)
-  const isInService = isMachineReady(machine) && !machine.spec?.unschedulable
+  const isInService = isMachineWritable(machine) && !machine.spec?.unschedulable
   const volumes = isInService || !view.canList(DataCopy) ? [] : await describeVolumesOn(name, view)
   // The lease of a machine that is down shows its last report.
   const peers = view.query && isMachineReady(machine) ? describePeers(name, view.list<Subnet>(Subnet)) : []

@@ -11,7 +11,7 @@ import { isRestartingProbeFailure } from '../../../lib/diagnosis/message-compat.
 import { explainEgress, type Policy } from '../../../lib/diagnosis/network-policy.ts'
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { isPodAvailable, schedulingRefusal } from '../../../lib/workloads/pod-state.ts'
+import { hasLostContainers, isPodAvailable, schedulingRefusal } from '../../../lib/workloads/pod-state.ts'
 import {
   type ContainerStatus,
   containerLabel,
@@ -24,7 +24,7 @@ import { explainPod } from '../explain/pod.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner } from '../owners.ts'
 import type { View } from '../view.ts'
-import { checkBoundMachine, describeVolumesOn } from './machine.ts'
+import { checkBoundMachine, checkMachineFault, describeVolumesOn } from './machine.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
@@ -138,9 +138,8 @@ async function checkPodState(pod: Readonly<Pod>, view: View): Promise<HealthResu
   const { metadata, spec, status = {} } = pod
   if (!metadata.deletionTimestamp && status.phase === 'Succeeded') return HEALTHY
   if (!metadata.deletionTimestamp && status.phase === 'Failed') return checkFailedPod(pod)
-  const host = spec.nodeName ? checkBoundMachine(pod, spec.nodeName, view) : undefined
+  const host = spec.nodeName ? checkHost(pod, spec.nodeName, view) : undefined
   if (host) return host
-  if (status.reason === 'NodeLost') return failed(pod, 'MachineNotReady', `its machine ${spec.nodeName} is not ready`)
   const deletion = checkDeletion(pod, view)
   if (deletion) return deletion
   const storage = isPodAvailable(pod) ? undefined : await findFailedClaim(pod, view)
@@ -154,6 +153,16 @@ async function checkPodState(pod: Readonly<Pod>, view: View): Promise<HealthResu
     if (result) return result
   }
   return isPodAvailable(pod) ? HEALTHY : await checkUnreadyPod(pod, view)
+}
+
+/** Undefined unless the machine is the cause. A tenant cannot read it, and gets what the pod's status shows. */
+function checkHost(pod: Readonly<Pod>, name: string, view: View): HealthResult | undefined {
+  const down = checkBoundMachine(pod, name, view)
+  if (down) return down
+  if (pod.status?.reason === 'NodeLost') return failed(pod, 'MachineNotReady', `its machine ${name} is not ready`)
+  if (hasLostContainers(pod) && !view.canGet(Machine, undefined, name))
+    return failed(pod, 'DockerNotReady', `its containers have stopped, and ${name} cannot restart them`)
+  return isPodAvailable(pod) ? undefined : checkMachineFault('Pod', name, view)
 }
 
 async function findFailedClaim(pod: Readonly<Pod>, view: View): Promise<HealthResult | undefined> {

@@ -16,13 +16,14 @@ import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { restartOperation } from '../../../lib/diagnosis/restart.ts'
 import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { mayRunPeriodically } from '../../../lib/workloads/periodic-units.ts'
+import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
 import { describeExitedDaemon } from '../exited-daemon.ts'
 import { explainUnit } from '../explain/unit.ts'
 import { suggestProgramRepair } from '../explain/unit-program.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner, listOwnedCandidates } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
-import { checkBoundMachine } from './machine.ts'
+import { checkBoundMachine, checkMachineFault } from './machine.ts'
 import { RECOVERY_MS, readinessGraceMs } from './pod.ts'
 import {
   APPLY_GRACE_MS,
@@ -147,6 +148,10 @@ function checkInstance(unit: Readonly<Unit>, view: View): HealthResult {
   }
   const host = checkBoundMachine(unit, spec.machineName, view)
   if (host) return host
+  const fault = isUnitAvailable(unit)
+    ? undefined
+    : checkMachineFault('Unit', status?.machineName || spec.machineName, view)
+  if (fault) return fault
   const active = findCondition(status?.conditions, ACTIVE)
   if (active?.reason === 'MachineLost' && !view.canGet(Machine, undefined, spec.machineName))
     return failed(unit, 'MachineNotReady', active.message, { since: active.lastTransitionTime })

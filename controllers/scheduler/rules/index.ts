@@ -1,6 +1,7 @@
 /** The registry of placement rules. To add a rule, create a file and list it here. */
 import { claims } from './claims.ts'
 import { conflicts } from './conflicts.ts'
+import { disk } from './disk.ts'
 import { hostPorts } from './host-ports.ts'
 import { machineId } from './machine-id.ts'
 import { machineMetadata } from './machine-metadata.ts'
@@ -28,6 +29,7 @@ import { unitPorts } from './unit-ports.ts'
 /** Filters, in the order in which rejections are reported. */
 export const FILTERS: readonly Rule[] = [
   ready,
+  disk,
   schedulable,
   runsPods,
   resourceClaims,

@@ -1,4 +1,5 @@
 import type { Machine } from '../../../crds/machine/machine.ts'
+import { describeFault, findDockerFailure } from '../../../crds/machine/machine-faults.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { createRule } from './rule.ts'
 
@@ -12,13 +13,21 @@ export const runsPods = createRule<true>({
   filter: (isPod) =>
     isPod && {
       rejects: ({ machine }) => cannotRunPods(machine),
-      explain: ({ name, machine }) =>
-        predatesPods(machine)
+      explain: ({ name, machine }) => {
+        const failure = findDockerFailure(machine)
+        if (failure)
+          return { reason: describeFault(failure), fix: `repair Docker on ${name}: flotilla why machine/${name}` }
+        return predatesPods(machine)
           ? { reason: 'has an agent that is too old to run pods', fix: `upgrade the agent on ${name}` }
-          : { reason: 'has no Docker available to run pods', fix: `install Docker on ${name}` },
+          : { reason: 'has no Docker available to run pods', fix: `install Docker on ${name}` }
+      },
     },
   cacheHints: {
-    machineFields: (machine) => [cannotRunPods(machine), predatesPods(machine)],
+    machineFields: (machine) => [
+      cannotRunPods(machine),
+      predatesPods(machine),
+      findDockerFailure(machine) !== undefined,
+    ],
   },
 })
 
@@ -28,5 +37,6 @@ function predatesPods({ status }: Readonly<Machine>): boolean {
 }
 
 function cannotRunPods({ status }: Readonly<Machine>): boolean {
+  if (findDockerFailure({ status })) return true
   return status?.allocatable !== undefined && status.allocatable.pods === undefined
 }

@@ -33,6 +33,7 @@ export interface PressureMonitor extends Runnable {
   subscribe(onChange: () => void): () => void
   /** Docker is not queried before the first pod; until then its default directory is measured. */
   setDockerDirectories(directories: DockerDirectories): void
+  dockerDirectories(): DockerDirectories
 }
 
 /** The kubelet's housekeeping interval. */
@@ -88,6 +89,7 @@ export async function openPressureMonitor(options: MonitorOptions): Promise<Pres
       listeners.add(onChange)
       return () => void listeners.delete(onChange)
     },
+    dockerDirectories: () => docker,
     setDockerDirectories: (directories) => {
       docker = directories
     },

@@ -58,6 +58,7 @@ export function machineState(cell: Cell): State {
   const readyText = textOf(cell('Ready'))
   if (readyText !== 'True')
     return readyText === 'False' ? { label: 'not ready', tone: 'broken' } : { label: 'silent', tone: 'unknown' }
+  if (textOf(cell('Fault'))) return { label: 'faulty', tone: 'broken' }
   return textOf(cell('Cordoned')) === 'true' ? { label: 'cordoned', tone: 'warning' } : { label: 'ready', tone: 'well' }
 }
 

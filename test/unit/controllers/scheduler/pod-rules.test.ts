@@ -7,7 +7,7 @@ import type { Storage } from '../../../../controllers/scheduler/volume-claims.ts
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../../../crds/machine/volume-directories.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine, withFault } from '../../../support/objects.ts'
 
 const test = suite('placement of pods')
 
@@ -195,6 +195,18 @@ const rows: readonly Row[] = [
     [pod('p')],
     ['p: m1: has no Docker available to run pods'],
     [host('m1', 'a', { hasDocker: false })],
+  ],
+  [
+    'a machine with a failed disk gets no pod',
+    [pod('p')],
+    ['p: m1: has a failed disk (ReadOnly)'],
+    [withFault(host('m1', 'a'), 'disk')],
+  ],
+  [
+    'a machine with a failed Docker gets no pod',
+    [pod('p')],
+    ['p: m1: cannot manage containers (Docker is not working)'],
+    [withFault(host('m1', 'a'), 'docker')],
   ],
   ['a cordoned machine gets no pod', [pod('p')], ['p: m1: cordoned'], [host('m1', 'a', CORDON)]],
   [

@@ -327,6 +327,7 @@ for (const [rule, rows] of Object.entries(TABLES))
 /** These rules have their own test files, such as pod-rules.test.ts and state.test.ts. */
 const TESTED_SEPARATELY = [
   'claims',
+  'disk',
   'hostPorts',
   'nodeAffinity',
   'podAffinity',

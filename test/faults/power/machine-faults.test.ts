@@ -1,0 +1,98 @@
+// deadline: 900 s
+/** A host with a failed disk or a dead Docker is reported, gets no new pods, and loses those that do not run. */
+import * as assert from 'uvu/assert'
+import { Pod } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { type DiskFailureReason, findDiskFailure } from '../../../crds/machine/machine-faults.ts'
+import { isPodAvailable, machineOfPod } from '../../../lib/workloads/pod-state.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+import { IMAGE, NEEDS, type PowerFleet, startPowerFleet } from './fleet.ts'
+
+const test = suiteOf('a machine with a failed disk or Docker', { needs: [...NEEDS] })
+
+let fleet: PowerFleet
+
+test.before(async () => {
+  fleet = await startPowerFleet()
+})
+
+test.after(() => fleet?.[Symbol.asyncDispose]())
+
+/** Its pods prefer host3. */
+function deployment(name: string): object {
+  const labels = { app: name }
+  const preference = { matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['host3'] }] }
+  const spec = {
+    affinity: { nodeAffinity: { preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 100, preference }] } },
+    terminationGracePeriodSeconds: 1,
+    containers: [{ name: 'web', image: IMAGE, command: ['httpd', '-f', '-p', '8080'] }],
+  }
+  const template = { metadata: { labels }, spec }
+  return {
+    apiVersion: 'apps/v1',
+    kind: 'Deployment',
+    metadata: { name },
+    spec: { selector: { matchLabels: labels }, template },
+  }
+}
+
+async function waitForPods(app: string, hosts: RegExp): Promise<void> {
+  const isPlaced = async (): Promise<boolean> => {
+    const { items } = await fleet.admin.list(Pod, { namespace: 'default', labelSelector: `app=${app}` })
+    return hosts.test(items.filter(isPodAvailable).map(machineOfPod).sort().join())
+  }
+  await until(isPlaced, { what: `the available pods of ${app} are on ${hosts}`, timeoutMs: 90_000 })
+}
+
+async function waitForDisk(reason: DiskFailureReason | undefined): Promise<void> {
+  const isReported = async () => findDiskFailure(await fleet.admin.get(Machine, 'host3'))?.reason === reason
+  await until(isReported, { what: `the disk of host3 is ${reason ?? 'healthy'}`, timeoutMs: 60_000 })
+}
+
+async function powerCycle(): Promise<void> {
+  await fleet.cut(['host3'])
+  await fleet.boot(['host3'])
+  await fleet.waitUntilBack(['host3'])
+}
+
+test('a hung disk is reported until it responds', async () => {
+  await fleet.disk('host3').hang()
+  await waitForDisk('Hung').finally(() => fleet.disk('host3').thaw())
+  await waitForDisk(undefined)
+})
+
+test('a disk with I/O errors is reported', async () => {
+  await fleet.disk('host3').fail()
+  await waitForDisk('IOError').finally(powerCycle)
+  await waitForDisk(undefined)
+})
+
+test('a machine with a read-only disk keeps its running pod, gets no new one, and can be drained', async () => {
+  await fleet.apply(deployment('web'))
+  await waitForPods('web', /^host3$/)
+  await fleet.flush()
+  await fleet.disk('host3').makeReadOnly()
+  try {
+    await waitForDisk('ReadOnly')
+    assert.match((await fleet.shell('flotilla status')).output, 'DiskFailure')
+    await fleet.kubectl('scale deployment web --replicas 2')
+    await waitForPods('web', /^host[12],host3$/)
+    await fleet.flotilla('drain host3')
+    await waitForPods('web', /^host[12],host[12]$/)
+  } finally {
+    await powerCycle()
+    await fleet.flotilla('uncordon host3')
+  }
+})
+
+test('the pods of the previous boot are replaced if Docker does not start', async () => {
+  await fleet.apply(deployment('shop'))
+  await waitForPods('shop', /^host3$/)
+  await fleet.on('host3', 'systemctl mask docker.service && sync --file-system /')
+  await powerCycle()
+  await waitForPods('shop', /^host[12]$/)
+  assert.match((await fleet.shell('flotilla why machine/host3')).output, 'cannot manage containers')
+})
+
+test.run()
