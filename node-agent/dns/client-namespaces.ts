@@ -2,8 +2,8 @@
  * The namespaces of the local pods that resolve names without a search domain, by their address. The agent writes one
  * file for each such pod before its first container starts, and the DNS server follows them.
  */
-import { type FSWatcher, mkdirSync, rmSync, watch, writeFileSync } from 'node:fs'
-import { mkdir } from 'node:fs/promises'
+import { type FSWatcher, watch } from 'node:fs'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
@@ -18,14 +18,18 @@ function clientsDirectory(dataDir: string): string {
 }
 
 /** Call it for every pod that gets an address. Without a namespace, it removes the entry of the previous holder. */
-export function setClientNamespace(dataDir: string, address: string, namespace: string | undefined): void {
+export async function setClientNamespace(
+  dataDir: string,
+  address: string,
+  namespace: string | undefined,
+): Promise<void> {
   const file = join(clientsDirectory(dataDir), address)
   if (namespace === undefined) {
-    rmSync(file, { force: true })
+    await rm(file, { force: true })
     return
   }
-  mkdirSync(clientsDirectory(dataDir), { recursive: true, mode: 0o700 })
-  writeFileSync(file, namespace)
+  await mkdir(clientsDirectory(dataDir), { recursive: true, mode: 0o700 })
+  await writeFile(file, namespace)
 }
 
 /** Keeps `namespaces` up to date until `signal` fires. A change reads only its own file. Errors are retried. */

@@ -1,58 +1,17 @@
 /** Lists Docker's containers, inspecting only those that changed. */
 import type Dockerode from 'dockerode'
 import { batches } from '../../lib/util/batches.ts'
+import type { Inspector } from './broken-containers.ts'
+import { type EngineContainer, LABEL } from './engine-container.ts'
 import { enforceOomGroup, isOomKillLogged } from './oom.ts'
-import { appliedSize, type ContainerSize } from './sandbox/resources.ts'
-
-/** The labels that tie a container to its pod. */
-export const LABEL = {
-  uid: 'flotilla.dev/pod-uid',
-  name: 'flotilla.dev/pod-name',
-  namespace: 'flotilla.dev/pod-namespace',
-  /** Absent on a sandbox. */
-  container: 'flotilla.dev/container',
-  /** The start attempt, counted from 0. */
-  attempt: 'flotilla.dev/attempt',
-  /** The ID of the sandbox whose network namespace it joins. */
-  sandbox: 'flotilla.dev/sandbox',
-  /** A sandbox's address in the pod network, in CIDR notation. Absent where Docker provides the network. */
-  address: 'flotilla.dev/address',
-  /** A change of the spec hash replaces the container. */
-  hash: 'flotilla.dev/hash',
-  /** Identifies the latest resize that required a restart when the container was created. */
-  resizedAt: 'flotilla.dev/resized-at',
-  /** A sandbox's cgroup parent, in which the pod's containers share its pod-level resources. */
-  podCgroup: 'flotilla.dev/pod-cgroup',
-} as const
-
-export interface EngineContainer {
-  readonly id: string
-  readonly labels: Readonly<Record<string, string>>
-  readonly state: 'created' | 'running' | 'paused' | 'restarting' | 'removing' | 'exited' | 'dead'
-  readonly image: string
-  readonly imageId: string
-  /** ISO timestamps; undefined until the container has started or exited. */
-  readonly startedAt: string | undefined
-  readonly finishedAt: string | undefined
-  readonly exitCode: number
-  readonly isOutOfMemory: boolean
-  /** Why Docker could not start it. */
-  readonly error: string
-  /** In the machine's PID namespace; 0 unless the container is running. */
-  readonly pid: number
-  readonly address: string | undefined
-  /** Docker's log file, once the container has been started. */
-  readonly logPath?: string | undefined
-  /** As Docker has applied it. Absent until the container is inspected. */
-  readonly size?: ContainerSize | undefined
-  /** Docker no longer has it; it is known from the agent's record (history.ts). */
-  readonly isRemoved?: true
-}
+import { hasVanished, readProcessTable } from './processes.ts'
+import { appliedSize } from './sandbox/resources.ts'
 
 /** Containers inspected concurrently. */
 const INSPECT_CONCURRENCY = 16
 
 export interface ListingCache {
+  readonly inspector: Inspector
   readonly inspected: Map<string, EngineContainer>
   /** Created here and not started yet. Docker blocks an inspection of a container while it starts it. */
   readonly unstarted: Map<string, EngineContainer>
@@ -75,12 +34,15 @@ export async function listContainers(
   const [begunMs, { completeAtMs, isWatching }] = [performance.now(), cache]
   const isRecent = completeAtMs !== undefined && begunMs - completeAtMs < RELIST_MS
   cache.completeAtMs = undefined // if this fails, the next call lists everything
-  const found = await (isRecent && isWatching ? listChanged(docker, cache) : listAll(docker, cache, label))
-  if (isWatching && cache.isWatching) cache.completeAtMs = isRecent ? completeAtMs : begunMs
+  const mayFollowEvents = isRecent && isWatching && !cache.inspector.hasSuspects()
+  const changed = mayFollowEvents ? await listChanged(cache) : undefined
+  const found = changed ?? (await listAll(docker, cache, label))
+  if (isWatching && cache.isWatching) cache.completeAtMs = changed ? completeAtMs : begunMs
   return found
 }
 
-async function listChanged(docker: Dockerode, { inspected, unstarted, invalidated }: ListingCache) {
+/** Undefined if an inspection fails, because the container's state is then derived from the whole list. */
+async function listChanged({ inspector, inspected, unstarted, invalidated }: ListingCache) {
   const isUnsettled = ({ state }: EngineContainer) => state !== 'running' && state !== 'exited'
   const unsettled = [...inspected.values()].filter(isUnsettled).map(({ id }) => id)
   const ids = [...new Set([...invalidated, ...unsettled])].filter((id) => !unstarted.has(id))
@@ -88,8 +50,9 @@ async function listChanged(docker: Dockerode, { inspected, unstarted, invalidate
   invalidated.clear()
   for (const id of ids) inspected.delete(id)
   for (const batch of batches(ids, INSPECT_CONCURRENCY)) {
-    const some = await Promise.all(batch.map((id) => inspectAndEnforce(docker, id)))
-    for (const one of some) if (one) inspected.set(one.id, one)
+    const some = await Promise.all(batch.map(inspector.inspect))
+    for (const one of some) if (one && one !== 'suspect') inspected.set(one.id, one)
+    if (some.includes('suspect')) return undefined
   }
   return [...inspected.values(), ...created]
 }
@@ -97,7 +60,7 @@ async function listChanged(docker: Dockerode, { inspected, unstarted, invalidate
 /** The list has no exit codes or times, so a container is inspected when its state changes or an event names it. */
 async function listAll(
   docker: Dockerode,
-  { inspected, unstarted, invalidated }: ListingCache,
+  { inspector, inspected, unstarted, invalidated }: ListingCache,
   label: string,
 ): Promise<EngineContainer[]> {
   // Dropped before the request, so that a listing that fails does not lose the events.
@@ -106,43 +69,48 @@ async function listAll(
   const listed = await docker.listContainers({ all: true, filters: JSON.stringify({ label: [label] }) })
   const ids = new Set(listed.map(({ Id }) => Id))
   for (const id of inspected.keys()) if (!ids.has(id)) inspected.delete(id)
+  inspector.retainOnly(ids)
   const found: EngineContainer[] = []
+  const suspects: Dockerode.ContainerInfo[] = []
   for (const batch of batches(listed, INSPECT_CONCURRENCY)) {
     const some = batch.map(async (one) => {
       if (one.State === 'created' && unstarted.has(one.Id)) return unstarted.get(one.Id)
       const before = inspected.get(one.Id)
-      const now =
-        before?.state === one.State && one.State !== 'created' ? before : await inspectAndEnforce(docker, one.Id)
+      if (before?.state === one.State && one.State !== 'created' && !hasVanished(before)) return before
+      inspected.delete(one.Id)
+      const now = await inspector.inspect(one.Id)
+      if (now === 'suspect') {
+        suspects.push(one)
+        return undefined
+      }
       if (now) inspected.set(one.Id, now)
       return now
     })
     found.push(...(await Promise.all(some)).filter((one) => one !== undefined))
   }
-  return found
+  if (suspects.length === 0) return found
+  const processes = readProcessTable()
+  return [...found, ...suspects.map((one) => inspector.derive(one, processes))]
 }
 
-/** The state of a container that has not run yet. */
-export const NOT_STARTED = {
-  state: 'created',
-  startedAt: undefined,
-  finishedAt: undefined,
-  exitCode: 0,
-  isOutOfMemory: false,
-  error: '',
-  pid: 0,
-  address: undefined,
-} as const
-
 /** Inspects the container and, if it is running, makes an OOM kill apply to all of its processes. */
-export async function inspectAndEnforce(docker: Dockerode, id: string): Promise<EngineContainer | undefined> {
-  const container = await inspectContainer(docker, id)
+export async function inspectAndEnforce(
+  docker: Dockerode,
+  id: string,
+  signal?: AbortSignal,
+): Promise<EngineContainer | undefined> {
+  const container = await inspectContainer(docker, id, signal)
   if (container) enforceOomGroup(container)
   return container
 }
 
-export async function inspectContainer(docker: Dockerode, id: string): Promise<EngineContainer | undefined> {
+export async function inspectContainer(
+  docker: Dockerode,
+  id: string,
+  abortSignal?: AbortSignal,
+): Promise<EngineContainer | undefined> {
   try {
-    return toEngineContainer(await docker.getContainer(id).inspect())
+    return toEngineContainer(await docker.getContainer(id).inspect(abortSignal ? { abortSignal } : {}))
   } catch (error) {
     if ((error as { statusCode?: number }).statusCode === 404) return undefined
     throw error

@@ -10,14 +10,13 @@ import type Dockerode from 'dockerode'
 import { type Limiter, limiter } from '../../lib/async/limiter.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { createInspector } from './broken-containers.ts'
+import { type EngineContainer, LABEL, NOT_STARTED } from './engine-container.ts'
 import {
-  type EngineContainer,
   inspectAndEnforce,
   inspectContainer,
-  LABEL,
   type ListingCache,
   listContainers,
-  NOT_STARTED,
   watchContainerEvents,
 } from './engine-listing.ts'
 import { type ImageHealthCheck, type ImageHealthConfig, parseImageHealthCheck } from './probes/health-check.ts'
@@ -67,8 +66,14 @@ export interface Engine {
   remove(id: string): Promise<void>
   /** Changes the cgroup of a container. It cannot lift a limit. */
   resize(id: string, size: ContainerSize): Promise<void>
-  /** Kills the command and rejects on timeout (`DeadlineError`) or abort (the signal's reason). */
-  run(id: string, command: readonly string[], timeoutMs: number, signal?: AbortSignal): Promise<CommandResult>
+  /** Kills the command and rejects on timeout (`DeadlineError`) or abort. Calls `onAnswer` at Docker's first response. */
+  run(
+    id: string,
+    command: readonly string[],
+    timeoutMs: number,
+    signal?: AbortSignal,
+    onAnswer?: () => void,
+  ): Promise<CommandResult>
   /** The last lines of stdout and stderr. */
   output(id: string, lines: number): Promise<string>
   image(reference: string): Promise<ImageInfo | undefined>
@@ -122,7 +127,8 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
   const { default: Docker } = await import('dockerode')
   const docker = new Docker({ socketPath })
   const container = (id: string) => docker.getContainer(id)
-  const seen: ListingCache = { inspected: new Map(), unstarted: new Map(), invalidated: new Set() }
+  const inspector = createInspector((id, signal) => inspectAndEnforce(docker, id, signal))
+  const seen: ListingCache = { inspector, inspected: new Map(), unstarted: new Map(), invalidated: new Set() }
   const invalidate = (id: string): void => {
     seen.unstarted.delete(id)
     seen.invalidated.add(id)
@@ -158,8 +164,10 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
     remove: (id) =>
       call(() => ignoreStatus(container(id).remove({ force: true, v: true }), 404, 409)).finally(() => invalidate(id)),
     resize: (id, size) => call(() => resize(container(id), size)).finally(() => invalidate(id)),
-    run: (id, command, timeoutMs, signal) =>
-      translateErrors(() => withDeadline(signal, timeoutMs, (stop) => execInContainer(docker, id, command, stop))),
+    run: (id, command, timeoutMs, signal, onAnswer) =>
+      translateErrors(() =>
+        withDeadline(signal, timeoutMs, (stop) => execInContainer(docker, id, command, stop, onAnswer)),
+      ),
     output: (id, lines) => call(() => readOutput(docker, id, lines)),
     image: (reference) => call(() => inspectImage(docker, reference)),
     pull: (reference, login, signal) => translateErrors(() => pull(docker, reference, login, signal)),
@@ -263,10 +271,12 @@ async function execInContainer(
   id: string,
   command: readonly string[],
   signal: AbortSignal,
+  onAnswer: (() => void) | undefined,
 ): Promise<CommandResult> {
   const exec = await docker
     .getContainer(id)
-    .exec({ Cmd: [...command], AttachStdout: true, AttachStderr: true, AttachStdin: false })
+    .exec({ Cmd: [...command], AttachStdout: true, AttachStderr: true, AttachStdin: false, abortSignal: signal })
+    .finally(() => signal.aborted || onAnswer?.())
   const stream = await exec.start({ hijack: true, stdin: false })
   const end = () =>
     void kill(exec)

@@ -11,6 +11,7 @@ import { uidOf } from '../bound-objects.ts'
 import type { LoadedImages } from '../images/index.ts'
 import { findDockerDirectories } from './docker-directories.ts'
 import type { Engine } from './engine.ts'
+import { faultDelay } from './fault-delay.ts'
 import type { ImageCleaner } from './image-cleaner.ts'
 import { emptyObservedPod, hasExited, isRunning, type ObservedPod } from './observed-pod.ts'
 import { MONITOR_INTERVAL_MS, type PressureMonitor } from './pressure/monitor.ts'
@@ -54,12 +55,18 @@ interface EvictionState {
   /** The uids of evicted pods. Their status shows it only once the API server has been reached. */
   evicted: Set<string>
   /** The last pod that was evicted under pressure. */
-  victim?: string
+  victim?: { readonly uid: string; readonly awaitedUntilMs: number }
   /** Finished pods whose volumes have been deleted. */
   released: Set<string>
+  /** Pods whose measurement or cleanup is still in progress. */
+  readonly busy: Set<string>
 }
 
 const RECLAIM_MS = 120_000
+/** How long one pod may delay the others. */
+const POD_WAIT_MS = 20_000
+/** A victim that is blocked on a hung mount never stops. */
+const VICTIM_WAIT_MS = 120_000
 
 /**
  * A pod that bypassed the scheduler waits until the pressure ends. The kubelet would fail it, and its controller would
@@ -77,7 +84,12 @@ export function createPressureAdmission(pressure: PressureMonitor | undefined): 
 
 export async function runEvictions(options: EvictionOptions): Promise<void> {
   const { pressure, log, signal } = options
-  const state: EvictionState = { isImageDirectoryKnown: false, evicted: new Set(), released: new Set() }
+  const state: EvictionState = {
+    isImageDirectoryKnown: false,
+    evicted: new Set(),
+    released: new Set(),
+    busy: new Set(),
+  }
   const sync = async (): Promise<Result> => {
     const uids = options.pods().map(uidOf)
     state.evicted = new Set(uids.filter((uid) => state.evicted.has(uid)))
@@ -117,25 +129,41 @@ function evictablePods({ evicted }: EvictionState, options: EvictionOptions): Re
   })
 }
 
+/** Logs a failure of `work`. If it hangs, it continues in the background, and the pod is skipped until it ends. */
+async function isolate(
+  pod: Readonly<Pod>,
+  { busy }: EvictionState,
+  { log, signal }: EvictionOptions,
+  work: () => Promise<void>,
+): Promise<void> {
+  const uid = uidOf(pod)
+  if (busy.has(uid)) return
+  busy.add(uid)
+  await withDeadline(signal, faultDelay(POD_WAIT_MS), () => work().finally(() => busy.delete(uid))).catch(
+    (err: unknown) => {
+      signal.throwIfAborted()
+      log.warn({ err, pod: pod.metadata.name }, "the pod's storage was not measured or reclaimed")
+    },
+  )
+}
+
 /** Resolves with whether a pod was newly evicted. Usage is measured only where a limit is set. */
 async function enforceLimits(state: EvictionState, options: EvictionOptions): Promise<boolean> {
-  const { evict, log, signal } = options
+  const { evict } = options
   let hasEvicted = false
   for (const pod of evictablePods(state, options)) {
     const isLimited = hasStorageLimit(pod)
     const observed = observedOf(uidOf(pod), options)
     const volumes = (pod.spec.volumes ?? []).filter(({ emptyDir }) => isLimited || emptyDir?.sizeLimit)
-    try {
+    if (!isLimited && volumes.length === 0) continue
+    await isolate(pod, state, options, async () => {
       const containers = isLimited ? await containerUsage(observed, options) : new Map<string, number>()
       const message = exceededLimit(pod, { containers, emptyDirs: await emptyDirUsage(pod, volumes, options) })
-      if (message === undefined) continue
+      if (message === undefined) return
       evict({ pod, message, isPressureVictim: false })
       state.evicted.add(uidOf(pod))
       hasEvicted = true
-    } catch (error) {
-      signal.throwIfAborted()
-      log.warn({ err: error, pod: pod.metadata.name }, 'storage usage not measured')
-    }
+    })
   }
   return hasEvicted
 }
@@ -151,7 +179,8 @@ async function relievePressure(
     pressure.setDockerDirectories(await findDockerDirectories(engine))
     state.isImageDirectoryKnown = true
   }
-  if (state.victim !== undefined && isUp(observedOf(state.victim, options))) return
+  const { uid: previous = '', awaitedUntilMs = 0 } = state.victim ?? {}
+  if (performance.now() < awaitedUntilMs && isUp(observedOf(previous, options))) return
   const isOfDisk = (shortage: Shortage) => SIGNALS[shortage.signal].pressure === 'DiskPressure'
   let [shortage] = await pressure.measure()
   if (shortage && isOfDisk(shortage)) {
@@ -170,8 +199,8 @@ async function relievePressure(
   }
   const [victim] = rankForEviction(candidates, shortage)
   if (victim === undefined) return
-  state.victim = uidOf(victim.pod)
-  state.evicted.add(state.victim)
+  state.victim = { uid: uidOf(victim.pod), awaitedUntilMs: performance.now() + scaledTimeout(VICTIM_WAIT_MS) }
+  state.evicted.add(state.victim.uid)
   evict({ pod: victim.pod, message: pressureMessage(shortage), isPressureVictim: true })
 }
 
@@ -196,11 +225,13 @@ async function reclaimDisk(state: EvictionState, options: EvictionOptions): Prom
     const observed = observedOf(uid, options)
     const isDone = (isTerminal(pod) || state.evicted.has(uid)) && !isUp(observed)
     const old = [...observed.containers.values()].flatMap((runs) => runs.slice(isDone ? 0 : 1))
-    for (const one of old) if (hasExited(one) && !one.isRemoved) await engine.remove(one.id)
-    if (!isDone || observed.sandboxes.some(isRunning)) continue
-    for (const { id } of observed.sandboxes) await engine.remove(id)
-    if (!state.released.has(uid)) await releaseVolumes(uid)
-    released.add(uid)
+    await isolate(pod, state, options, async () => {
+      for (const one of old) if (hasExited(one) && !one.isRemoved) await engine.remove(one.id)
+      if (!isDone || observed.sandboxes.some(isRunning)) return
+      for (const { id } of observed.sandboxes) await engine.remove(id)
+      if (!state.released.has(uid)) await releaseVolumes(uid)
+      released.add(uid)
+    })
   }
   state.released = released
   await images.clean(0, 0)

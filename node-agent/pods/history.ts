@@ -8,7 +8,7 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type EngineContainer, LABEL } from './engine.ts'
-import { NOT_STARTED } from './engine-listing.ts'
+import { NOT_STARTED } from './engine-container.ts'
 import { attemptOf, hasExited, hasStarted, isRunning } from './observed-pod.ts'
 
 type ContainerStatus = NonNullable<PodStatus['containerStatuses']>[number]
@@ -34,21 +34,31 @@ export interface MergedHistory {
 /** A container's status shows its current and its previous run. */
 const RUNS_KEPT = 2
 
-export function mergeHistory({ pod, live, recorded, isInFlight }: History): MergedHistory {
+export function mergeHistory({ pod, live: listed, recorded, isInFlight }: History): MergedHistory {
+  const live = listed.map((one) => withRecordedDetails(one, recorded))
   const inDocker = new Map(live.map((one) => [one.id, one]))
   const runs = new Map<string, EngineContainer>()
   for (const entry of recorded) {
     const current = inDocker.get(entry.id)
-    if (isInFlight(entry.id) || current?.state === 'created') runs.set(entry.id, entry)
+    if (isInFlight(entry.id) || current?.state === 'created' || current?.isUncertain) runs.set(entry.id, entry)
     else if (current === undefined) runs.set(entry.id, asRemoved(entry))
   }
-  for (const one of live) if (nameOf(one) !== undefined && hasStarted(one)) runs.set(one.id, one)
+  for (const one of live) if (nameOf(one) !== undefined && hasStarted(one) && !one.isUncertain) runs.set(one.id, one)
   const known = [...live, ...runs.values()]
   const isKnown = (run: EngineContainer) =>
     known.some((one) => one.id === run.id || (nameOf(one) === nameOf(run) && attemptOf(one) === attemptOf(run)))
   for (const run of pod ? runsInStatus(pod, live) : []) if (!isKnown(run)) runs.set(run.id, asRemoved(run))
   const record = newestRuns([...runs.values()])
   return { record, containers: [...live, ...record.filter(({ isRemoved }) => isRemoved)] }
+}
+
+/** The record knows more about a broken container than Docker's list does. */
+function withRecordedDetails(container: EngineContainer, recorded: readonly EngineContainer[]): EngineContainer {
+  const { id, fault } = container
+  if (fault === undefined) return container
+  const entry = recorded.find((one) => one.id === id && hasStarted(one) && !one.isRemoved)
+  if (entry === undefined) return container
+  return isRunning(entry) === isRunning(container) ? { ...entry, fault } : { ...container, startedAt: entry.startedAt }
 }
 
 interface Run {

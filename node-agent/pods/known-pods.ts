@@ -5,6 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import * as z from 'zod'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
@@ -46,6 +47,12 @@ interface Options {
   readonly log: Logger
 }
 
+/** Only the outline, because another release may have written the checkpoint. */
+const Checkpoint = z.object({
+  metadata: z.object({ name: z.string() }),
+  spec: z.object({ containers: z.array(z.object({ name: z.string() })) }),
+})
+
 const CHECKPOINT_FAILURE_REASON = 'CreatePodSandboxError'
 
 export async function openPodManager({
@@ -60,12 +67,16 @@ export async function openPodManager({
   const kept = new Map<string, AllocatedPod>(
     await checkpoints.load((file, error) => log.error({ file, err: error }, 'skipping unreadable pod checkpoint')),
   )
+  for (const [uid, pod] of kept) {
+    if (Checkpoint.safeParse(pod).success) continue
+    log.error({ uid }, 'skipping damaged pod checkpoint')
+    kept.delete(uid)
+  }
   let areSynced = false
   let failure: unknown
   const copy = async (pods: readonly Readonly<Pod>[]): Promise<boolean> => {
     try {
       await checkpoints.save(pods)
-      failure = undefined
       return true
     } catch (error) {
       if (failure === undefined) log.error({ err: error }, 'failed to checkpoint new pods; they will not start')
@@ -87,10 +98,13 @@ export async function openPodManager({
     listAllocated: () => list().map((pod) => withAllocatedSize(pod, kept.get(uidOf(pod)))),
     checkpoint: async (desired) => {
       const pods = allocatePods(desired, kept, room, Date.now())
-      const fresh = new Set(pods.filter((pod) => !isSameSpec(kept.get(uidOf(pod)), pod)))
-      const areKept = fresh.size === 0 || (await copy([...fresh]))
-      for (const pod of pods) if (areKept || !fresh.has(pod)) kept.set(uidOf(pod), pod)
-      return areKept ? pods : pods.map((pod) => withoutUnsavedResize(pod, kept.get(uidOf(pod)), failure))
+      const unsaved = new Set(pods.filter((pod) => !isSameSpec(kept.get(uidOf(pod)), pod)))
+      if (unsaved.size > 0 && (await copy([...unsaved]))) unsaved.clear()
+      // One file that cannot be replaced fails the whole batch.
+      if (unsaved.size > 1) for (const pod of unsaved) if (await copy([pod])) unsaved.delete(pod)
+      if (unsaved.size === 0) failure = undefined
+      for (const pod of pods) if (!unsaved.has(pod)) kept.set(uidOf(pod), pod)
+      return pods.map((pod) => (unsaved.has(pod) ? withoutUnsavedResize(pod, kept.get(uidOf(pod)), failure) : pod))
     },
     requireCheckpoint: (uid) => {
       const why = errorMessage(failure)

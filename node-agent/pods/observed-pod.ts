@@ -40,6 +40,11 @@ export function hasContainer({ containers }: ObservedPod, id: string): boolean {
   return [...containers.values()].some((starts) => starts.some((one) => one.id === id))
 }
 
+/** The newest sandbox, and the newest run of each container. */
+export function latestRuns({ sandboxes, containers }: ObservedPod): EngineContainer[] {
+  return [sandboxes, ...containers.values()].flatMap((runs) => runs.slice(0, 1))
+}
+
 export function attemptOf({ labels }: EngineContainer): number {
   return Number(labels[LABEL.attempt] ?? 0)
 }

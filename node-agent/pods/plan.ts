@@ -243,11 +243,7 @@ function planContainer(view: PodView, container: PodContainer, policy: string): 
   if (startFailure && startFailure.retryAtMs > nowMs)
     return { steps: [], requeueAtMs: nextRequeueAt(startFailure, nowMs) }
   if (newest === undefined) return { steps: [{ do: 'start', container, attempt: 0 }] }
-  if (!hasExited(newest)) {
-    if (newest.state === 'removing') return { steps: [], requeueAtMs: nowMs + REMOVAL_POLL_MS }
-    const isUsable = newest.state === 'created' && isInSandbox(newest, observed)
-    return { steps: [isUsable ? { do: 'start', container, attempt: attemptOf(newest) } : remove(newest)] }
-  }
+  if (!hasExited(newest)) return planUnstarted(view, container, newest)
   if (isRestartDue(view.pod, newest)) return { steps: [{ do: 'start', container, attempt: attemptOf(newest) + 1 }] }
   const isOutdated = newest.labels[LABEL.hash] !== hashOf(container)
   const isDone = policy === 'Never' || (policy === 'OnFailure' && hasSucceeded(newest))
@@ -258,6 +254,14 @@ function planContainer(view: PodView, container: PodContainer, policy: string): 
   const startAtMs = startAt(view, container.name, newest)
   if (startAtMs > nowMs) return { steps: [], requeueAtMs: startAtMs }
   return { steps: [{ do: 'start', container, attempt: attemptOf(newest) + 1 }] }
+}
+
+function planUnstarted({ observed, nowMs }: PodView, container: PodContainer, newest: EngineContainer): Plan {
+  if (newest.state === 'removing') return { steps: [], requeueAtMs: nowMs + REMOVAL_POLL_MS }
+  // Docker has failed to remove it, so its name stays taken.
+  if (newest.state === 'dead') return { steps: [{ do: 'start', container, attempt: attemptOf(newest) + 1 }] }
+  const isUsable = newest.state === 'created' && isInSandbox(newest, observed)
+  return { steps: [isUsable ? { do: 'start', container, attempt: attemptOf(newest) } : remove(newest)] }
 }
 
 export function startAt({ backoffsMs }: PodView, name: string, ended: EngineContainer): number {
@@ -311,7 +315,8 @@ function removeAll({ sandboxes, containers }: ObservedPod): Step[] {
 }
 
 function planCleanup({ containers, sandboxes }: ObservedPod): Step[] {
-  const old = [...containers.values()].flatMap((all) => all.slice(KEPT_EXITED_RUNS + 1))
+  const isObsolete = ({ fault }: EngineContainer, age: number): boolean => age > (fault ? 0 : KEPT_EXITED_RUNS)
+  const old = [...containers.values()].flatMap((all) => all.filter(isObsolete))
   return [...old, ...sandboxes.slice(1)].filter((one) => hasExited(one) && !one.isRemoved).map(remove)
 }
 

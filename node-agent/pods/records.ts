@@ -1,25 +1,22 @@
 /** The agent's durable record of each container's start and exit: one file per pod. history.ts interprets it. */
 
-import { readdirSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import * as z from 'zod'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { type Limiter, limiter } from '../../lib/async/limiter.ts'
-import { waitFor } from '../../lib/async/wait-for.ts'
-import { readTextOrEmpty } from '../../lib/os/files.ts'
-import { sendSignal } from '../../lib/os/signals.ts'
-import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
 import { type Engine, type EngineContainer, isRefusal, LABEL } from './engine.ts'
 import { mergeHistory } from './history.ts'
 import { hasExited, isExitUnknown } from './observed-pod.ts'
+import { type ProcessTable, readProcessTable, signalContainer } from './processes.ts'
 
 export interface Records {
   /**
-   * Docker's containers and the removed ones, which have no processes left. New exits are on disk when this resolves,
-   * unless the disk fails.
+   * Docker's containers and the removed ones, which are uncertain while they have processes. New exits are on disk when
+   * this resolves, unless the disk fails.
    */
   observe(engine: Pick<Engine, 'containers'>, pods: readonly Readonly<Pod>[]): Promise<EngineContainer[]>
   /**
@@ -30,6 +27,8 @@ export interface Records {
   /** Records that a shutdown terminates the pod, for its status after the next boot. Logs a failure of the disk. */
   markShutdownVictim(uid: string): Promise<void>
   isShutdownVictim(uid: string): boolean
+  /** The recorded runs, from memory. */
+  runsOf(uid: string): readonly EngineContainer[]
   forget(uid: string): Promise<void>
 }
 
@@ -45,6 +44,20 @@ interface PodRecord {
   written: readonly EngineContainer[] | undefined
   readonly serialize: Limiter
 }
+
+const RecordedRuns = z.array(
+  z.object({
+    id: z.string(),
+    labels: z.record(z.string(), z.string()),
+    state: z.string(),
+    image: z.string(),
+    imageId: z.string(),
+    startedAt: z.string().optional(),
+    finishedAt: z.string().optional(),
+    exitCode: z.number(),
+    error: z.string(),
+  }),
+)
 
 const KIND = 'ContainerRecord'
 
@@ -71,8 +84,10 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
         return merged.containers
       })
       await Promise.all(exits)
-      await killLost(findLost(all))
-      return all
+      const survivors = killLost(findLost(all))
+      const hasSurvived = ({ id, labels, isRemoved }: EngineContainer) =>
+        isRemoved && (survivors.has(id) || survivors.has(labels[LABEL.sandbox] ?? ''))
+      return all.map((one) => (hasSurvived(one) ? { ...one, isUncertain: true } : one))
     },
     async start(run, mustPersist, start) {
       const uid = run.labels[LABEL.uid] ?? ''
@@ -95,6 +110,7 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
     },
     markShutdownVictim: store.markShutdownVictim,
     isShutdownVictim: store.isShutdownVictim,
+    runsOf: store.get,
     forget: store.forget,
   }
 }
@@ -121,8 +137,8 @@ async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
   const damaged = (file: string, err: unknown) =>
     log.error({ file, err }, 'container record is unreadable; rebuilding it from Docker and the Pod status')
   for (const [uid, { containers, isShutdownVictim }] of await files.load(damaged))
-    if (Array.isArray(containers))
-      records.set(uid, { runs: containers, isShutdownVictim, written: containers, serialize: limiter(1) })
+    if (!RecordedRuns.safeParse(containers).success) damaged(`${uid}.json`, new Error('invalid contents'))
+    else records.set(uid, { runs: containers, isShutdownVictim, written: containers, serialize: limiter(1) })
   let isFailing = false
   const write = async (uid: string, record: PodRecord): Promise<void> => {
     const { runs: containers, isShutdownVictim } = record
@@ -165,38 +181,23 @@ async function openStore(files: ObjectCache<RecordFile>, log: Logger) {
   }
 }
 
-const KILL_TIMEOUT_MS = 5_000
-const POLL_MS = 100
-
-/** Both of Docker's cgroup drivers name a container's cgroup after its ID. Zombies have no command line. */
-function findProcesses(ids: ReadonlySet<string>): number[] {
-  const isInside = (pid: string) =>
-    (readTextOrEmpty(`/proc/${pid}/cgroup`).match(/\b[0-9a-f]{64}\b/g) ?? []).some((id) => ids.has(id))
-  return readdirSync('/proc')
-    .filter((pid) => /^\d+$/.test(pid) && isInside(pid) && readTextOrEmpty(`/proc/${pid}/cmdline`) !== '')
-    .map(Number)
-}
-
 /**
  * Kills containers that Docker has lost. A Docker with live-restore that starts on a full disk omits the running
  * containers from its list, so their absence does not prove that they have stopped. The returned function takes all
- * containers that Docker no longer lists and whose exit was not observed. It resolves when none of them has a process,
- * and searches for each container only once.
+ * containers that Docker no longer lists and whose exit was not observed. It returns those that still had a process,
+ * and does not search again for the others.
  */
-function createLostContainerKiller(log: Logger): (ids: readonly string[]) => Promise<void> {
+function createLostContainerKiller(log: Logger): (ids: readonly string[]) => ReadonlySet<string> {
   let stopped = new Set<string>()
-  return async (ids) => {
-    const unverified = new Set(ids.filter((id) => !stopped.has(id)))
-    const killAll = (): true | undefined => {
-      const pids = findProcesses(unverified)
-      if (pids.length === 0) return true
-      log.warn({ containers: [...unverified], pids }, 'killing containers that Docker no longer lists')
-      for (const pid of pids) sendSignal(pid, 'SIGKILL')
-      return undefined
-    }
-    const what = 'killing containers that Docker no longer lists'
-    if (unverified.size > 0)
-      await waitFor(killAll, { what, timeoutMs: scaledTimeout(KILL_TIMEOUT_MS), everyMs: POLL_MS })
-    stopped = new Set(ids)
+  let survivors = new Set<string>()
+  return (ids) => {
+    const processes: ProcessTable = ids.every((id) => stopped.has(id)) ? new Map() : readProcessTable()
+    const containers = ids.filter((id) => processes.has(id))
+    if (containers.some((id) => !survivors.has(id)))
+      log.warn({ containers }, 'killing containers that Docker no longer lists')
+    for (const id of containers) signalContainer(id, 'SIGKILL', processes)
+    survivors = new Set(containers)
+    stopped = new Set(ids.filter((id) => !survivors.has(id)))
+    return survivors
   }
 }

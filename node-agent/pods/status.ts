@@ -26,7 +26,7 @@ type Phase = NonNullable<PodStatus['phase']>
 /** The exit code of a container that could not be started. */
 const START_ERROR = 128
 /** Matches the kubelet's status for a container that has disappeared. */
-const UNKNOWN_EXIT = {
+export const UNKNOWN_EXIT = {
   exitCode: 137,
   reason: 'ContainerStatusUnknown',
   message: 'The container was removed from Docker before its exit was observed',
@@ -121,7 +121,7 @@ function withDisruption(status: PodStatus, view: PodView, now: Date): PodStatus 
 }
 
 /** The control plane sets this reason while the machine is unreachable; any report from the machine disproves it. */
-function withoutNodeLost(status: PodStatus = {}): PodStatus {
+export function withoutNodeLost(status: PodStatus = {}): PodStatus {
   const { reason, message: _message, ...rest } = status
   return reason === 'NodeLost' ? rest : status
 }
@@ -218,6 +218,7 @@ function terminated(view: PodView, ended: EngineContainer): NonNullable<Containe
     reason: exitReason(view, ended),
     ...(message && { message }),
     ...(isExitUnknown(ended) && UNKNOWN_EXIT),
+    ...(isExitUnknown(ended) && ended.fault && { message: `The container is broken: ${ended.fault}` }),
     ...(wasStoppedByCrash(view, ended) && CRASH_EXIT),
     startedAt: seconds(ended.startedAt) ?? null,
     finishedAt: seconds(ended.finishedAt) ?? null,
@@ -284,7 +285,7 @@ function conditionsOf(
 }
 
 /** Keeps `lastTransitionTime` unless the status changed. */
-function withTransitionTime(condition: Condition, before: readonly Condition[], now: Date): Condition {
+export function withTransitionTime(condition: Condition, before: readonly Condition[], now: Date): Condition {
   const last = before.find(({ type }) => type === condition.type)
   const transitionTime = last?.status === condition.status ? last.lastTransitionTime : undefined
   return { ...condition, lastProbeTime: null, lastTransitionTime: transitionTime ?? seconds(now.toISOString()) }

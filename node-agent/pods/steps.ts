@@ -22,48 +22,14 @@ import { ensureImage, type ImageSources } from './images.ts'
 import type { PodNetwork } from './network/index.ts'
 import { attemptOf, hasExited, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
 import { BACKOFF_RESET_MS, containersOf, MIN_GRACE_SECONDS, type PodContainer, type Start, type Step } from './plan.ts'
+import { terminateContainer } from './processes.ts'
 import type { Records } from './records.ts'
 import { applyResize } from './resize/apply.ts'
-import type { ResizeFailure } from './resize/plan.ts'
 import { refuseRoot } from './run-as-user.ts'
 import type { Sandboxes } from './sandbox/index.ts'
 import { ContainerError, nextBackoffMs, type StartFailure, toStartFailure } from './start-failure.ts'
-import type { StatusInputs } from './status.ts'
 import type { TerminationMessages } from './termination-message.ts'
-
-/** In-memory state of a pod. An agent restart loses it, so failed steps are then retried immediately. */
-export interface PodWorkerState {
-  readonly startFailures: Map<string, StartFailure>
-  readonly backoffsMs: Map<string, number>
-  readonly resizeFailures: Map<string, ResizeFailure>
-  /** Steps in flight, by container name; '' is the sandbox. */
-  readonly inFlight: Map<string, StepInFlight>
-  /** Containers being created while the sandbox starts, by name. */
-  readonly pendingCreates: Map<string, PendingCreate>
-  /** Termination messages by container ID. */
-  terminationMessages: ReadonlyMap<string, string>
-  /** Why the pod is being evicted. */
-  evictionMessage?: string
-  isPressureVictim?: boolean
-  /** When the agent first saw the deletion; the grace period starts then. */
-  deletedAtMs?: number
-  /** What the pod's current status was computed from, once the API shows that status. */
-  reportedInputs?: StatusInputs
-  /** The first observation that reflects the latest step. Planning from an earlier one would repeat the step. */
-  minObservation: number
-}
-
-interface PendingCreate {
-  readonly sandboxId: string
-  readonly attempt: number
-  readonly id: Promise<string>
-}
-
-interface StepInFlight {
-  readonly do: Step['do']
-  /** The step's deadline, or infinity. */
-  readonly untilMs: number
-}
+import type { PodWorkerState, StepInFlight } from './worker-state.ts'
 
 /** Observations are numbered in the order in which they begin. */
 export interface Observation {
@@ -111,18 +77,6 @@ export function stepTargetOf(pod: Readonly<Pod> | undefined, { uid, sandboxes, c
   return { uid, pod, sandbox: sandboxes[0], latestContainer: (name) => containers.get(name)?.[0] }
 }
 
-export function createPodWorkerState(): PodWorkerState {
-  return {
-    startFailures: new Map(),
-    backoffsMs: new Map(),
-    resizeFailures: new Map(),
-    inFlight: new Map(),
-    pendingCreates: new Map(),
-    terminationMessages: new Map(),
-    minObservation: 0,
-  }
-}
-
 /** Starts the steps that do not conflict with one in flight, and calls `onDone` after each. */
 export function startSteps(
   steps: readonly Step[],
@@ -133,7 +87,9 @@ export function startSteps(
 ): void {
   if (memory.minObservation > tools.observation.number) return
   for (const step of steps) {
-    const name = nameOf(step)
+    // The removal of an earlier run may fail for good, and must not delay the next one.
+    const isCleanup = step.do === 'remove' && subject.latestContainer(step.name)?.id !== step.id
+    const name = isCleanup ? step.id : nameOf(step)
     const before = memory.inFlight.get(name)
     const work = { do: step.do, untilMs: stepDeadline(step) }
     if (memory.inFlight.has('') || (before && !preempts(work, before))) continue
@@ -184,13 +140,23 @@ async function executeStep(
   const { engine, forget, log } = tools
   const { pod, uid } = subject
   log.debug({ uid, step: step.do, name: nameOf(step) }, 'step')
-  if (step.do === 'remove') return engine.remove(step.id)
+  if (step.do === 'remove') return removeContainer(step.id, memory, tools)
   if (step.do === 'forget') return forget(uid)
   if (step.do === 'stop') return stopContainer(step, subject, tools, isStopRequested)
   if (step.do === 'resize') return applyResize(step, engine, memory.resizeFailures)
   if (pod === undefined) return
   if (step.do === 'make sandbox') return createSandbox(pod, step, subject, memory, tools)
   await start(pod, step, subject, memory, tools)
+}
+
+/** Docker accepts a second removal at once while the first one hangs, so repeated requests are paced. */
+async function removeContainer(
+  id: string,
+  memory: PodWorkerState,
+  { engine, signal }: StepDependencies,
+): Promise<void> {
+  if (memory.cleanupFailures > 0) await sleep(systemClock, RETRY_MS, signal)
+  await engine.remove(id)
 }
 
 async function createSandbox(
@@ -291,7 +257,7 @@ async function createContainer(
     environment,
     mounts: [
       ...mounts,
-      ...tools.sandboxes.dns.mounts(pod, container),
+      ...(await tools.sandboxes.dns.mounts(pod, container)),
       ...(await tools.terminationMessages.mounts(pod, container, attempt)),
     ],
   }
@@ -354,13 +320,16 @@ export async function stopContainer(
   }
   const usedSeconds = Math.round((performance.now() - begunMs) / 1_000)
   // The container gets a minimum grace period even if the hook used all of it.
-  await tools.engine.stop(
-    id,
-    usedSeconds === 0 ? graceSeconds : Math.max(MIN_GRACE_SECONDS, graceSeconds - usedSeconds),
-  )
+  const leftSeconds = usedSeconds === 0 ? graceSeconds : Math.max(MIN_GRACE_SECONDS, graceSeconds - usedSeconds)
+  await tools.engine.stop(id, leftSeconds).catch(async (error: unknown) => {
+    if (!(error instanceof EngineUnavailableError || tools.signal.aborted))
+      await terminateContainer(id, leftSeconds * 1_000, tools.signal)
+    throw error
+  })
 }
 
 const RETRY_MS = 1_000
+const MAX_RETRY_MS = 60_000
 
 /** Records a failed start for the status and backoff. Any other failed step stays in flight until its retry is due. */
 async function handleFailure(
@@ -372,8 +341,16 @@ async function handleFailure(
 ): Promise<void> {
   if (tools.signal.aborted) return
   tools.log.warn({ err: error, uid, step: step.do }, 'step failed')
-  if (error instanceof EngineUnavailableError || (step.do !== 'start' && step.do !== 'make sandbox')) {
+  if (error instanceof EngineUnavailableError || step.do === 'resize') {
     await sleep(systemClock, RETRY_MS, tools.signal)
+    return
+  }
+  if (step.do !== 'start' && step.do !== 'make sandbox') {
+    const action = step.do === 'forget' ? "remove the pod's files" : `${step.do} container ${step.name || '(sandbox)'}`
+    if (pod) tools.onEvent(pod, 'Warning', 'FailedKillPod', `cannot ${action}: ${errorMessage(error)}`)
+    // A stop that is in flight delays the container's restart.
+    const delayMs = step.do === 'stop' ? RETRY_MS : RETRY_MS * 2 ** memory.cleanupFailures++
+    await sleep(systemClock, Math.min(delayMs, MAX_RETRY_MS), tools.signal)
     return
   }
   const name = step.do === 'start' ? step.container.name : ''

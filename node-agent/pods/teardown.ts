@@ -18,7 +18,8 @@ export async function removeAllPods(): Promise<number> {
   if (!existsSync(DOCKER_SOCKET)) return 0
   const engine = await openEngine()
   const pods = [...observedPods(await engine.containers()).values()]
-  await Promise.all(pods.map((pod) => removePod(engine, pod)))
+  const results = await Promise.allSettled(pods.map((pod) => removePod(engine, pod)))
+  for (const result of results) if (result.status === 'rejected') throw result.reason
   await removeDanglingLogLinks()
   await call(() => engine.docker.getImage(SANDBOX_IMAGE).remove()).catch(() => undefined) // the first pod creates it
   return pods.length

@@ -1,10 +1,12 @@
 /** Termination messages: the contents of a container's termination log, or the tail of its output. */
-import { chmod, mkdir, open, writeFile } from 'node:fs/promises'
+import { chmod, constants, mkdir, open, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { MountSettings } from 'dockerode'
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { Engine, EngineContainer } from './engine.ts'
+import { faultDelay } from './fault-delay.ts'
 import { attemptOf, hasExited, type ObservedPod } from './observed-pod.ts'
 import { containersOf, type PodContainer } from './plan.ts'
 
@@ -17,6 +19,8 @@ export interface TerminationMessages {
   read(pod: Readonly<Pod>, observed: ObservedPod, before: MessagesById): Promise<MessagesById>
 }
 
+/** The other pods wait meanwhile. */
+const OUTPUT_MS = 10_000
 const MAX_BYTES = 4_096
 const MAX_OUTPUT_CHARACTERS = 2_048
 const MAX_OUTPUT_LINES = 80
@@ -27,10 +31,11 @@ export function createTerminationMessages(engine: Pick<Engine, 'output'>, dataDi
   const fileOf = (uid: string, name: string, attempt: number) =>
     join(dataDir, 'agent', 'pods', uid, 'last-words', `${name}-${attempt % FILES}`)
   const read = async (uid: string, container: PodContainer, ended: EngineContainer): Promise<string> => {
-    const written = await readFileStart(fileOf(uid, container.name, attemptOf(ended)))
+    const written = await readFileStart(fileOf(uid, container.name, attemptOf(ended))).catch(() => '') // missing or damaged
     const isEnough = written !== '' || container.terminationMessagePolicy !== 'FallbackToLogsOnError'
-    if (isEnough || ended.exitCode === 0 || ended.error || ended.isRemoved) return written
-    const output = await engine.output(ended.id, MAX_OUTPUT_LINES).catch(() => '') // removed meanwhile
+    if (isEnough || ended.exitCode === 0 || ended.error || ended.isRemoved || ended.fault) return written
+    const readOutput = () => engine.output(ended.id, MAX_OUTPUT_LINES)
+    const output = await withDeadline(undefined, faultDelay(OUTPUT_MS), readOutput).catch(() => '') // removed, or hung
     return output.slice(-MAX_OUTPUT_CHARACTERS)
   }
   return {
@@ -55,16 +60,11 @@ export function createTerminationMessages(engine: Pick<Engine, 'output'>, dataDi
 }
 
 async function readFileStart(file: string): Promise<string> {
+  const handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK)
   try {
-    const handle = await open(file)
-    try {
-      const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAX_BYTES), 0, MAX_BYTES, 0)
-      return buffer.subarray(0, bytesRead).toString()
-    } finally {
-      await handle.close()
-    }
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return ''
-    throw error
+    const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAX_BYTES), 0, MAX_BYTES, 0)
+    return buffer.subarray(0, bytesRead).toString()
+  } finally {
+    await handle.close()
   }
 }

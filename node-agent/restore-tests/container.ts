@@ -69,7 +69,7 @@ export async function startContainer(request: ContainerRequest, host: ContainerH
   if (sandbox === undefined) throw new Error('the sandbox of the test was removed; run the test again')
   const { environment, mounts, fillVolumes } = await podContents.resolve(pod, container, sandbox)
   await fillVolumes(image.id)
-  const contents = { environment, mounts: [...mounts, ...sandboxes.dns.mounts(pod, container)] }
+  const contents = { environment, mounts: [...mounts, ...(await sandboxes.dns.mounts(pod, container))] }
   await sandboxes.dns.write(pod, sandbox)
   return start(
     await sandboxes.containerOptions({ pod, container, attempt: 0, sandboxId, contents, imageUser: image.user }),

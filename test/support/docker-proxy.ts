@@ -4,8 +4,11 @@ import { createServer, type IncomingMessage, request, type ServerResponse } from
 import { join } from 'node:path'
 import { tempDir } from './temp-dir.ts'
 
-/** Awaited before the request is forwarded. With `drop`, it takes effect and the client's connection is cut. */
-export type Interceptor = (method: string, path: string) => Promise<'drop' | undefined>
+/**
+ * Awaited before the request is forwarded. With `drop`, it takes effect and the client's connection is cut. With `fail`,
+ * it has no effect and gets a server error.
+ */
+export type Interceptor = (method: string, path: string) => Promise<'drop' | 'fail' | undefined>
 
 export interface DockerProxy extends Disposable {
   readonly socket: string
@@ -16,6 +19,7 @@ export async function startDockerProxy(socketPath: string): Promise<DockerProxy>
   const forward = async (incoming: IncomingMessage, response: ServerResponse) => {
     const { method = '', url: path = '', headers } = incoming
     const verdict = await proxy.intercept?.(method, path)
+    if (verdict === 'fail') return void response.writeHead(500).end('{"message":"injected failure"}')
     const outgoing = request({ socketPath, method, path, headers, agent: false }, (reply) => {
       if (verdict === 'drop') return void response.destroy()
       response.writeHead(reply.statusCode ?? 502, reply.headers).flushHeaders()

@@ -42,7 +42,8 @@ export function memoryUsage({ containers }: ObservedPod): number {
 export async function containerUsage({ containers }: ObservedPod, sources: Sources): Promise<DiskUsage['containers']> {
   const sizes = new Map<string, number>()
   for (const [name, [newest]] of containers)
-    if (newest && !newest.isRemoved) sizes.set(name, await containerBytes(newest.id, sources))
+    if (newest && !newest.isRemoved && !newest.fault && !newest.isUncertain)
+      sizes.set(name, await containerBytes(newest.id, sources))
   return sizes
 }
 

@@ -6,12 +6,13 @@ import { type Engine, type EngineContainer, LABEL } from '../engine.ts'
 import { isRunning, type ObservedPod } from '../observed-pod.ts'
 import type { Health, PodContainer } from '../plan.ts'
 import { type ContainerProbes, PROBES, startContainerProbes } from './container.ts'
+import { unlessDockerFails } from './exec.ts'
 import { runHandler } from './handler.ts'
 import { findHealthCheck } from './health-check.ts'
 import { unlessPaused } from './pauses.ts'
 
 interface ProbesOptions {
-  readonly engine: Pick<Engine, 'run'>
+  readonly engine: Pick<Engine, 'run' | 'docker'>
   /** The machine's address, for pods on the host network. */
   readonly address: () => string
   readonly onEvent: (pod: Readonly<Pod>, type: 'Warning', reason: string, message: string) => void
@@ -90,8 +91,11 @@ function start(
     startedAt,
     startupMs: healthCheck?.startupMs,
     onChange,
-    runProbe: (settings) =>
-      unlessPaused(id, () => runHandler(settings, target, engine, (settings.timeoutSeconds ?? 1) * 1_000, signal)),
+    runProbe: (settings) => {
+      const timeoutMs = (settings.timeoutSeconds ?? 1) * 1_000
+      const probe = (runner: Pick<Engine, 'run'>) => runHandler(settings, target, runner, timeoutMs, signal)
+      return unlessPaused(id, () => (settings.exec ? unlessDockerFails(engine, probe) : probe(engine)))
+    },
     onFailure: (message) => onEvent(pod, 'Warning', 'Unhealthy', message),
   })
 }

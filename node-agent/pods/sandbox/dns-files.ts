@@ -1,12 +1,12 @@
 /** Writes /etc/resolv.conf, /etc/hosts and /etc/hostname of pods. All containers of a pod share these files. */
-import { closeSync, fchmodSync, mkdirSync, openSync, writeFileSync } from 'node:fs'
-import { open } from 'node:fs/promises'
+import { mkdir, open, writeFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join, posix } from 'node:path'
 import type { ContainerInspectInfo, MountSettings } from 'dockerode'
 import type { Logger } from 'pino'
 import { wantsDockerDns } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { keyedLimiter } from '../../../lib/async/limiter.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { isStaticUid, uidOf } from '../../bound-objects.ts'
@@ -31,7 +31,7 @@ interface DnsFilesOptions {
 
 export interface DnsFiles {
   /** Creates the files if necessary, and returns the mounts of those that the container does not mount itself. */
-  mounts(pod: Readonly<Pod>, container: PodContainer): MountSettings[]
+  mounts(pod: Readonly<Pod>, container: PodContainer): Promise<MountSettings[]>
   /** Writes the files once per sandbox, so edits by the pod's containers last. The sandbox must be running. */
   write(pod: Readonly<Pod>, sandbox: EngineContainer): Promise<void>
   /** In the background, moves running pods that an older agent started off Docker's resolver. */
@@ -46,11 +46,12 @@ const FILES = ['hostname', 'hosts', 'resolv.conf']
 
 export function createDnsFiles(options: DnsFilesOptions): DnsFiles {
   const directoryOf = (pod: Readonly<Pod>) => join(podDirectory(options.dataDir, uidOf(pod)), 'etc')
+  const serialize = keyedLimiter()
   return {
-    mounts(pod, { volumeMounts = [], securityContext }) {
+    async mounts(pod, { volumeMounts = [], securityContext }) {
       const directory = directoryOf(pod)
-      mkdirSync(directory, { recursive: true })
-      for (const name of FILES) createReadable(join(directory, name))
+      await mkdir(directory, { recursive: true })
+      for (const name of FILES) await createReadable(join(directory, name))
       const own = volumeMounts.map(({ mountPath }) => posix.resolve('/', mountPath))
       const ReadOnly = securityContext?.readOnlyRootFilesystem === true
       return FILES.filter((name) => !own.includes(`/etc/${name}`)).map((name) => ({
@@ -60,19 +61,18 @@ export function createDnsFiles(options: DnsFilesOptions): DnsFiles {
         ReadOnly,
       }))
     },
-    async write(pod, sandbox) {
-      const file = (name: string) => join(directoryOf(pod), name)
-      const isWritten = () => readTextOrEmpty(file('sandbox')) === sandbox.id
-      if (isWritten()) return
-      const inspected = sandbox.labels[LABEL.address] ? undefined : await options.docker.inspect(sandbox.id)
-      if (sandbox.labels[LABEL.address]) await setUpDockerDns(pod, sandbox, options)
-      if (isWritten()) return
-      mkdirSync(directoryOf(pod), { recursive: true })
-      writeFileSync(file('resolv.conf'), resolvConfOf(pod, inspected, options))
-      writeFileSync(file('hosts'), hostsOf(pod, sandbox))
-      writeFileSync(file('hostname'), `${pod.spec.hostNetwork ? hostname() : kernelHostname(pod)}\n`)
-      writeFileSync(file('sandbox'), sandbox.id)
-    },
+    write: (pod, sandbox) =>
+      serialize(uidOf(pod), async () => {
+        const file = (name: string) => join(directoryOf(pod), name)
+        if ((await readStart(file('sandbox')).catch(() => '')) === sandbox.id) return
+        const inspected = sandbox.labels[LABEL.address] ? undefined : await options.docker.inspect(sandbox.id)
+        if (sandbox.labels[LABEL.address]) await setUpDockerDns(pod, sandbox, options)
+        await mkdir(directoryOf(pod), { recursive: true })
+        await writeFile(file('resolv.conf'), resolvConfOf(pod, inspected, options))
+        await writeFile(file('hosts'), hostsOf(pod, sandbox))
+        await writeFile(file('hostname'), `${pod.spec.hostNetwork ? hostname() : kernelHostname(pod)}\n`)
+        await writeFile(file('sandbox'), sandbox.id)
+      }),
     migrate: createMigration(options),
   }
 }
@@ -82,7 +82,7 @@ async function setUpDockerDns(pod: Readonly<Pod>, sandbox: EngineContainer, opti
   const { dataDir, network, onWarning } = options
   if (sandbox.address === undefined) return
   const isWanted = wantsDockerDns(pod)
-  setClientNamespace(dataDir, sandbox.address, isWanted ? pod.metadata.namespace : undefined)
+  await setClientNamespace(dataDir, sandbox.address, isWanted ? pod.metadata.namespace : undefined)
   if (!isWanted) return
   await redirectDockerResolver(sandbox, network.services().dnsAddress).catch((error: unknown) => {
     const message = `DNS does not answer at ${DOCKER_RESOLVER} in this pod: ${errorMessage(error)}`
@@ -91,12 +91,12 @@ async function setUpDockerDns(pod: Readonly<Pod>, sandbox: EngineContainer, opti
 }
 
 /** Containers may run as any user, whatever the agent's umask. */
-function createReadable(path: string): void {
-  const descriptor = openSync(path, 'a')
+async function createReadable(path: string): Promise<void> {
+  const file = await open(path, 'a')
   try {
-    fchmodSync(descriptor, 0o644)
+    await file.chmod(0o644)
   } finally {
-    closeSync(descriptor)
+    await file.close()
   }
 }
 

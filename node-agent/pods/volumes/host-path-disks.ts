@@ -6,6 +6,7 @@ import { resolveLinks } from '../../../lib/os/mount-points.ts'
 import { type DiskHost, findDiskProblem, findUnmountedFstabDisk, recordDisk } from '../../data-copies/disks.ts'
 import type { PodVolume } from '../plan.ts'
 import { hasMounted } from './mount-paths.ts'
+import { requireResponsive } from './responsive.ts'
 
 export interface UsedPath {
   readonly path: string
@@ -39,6 +40,7 @@ function listHostMounts({ spec }: Readonly<Pod>, { name, hostPath }: PodVolume):
 }
 
 export async function findHostPathProblem(used: UsedPath, host: DiskHost): Promise<string | undefined> {
+  await requireResponsive(used.path)
   const problem = await findDiskProblem(await findRecordedPath(used), host)
   return problem ?? (used.managedPath && (await findUnmountedFstabDisk(used.path, host)))
 }

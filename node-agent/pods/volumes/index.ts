@@ -14,7 +14,7 @@ import type { ClaimedVolumes } from './claimed.ts'
 import type { FileSources } from './files.ts'
 import { cleanUpFills, type FillRequest, fillFromImage } from './fill-from-image.ts'
 import { type MountsRequest, prepareMounts, type VolumeMount } from './mounts.ts'
-import { podDirectory } from './pod-directories.ts'
+import { podDirectory, repairPodDirectory } from './pod-directories.ts'
 import { unstageSubPaths } from './sub-path.ts'
 import { findVolumeType, VOLUME_TYPES } from './types/index.ts'
 
@@ -56,6 +56,7 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
     mounts: async (request) => {
       const { pod } = request.sources.downwardApi
       try {
+        await serialize(uidOf(pod), () => repairPodDirectory(dataDir, uidOf(pod)))
         return await serialize(uidOf(pod), () => prepareMounts(request, host))
       } catch (error) {
         if (!(error instanceof ContainerError)) throw error

@@ -3,6 +3,7 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { isIPv6 } from 'node:net'
 import { run } from '../../../lib/os/command.ts'
 import { installAdvice } from '../../../lib/os/install-advice.ts'
+import { requireResponsive } from './responsive.ts'
 import { shimOf, stagingPath } from './sub-path.ts'
 
 export interface NfsExport {
@@ -28,7 +29,10 @@ export async function mountNfs(source: NfsExport, { uid, volumeName, sandboxPid 
   // Container names have no underscore, so this cannot be the name of a subPath mount.
   const target = await stagingPath(uid, `nfs_${volumeName}`)
   const shim = await shimOf(sandboxPid)
-  if ((await readFile(`/proc/${shim}/mountinfo`, 'utf8')).includes(` ${target} `)) return target
+  if ((await readFile(`/proc/${shim}/mountinfo`, 'utf8')).includes(` ${target} `)) {
+    await requireResponsive(target)
+    return target
+  }
   await mkdir(target, { recursive: true })
   const command = ['mount.nfs', ...nfsArguments(source, target)]
   const { code, stderr } = await run('nsenter', [`--mount=/proc/${shim}/ns/mnt`, '--', ...command], MOUNT)

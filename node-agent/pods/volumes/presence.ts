@@ -7,6 +7,7 @@ import { isBlank, readBirthTime } from '../../data-copies/contents.ts'
 import { findDiskProblem, findUnmountedDisk, recordDisk } from '../../data-copies/disks.ts'
 import { statIfExists } from './host-path.ts'
 import { readVolumeRecord, type VolumeRecords } from './records.ts'
+import { requireResponsive } from './responsive.ts'
 import { hasUserPath, identifyPath, recordUserPath, userPathRecord } from './user-paths.ts'
 
 type Volume = Readonly<PersistentVolume>
@@ -36,6 +37,7 @@ export interface MissingData {
 
 /** Why the volume's data is unavailable, with the remedy. */
 export async function findMissingData(volume: Volume, host: Host): Promise<string | undefined> {
+  await requireResponsive(volumePath(volume, host.dataDir))
   return (await checkPresence(volume, host))?.message
 }
 
@@ -70,6 +72,7 @@ export async function inspectVolume(
   host: Host,
 ): Promise<MissingData | undefined> {
   const path = volumePath(volume, host.dataDir)
+  await requireResponsive(path)
   // Read first, so that a directory that is recreated after the check is not recorded.
   const identity = await identifyPath(path)
   const problem = await checkPresence(volume, host)

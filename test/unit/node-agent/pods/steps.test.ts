@@ -4,12 +4,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { emptyObservedPod } from '../../../../node-agent/pods/observed-pod.ts'
 import type { Step } from '../../../../node-agent/pods/plan.ts'
-import {
-  createPodWorkerState,
-  type StepDependencies,
-  startSteps,
-  stepTargetOf,
-} from '../../../../node-agent/pods/steps.ts'
+import { type StepDependencies, startSteps, stepTargetOf } from '../../../../node-agent/pods/steps.ts'
+import { createPodWorkerState } from '../../../../node-agent/pods/worker-state.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('pods: failed steps')

@@ -1,0 +1,63 @@
+/** A container as the agent sees it. */
+import type { ContainerSize } from './sandbox/resources.ts'
+
+/** The labels that tie a container to its pod. */
+export const LABEL = {
+  uid: 'flotilla.dev/pod-uid',
+  name: 'flotilla.dev/pod-name',
+  namespace: 'flotilla.dev/pod-namespace',
+  /** Absent on a sandbox. */
+  container: 'flotilla.dev/container',
+  /** The start attempt, counted from 0. */
+  attempt: 'flotilla.dev/attempt',
+  /** The ID of the sandbox whose network namespace it joins. */
+  sandbox: 'flotilla.dev/sandbox',
+  /** A sandbox's address in the pod network, in CIDR notation. Absent where Docker provides the network. */
+  address: 'flotilla.dev/address',
+  /** A change of the spec hash replaces the container. */
+  hash: 'flotilla.dev/hash',
+  /** Identifies the latest resize that required a restart when the container was created. */
+  resizedAt: 'flotilla.dev/resized-at',
+  /** A sandbox's cgroup parent, in which the pod's containers share its pod-level resources. */
+  podCgroup: 'flotilla.dev/pod-cgroup',
+} as const
+
+export interface EngineContainer {
+  readonly id: string
+  readonly labels: Readonly<Record<string, string>>
+  readonly state: 'created' | 'running' | 'paused' | 'restarting' | 'removing' | 'exited' | 'dead'
+  readonly image: string
+  readonly imageId: string
+  /** ISO timestamps; undefined until the container has started or exited. */
+  readonly startedAt: string | undefined
+  readonly finishedAt: string | undefined
+  readonly exitCode: number
+  readonly isOutOfMemory: boolean
+  /** Why Docker could not start it. */
+  readonly error: string
+  /** In the machine's PID namespace; 0 unless the container is running. */
+  readonly pid: number
+  readonly address: string | undefined
+  /** Docker's log file, once the container has been started. */
+  readonly logPath?: string | undefined
+  /** As Docker has applied it. Absent until the container is inspected. */
+  readonly size?: ContainerSize | undefined
+  /** Docker no longer has it; it is known from the agent's record (history.ts). */
+  readonly isRemoved?: true
+  /** Why the container is broken. Its state is then derived from Docker's list and the process table. */
+  readonly fault?: string
+  /** Docker may still report another state, so this one is not recorded. */
+  readonly isUncertain?: true
+}
+
+/** The state of a container that has not run yet. */
+export const NOT_STARTED = {
+  state: 'created',
+  startedAt: undefined,
+  finishedAt: undefined,
+  exitCode: 0,
+  isOutOfMemory: false,
+  error: '',
+  pid: 0,
+  address: undefined,
+} as const

@@ -1,0 +1,55 @@
+/** The dependencies of the pod reconcile loop and its watchdog. */
+import type { Logger } from 'pino'
+import type { ApiClient } from '../../lib/client/client.ts'
+import type { ServerList } from '../../lib/client/server-list.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
+import type { Loop } from '../../lib/controller/loop.ts'
+import type { LoadedImages } from '../images/index.ts'
+import type { MachineNetwork } from '../network/index.ts'
+import type { Policies } from '../network-policy/index.ts'
+import type { MachineServices } from '../services/index.ts'
+import type { EngineState } from './engine.ts'
+import type { PodManager } from './known-pods.ts'
+import type { ObservedPod } from './observed-pod.ts'
+import type { PressureMonitor } from './pressure/monitor.ts'
+import type { Records } from './records.ts'
+import type { PodStatusWriter } from './status-writer.ts'
+import type { ClaimedVolumes } from './volumes/claimed.ts'
+
+export interface ReconcilerOptions {
+  readonly client: ApiClient
+  readonly machineName: string
+  readonly dataDir: string
+  readonly address: () => string
+  /** The machine's range of the pod network. Without one, only static and host-network pods run. */
+  readonly network: Pick<
+    MachineNetwork,
+    'localRange' | 'isRangePending' | 'subscribe' | 'services' | 'isServiceRangeKnown'
+  > &
+    Partial<Pick<MachineNetwork, 'dockerSettled' | 'isDockerSettled'>>
+  readonly services: Pick<MachineServices, 'inNamespace'> &
+    Partial<Pick<MachineServices, 'forwardHostPorts' | 'isInRotation'>>
+  /** If absent, NetworkPolicies are not enforced. */
+  readonly policies?: Pick<Policies, 'enforce'>
+  /** Without it, pods are evicted only for exceeding their own limits. */
+  readonly pressure?: PressureMonitor
+  readonly loadedImages?: LoadedImages
+  readonly events: Pick<EventRecorder, 'record'>
+  readonly pods: PodManager
+  readonly claimed: ClaimedVolumes
+  readonly records: Records
+  readonly writer: PodStatusWriter
+  readonly loop: Loop
+  readonly log: Logger
+  readonly socketPath?: string
+  /** Names and `prefix*` patterns that pods may set in addition to the safe sysctls. */
+  readonly allowedUnsafeSysctls?: readonly string[] | undefined
+  /** The API servers to relay pods' requests to. If absent, there is no relay. */
+  readonly servers?: ServerList
+  /** Why the machine cannot write to its disk, while that is so. */
+  readonly diskFailure?: () => string | undefined
+  /** Called after each round, and while there are no pods. */
+  readonly onEngine?: (state: EngineState) => void
+  /** Called with every listing of Docker's containers. */
+  readonly onPods?: (pods: readonly ObservedPod[]) => void
+}
