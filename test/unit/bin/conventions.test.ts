@@ -14,6 +14,12 @@ import {
   TEXT_COMMANDS,
 } from '../../support/commands/classes.ts'
 import { createLineParser, isGroup, listCommands, type TreeEntry } from '../../support/commands/parse.ts'
+import {
+  PROCESS_COMMANDS,
+  STORE_ONLY_COMMANDS,
+  STORED_RESULTS,
+  UNCUT_COMMANDS,
+} from '../../support/commands/stored-results.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('command conventions')
@@ -39,6 +45,12 @@ test('every command is classified once in test/support/commands/classes.ts', () 
   const classified = [...READ_COMMANDS, ...NAMESPACED_ACTIONS, ...FLEET_ACTIONS, ...TEXT_COMMANDS, ...HIDDEN_COMMANDS]
   assert.equal(pathsOf(commands), classified.toSorted())
   assert.equal(pathsOf(tree.filter(isHidden)), HIDDEN_COMMANDS.toSorted())
+})
+
+test('every action has a power cut in test/support/commands/stored-results.ts, or is listed there without one', () => {
+  const cut = new Set(STORED_RESULTS.flatMap((result) => result.commands))
+  const listed = [...cut, ...STORE_ONLY_COMMANDS, ...PROCESS_COMMANDS, ...UNCUT_COMMANDS]
+  assert.equal(listed.toSorted(), [...NAMESPACED_ACTIONS, ...FLEET_ACTIONS].toSorted())
 })
 
 test('a command that is named like a read, or takes namespaced references, is classified so', () => {
