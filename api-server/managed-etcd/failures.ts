@@ -2,6 +2,7 @@
 
 import { readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { formatRejoinCommand } from '../../lib/os/server-service.ts'
 import { checkVersionStep, minorOf } from './binary.ts'
 import type { DatabaseSummary } from './database.ts'
@@ -40,8 +41,9 @@ export async function explainFailure(failure: PermanentFailure, member: MemberFi
 
 /** Makes later starts on the same data fail with the returned error. */
 export async function recordFailure(failure: PermanentFailure, member: MemberFile, data: EtcdDataDir): Promise<Error> {
-  // A failed write must not hide the cause.
-  await writeFile(markerOf(data, failure.kind), `${failure.message}\n`).catch(() => undefined)
+  // A failed write must not hide the cause. On a full disk it leaves an empty marker, which is enough.
+  await writeFile(markerOf(data, failure.kind), `${failure.message}\n`, { flush: true }).catch(() => undefined)
+  await syncDirectory(data.path).catch(() => undefined)
   return errorOf(failure, member, data)
 }
 
