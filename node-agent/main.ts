@@ -67,7 +67,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const load = createMachineStats({ machineName: name, driver, pods: () => manager.pods, dataDir })
   const traffic = new Traffic(dataDir)
   const uploads = createUploads()
-  const loadedImages = openLoadedImages({ ...options, machineName: name })
+  const loadedImages = openLoadedImages({ ...options, machineName: name, events })
   const copies = createDataCopies({ ...options, machineName: name })
   const { informer: records, checkRollback } = copies
   const stateCopies = await openStateCopies({ ...options, machineName: name, records, checkRollback })

@@ -20,6 +20,8 @@ export interface TarEntry {
 export class NotTarError extends Error {}
 
 const ENTRY_TYPES: Readonly<Record<string, TarEntry['type']>> = { '': 'file', '0': 'file', '2': 'symlink' }
+/** Entries that describe the next one: a PAX header, and GNU tar's long name and long link target. */
+const EXTENSION_TYPES = ['x', 'L', 'K']
 
 /** Throws if the archive is damaged or truncated. Stops reading at its end marker. */
 export async function* readTar(chunks: AsyncIterable<Buffer>): AsyncGenerator<TarEntry> {
@@ -34,8 +36,8 @@ export async function* readTar(chunks: AsyncIterable<Buffer>): AsyncGenerator<Ta
     const size = overrides.has('size') ? Number(overrides.get('size')) : readSize(header)
     if (!Number.isSafeInteger(size) || size < 0) throw new Error('the archive is damaged')
     const endPosition = input.position() + size + tarPadding(size).length
-    if (typeFlag === 'x' && size <= MAX_EXTENDED_HEADER_BYTES) {
-      overrides = parseExtendedHeader(await input.readUpTo(size))
+    if (EXTENSION_TYPES.includes(typeFlag) && size <= MAX_EXTENDED_HEADER_BYTES) {
+      overrides = applyExtension(overrides, typeFlag, await input.readUpTo(size))
     } else {
       yield {
         name: overrides.get('path') ?? readName(header),
@@ -100,10 +102,19 @@ function readSize(header: Buffer): number {
   return Number.parseInt(readText(header, 124, 12).trim() || '0', 8)
 }
 
-/** Each line has the form `LENGTH KEY=VALUE`. */
+function applyExtension(overrides: Map<string, string>, typeFlag: string, content: Buffer): Map<string, string> {
+  if (typeFlag === 'x') return parseExtendedHeader(content)
+  return overrides.set(typeFlag === 'L' ? 'path' : 'linkpath', readText(content, 0, content.length))
+}
+
+/** Each record has the form `LENGTH KEY=VALUE\n`, and its value may contain newlines. */
 function parseExtendedHeader(content: Buffer): Map<string, string> {
   const fields = new Map<string, string>()
-  for (const line of content.toString().split('\n')) {
+  for (let offset = 0; offset < content.length; ) {
+    const length = Number.parseInt(readText(content, offset, 8), 10)
+    if (Number.isNaN(length) || length <= 0) break
+    const line = content.toString('utf8', offset, offset + length - 1)
+    offset += length
     const equals = line.indexOf('=')
     if (equals > 0) fields.set(line.slice(line.indexOf(' ') + 1, equals), line.slice(equals + 1))
   }

@@ -4,11 +4,13 @@ import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild } from '../../crds/image/reference.ts'
 import { type Limiter, limiter } from '../../lib/async/limiter.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
-import { type ImageInfo, openEngine } from '../pods/engine.ts'
+import { type Engine, type ImageInfo, openEngine } from '../pods/engine.ts'
 import { copyImage } from './copy.ts'
+import { createImageIntegrity, type ImageIntegrity } from './integrity/index.ts'
 import type { Inventory } from './inventory.ts'
 import { addPending, assignName, type LocalStore } from './local-store.ts'
 
@@ -17,6 +19,8 @@ export interface ContextOptions {
   readonly machineName: string
   /** Default: /run/docker.sock. */
   readonly dockerSocket?: string | undefined
+  readonly dataDir: string
+  readonly events?: Pick<EventRecorder, 'record'>
   readonly log: Logger
 }
 
@@ -25,7 +29,8 @@ export interface CopiedImage {
   readonly image: ImageInfo
 }
 
-export interface ImageContext extends ContextOptions {
+export interface ImageContext extends Pick<ContextOptions, 'client' | 'machineName' | 'log'> {
+  readonly integrity: ImageIntegrity
   readonly inventory: Inventory
   /** Does not contact Docker. */
   openStore(): Promise<LocalStore>
@@ -41,20 +46,35 @@ export interface ImageContext extends ContextOptions {
 const LOOKUP_TIMEOUT_MS = { loaded: 5_000, other: 2_000 }
 const CONCURRENT_COPIES = 3
 
-export function createImageContext(options: ContextOptions, inventory: Inventory, signal: AbortSignal): ImageContext {
+/** Calls `onChange` when an image becomes damaged or intact. */
+export function createImageContext(
+  options: ContextOptions,
+  inventory: Inventory,
+  onChange: () => void,
+  signal: AbortSignal,
+): ImageContext {
   const { client, machineName, dockerSocket, log } = options
-  let opening: Promise<LocalStore> | undefined
-  const openStore = (): Promise<LocalStore> => {
-    opening ??= openEngine(dockerSocket).then((engine) => ({ engine, inventory }))
+  let opening: Promise<Engine> | undefined
+  const openSharedEngine = (): Promise<Engine> => {
+    opening ??= openEngine(dockerSocket)
     return opening
   }
+  const integrity = createImageIntegrity({ ...options, inventory, openEngine: openSharedEngine, onChange }, signal)
+  const openStore = async (): Promise<LocalStore> => ({ engine: await openSharedEngine(), inventory, integrity })
   const serialize = limiter(1)
   const limitCopies = limiter(CONCURRENT_COPIES)
   const transfers = new Map<string, Promise<string>>()
   /** Resolves with the name of the source. */
   const transfer = async (image: Readonly<LoadedImage>): Promise<string> => {
     const store = await openStore()
-    const { source, localId } = await copyImage(image, { client, machineName, engine: store.engine }, signal)
+    const previousId = inventory.findByReference(image.spec.reference)?.localId
+    const damagedId = previousId && integrity.knownDamage(previousId) ? previousId : undefined
+    let source = ''
+    const localId = await integrity.acquire(async () => {
+      const copied = await copyImage(image, { client, machineName, engine: store.engine }, signal)
+      source = copied.source
+      return copied.localId
+    }, damagedId)
     await serialize(() => addPending(store, image.spec.id, localId))
     log.info({ image: image.spec.reference, source }, 'copied a loaded image')
     return source
@@ -64,6 +84,7 @@ export function createImageContext(options: ContextOptions, inventory: Inventory
     machineName,
     log,
     inventory,
+    integrity,
     openStore,
     serialize,
     lookUp: async (reference) => {

@@ -16,6 +16,8 @@ import type { Runnable } from '../../lib/controller/runnable.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { ImageInfo } from '../pods/engine.ts'
 import { type ContextOptions, createImageContext, type ImageContext } from './context.ts'
+import type { CheckMode } from './integrity/checker.ts'
+import { type ImageIntegrity, RepairError } from './integrity/index.ts'
 import { openInventory } from './inventory.ts'
 import { removeReplacedBuilds, saveImage } from './local-store.ts'
 import { receiveArchive } from './receive.ts'
@@ -23,20 +25,22 @@ import { syncImages } from './reconciler.ts'
 import { type RecordImageEvent, resolveLoadedImage } from './resolve.ts'
 
 export interface LoadedImages extends Runnable {
+  /** Also covers the images that are not loaded ones. */
+  readonly integrity: ImageIntegrity
   /** The IDs of the images that this machine can send to others. */
   heldIds(): string[]
   /** Takes Docker's ID. */
   isHeld(localId: string): boolean
   /** Calls `onChange` when an image or a name arrives or goes, until the returned function is called. */
   subscribe(onChange: () => void): () => void
-  /** Returns a function that reports whether this name has since been given to another build. */
+  /** Returns a function that reports whether this name has since been given to another build, or was repaired. */
   trackName(name: string): () => boolean
   onMachineChange(machine: Readonly<Machine>): void
   /** See `resolveLoadedImage`. Rejects with a ContainerError if the image is unavailable. */
-  resolve(name: string, recordEvent: RecordImageEvent): Promise<ImageInfo | undefined>
+  resolve(name: string, recordEvent: RecordImageEvent, mode?: CheckMode): Promise<ImageInfo | undefined>
   /** See `receiveArchive`. */
   receive(archive: Readable, isRecorded: boolean, signal: AbortSignal): Promise<readonly string[]>
-  /** Rejects unless the image was loaded or copied to this machine. */
+  /** Rejects unless the image was loaded or copied to this machine, and is intact. */
   export(id: string): Promise<Readable>
   /** Frees the disk space of all builds that no workload or rollback needs. */
   reclaim(): Promise<void>
@@ -51,22 +55,28 @@ interface ReconcileState {
 const RESYNC_MS = 300_000
 const RETRY = { firstMs: 1_000, maxMs: 60_000 }
 const COPY_RETRY_MS = 30_000
+/** Each attempt transfers the whole image. */
+const REPAIR_RETRY_MS = 300_000
 const COALESCE_MS = 20
 
-export function openLoadedImages(options: ContextOptions & { readonly dataDir: string }): LoadedImages {
+export function openLoadedImages(options: ContextOptions): LoadedImages {
   const changes = new EventEmitter()
   const stopping = new AbortController()
   // Every container start listens to the signal.
   setMaxListeners(0, stopping.signal)
   const state: ReconcileState = { loop: createLoop(), wanted: [] }
-  const inventory = openInventory(options.dataDir, () => {
+  const onChange = (): void => {
     state.loop.wake()
     changes.emit('change')
-  })
-  const context = createImageContext(options, inventory, stopping.signal)
-  const listHeld = () => inventory.list().filter(({ references }) => references.length > 0)
+  }
+  const inventory = openInventory(options.dataDir, onChange)
+  const context = createImageContext(options, inventory, onChange, stopping.signal)
+  const { integrity } = context
+  const listHeld = () =>
+    inventory.list().filter(({ references, localId }) => references.length > 0 && !integrity.knownDamage(localId))
   return {
     name: 'loaded images',
+    integrity,
     start: async (signal) => {
       signal.addEventListener('abort', () => stopping.abort(signal.reason), { once: true })
       await reconcile(context, state, signal)
@@ -78,7 +88,8 @@ export function openLoadedImages(options: ContextOptions & { readonly dataDir: s
       return () => void changes.off('change', onChange)
     },
     trackName: (name) => {
-      const findId = (): string | undefined => inventory.findByReference(normalizeReference(name))?.id
+      const reference = normalizeReference(name)
+      const findId = (): string | undefined => listHeld().find(({ references }) => references.includes(reference))?.id
       const idBefore = findId()
       return () => findId() !== idBefore
     },
@@ -88,12 +99,15 @@ export function openLoadedImages(options: ContextOptions & { readonly dataDir: s
       state.wanted = annotation === '' ? [] : annotation.split(',')
       state.loop.wake()
     },
-    resolve: (name, recordEvent) => resolveLoadedImage(context, name, recordEvent),
+    resolve: (name, recordEvent, mode) => resolveLoadedImage(context, name, recordEvent, mode),
     receive: (archive, isRecorded, signal) => receiveArchive(context, archive, isRecorded, signal),
     export: async (id) => {
       const held = listHeld().find((image) => image.id === id)
       if (held === undefined) throw new Error('it does not have the image')
+      if (await integrity.check(held.localId, 'now')) throw new Error('its copy is damaged')
       return saveImage((await context.openStore()).engine, held.localId).catch((error: unknown) => {
+        // Docker compares checksums while it saves, and so may have found damage that leaves the sizes unchanged.
+        integrity.check(held.localId, 'thorough').catch(() => undefined)
         state.loop.wake()
         throw error
       })
@@ -143,7 +157,7 @@ function createBackgroundCopier(context: ImageContext, loop: Loop, signal: Abort
     running.add(id)
     await context.copy(image).catch(async (err: unknown) => {
       if (!signal.aborted) context.log.warn({ err, image: reference }, 'failed to copy a loaded image')
-      await sleep(systemClock, COPY_RETRY_MS, signal)
+      await sleep(systemClock, err instanceof RepairError ? REPAIR_RETRY_MS : COPY_RETRY_MS, signal)
     })
     running.delete(id)
     loop.wake()

@@ -6,11 +6,14 @@ import { listArchivedImages } from '../../lib/images/archive.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { usesContainerdStore } from '../pods/docker-directories.ts'
 import { call, type Engine, type ImageInfo, isRefusal } from '../pods/engine.ts'
+import type { ImageIntegrity } from './integrity/index.ts'
+import { findImageId } from './integrity/names.ts'
 import type { Inventory, StoredImage } from './inventory.ts'
 
 export interface LocalStore {
   readonly engine: Engine
   readonly inventory: Inventory
+  readonly integrity: ImageIntegrity
 }
 
 export const TRANSFER_TIMEOUT_MS = 60 * 60_000
@@ -26,14 +29,21 @@ export async function addPending({ inventory }: LocalStore, id: string, localId:
   await inventory.replace([{ id, localId, references, pendingSinceMs: Date.now() }, ...superseded])
 }
 
-/** Points the name at the recorded build. Returns undefined if this machine does not have that build. */
+/** Docker's ID for a build, if Docker has it. */
+export function toLocalId(inventory: Inventory, id: string): string {
+  return inventory.findById(id)?.localId ?? id
+}
+
+/** Points the name at the recorded build. Returns undefined if that build is absent, or is known to be damaged. */
 export async function assignName(
   store: LocalStore,
   { reference, id }: Pick<LoadedImageSpec, 'reference' | 'id'>,
 ): Promise<ImageInfo | undefined> {
-  const { engine, inventory } = store
-  const localId = inventory.findById(id)?.localId ?? id
-  let image = await engine.image(reference)
+  const { engine, inventory, integrity } = store
+  const localId = toLocalId(inventory, id)
+  if (integrity.knownDamage(localId)) return undefined
+  // The name may belong to a damaged build, which Docker cannot inspect.
+  let image = await engine.image(reference).catch(() => undefined)
   if (image?.id !== localId) {
     image = await engine.image(localId)
     if (image === undefined) return undefined
@@ -55,18 +65,19 @@ export async function releaseName({ engine, inventory }: LocalStore, reference: 
   const stored = inventory.findByReference(reference)
   if (stored === undefined) return
   // Removing the last tag also deletes the image, which may just have been loaded again.
-  if (!isPending(stored) && (await engine.image(reference))?.id === stored.localId)
+  if (!isPending(stored) && (await findImageId(engine, reference)) === stored.localId)
     await call(() => engine.docker.getImage(reference).remove({ force: true }))
   await inventory.replace(inventory.list().map((image) => withoutReference(image, reference)))
 }
 
 /** Removes the images that have lost their names, unless a container uses them. Forgets those that Docker lacks. */
-export async function removeReplacedBuilds({ engine, inventory }: LocalStore): Promise<void> {
+export async function removeReplacedBuilds({ engine, inventory, integrity }: LocalStore): Promise<void> {
   const summaries = await call(() => engine.docker.listImages({ all: true }))
   const tagsById = new Map(summaries.map(({ Id, RepoTags }) => [Id, RepoTags ?? []]))
   const isKept = async (image: StoredImage): Promise<boolean> => {
     const tags = tagsById.get(image.localId)
-    if (tags === undefined) return false
+    // An image that was removed as damaged is still to be replaced.
+    if (tags === undefined) return image.references.length > 0 && integrity.knownDamage(image.localId) !== undefined
     if (image.references.length > 0 || isPending(image)) return true
     // Any remaining tag is the user's own, and so is the image from now on.
     if (tags.some((tag) => tag !== '<none>:<none>')) return false

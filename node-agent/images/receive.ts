@@ -1,10 +1,12 @@
 /** Loads an archive that a user sends to this machine. */
 import type { Readable } from 'node:stream'
 import { normalizeReference } from '../../crds/image/reference.ts'
+import { RESEND_ARCHIVE } from '../../lib/agent-api/images.ts'
 import { selectBuild } from '../../lib/images/holders.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 import type { ImageContext } from './context.ts'
-import { addPending, readImageId } from './local-store.ts'
+import { findImageId, hasName, listImages } from './integrity/names.ts'
+import { addPending, type LocalStore, readImageId } from './local-store.ts'
 
 /**
  * Resolves with the names of the images, or the IDs of those without one. Unless the client will record them
@@ -17,7 +19,7 @@ export async function receiveArchive(
   signal: AbortSignal,
 ): Promise<readonly string[]> {
   const store = await context.openStore()
-  const names = await store.engine.load(archive, signal)
+  const names = await loadDurably(store, archive, signal)
   const conflicts: string[] = []
   for (const name of names.filter((text) => !text.startsWith('sha256:'))) {
     const image = await store.engine.image(name)
@@ -33,4 +35,21 @@ export async function receiveArchive(
   throw new Error(
     `the fleet keeps another build of ${conflicts.join(', ')}; load a tar or gzip archive of "docker save" with a current version of flotilla`,
   )
+}
+
+/** The agent does not keep the archive, so the client must send it again after a damaged layer has been removed. */
+async function loadDurably(
+  { engine, integrity }: LocalStore,
+  archive: Readable,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  const imagesBefore = await listImages(engine)
+  signal.throwIfAborted()
+  const begunMs = Date.now()
+  const names = await engine.load(archive, signal)
+  const found = await Promise.all(names.map((name) => findImageId(engine, name)))
+  const localIds = [...new Set(found)].filter((id) => id !== undefined)
+  const supersededIds = imagesBefore.filter((image) => names.some((name) => hasName(image, name))).map(({ Id }) => Id)
+  if (!(await integrity.commit({ localIds, supersededIds, begunMs }))) throw new Error(RESEND_ARCHIVE)
+  return names
 }

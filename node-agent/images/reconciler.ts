@@ -4,6 +4,7 @@ import { selectBuild } from '../../lib/images/holders.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 import type { ImageContext } from './context.ts'
+import type { Inventory } from './inventory.ts'
 import { assignName, type LocalStore, releaseName, removeReplacedBuilds } from './local-store.ts'
 
 interface SyncOptions {
@@ -19,15 +20,25 @@ export async function syncImages(
   options: SyncOptions,
   signal: AbortSignal,
 ): Promise<LoadedImage[] | undefined> {
-  const { client, inventory, serialize } = context
+  const { client, inventory, integrity, serialize } = context
+  for (const { localId } of inventory.list()) await integrity.check(localId, 'once')
   const inventoryBefore = inventory.list()
   // A cache could lack a LoadedImage that a container start has already seen, and the image would be deleted.
   const { items } = await client.list(LoadedImage, { signal })
   const builds = [...groupBy(items, ({ spec }) => spec.reference).values()].flatMap(
     (images) => selectBuild(images, machineArchitecture()) ?? [],
   )
+  // Docker may have a wanted build from an interrupted load or copy.
+  for (const { spec } of builds.filter((build) => isRelevant(build, inventory, options.wanted)))
+    if (inventory.findById(spec.id) === undefined) await integrity.check(spec.id, 'now')
   const store = await context.openStore()
   return serialize(async () => (inventory.list() === inventoryBefore ? applyBuilds(store, builds, options) : undefined))
+}
+
+function isRelevant({ metadata, spec }: LoadedImage, inventory: Inventory, wanted: readonly string[]): boolean {
+  return (
+    wanted.includes(metadata.name) || Boolean(inventory.findById(spec.id) ?? inventory.findByReference(spec.reference))
+  )
 }
 
 /** `builds` has the current build of each name. Returns those that are missing. */
@@ -37,10 +48,8 @@ async function applyBuilds(
   { wanted, isDiskFull }: SyncOptions,
 ): Promise<LoadedImage[]> {
   const { inventory } = store
-  const isRelevant = ({ metadata, spec }: LoadedImage): boolean =>
-    wanted.includes(metadata.name) || Boolean(inventory.findById(spec.id) ?? inventory.findByReference(spec.reference))
   const missing: LoadedImage[] = []
-  for (const build of builds.filter(isRelevant)) {
+  for (const build of builds.filter((candidate) => isRelevant(candidate, inventory, wanted))) {
     const isPresent = (await assignName(store, build.spec)) !== undefined
     if (!isPresent && !isObsolete(build)) missing.push(build)
     if (isDiskFull && (!isPresent || isObsolete(build))) await releaseName(store, build.spec.reference)

@@ -8,7 +8,9 @@ import { EngineUnavailableError, type ImageInfo } from '../pods/engine.ts'
 import { ContainerError } from '../pods/start-failure.ts'
 import type { ImageContext } from './context.ts'
 import { NoSourceError } from './copy.ts'
-import { assignName, releaseName } from './local-store.ts'
+import type { CheckMode } from './integrity/checker.ts'
+import { describeDamage, RepairError } from './integrity/index.ts'
+import { assignName, releaseName, toLocalId } from './local-store.ts'
 
 export type RecordImageEvent = (type: 'Normal' | 'Warning', reason: string, message: string) => void
 
@@ -20,6 +22,7 @@ export async function resolveLoadedImage(
   context: ImageContext,
   name: string,
   recordEvent: RecordImageEvent,
+  mode: CheckMode = 'background',
 ): Promise<ImageInfo | undefined> {
   const reference = normalizeReference(name)
   if (!isTaggedReference(reference)) return undefined
@@ -28,11 +31,11 @@ export async function resolveLoadedImage(
   const builds = await context.lookUp(reference).catch(() => undefined)
   const store = await context.openStore()
   if (builds === undefined) {
-    const lastKnown = await useLastKnownBuild(context, reference, recordEvent)
+    const lastKnown = await useLastKnownBuild(context, reference, recordEvent, mode)
     return lastKnown ?? useTag(context, reference, 'is not on this machine, and the API server did not name a source')
   }
   const build = selectBuild(builds, machineArchitecture())
-  if (build) return provideBuild(context, build, recordEvent)
+  if (build) return provideBuild(context, build, recordEvent, mode)
   if (inventory.findByReference(reference))
     // A change in the meantime may be a load that the answer does not include yet.
     await serialize(async () => (inventory.list() === inventoryBefore ? releaseName(store, reference) : undefined))
@@ -44,9 +47,13 @@ async function provideBuild(
   context: ImageContext,
   build: Readonly<LoadedImage>,
   recordEvent: RecordImageEvent,
+  mode: CheckMode,
 ): Promise<ImageInfo> {
   const { reference, id } = build.spec
   const subject = `image "${reference}" (${shortImageId(id)})`
+  const isRecorded = context.inventory.findById(id) !== undefined
+  const damage = await context.integrity.check(toLocalId(context.inventory, id), isRecorded ? mode : 'now')
+  if (damage) recordEvent('Warning', 'ImageDamaged', describeDamage(reference, damage))
   const present = await context.serialize(async () => assignName(await context.openStore(), build.spec))
   if (present) {
     recordEvent('Normal', 'Pulled', `Loaded ${subject} already present on machine`)
@@ -59,7 +66,13 @@ async function provideBuild(
     return image
   } catch (error) {
     if (error instanceof EngineUnavailableError) throw error
+    if (error instanceof RepairError) throw new ContainerError('ImageDamaged', error.message)
     const remedy = error instanceof NoSourceError ? `; ${describeReload(reference)}` : ''
+    if (damage)
+      throw new ContainerError(
+        'ImageDamaged',
+        `${describeDamage(reference, damage)}, and copying it failed: ${errorMessage(error)}${remedy}`,
+      )
     throw new ContainerError('ErrImagePull', `cannot copy the loaded ${subject}: ${errorMessage(error)}${remedy}`)
   }
 }
@@ -69,9 +82,16 @@ async function useLastKnownBuild(
   context: ImageContext,
   reference: string,
   recordEvent: RecordImageEvent,
+  mode: CheckMode,
 ): Promise<ImageInfo | undefined> {
   const stored = context.inventory.findByReference(reference)
   if (stored === undefined) return undefined
+  const damage = await context.integrity.check(stored.localId, mode)
+  if (damage)
+    throw new ContainerError(
+      'ImageDamaged',
+      `${describeDamage(reference, damage)}; it is replaced when the API server responds`,
+    )
   const image = await context.serialize(async () => assignName(await context.openStore(), { reference, id: stored.id }))
   const subject = `image "${reference}" (${shortImageId(stored.id)})`
   if (image) recordEvent('Warning', 'ImageNotChecked', `The API server did not respond; using the loaded ${subject}`)

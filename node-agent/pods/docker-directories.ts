@@ -11,14 +11,15 @@ export interface DockerDirectories {
   readonly images: string
 }
 
-interface StorageInfo {
+export interface StorageInfo {
+  readonly Driver?: string
   readonly DockerRootDir: string
   readonly DriverStatus?: readonly (readonly string[])[] | null
   /** Since Docker 27. */
-  readonly Containerd?: { readonly Address?: string }
+  readonly Containerd?: { readonly Address?: string; readonly Namespaces?: { readonly Containers?: string } }
 }
 
-const SYSTEM_CONTAINERD = { socket: '/run/containerd/containerd.sock', root: '/var/lib/containerd' }
+export const SYSTEM_CONTAINERD = { socket: '/run/containerd/containerd.sock', root: '/var/lib/containerd' }
 
 export async function findDockerDirectories({ docker }: Pick<Engine, 'docker'>): Promise<DockerDirectories> {
   const info = await call<StorageInfo>(() => docker.info())
@@ -39,7 +40,7 @@ export async function imageDirectory(info: StorageInfo, systemRoot: () => Promis
   return existsSync(root) ? root : DockerRootDir
 }
 
-async function systemContainerdRoot(): Promise<string> {
+export async function systemContainerdRoot(): Promise<string> {
   const config = await run('containerd', ['config', 'dump']).catch(() => undefined)
   return /^root = ["'](.+)["']$/m.exec(config?.stdout ?? '')?.[1] ?? SYSTEM_CONTAINERD.root
 }

@@ -260,7 +260,7 @@ async function ensureSandboxImage(docker: Dockerode): Promise<void> {
   if ((await inspectImage(docker, SANDBOX_IMAGE)) === undefined) await importSandboxImage(docker)
 }
 
-async function importSandboxImage(docker: Dockerode): Promise<void> {
+export async function importSandboxImage(docker: Dockerode): Promise<void> {
   const { archive, changes } = sandboxImage()
   const [repo, tag] = SANDBOX_IMAGE.split(':')
   await awaitProgress(docker, await docker.importImage(archive as unknown as string, { repo, tag, changes }))

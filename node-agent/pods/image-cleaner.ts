@@ -25,6 +25,7 @@ export interface ImageCleaner {
   run(signal: AbortSignal): Promise<void>
 }
 
+const RECORD_FILE = 'agent/pulled-images.json'
 const EVERY_MS = 300_000
 const CLEAN_MS = 120_000
 /** The kubelet's default thresholds. */
@@ -37,10 +38,10 @@ export function createImageCleaner(
   log: Logger,
   loadedImages?: Pick<LoadedImages, 'isHeld'>,
 ): ImageCleaner {
-  const file = join(dataDir, 'agent', 'pulled-images.json')
+  const file = join(dataDir, RECORD_FILE)
   /** Least recently used first. */
   let pulled: Promise<string[]> | undefined
-  const known = () => (pulled ??= readImageIds(file))
+  const known = () => (pulled ??= listPulledImages(dataDir))
   const keep = async (ids: string[]) => {
     pulled = Promise.resolve(ids)
     await mkdir(dirname(file), { recursive: true })
@@ -99,9 +100,10 @@ async function usedFraction(directory: string): Promise<number> {
   return 1 - bavail / blocks
 }
 
-async function readImageIds(file: string): Promise<string[]> {
+/** The IDs of the images that the agent has pulled. */
+export async function listPulledImages(dataDir: string): Promise<string[]> {
   try {
-    return JSON.parse(await readFile(file, 'utf8')) as string[]
+    return JSON.parse(await readFile(join(dataDir, RECORD_FILE), 'utf8')) as string[]
   } catch {
     return [] // missing or unreadable: keep all images
   }

@@ -1,25 +1,44 @@
 /** Makes a container's image available according to its pull policy. */
+
+import { limiter } from '../../lib/async/limiter.ts'
 import { canRun } from '../../lib/images/holders.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { LoadedImages } from '../images/index.ts'
+import type { CheckMode } from '../images/integrity/checker.ts'
+import { describeDamage, RepairError } from '../images/integrity/index.ts'
+import { findImageId } from '../images/integrity/names.ts'
 import type { RecordImageEvent } from '../images/resolve.ts'
 import { machineArchitecture } from '../machine/facts.ts'
-import type { Engine, ImageInfo, RegistryLogin } from './engine.ts'
+import {
+  call,
+  type Engine,
+  type EngineContainer,
+  type ImageInfo,
+  importSandboxImage,
+  type RegistryLogin,
+} from './engine.ts'
 import type { PodContainer } from './plan.ts'
-import { ContainerError } from './start-failure.ts'
+import { SANDBOX_IMAGE } from './sandbox-image.ts'
+import { ContainerError, type StartFailure } from './start-failure.ts'
 
 /** A pull that takes longer is canceled and retried later. */
 const PULL_MS = 20 * 60_000
+const EARLY_EXIT_MS = 10_000
+const LOAD_REMEDY = 'load it with "flotilla image load FILE.tar"'
+
+const serializeSandboxBuilds = limiter(1)
 
 export interface ImageSources {
   readonly onPulled: (id: string) => void
-  /** Without it, images come only from registries. */
-  readonly loadedImages?: Pick<LoadedImages, 'resolve' | 'trackName'> | undefined
+  /** Without it, images come only from registries, and are not verified. */
+  readonly loadedImages?: Pick<LoadedImages, 'resolve' | 'trackName' | 'integrity'> | undefined
 }
 
 interface ImageCallbacks extends ImageSources {
   readonly recordEvent: RecordImageEvent
+  /** Default: `background`. */
+  readonly checkMode?: CheckMode
 }
 
 /** A loaded image takes precedence over a registry's. Loading the image ends the backoff after a failure. */
@@ -34,7 +53,7 @@ export async function ensureImage(
   const { image: name = '' } = container
   const hasBeenLoaded = loadedImages?.trackName(name)
   try {
-    const loaded = await loadedImages?.resolve(name, recordEvent)
+    const loaded = await loadedImages?.resolve(name, recordEvent, callbacks.checkMode)
     const image = loaded ?? (await pullByPolicy(engine, container, logins, callbacks, signal))
     // The machine may have an emulator, so this is not an error.
     if (!canRun(machineArchitecture(), image.architecture)) {
@@ -51,34 +70,84 @@ async function pullByPolicy(
   engine: Engine,
   { image = '', imagePullPolicy }: PodContainer,
   logins: readonly RegistryLogin[],
-  { onPulled, recordEvent }: ImageCallbacks,
+  { onPulled, recordEvent, loadedImages, checkMode = 'background' }: ImageCallbacks,
   signal: AbortSignal,
 ): Promise<ImageInfo> {
-  const present = await engine.image(image).catch((error: Error) => throwInvalidImageName(image, error))
-  if (present && imagePullPolicy !== 'Always') {
+  const integrity = loadedImages?.integrity
+  const inspected = await engine.image(image).catch(() => undefined)
+  const presentId =
+    inspected?.id ?? (await findImageId(engine, image).catch((error: Error) => throwInvalidImageName(image, error)))
+  const damage = presentId === undefined ? undefined : await integrity?.check(presentId, inspected ? checkMode : 'now')
+  if (presentId && !damage && imagePullPolicy !== 'Always') {
     recordEvent('Normal', 'Pulled', `Container image "${image}" already present on machine`)
-    return present
+    return inspected ?? requireImage(engine, image)
   }
-  if (imagePullPolicy === 'Never')
+  const problem = damage && describeDamage(image, damage)
+  if (problem) recordEvent('Warning', 'ImageDamaged', problem)
+  if (imagePullPolicy === 'Never') {
+    if (problem) throw new ContainerError('ImageDamaged', `${problem}, and imagePullPolicy is Never; ${LOAD_REMEDY}`)
     throw new ContainerError('ErrImageNeverPull', `Container image "${image}" is not present with pull policy of Never`)
+  }
   recordEvent('Normal', 'Pulling', `Pulling image "${image}"`)
   const begunMs = performance.now()
-  try {
+  const pull = async (): Promise<string> => {
     await withDeadline(signal, PULL_MS, (stop) => pullWithAny(engine, image, logins, stop))
+    const id = await findImageId(engine, image)
+    if (id === undefined) throw new Error(`"${image}" was pulled, but Docker does not have it`)
+    if (id !== presentId || damage) onPulled(id)
+    return id
+  }
+  try {
+    await (integrity ? integrity.acquire(pull, presentId) : pull())
   } catch (error) {
-    const hint = present ? '; the machine has an image of this name, but imagePullPolicy is Always' : ''
+    if (error instanceof RepairError) throw new ContainerError('ImageDamaged', error.message)
+    if (problem)
+      throw new ContainerError(
+        'ImageDamaged',
+        `${problem}, and pulling it failed: ${errorMessage(error)}; restore access to its registry, or ${LOAD_REMEDY}`,
+      )
+    const hint = presentId ? '; the machine has an image of this name, but imagePullPolicy is Always' : ''
     throw new ContainerError('ErrImagePull', errorMessage(error) + hint)
   }
-  const pulled = await engine.image(image)
-  if (pulled === undefined)
-    throw new ContainerError('ErrImagePull', `"${image}" was pulled, but Docker does not have it`)
-  if (pulled.id !== present?.id) onPulled(pulled.id)
+  const pulled = await requireImage(engine, image)
   recordEvent(
     'Normal',
     'Pulled',
     `Successfully pulled image "${image}" in ${Math.round(performance.now() - begunMs)}ms`,
   )
   return pulled
+}
+
+async function requireImage(engine: Engine, name: string): Promise<ImageInfo> {
+  const image = await engine.image(name)
+  if (image === undefined) throw new ContainerError('ErrImagePull', `the image "${name}" has just been removed`)
+  return image
+}
+
+/** Builds the sandbox image if it is absent or damaged. */
+export async function ensureIntactSandboxImage(
+  engine: Engine,
+  { loadedImages }: Pick<ImageSources, 'loadedImages'>,
+  mode: CheckMode,
+): Promise<void> {
+  const integrity = loadedImages?.integrity
+  if (integrity === undefined) return
+  const presentId = await findImageId(engine, SANDBOX_IMAGE)
+  if (presentId && !(await integrity.check(presentId, mode))) return
+  const build = async (): Promise<string> => {
+    const existingId = await findImageId(engine, SANDBOX_IMAGE)
+    if (existingId) return existingId
+    await call(() => importSandboxImage(engine.docker), PULL_MS)
+    return (await requireImage(engine, SANDBOX_IMAGE)).id
+  }
+  await serializeSandboxBuilds(async () => integrity.acquire(build, await findImageId(engine, SANDBOX_IMAGE)))
+}
+
+/** A container waits for another verification of its image only if it could not start, or failed right after it did. */
+export function chooseCheckMode(last: EngineContainer | undefined, failure: StartFailure | undefined): CheckMode {
+  if (failure !== undefined || last?.error) return 'thorough'
+  const lastedMs = Date.parse(last?.finishedAt ?? '') - Date.parse(last?.startedAt ?? '')
+  return lastedMs < EARLY_EXIT_MS ? 'thorough' : 'background'
 }
 
 /** Tries each login until one works, and pulls anonymously if there is none. Rejects with all distinct errors. */

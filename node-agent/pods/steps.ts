@@ -18,7 +18,7 @@ import {
 import { requestedRun } from './history.ts'
 import type { Hooks } from './hooks.ts'
 import { describeUnmountedVolumes } from './image-volumes.ts'
-import { ensureImage, type ImageSources } from './images.ts'
+import { chooseCheckMode, ensureImage, ensureIntactSandboxImage, type ImageSources } from './images.ts'
 import type { PodNetwork } from './network/index.ts'
 import { attemptOf, hasExited, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
 import { BACKOFF_RESET_MS, containersOf, MIN_GRACE_SECONDS, type PodContainer, type Start, type Step } from './plan.ts'
@@ -169,13 +169,14 @@ async function createSandbox(
   tools.requireCheckpoint(uidOf(pod))
   if (!containersOf(pod.spec).some(({ name }) => hasStarted(subject.latestContainer(name)))) tools.admit(pod)
   const { engine, limitSandboxCreation } = tools
+  await ensureIntactSandboxImage(engine, tools.imageSources, memory.startFailures.has('') ? 'thorough' : 'background')
   await limitSandboxCreation(async () => {
     const options = await tools.sandboxes.sandboxOptions(pod, attempt, () => tools.network.allocate(pod))
     // One that was created and never started has the same name, but another address.
     if (subject.sandbox && attemptOf(subject.sandbox) === attempt) await engine.remove(subject.sandbox.id)
     const sandboxId = await engine.create(options)
     for (const step of firstContainers) {
-      const id = createContainer(pod, step, { id: sandboxId, address: undefined, pid: 0 }, subject, tools)
+      const id = createContainer(pod, step, { id: sandboxId, address: undefined, pid: 0 }, subject, memory, tools)
       id.catch(() => undefined) // reported by the start step
       memory.pendingCreates.set(step.container.name, { sandboxId, attempt: step.attempt, id })
     }
@@ -204,7 +205,7 @@ async function start(
   const begun = memory.pendingCreates.get(name)
   memory.pendingCreates.delete(name)
   const isBegun = begun?.sandboxId === sandbox.id && begun.attempt === attempt
-  const id = await (isBegun ? begun.id : createContainer(pod, step, sandbox, subject, tools))
+  const id = await (isBegun ? begun.id : createContainer(pod, step, sandbox, subject, memory, tools))
   await tools.network.connect(sandbox)
   await tools.sandboxes.dns.write(pod, sandbox)
   await tools.sandboxes.limitPod(pod, sandbox)
@@ -248,6 +249,7 @@ async function createContainer(
   { container, attempt }: Start,
   sandbox: Sandbox,
   subject: StepTarget,
+  memory: PodWorkerState,
   tools: StepDependencies,
 ): Promise<string> {
   const { engine, onEvent, signal } = tools
@@ -261,7 +263,8 @@ async function createContainer(
       ...(await tools.terminationMessages.mounts(pod, container, attempt)),
     ],
   }
-  const callbacks = { ...tools.imageSources, recordEvent: onEvent.bind(undefined, pod) }
+  const checkMode = chooseCheckMode(subject.latestContainer(name), memory.startFailures.get(name))
+  const callbacks = { ...tools.imageSources, checkMode, recordEvent: onEvent.bind(undefined, pod) }
   const imageInfo = await ensureImage(engine, container, await tools.logins(pod, image), callbacks, signal)
   const { user: imageUser, healthCheck, volumes = [] } = imageInfo
   refuseRoot(pod, container, imageUser)

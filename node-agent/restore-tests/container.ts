@@ -7,7 +7,7 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { type ContentsOptions, createPodContents } from '../pods/contents.ts'
 import { call, type Engine, LABEL, openEngine } from '../pods/engine.ts'
-import { ensureImage, type ImageSources } from '../pods/images.ts'
+import { ensureImage, ensureIntactSandboxImage, type ImageSources } from '../pods/images.ts'
 import { hasExited } from '../pods/observed-pod.ts'
 import { refuseRoot } from '../pods/run-as-user.ts'
 import type { ClaimedVolumes } from '../pods/volumes/claimed.ts'
@@ -63,6 +63,7 @@ export async function startContainer(request: ContainerRequest, host: ContainerH
   const callbacks = { loadedImages: host.loadedImages, onPulled: ignore, recordEvent: ignore }
   const image = await ensureImage(engine, container, logins, callbacks, signal)
   refuseRoot(pod, container, image.user)
+  await ensureIntactSandboxImage(engine, host, 'now')
   // Docker gives no network to a sandbox that has an address, and this one is never connected to the pod network.
   const sandboxId = await start(await sandboxes.sandboxOptions(pod, 0, async () => `${LOOPBACK}/8`))
   const sandbox = await engine.inspect(sandboxId)

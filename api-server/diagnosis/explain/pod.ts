@@ -94,6 +94,7 @@ function onMachine(pod: Readonly<Pod>, next: readonly string[]): Explanation {
 const REMEDIES: Readonly<Record<string, string>> = {
   ErrImagePull: 'correct the image name, or load the image: flotilla image load FILE.tar',
   ImagePullBackOff: 'correct the image name, or load the image: flotilla image load FILE.tar',
+  ImageDamaged: 'load the image again: flotilla image load FILE.tar',
   ErrImageNeverPull: 'load the image: flotilla image load FILE.tar',
   ImageArchitectureMismatch:
     'load a build for this machine (docker build --platform), or give the pod a nodeSelector for kubernetes.io/arch',

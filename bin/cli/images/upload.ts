@@ -1,9 +1,10 @@
 /** Streams an archive through the API server to the agents. */
 import { Readable } from 'node:stream'
-import { attachImageSession, IMAGE_LOAD_PATH, RECORDED_LOAD } from '../../../lib/agent-api/images.ts'
+import { attachImageSession, IMAGE_LOAD_PATH, RECORDED_LOAD, RESEND_ARCHIVE } from '../../../lib/agent-api/images.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { captureOutput } from '../../../lib/client/exec.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
 import type { Session } from '../client/session.ts'
 import type { ArchiveFile } from './archive-file.ts'
 
@@ -24,6 +25,7 @@ interface UploadOptions {
 
 /** Each machine receives the whole archive. */
 const CONCURRENCY = 4
+const MAX_SENDS = 3
 const TERMINAL_PROGRESS_MS = 200
 const LOG_PROGRESS_MS = 10_000
 
@@ -50,15 +52,27 @@ export async function uploadArchive(
   })
   await forEachConcurrently([...machines.entries()], CONCURRENCY, async ([index, machine]) => {
     sentBytes.set(machine, 0)
-    outcomes[index] = await upload(session, readCounted(machine), machine, isRecorded).catch((error: unknown) => ({
-      machine,
-      error,
-    }))
+    const send = (): Promise<Uploaded> => upload(session, readCounted(machine), machine, isRecorded)
+    outcomes[index] = await sendUntilIntact(send).catch((error: unknown) => ({ machine, error }))
     sentBytes.delete(machine)
   })
   stopProgress()
   session.signal.throwIfAborted()
   return outcomes
+}
+
+/** A machine that finds its copy damaged removes it, and needs the archive again. */
+async function sendUntilIntact(send: () => Promise<Uploaded>): Promise<Uploaded> {
+  for (let count = 0; count < MAX_SENDS; count++) {
+    try {
+      return await send()
+    } catch (error) {
+      if (!errorMessage(error).includes(RESEND_ARCHIVE)) throw error
+    }
+  }
+  throw new Error(
+    'its Docker does not release a damaged layer of the image; check its disk, restart its Docker, and load the image again',
+  )
 }
 
 async function upload(

@@ -1,0 +1,151 @@
+/** Puts new images on disk, and replaces damaged ones. docs/design/loaded-images.md gives the reasons. */
+import type { Logger } from 'pino'
+import { shortImageId } from '../../../crds/image/reference.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { limiter } from '../../../lib/async/limiter.ts'
+import type { EventRecorder } from '../../../lib/controller/events.ts'
+import type { Engine } from '../../pods/engine.ts'
+import { listPulledImages } from '../../pods/image-cleaner.ts'
+import type { Inventory } from '../inventory.ts'
+import { createImageChecker, type ImageChecker } from './checker.ts'
+import type { Damage } from './layer.ts'
+import { describeImage, listImages, listTags, restoreTags } from './names.ts'
+import { findLayerUsers, findObstacle, removeLayerUsers } from './removal.ts'
+import { type ImageStorage, openImageStorage } from './storage.ts'
+
+/** All IDs are Docker's. */
+export interface ImageIntegrity extends Pick<ImageChecker, 'check' | 'knownDamage'> {
+  /**
+   * Flushes and verifies images that have just arrived. Resolves with false if Docker reused a damaged layer, which is
+   * then removed, so that they must be fetched again. Rejects with a RepairError if it cannot be removed.
+   */
+  commit(arrival: Arrival): Promise<boolean>
+  /**
+   * Repeats `fetch`, which resolves with the image's ID, until `commit` accepts the image.
+   * `presentId` is the image that Docker has under its name, which the caller has checked.
+   */
+  acquire(fetch: () => Promise<string>, presentId?: string): Promise<string>
+}
+
+interface Arrival {
+  readonly localIds: readonly string[]
+  /** The images that had their names before. */
+  readonly supersededIds: readonly string[]
+  readonly begunMs: number
+}
+
+interface IntegrityOptions {
+  readonly machineName: string
+  readonly dataDir: string
+  readonly inventory: Inventory
+  readonly events?: Pick<EventRecorder, 'record'> | undefined
+  readonly log: Logger
+  readonly openEngine: () => Promise<Engine>
+  /** Called when an image becomes damaged or intact. */
+  readonly onChange: () => void
+}
+
+/** A source has the image, but the damaged copy cannot be replaced. The message has the next step. */
+export class RepairError extends Error {}
+
+/** The third is for an image that a concurrent repair removed. */
+const MAX_FETCHES = 3
+/** Docker is slow to describe its storage, which changes only with its configuration. */
+const STORAGE_CACHE_MS = 60_000
+
+export function createImageIntegrity(options: IntegrityOptions, signal: AbortSignal): ImageIntegrity {
+  const { machineName, dataDir, inventory, log, openEngine } = options
+  const openStorage = createStorageCache(openEngine, signal)
+  const replaceableIds = new Set<string>()
+  /** The user may have given a removed image further names. */
+  const removedTags = new Map<string, readonly string[]>()
+  const onChange = (localId: string, damage: Damage | undefined): Promise<void> => {
+    if (damage === undefined) replaceableIds.delete(localId)
+    options.onChange()
+    return reportChange(options, localId, damage)
+  }
+  const checker = createImageChecker({ dataDir, log, openStorage, onChange }, signal)
+  const serializeRemovals = limiter(1)
+
+  const removeLayer = async (damage: Damage): Promise<void> => {
+    const [engine, storage] = await Promise.all([openEngine(), openStorage()])
+    const users = await findLayerUsers(engine, storage, damage)
+    for (const { image } of users.images) await checker.markDamaged(image.Id, damage)
+    const loadedIds = inventory.list().map(({ localId }) => localId)
+    const managedIds = new Set([...replaceableIds, ...loadedIds, ...(await listPulledImages(dataDir))])
+    const obstacle = findObstacle(users, { managedIds, replaceableIds })
+    if (obstacle) throw new RepairError(`cannot replace the damaged image on ${machineName}: ${obstacle}`)
+    for (const { image } of users.images) removedTags.set(image.Id, listTags(image))
+    await removeLayerUsers(engine, storage, users, damage)
+  }
+  const commit: ImageIntegrity['commit'] = async ({ localIds, supersededIds, begunMs }) => {
+    await (await openStorage()).flush()
+    const damages: Damage[] = []
+    for (const localId of localIds) {
+      const damage = await checker.verify(localId, { isThorough: true, unpackedSinceMs: begunMs })
+      if (damage) {
+        damages.push(damage)
+        for (const id of [localId, ...supersededIds]) replaceableIds.add(id)
+      } else {
+        await restoreTags(await openEngine(), localId, removedTags.get(localId) ?? [])
+        removedTags.delete(localId)
+      }
+    }
+    for (const damage of damages) await serializeRemovals(() => removeLayer(damage))
+    return damages.length === 0
+  }
+  return {
+    check: checker.check,
+    knownDamage: checker.knownDamage,
+    commit,
+    acquire: async (fetch, presentId) => {
+      const supersededIds = presentId === undefined ? [] : [presentId]
+      const wasIntact = presentId !== undefined && !checker.knownDamage(presentId)
+      for (let count = 0; count < MAX_FETCHES; count++) {
+        const begunMs = Date.now()
+        const localId = await fetch()
+        // A pull that found nothing new has written nothing.
+        if (wasIntact && localId === presentId) return localId
+        if (await commit({ localIds: [localId], supersededIds, begunMs })) return localId
+      }
+      throw new RepairError(
+        `Docker on ${machineName} does not release a damaged layer of the image; check the disk, and run "systemctl restart docker" on that machine`,
+      )
+    },
+  }
+}
+
+function createStorageCache(openEngine: () => Promise<Engine>, signal: AbortSignal): () => Promise<ImageStorage> {
+  let storage: ImageStorage | undefined
+  let expiresAtMs = 0
+  return async () => {
+    if (storage && performance.now() < expiresAtMs) return storage
+    storage = await openImageStorage(await openEngine(), signal)
+    expiresAtMs = performance.now() + STORAGE_CACHE_MS
+    return storage
+  }
+}
+
+async function reportChange(options: IntegrityOptions, localId: string, damage: Damage | undefined): Promise<void> {
+  const { machineName, inventory, events, log, openEngine } = options
+  const summaries = await listImages(await openEngine()).catch(() => [])
+  const summary = summaries.find(({ Id }) => Id === localId)
+  const loadedName = inventory.list().find((image) => image.localId === localId)?.references[0]
+  const image = loadedName ?? (summary ? describeImage(summary) : shortImageId(localId))
+  const machine = { apiVersion: Machine.apiVersion, kind: Machine.kind, metadata: { name: machineName } }
+  if (damage) {
+    log.warn({ image, ...damage }, 'the image is damaged')
+    events?.record(machine, { type: 'Warning', reason: 'ImageDamaged', message: describeDamage(image, damage) })
+  } else {
+    log.info({ image }, 'replaced a damaged image')
+    events?.record(machine, {
+      type: 'Normal',
+      reason: 'ImageRepaired',
+      message: `Replaced the damaged image "${image}"`,
+    })
+  }
+}
+
+export function describeDamage(image: string, { description }: Damage): string {
+  return `the machine's copy of the image "${image}" is damaged (${description})`
+}

@@ -1,0 +1,145 @@
+/** Compares the unpacked files of an image layer with what Docker recorded about them. Only reads. */
+import { createHash } from 'node:crypto'
+import { createReadStream, type Stats } from 'node:fs'
+import { lstat } from 'node:fs/promises'
+import { join, posix } from 'node:path'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
+import { listIfExists } from '../../../lib/os/files.ts'
+import { ignoreErrno } from '../../../lib/util/errors.ts'
+
+export interface Checksum {
+  update(chunk: Buffer): unknown
+  digest(): Buffer
+}
+
+export interface ExpectedFile {
+  readonly size: number
+  /** In base64. */
+  readonly checksum: string
+}
+
+export interface Layer {
+  /** Identifies the layer together with those below it. */
+  readonly chainId: string
+  /** Holds the unpacked files. A layer that is unpacked again gets another directory. */
+  readonly directory: string
+  /** The file that describes the layer's contents, if the store has one. */
+  readonly index: string | undefined
+  /** The regular files by absolute path. Rejects with a DamagedIndexError if the index itself is damaged. */
+  readIndex(signal: AbortSignal): Promise<ReadonlyMap<string, ExpectedFile>>
+  createChecksum(): Checksum
+  /** Describes a fault that prevents mounting the layer. */
+  checkMetadata?(): Promise<string | undefined>
+}
+
+export interface LayerStore {
+  /** Lowest first. Empty if the image is absent or not unpacked. */
+  listLayers(localId: string): Promise<Layer[]>
+  /** Deletes layers that outlived their images. */
+  discard?(layers: readonly Layer[]): Promise<void>
+}
+
+export interface Damage {
+  /** The `directory` or the `index` of a layer. Every image that has it is damaged. */
+  readonly path: string
+  readonly description: string
+}
+
+export interface LayerSurvey {
+  /** The sizes of everything but directories, by absolute path within the layer. */
+  readonly sizes: ReadonlyMap<string, number>
+  /** Changes if a file is written, truncated, added or removed. */
+  readonly fingerprint: string
+}
+
+export class DamagedIndexError extends Error {}
+
+/** Leaves threads of Node.js's pool to the rest of the agent. */
+const STAT_CONCURRENCY = 2
+const UNDECODABLE = '\uFFFD'
+
+export function computeChainIds(diffIds: readonly string[]): string[] {
+  const chainIds: string[] = []
+  for (const diffId of diffIds) {
+    const parent = chainIds.at(-1)
+    chainIds.push(parent ? `sha256:${createHash('sha256').update(`${parent} ${diffId}`).digest('hex')}` : diffId)
+  }
+  return chainIds
+}
+
+export function toHex(digest: string): string {
+  return posix.basename(digest.replace('sha256:', ''))
+}
+
+/** Reads no file contents, and follows no symbolic links. */
+export async function surveyLayer({ directory, index }: Layer, signal: AbortSignal): Promise<LayerSurvey> {
+  const sizes = new Map<string, number>()
+  let totalBytes = 0
+  let changedAtMs = 0
+  const count = (stats: Stats): void => {
+    totalBytes += stats.size
+    changedAtMs = Math.max(changedAtMs, stats.ctimeMs)
+  }
+  const directories = ['/']
+  for (const parent of directories) {
+    signal.throwIfAborted()
+    await forEachConcurrently(await listIfExists(join(directory, parent)), STAT_CONCURRENCY, async (name) => {
+      const path = join(parent, name)
+      const stats = await statIfExists(join(directory, path))
+      if (stats === undefined) return
+      if (stats.isDirectory()) return void directories.push(path)
+      sizes.set(path, stats.isFile() ? stats.size : 0)
+      count(stats)
+    })
+  }
+  const indexStats = index === undefined ? undefined : await statIfExists(index)
+  if (indexStats) count(indexStats)
+  return { sizes, fingerprint: `${sizes.size}:${totalBytes}:${changedAtMs}` }
+}
+
+export function statIfExists(path: string): Promise<Stats | undefined> {
+  return lstat(path).catch(ignoreErrno('ENOENT'))
+}
+
+/** Compares all sizes first, which finds the damage of a power cut without reading the files. */
+export async function compareFiles(
+  layer: Layer,
+  survey: LayerSurvey,
+  signal: AbortSignal,
+): Promise<Damage | undefined> {
+  const { directory, index } = layer
+  if (index === undefined) return undefined
+  let expected: ReadonlyMap<string, ExpectedFile>
+  try {
+    expected = await layer.readIndex(signal)
+  } catch (error) {
+    const isZlibError = ['Z_BUF_ERROR', 'Z_DATA_ERROR'].includes((error as NodeJS.ErrnoException).code ?? '')
+    if (isZlibError || error instanceof DamagedIndexError) return { path: index, description: `${index} is corrupt` }
+    throw error
+  }
+  const files = [...expected].filter(([path, { size }]) => size > 0 && isComparable(path, survey))
+  for (const [path, { size }] of files) {
+    const actual = survey.sizes.get(path)
+    if (actual === undefined) return { path: directory, description: `${path} is missing` }
+    if (actual !== size) return { path: directory, description: `${path} has ${actual} bytes instead of ${size}` }
+  }
+  for (const [path, { checksum }] of files) {
+    const actual = await computeChecksum(createReadStream(join(directory, path), { signal }), layer.createChecksum())
+    if (actual !== checksum) return { path: directory, description: `${path} has the wrong checksum` }
+  }
+  return undefined
+}
+
+/** In base64. */
+export async function computeChecksum(chunks: AsyncIterable<Buffer>, checksum: Checksum): Promise<string> {
+  for await (const chunk of chunks) checksum.update(chunk)
+  return checksum.digest().toString('base64')
+}
+
+/** A whiteout, or a file that was unpacked through a symbolic link, is not stored under its name. */
+function isComparable(path: string, { sizes }: LayerSurvey): boolean {
+  if (path.includes('/.wh.') || path.includes(UNDECODABLE)) return false
+  for (let parent = posix.dirname(path); parent !== '/'; parent = posix.dirname(parent))
+    if (sizes.has(parent)) return false
+  return true
+}

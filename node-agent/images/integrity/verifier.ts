@@ -1,0 +1,93 @@
+/** Verifies layers, and remembers the results so that the contents of an unchanged layer are rarely read again. */
+import { existsSync } from 'node:fs'
+import { mkdir } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { type Limiter, limiter } from '../../../lib/async/limiter.ts'
+import { tryParseObject } from '../../../lib/encoding/json.ts'
+import { writeDurable } from '../../../lib/os/durable-file.ts'
+import { readTextOrEmpty } from '../../../lib/os/files.ts'
+import { compareFiles, type Damage, type Layer, statIfExists, surveyLayer } from './layer.ts'
+
+export interface VerifyOptions {
+  /** Also reads the files that appear unchanged, unless that was done within the last hour. */
+  readonly isThorough?: boolean
+  /** Docker has checked the digests of the layers that it unpacked since this time. */
+  readonly unpackedSinceMs?: number
+}
+
+export interface LayerVerifier {
+  /** Resolves with the damage of the lowest damaged layer. */
+  verify(layers: readonly Layer[], options: VerifyOptions, signal: AbortSignal): Promise<Damage | undefined>
+  /** Writes new results, if any. A result holds after a power cut only if `flush` has put the layer on disk first. */
+  save(flush: () => Promise<void>): Promise<void>
+}
+
+interface LayerResult {
+  readonly directory: string
+  readonly index: string | undefined
+  readonly fingerprint: string
+  readonly comparedAtMs: number
+  readonly damage: Damage | undefined
+}
+
+const COMPARE_INTERVAL_MS = 3_600_000
+
+export function openLayerVerifier(dataDir: string): LayerVerifier {
+  const file = join(dataDir, 'agent', 'verified-layers.json')
+  const stored: { layers?: LayerResult[] } | undefined = tryParseObject(readTextOrEmpty(file))
+  const results = new Map((stored?.layers ?? []).map((result) => [keyOf(result), result]))
+  /** Images that share a layer wait for one comparison. */
+  const locks = new Map<string, Limiter>()
+  const serializeSaves = limiter(1)
+  let hasUnsavedResults = false
+
+  const verifyLayer = async (layer: Layer, options: VerifyOptions, signal: AbortSignal) => {
+    const { directory, index } = layer
+    const description = await layer.checkMetadata?.()
+    if (description) return { path: directory, description }
+    const survey = await surveyLayer(layer, signal)
+    const known = results.get(keyOf(layer))
+    const isDue = options.isThorough && Math.abs(Date.now() - (known?.comparedAtMs ?? 0)) > COMPARE_INTERVAL_MS
+    if (known?.fingerprint === survey.fingerprint && !isDue) return known.damage
+    const isNew = known === undefined && (await wasJustUnpacked(layer, options))
+    const damage = isNew ? undefined : await compareFiles(layer, survey, signal)
+    results.set(keyOf(layer), { directory, index, fingerprint: survey.fingerprint, comparedAtMs: Date.now(), damage })
+    hasUnsavedResults = true
+    return damage
+  }
+  return {
+    verify: async (layers, options, signal) => {
+      for (const layer of layers) {
+        const lock = locks.get(keyOf(layer)) ?? limiter(1)
+        locks.set(keyOf(layer), lock)
+        const damage = await lock(() => verifyLayer(layer, options, signal))
+        if (damage) return damage
+      }
+      return undefined
+    },
+    save: (flush) =>
+      serializeSaves(async () => {
+        if (!hasUnsavedResults) return
+        hasUnsavedResults = false
+        for (const [key, { directory }] of results) {
+          if (existsSync(directory)) continue
+          results.delete(key)
+          locks.delete(key)
+        }
+        const text = JSON.stringify({ layers: [...results.values()] })
+        await flush()
+        await mkdir(dirname(file), { recursive: true, mode: 0o700 })
+        await writeDurable(file, text, 0o600)
+      }),
+  }
+}
+
+function keyOf({ directory, index }: Pick<Layer, 'directory' | 'index'>): string {
+  return `${directory} ${index}`
+}
+
+async function wasJustUnpacked({ directory }: Layer, { unpackedSinceMs }: VerifyOptions): Promise<boolean> {
+  if (unpackedSinceMs === undefined) return false
+  const changedAtMs = (await statIfExists(directory))?.ctimeMs ?? 0
+  return changedAtMs >= unpackedSinceMs && changedAtMs <= Date.now()
+}

@@ -1,0 +1,166 @@
+/** The repair of damaged images, for each of Docker's image stores. The tests empty files, as a power cut does. */
+import { execFileSync } from 'node:child_process'
+import { readFileSync, truncateSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { Pod } from '../../crds/index.ts'
+import { ensureImage } from '../../node-agent/pods/images.ts'
+import type { PodContainer } from '../../node-agent/pods/plan.ts'
+import { SANDBOX_IMAGE } from '../../node-agent/pods/sandbox-image.ts'
+import { type CommandResult, runCommand } from '../support/cli.ts'
+import { writeImageArchive } from '../support/image-archive.ts'
+import { BUSYBOX, importDirectory } from '../support/pods/dockerd.ts'
+import { startImageRegistry } from '../support/pods/image-registry.ts'
+import { type ExtraMachine, isReady, type PodMachine, shell, startPodMachine } from '../support/pods/pod-machine.ts'
+import { suiteOf } from '../support/requirements.ts'
+import { tempDir } from '../support/temp-dir.ts'
+import { until } from '../support/until.ts'
+
+type ImageStore = 'overlay2' | 'containerd'
+
+const test = suiteOf('damaged images', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
+let store: ImageStore
+let dataRoot: string
+let m1: PodMachine
+let m2: ExtraMachine
+
+/** The caller has moved to its own network. */
+export function runDamagedImagesSuite(imageStore: ImageStore): void {
+  store = imageStore
+  test.run()
+}
+
+test.before(async () => {
+  dataRoot = tempDir()
+  const options = store === 'containerd' ? ['--feature', 'containerd-snapshotter=true'] : []
+  m1 = await startPodMachine({ network: 'shared', dataRoot, options })
+  m2 = await m1.addMachine('m2')
+})
+test.after(async () => {
+  await m2?.[Symbol.asyncDispose]()
+  await m1?.[Symbol.asyncDispose]()
+})
+
+/** The images share their lower layer. The upper one has the file /NAME.txt. */
+function buildArchive(...names: string[]): string {
+  const images = names.map((name) => ({ name: `${name}:1`, files: { [`/${name}.txt`]: name }, config: {} }))
+  return writeImageArchive(images).path
+}
+
+function load(archive: string, ...flags: string[]): Promise<CommandResult> {
+  return runCommand(['image', 'load', archive, ...flags], m1.server)
+}
+
+/** The unpacked files of this name on m1. */
+function findFiles(name: string): string[] {
+  const output = execFileSync('find', [dataRoot, '-ignore_readdir_race', '-type', 'f', '-name', name])
+  return output.toString().split('\n').filter(Boolean)
+}
+
+function findFile(name: string): string {
+  const [path, ...others] = findFiles(name)
+  assert.ok(path, `${name} is unpacked`)
+  assert.equal(others, [])
+  return path
+}
+
+function createPod(name: string, image: string, check = 'true'): Promise<void> {
+  const containers = [shell(`${check} && exec sleep 600`, { image })]
+  return m1.createPod(name, { hostNetwork: true, terminationGracePeriodSeconds: 1, containers })
+}
+
+async function deletePod(name: string): Promise<void> {
+  await m1.admin.delete(Pod, name, { namespace: 'default' })
+  await m1.waitForDeletion(name)
+}
+
+async function findId(name: string): Promise<string> {
+  return (await m1.dockerd.engine.image(name))?.id ?? ''
+}
+
+test('a healthy image with unusual files passes', async () => {
+  const root = tempDir()
+  for (const name of ['l'.repeat(200), 'two\nlines', 'größe']) writeFileSync(join(root, name), name.repeat(5_000))
+  writeFileSync(Buffer.from(`${root}/\xff`, 'latin1'), 'not UTF-8')
+  execFileSync('sh', ['-c', 'touch empty && mkfifo pipe && ln größe hard && ln -s /missing soft'], { cwd: root })
+  await importDirectory(m1.dockerd.engine, root, 'unusual:1')
+  const { integrity } = m1.loadedImages
+  assert.is(await integrity.check(await findId('unusual:1'), 'now'), undefined)
+  writeFileSync(findFile('l'.repeat(200)), 'x', { flag: 'r+' })
+  assert.match((await integrity.check(await findId('unusual:1'), 'now'))?.description ?? '', 'wrong checksum')
+})
+
+test('a pulled image is pulled again, and is kept while its registry is down', async () => {
+  const { loadedImages, dockerd } = m1
+  const callbacks = { loadedImages, checkMode: 'now', onPulled: () => {}, recordEvent: () => {} } as const
+  let image = ''
+  const ensure = () =>
+    ensureImage(dockerd.engine, { name: 'c', image } as PodContainer, [], callbacks, new AbortController().signal)
+  {
+    await using registry = await startImageRegistry()
+    image = `${registry.host}/pulled:1`
+    await ensure()
+    truncateSync(findFile('pause'))
+    await ensure()
+    assert.ok(readFileSync(findFile('pause')).length > 0)
+  }
+  truncateSync(findFile('pause'))
+  assert.match(await ensure().then(() => 'started', String), /is damaged .* restore access to its registry/)
+  await dockerd.engine.docker.getImage(image).remove()
+})
+
+test('a damaged sandbox image is rebuilt', async () => {
+  await createPod('before', BUSYBOX)
+  await m1.waitForPod('before', isReady)
+  await deletePod('before')
+  truncateSync(findFile('pause'))
+  assert.ok(await m1.loadedImages.integrity.check(await findId(SANDBOX_IMAGE), 'now'))
+  await createPod('after', BUSYBOX)
+  await m1.waitForPod('after', isReady)
+  await deletePod('after')
+})
+
+test('a damaged lower layer is not exported, and all images that share it are copied again', async () => {
+  const others = findFiles('busybox')
+  const healthyId = await findId(BUSYBOX)
+  assert.is((await load(buildArchive('one', 'two'))).code, 0)
+  const heldIds = m1.loadedImages.heldIds()
+  for (const path of findFiles('busybox')) if (!others.includes(path)) truncateSync(path)
+  assert.match(await m1.loadedImages.export(heldIds[0] ?? '').then(() => 'exported', String), 'damaged')
+  await until(() => m1.loadedImages.heldIds().length === 2, { what: 'both copies', timeoutMs: 60_000 })
+  for (const path of findFiles('busybox')) assert.ok(readFileSync(path).length > 0)
+  assert.is(await findId(BUSYBOX), healthyId)
+})
+
+test('a crashing pod reveals the damage of the only copy, and a second load repairs it', async () => {
+  const archive = buildArchive('sole')
+  const heldIds = m1.loadedImages.heldIds()
+  assert.is((await load(archive, '-m', 'm1')).code, 0)
+  truncateSync(findFile('sole.txt'))
+  await createPod('sole', 'sole:1', 'test -s /sole.txt')
+  const readWaiting = ({ status }: Pod) => status?.containerStatuses?.[0]?.state?.waiting
+  const pod = await m1.waitForPod('sole', (current) => readWaiting(current)?.reason === 'ImageDamaged')
+  assert.match(readWaiting(pod)?.message ?? '', /sole.txt has 0 bytes .* flotilla image load/)
+  assert.equal(m1.loadedImages.heldIds(), heldIds)
+  assert.equal(await load(archive, '-m', 'm1'), { code: 0, stdout: 'm1: loaded sole:1\n', stderr: '' })
+  await m1.waitForPod('sole', isReady)
+  assert.is(readFileSync(findFile('sole.txt'), 'utf8'), 'sole')
+  await deletePod('sole')
+})
+
+test("a load fails while a user's container holds the damaged layer", async () => {
+  const { engine } = m1.dockerd
+  const archive = buildArchive('held')
+  assert.is((await load(archive, '-m', 'm1')).code, 0)
+  const container = await engine.docker.createContainer({ name: 'mine', Image: 'held:1', Cmd: ['true'] })
+  const file = findFile('held.txt')
+  truncateSync(file)
+  // Docker can then no longer inspect the image.
+  if (store === 'overlay2') for (const name of ['link', 'lower']) truncateSync(join(dirname(file), '..', name))
+  const { code, stderr } = await load(archive, '-m', 'm1')
+  assert.is(code, 1)
+  assert.match(stderr, 'docker rm -f mine')
+  await container.remove()
+  assert.equal(await load(archive, '-m', 'm1'), { code: 0, stdout: 'm1: loaded held:1\n', stderr: '' })
+  assert.is(readFileSync(findFile('held.txt'), 'utf8'), 'held')
+})
