@@ -2,6 +2,7 @@
 import type { ContainerInfo, ImageInfo as ImageSummary } from 'dockerode'
 import { call, type Engine, isRefusal, LABEL } from '../../pods/engine.ts'
 import { SANDBOX_IMAGE } from '../../pods/sandbox-image.ts'
+import { FILL_CONTAINER_PREFIX } from '../../pods/volumes/image-copy.ts'
 import type { Damage, Layer, LayerStore } from './layer.ts'
 import { describeImage, listDigests, listImages, listTags } from './names.ts'
 
@@ -49,7 +50,11 @@ export function findObstacle({ images, containers }: LayerUsers, ownership: Owne
     const isPulledForPod = listDigests(image).length > 0 && podContainers.some(({ ImageID }) => ImageID === image.Id)
     return managedIds.has(image.Id) || isPulledForPod || listTags(image).includes(SANDBOX_IMAGE)
   }
-  const foreignContainers = containers.filter((container) => !podContainers.includes(container))
+  const fillsVolume = ({ Names }: ContainerInfo): boolean =>
+    Names?.[0]?.startsWith(`/${FILL_CONTAINER_PREFIX}`) === true
+  const foreignContainers = containers.filter(
+    (container) => !podContainers.includes(container) && !fillsVolume(container),
+  )
   const foreignImages = images.map(({ image }) => image).filter((image) => !isManaged(image))
   const commands = [
     ...foreignContainers.map(({ Names, Id }) => `docker rm -f ${Names?.[0]?.slice(1) ?? Id}`),

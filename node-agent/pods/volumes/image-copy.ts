@@ -6,6 +6,8 @@ import { chmod, mkdir, stat } from 'node:fs/promises'
 import type { ContainerCreateOptions, MountSettings } from 'dockerode'
 import { call, type Engine } from '../engine.ts'
 
+export const FILL_CONTAINER_PREFIX = 'flotilla_fill_'
+
 export interface ImageCopy {
   /** The pod that needs the copy. Its copies must not overlap. */
   readonly uid: string
@@ -59,5 +61,5 @@ export async function removeCopyContainer({ docker }: Engine, uid: string): Prom
 }
 
 function containerName(uid: string): string {
-  return `flotilla_fill_${uid}`
+  return FILL_CONTAINER_PREFIX + uid
 }
