@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { AUTHORITIES_ANNOTATION } from '../crds/access/ca-rotation.ts'
 import type { Machine } from '../crds/machine/machine.ts'
+import { DISK_FAILURE } from '../crds/machine/machine-faults.ts'
 import { Unit } from '../crds/unit/unit.ts'
 import { createRecorder, type EventRecorder } from '../lib/controller/events.ts'
 import { group, type Runnable } from '../lib/controller/runnable.ts'
@@ -203,6 +204,7 @@ function createPodsRunnable(
       manager.pods = pods
       void linkLogs?.(pods)
     },
+    diskFailure: () => manager.diskFailures?.find(({ type }) => type === DISK_FAILURE)?.message,
     onEngine: reportTo(manager, 'docker', register),
     ...(socketPath !== undefined && { socketPath }),
     ...(servers && { servers: servers.list }),

@@ -2,6 +2,9 @@
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodCondition } from '../../crds/kubernetes/pod/status.ts'
 
+/** The reason of a pod's Ready condition if its containers have stopped, and its machine cannot start them. */
+export const CONTAINERS_LOST = 'ContainersLost'
+
 /** Returns '' for an unscheduled pod. A grouping function for `inGroup`. */
 export function machineOfPod({ spec }: Readonly<Pod>): string {
   return spec.nodeName ?? ''
@@ -24,7 +27,7 @@ export function isReady({ status }: Readonly<Pod>): boolean {
 
 /** The agent cannot manage the pod's containers, but knows that they do not run. */
 export function hasLostContainers({ status }: Readonly<Pod>): boolean {
-  return status?.conditions?.some(({ type, reason }) => type === 'Ready' && reason === 'ContainersLost') ?? false
+  return status?.conditions?.some(({ type, reason }) => type === 'Ready' && reason === CONTAINERS_LOST) ?? false
 }
 
 /**
