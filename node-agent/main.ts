@@ -98,10 +98,10 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const exclusive = createExclusive({ driver, leaseDurationMs, nowUs: monotonicUs, log })
   const membership = createMembership(client, log)
   const asMember = { ...options, client: membership.client }
-  const services = createServicesRunnable(options, network, manager, register)
+  const services = createServicesRunnable({ ...options, events }, network, manager, register)
   const unitDeps = { events, exclusive, stateCopies, staticUnits: own.units, isInRotation: services.isInRotation }
   const units = await createUnitsRunnable(asMember, manager, register, unitDeps)
-  const policies = createPolicies({ ...options, machineName: name, network })
+  const policies = createPolicies({ ...options, machineName: name, network, events })
   const transfers = createVolumeReceiver({ ...options, machineName: name, uploads, stateCopies })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
   const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, copies })
@@ -213,7 +213,7 @@ function createPodsRunnable(
 }
 
 function createServicesRunnable(
-  options: AgentOptions,
+  options: AgentOptions & { readonly events: EventRecorder },
   network: MachineNetwork,
   manager: SubsystemState,
   register: Registration,

@@ -4,10 +4,12 @@
  * A copy is durable before it is acted on: it is written to a temporary file, fsynced and renamed, and the directory is
  * fsynced once per batch. A file truncated by a power loss never has the final name.
  */
-import { mkdir, readdir, readFile } from 'node:fs/promises'
+import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ApiObject } from '../crds/kind/kind.ts'
+import { forEachConcurrently } from '../lib/async/concurrently.ts'
 import { removeDurable, replaceSynced, syncDirectory } from '../lib/os/durable-file.ts'
+import { listIfExists } from '../lib/os/files.ts'
 
 export interface ObjectCache<T extends ApiObject> {
   /** Returns all objects by UID. Unreadable files are reported to `onDamaged` and left in place. */
@@ -27,8 +29,8 @@ export function openObjectCache<T extends ApiObject>(dataDir: string, kind: stri
     save: async (objects) => {
       if (objects.length === 0) return
       await mkdir(directory, { recursive: true, mode: 0o700 })
-      await Promise.all(
-        objects.map((object) => replaceSynced(fileOf(directory, object.metadata.uid), JSON.stringify(object))),
+      await forEachConcurrently(objects, objects.length, (object) =>
+        replaceSynced(fileOf(directory, object.metadata.uid), JSON.stringify(object)),
       )
       await syncDirectory(directory)
     },
@@ -43,9 +45,14 @@ async function load<T extends ApiObject>(
   onDamaged: (file: string, error: unknown) => void,
 ): Promise<ReadonlyMap<string, T>> {
   const copies = new Map<string, T>()
-  for (const file of await listJson(directory)) {
+  const files = await listIfExists(directory).catch((error: unknown) => {
+    onDamaged(directory, error)
+    return []
+  })
+  for (const file of files.filter((name) => name.endsWith('.json')).toSorted()) {
     try {
       const object = JSON.parse(await readFile(join(directory, file), 'utf8')) as T
+      if (!isComplete(object)) throw new Error('the object is incomplete')
       if (object.metadata.uid !== undefined) copies.set(object.metadata.uid, object)
     } catch (error) {
       onDamaged(join(directory, file), error)
@@ -54,13 +61,9 @@ async function load<T extends ApiObject>(
   return copies
 }
 
-async function listJson(directory: string): Promise<string[]> {
-  try {
-    return (await readdir(directory)).filter((file) => file.endsWith('.json')).toSorted()
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw new Error(`cannot read the cached objects in ${directory}`, { cause: error })
-  }
+function isComplete({ kind, metadata, spec }: ApiObject): boolean {
+  const needsSpec = kind === 'Unit' || kind === 'Pod'
+  return typeof metadata.name === 'string' && (!needsSpec || Boolean(spec))
 }
 
 /** The UID comes from the server and becomes a file name, so it is validated. */

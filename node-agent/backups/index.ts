@@ -2,6 +2,7 @@
 
 import type { Logger } from 'pino'
 import { type BackupStatus, isFinished, sourceKey, sourceOf, VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
@@ -37,16 +38,18 @@ export function backupsRunnable(options: Options): Runnable {
   }
   const fieldSelector = fieldEquals('status.machineName', name)
   const backups = createInformer({ client, kind: VolumeBackup, fieldSelector, onChange, log })
-  const reportResults = async (): Promise<void> => {
-    for (const [backup, result] of results) {
+  const reportResults = (): Promise<void> =>
+    forEachConcurrently([...results], 1, async ([backup, result]) => {
       await reportStatus(backup, result, client).catch(ignoreApiError(403, 404, 409))
       results.delete(backup)
       log.info({ backup: backupKey(backup), ...result }, 'backup finished')
-    }
-  }
+    })
   const reconcile: Reconcile = async ({ name: key }, { signal }) => {
     await recovered
-    await reportResults()
+    // A result that the server rejects holds up only its own backup.
+    await reportResults().catch((error: unknown) => {
+      if ([...results.keys()].some((backup) => backupKey(backup) === key)) throw error
+    })
     const cached = backups.get(key)
     if (!cached || isFinished(cached)) return DONE
     const { members, lostName } = await readSet(cached, client, signal)

@@ -5,6 +5,7 @@ import { lstat, mkdir, readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import * as z from 'zod'
+import { settlesWithin } from '../../lib/async/settles-within.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 
 const CloudConfigRecord = z.object({
@@ -23,6 +24,7 @@ type CloudConfigRecord = z.infer<typeof CloudConfigRecord>
 
 /** Bounds the size of the Machine's status. */
 const MAX_DRIFT_ENTRIES = 20
+const CHECK_WAIT_MS = 3_000
 
 const recordPath = (dataDir: string): string => join(dataDir, 'cloud-config.json')
 
@@ -59,7 +61,8 @@ interface CloudConfigState {
 }
 
 /**
- * Returns a drift check, which yields undefined if nothing was applied. A file is hashed again only after it changes.
+ * Returns a drift check, which yields undefined if nothing was applied or the disk hangs. A file is hashed again
+ * only after it changes.
  */
 export function cloudConfigWatch(
   dataDir: string,
@@ -76,16 +79,26 @@ export function cloudConfigWatch(
     seen.set(path, { version, found })
     return found
   }
-  return async () => {
+  const check = async (): Promise<CloudConfigState | undefined> => {
     const record = await readRecord(dataDir)
     if (record === undefined) return undefined
     const { source, sha256, appliedAt, files, hostname: wanted } = record
     const drifted = wanted === undefined || hostName() === wanted ? [] : [`the hostname is no longer ${wanted}`]
     for (const [path, expected] of Object.entries(files)) {
-      const found = await fingerprintOf(path)
-      if (found !== expected) drifted.push(`${path} ${found === undefined ? 'is gone' : 'was changed'}`)
+      const found = await fingerprintOf(path).catch(() => null)
+      if (found === null) drifted.push(`${path} cannot be read`)
+      else if (found !== expected) drifted.push(`${path} ${found === undefined ? 'is gone' : 'was changed'}`)
     }
     return { source, sha256, appliedAt, drifted: drifted.slice(0, MAX_DRIFT_ENTRIES) }
+  }
+  let running: Promise<CloudConfigState | undefined> | undefined
+  // A file on a hung mount must not hold up the rest of the Machine's status.
+  return async () => {
+    running ??= check().finally(() => {
+      running = undefined
+    })
+    const result = running
+    return (await settlesWithin(result, CHECK_WAIT_MS)) ? result : undefined
   }
 }
 

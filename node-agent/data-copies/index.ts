@@ -67,7 +67,7 @@ export function createDataCopies(options: DataCopiesOptions): DataCopies {
     if (isDue) dueAtMs.set(key, performance.now() + ADVANCE_MS)
     return { requeueAfterMs: CHECK_MS }
   }
-  const controller = createController({ name: 'disk rollbacks', reconcile, log })
+  const controller = createController({ name: 'disk rollbacks', reconcile, workers: 2, log })
 
   const advanceAll = async (copies: readonly Copy[], timeoutMs: number): Promise<void> => {
     const advanceOne = (copy: Copy): Promise<void> =>

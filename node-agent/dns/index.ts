@@ -6,11 +6,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import { run } from '../../lib/os/command.ts'
 import { systemClock } from '../../lib/time/clock.ts'
-import { createCheckpoint } from '../last-known.ts'
+import { createCacheWriter } from '../cache-writer.ts'
+import { type Checkpoint, createCheckpoint } from '../last-known.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import { claimableAddress } from '../network/service-overlap.ts'
 import type { Objects } from '../services/known-services.ts'
 import { ensureDnsAddress, removeDnsAddress } from './address.ts'
+import { type StoredRecords, setMemoryRecords } from './memory-records.ts'
 import type { DnsState } from './name-servers.ts'
 import { buildDnsRecords } from './records.ts'
 import {
@@ -20,7 +22,6 @@ import {
   RECORDS_FILE,
   STATE_FILE,
   type StoredAddress,
-  type StoredRecords,
   serveDns,
 } from './server.ts'
 
@@ -35,7 +36,7 @@ export interface DnsManagerOptions extends DnsServerOptions {
 }
 
 export interface DnsManager {
-  /** Resolves once the records are on disk. They are rebuilt only if `objects` or the machines are new. */
+  /** Resolves once the server can read the records. They are rebuilt only if `objects` or the machines are new. */
   sync(objects: Objects): Promise<void>
   /** Call after the signal has fired. `isPermanent` means that the pod network was removed. */
   stop(isPermanent: boolean): Promise<void>
@@ -58,6 +59,7 @@ export function createDnsManager(options: DnsManagerOptions, signal: AbortSignal
   const resolve = async (): Promise<void> => {
     if (!(options.hasDnsService && (await startService()))) await serveDns(options, signal)
   }
+  const publish = createPublisher(options, kept, signal)
   let resolving: Promise<void> | undefined
   let written: { readonly objects: Objects; readonly machines: ReadonlyMap<string, string> } | undefined
   return {
@@ -68,7 +70,7 @@ export function createDnsManager(options: DnsManagerOptions, signal: AbortSignal
       const machines = network.machines()
       if (written?.objects !== objects || !isDeepStrictEqual(written.machines, machines)) {
         written = undefined
-        await kept.save([...buildDnsRecords({ ...objects, machines, dnsAddress: network.services().dnsAddress })], true)
+        await publish([...buildDnsRecords({ ...objects, machines, dnsAddress: network.services().dnsAddress })])
         written = { objects, machines }
       }
       if (address !== undefined) await ensureDnsAddress(address)
@@ -78,9 +80,30 @@ export function createDnsManager(options: DnsManagerOptions, signal: AbortSignal
       await resolving
       if (!isPermanent) return
       if (options.hasDnsService) await run('systemctl', ['stop', SERVICE])
+      setMemoryRecords(options.dataDir, undefined)
       await Promise.all([kept.remove(), stateFile.remove(), addressFile.remove()])
       onState?.(undefined)
     },
+  }
+}
+
+/** The returned function saves the records, and keeps them in memory for as long as the disk is behind. */
+function createPublisher(
+  { dataDir, log }: DnsManagerOptions,
+  file: Checkpoint<StoredRecords>,
+  signal: AbortSignal,
+): (records: StoredRecords) => Promise<void> {
+  const writeCache = createCacheWriter('DNS records', log, signal)
+  let unsaved: StoredRecords | undefined
+  return async (records) => {
+    unsaved = records
+    await writeCache(async () => {
+      await file.save(records, true)
+      if (unsaved !== records) return
+      unsaved = undefined
+      setMemoryRecords(dataDir, undefined)
+    })
+    if (unsaved) setMemoryRecords(dataDir, unsaved)
   }
 }
 

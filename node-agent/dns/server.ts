@@ -14,7 +14,6 @@ import * as dnsPacket from 'dns-packet'
 import type { Logger } from 'pino'
 import { DEFAULT_SERVICE_RANGE } from '../../crds/subnet/service-range.ts'
 import { childController } from '../../lib/async/abort.ts'
-import { limiter } from '../../lib/async/limiter.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import { systemClock } from '../../lib/time/clock.ts'
@@ -26,9 +25,9 @@ import { followClientNamespaces } from './client-namespaces.ts'
 import { framed } from './exchange.ts'
 import { createForwarder, type Forwarder } from './forward.ts'
 import { buildZone, type DnsZone, type LookupResult, lookUp, lookUpInNamespace, RCODE } from './lookup.ts'
+import { readMemoryRecords, type StoredRecords, watchMemoryRecords } from './memory-records.ts'
 import { type Query, readQuery, type Transport, writeReply } from './message.ts'
 import type { DnsState } from './name-servers.ts'
-import type { Records } from './records.ts'
 
 export interface DnsServerOptions {
   /** The agent's data directory. */
@@ -38,8 +37,6 @@ export interface DnsServerOptions {
   readonly log: Logger
 }
 
-/** The entries of `Records`, written by the agent and read by this server. */
-export type StoredRecords = readonly (readonly [name: string, records: NonNullable<ReturnType<Records['get']>>])[]
 export const RECORDS_FILE = 'names'
 /** Where the agent wants this server to listen: nowhere, if another host has the cluster DNS address. */
 export interface StoredAddress {
@@ -100,9 +97,8 @@ export async function serveDns(
 
 function createStateWriter(dataDir: string, log: Logger): (state: DnsState | undefined) => void {
   const stateFile = createCheckpoint<DnsState>(dataDir, STATE_FILE, systemClock.monotonicMs)
-  const serialize = limiter(1)
   return (state) => {
-    const saving = serialize<unknown>(() => (state ? stateFile.save(state, true) : stateFile.remove()))
+    const saving = state ? stateFile.save(state, true) : stateFile.remove()
     saving.catch((error: unknown) => log.warn({ err: error }, 'failed to write the DNS state for the agent'))
   }
 }
@@ -121,14 +117,21 @@ async function followFiles(
     if (name === `${RECORDS_FILE}.json` || name === `${ADDRESS_FILE}.json`) loop.wake()
   })
   watcher.on('error', loop.wake)
+  const memoryWatcher = watchMemoryRecords(dataDir, loop.wake)
+  let stored = DEFAULT_ADDRESS
   const sync = async (): Promise<Result> => {
-    const records = await recordsFile.read()
-    const { address } = (await addressFile.read()) ?? DEFAULT_ADDRESS
-    onRead(records && buildZone(new Map(records)), address)
+    const records = readMemoryRecords(dataDir) ?? (await recordsFile.read(isComplete))
+    stored = (await addressFile.read()) ?? (addressFile.isDamaged() ? stored : DEFAULT_ADDRESS)
+    onRead(records && buildZone(new Map(records)), stored.address)
     return DONE
   }
   await loop.run({ sync, resyncMs: READ_EVERY_MS }, signal)
   watcher.close()
+  memoryWatcher.close()
+}
+
+function isComplete(records: StoredRecords): boolean {
+  return records.every(([name, answers]) => typeof name === 'string' && answers.every(({ type, data }) => type && data))
 }
 
 /** Runs until `signal` fires; rejects if a listener fails. */

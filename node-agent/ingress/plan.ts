@@ -92,7 +92,7 @@ export interface PlanInput extends Location {
   /** Of the ACME account, if automatic certificates are on. */
   readonly thumbprint: string | undefined
   readonly frontProxies: FrontProxies
-  /** The IDs of the certificates that HAProxy refused to load. */
+  /** The certificate IDs and backend names that HAProxy refused to load. */
   readonly rejected: ReadonlySet<string>
 }
 
@@ -197,6 +197,7 @@ function backendFor(
   const users = port && given.authSecret !== undefined ? usersOf(route, given.authSecret, context) : undefined
   const isAvailable = route.redirect !== undefined || (port !== undefined && users?.length !== 0)
   const settings = { ...given, protocol: given.protocol ?? APP_PROTOCOLS.get(port?.appProtocol) ?? 'HTTP' }
+  const declared: string[] = []
   const routeContext = {
     ...route,
     id: route.ingress.replace('/', ':'),
@@ -204,12 +205,12 @@ function backendFor(
     hasTls: context.tlsHosts.has(`${namespace} ${route.aliasOf ?? route.host}`),
     users,
     restrictedPaths: () => restrictedPathsOf(route, neighbors, context.ingresses),
-    declare: (title: string, lines: readonly string[]) => void sections.add(section(title, lines)),
+    declare: (title: string, lines: readonly string[]) => void declared.push(section(title, lines)),
   }
-  const rules = isAvailable
-    ? renderRules(settings, routeContext, route.redirect)
-    : [answer(503, 'this route is not available')]
+  const rules = isAvailable ? renderRules(settings, routeContext, route.redirect) : UNAVAILABLE
   const name = [id, backend?.name, port?.port, hashOf(rules.join('\n')).slice(0, 16)].join(':')
+  if (context.rejected.has(name)) return addRejectedBackend(name, route, context)
+  for (const text of declared) sections.add(text)
   if (backends.has(name)) return name
   const { fallbackService: fallback = '' } = settings
   const ready = isAvailable && backend ? endpointsAt(backend.name, port) : []
@@ -220,6 +221,16 @@ function backendFor(
   const serversAt = (addresses: readonly string[]) =>
     serversOf(settings, addresses, source === route ? 'main' : 'canary')
   backends.set(name, { name, settings, rules, servers: serversAt(endpoints), serverKind: [...serversAt([''])].join() })
+  return name
+}
+
+const UNAVAILABLE = [answer(503, 'this route is not available')]
+
+/** The route keeps its requests, because a broader route may lack its restrictions. */
+function addRejectedBackend(name: string, route: Route, { backends, report }: Context): string {
+  const message = `HAProxy rejected the settings of ${route.host}${route.path}, which returns 503; check the annotations and the Secrets that they name`
+  report(route.ingress, { reason: 'RulesRejected', message })
+  backends.set(name, { name, settings: {}, rules: UNAVAILABLE, servers: new Map(), serverKind: '' })
   return name
 }
 

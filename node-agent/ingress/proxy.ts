@@ -8,7 +8,7 @@ import { generatePrivateKey, publicKeyOf, signLeaf, validity } from '../../lib/p
 import { systemClock } from '../../lib/time/clock.ts'
 import type { ServiceNetwork } from '../network/service-overlap.ts'
 import { createServerSync, runningVersion } from './admin-socket.ts'
-import type { ProxyPlan } from './plan.ts'
+import type { Backend, ProxyPlan } from './plan.ts'
 import type { PortGuard } from './ports.ts'
 import {
   findHaproxy,
@@ -23,7 +23,7 @@ import { CHROOT, CONFIG_FILE, DATA_DIRECTORY, type Rendered, render, SELF_SIGNED
 import { RUN_DIRECTORY } from './state.ts'
 
 export interface IngressProxy {
-  /** The IDs of the certificates that HAProxy refused to load, which later plans must omit. */
+  /** The certificate IDs and backend names that HAProxy refused to load, which later plans must omit. */
   readonly rejected: ReadonlySet<string>
   /** Whether HAProxy was running at the last `apply`. A failed reload leaves the previous routes in service. */
   readonly isRunning: boolean
@@ -61,7 +61,8 @@ export function createProxy(hasSystemd: boolean, services: () => ServiceNetwork)
     }
     if (nowMs < loadedAtMs + RELOAD_INTERVAL_MS) return loadedAtMs + RELOAD_INTERVAL_MS - nowMs
     hasFiles = true
-    const refused = await install(rendered, signal)
+    const suspects = plan.backends.filter(({ name }) => !rejected.has(name))
+    const refused = await install(rendered, suspects, signal)
     if (refused !== undefined) {
       rejected.add(refused)
       return 0
@@ -100,8 +101,12 @@ export function createProxy(hasSystemd: boolean, services: () => ServiceNetwork)
   }
 }
 
-/** Replaces the configuration if HAProxy accepts it. Otherwise returns the ID of the certificate at fault, or throws. */
-async function install({ config, files }: Rendered, signal: AbortSignal): Promise<string | undefined> {
+/** Replaces the configuration if HAProxy accepts it. Otherwise returns the certificate or backend at fault, or throws. */
+async function install(
+  { config, files }: Rendered,
+  suspects: readonly Backend[],
+  signal: AbortSignal,
+): Promise<string | undefined> {
   const haproxy = findHaproxy()
   for (const directory of [DATA_DIRECTORY, CHROOT]) await mkdir(directory, { recursive: true, mode: 0o700 })
   // The workers connect to their successors' sockets in it.
@@ -115,9 +120,25 @@ async function install({ config, files }: Rendered, signal: AbortSignal): Promis
   await requireSupportedVersion(haproxy, signal)
   const alerts = stderr.split('\n').filter((line) => line.startsWith('[ALERT]'))
   const certificate = /\/([0-9a-f]{24})\.pem/.exec(alerts.join('\n'))?.[1]
-  if (certificate !== undefined) return certificate
+  const culprit = certificate ?? findRejectedBackend(config, alerts[0] ?? '', suspects)
+  if (culprit !== undefined) return culprit
   // The process ID would make every attempt a new message.
   throw new Error(`HAProxy rejected ${candidate}: ${alerts[0]?.replace(/^[^:]*: /, '') ?? `exit status ${code}`}`)
+}
+
+/** The name of the backend that contains the alert's line, or that uses the user list or stick table with that line. */
+export function findRejectedBackend(
+  config: string,
+  alert: string,
+  backends: readonly Pick<Backend, 'name' | 'rules'>[],
+): string | undefined {
+  const lineNumber = Number(/\.candidate:(\d+)\]/.exec(alert)?.[1] ?? 0)
+  const title = config.split('\n', lineNumber).findLast((line) => /^\w/.test(line))
+  const [type, section = ''] = title?.split(' ') ?? []
+  const isShared = type === 'userlist' || section.includes(':limit')
+  return backends.find(
+    ({ name, rules }) => name === section || (isShared && rules.some((rule) => rule.includes(section))),
+  )?.name
 }
 
 /** Atomic, but not synced: the directory is in memory. */

@@ -6,6 +6,7 @@
 import { mkdir, readdir, readlink, rm, rmdir, stat, symlink } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { attemptOf, type ObservedPod } from '../pods/observed-pod.ts'
 
 const LOG_DIRECTORY = '/var/log'
@@ -22,10 +23,19 @@ export function createLogLinks(log: Logger, root = LOG_DIRECTORY): (pods: readon
   const apply = async (): Promise<void> => {
     const links = new Map(planLinks(root, latest ?? []))
     latest = undefined
+    const obsolete = [...(applied?.keys() ?? [])].filter((path) => !links.has(path))
+    const changed = [...links].filter(([path, target]) => applied?.get(path) !== target)
+    const steps = [
+      ...(applied === undefined ? [() => removeDanglingLogLinks(root)] : []),
+      ...obsolete.map((path) => () => removeIfDangling(path, root)),
+      ...changed.map(
+        ([path, target]) =>
+          () =>
+            link(path, target),
+      ),
+    ]
     try {
-      if (applied === undefined) await removeDanglingLogLinks(root)
-      for (const path of applied?.keys() ?? []) if (!links.has(path)) await removeIfDangling(path, root)
-      for (const [path, target] of links) if (applied?.get(path) !== target) await link(path, target)
+      await forEachConcurrently(steps, 1, (step) => step())
       applied = links
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException

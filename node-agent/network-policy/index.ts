@@ -7,15 +7,18 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import { childController } from '../../lib/async/abort.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
 import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
+import { createCacheWriter } from '../cache-writer.ts'
 import { ensureBridgeFilter, hasBridgeFilter } from '../network/bridge-filter.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import { ContainerError } from '../pods/start-failure.ts'
 import { createWarnOnce } from '../warn-once.ts'
+import { createPolicyApplier } from './apply.ts'
 import { fetchPolicies, type PolicyCache, watchPolicies } from './known-policies.ts'
-import { type PolicySnapshot, plan, type Rules } from './plan.ts'
+import type { PolicySnapshot } from './plan.ts'
 import { policiesSelecting } from './policy-index.ts'
 import { createPolicyTable, type PolicyTable } from './table.ts'
 import { podWorkload, type Workload } from './workloads.ts'
@@ -30,6 +33,7 @@ export interface PoliciesOptions {
   >
   /** Removes the table on stop. */
   readonly isTemporary?: boolean | undefined
+  readonly events?: Pick<EventRecorder, 'record'>
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
 }
@@ -92,6 +96,11 @@ async function guard(
     await syncer.known()?.ready
   }
   const policies = syncer.known()?.policies() ?? (await fetchPolicies(options, pod.metadata.namespace ?? ''))
+  if (policies === undefined) {
+    const message =
+      "this machine's copy of the NetworkPolicies is damaged; the pod starts when an API server is reachable"
+    throw new ContainerError('NetworkPolicyNotEnforced', message, () => syncer.known()?.policies() !== undefined)
+  }
   const [policy] = policiesSelecting(policies, pod.metadata)
   // The table must also forget a previous pod with this address. A failure is reported by the next round.
   if (policy === undefined) return hasNetwork ? syncer.settle().catch(() => undefined) : undefined
@@ -113,13 +122,17 @@ async function guard(
 type PolicySyncer = ReturnType<typeof createPolicySyncer>
 
 /** Syncs the table with the known policies, for both the reconcile loop and container starts. */
-function createPolicySyncer({ log, network }: PoliciesOptions) {
+function createPolicySyncer({ log, network, machineName, events }: PoliciesOptions) {
   const table = createPolicyTable()
   const starting = trackStartingPods()
   const warnOnce = createWarnOnce(log)
   let known: PolicyCache | undefined
-  /** The last plan, memoized by its input. */
-  let last: { readonly snapshot: PolicySnapshot; readonly rules: Rules | undefined } | undefined
+  const apply = createPolicyApplier(table, ({ metadata }, cause) => {
+    const message = `it allows no traffic on ${machineName} until it is changed, because nft rejected its rules: ${cause}`
+    log.warn({ policy: `${metadata.namespace}/${metadata.name}`, cause }, 'nft rejected a NetworkPolicy')
+    const subject = { apiVersion: 'networking.k8s.io/v1', kind: 'NetworkPolicy', metadata }
+    events?.record(subject, { type: 'Warning', reason: 'RulesRejected', message })
+  })
   let markBegun = (): void => {}
   const begun = new Promise<void>((resolve) => {
     markBegun = resolve
@@ -127,7 +140,6 @@ function createPolicySyncer({ log, network }: PoliciesOptions) {
   return {
     table,
     starting,
-    warnOnce,
     known: () => known,
     /** Reports the outcome of a round; undefined means success. */
     report: (error: unknown): void => {
@@ -145,10 +157,7 @@ function createPolicySyncer({ log, network }: PoliciesOptions) {
       await known?.ready
       const snapshot = known?.snapshot()
       if (snapshot === undefined) return
-      const joined = starting.join(snapshot)
-      if (last?.snapshot !== joined) last = { snapshot: joined, rules: plan(joined) }
-      const { rules } = last
-      await table.sync(rules)
+      const rules = await apply(starting.join(snapshot))
       if (rules) await ensureBridgeFilter().catch(() => undefined) // the network probe reports this
     },
   }
@@ -161,13 +170,12 @@ async function serve(options: PoliciesOptions, syncer: PolicySyncer, loop: Loop,
   const sources = { subnets: network.subnets, starting: syncer.starting.list }
   const known = watchPolicies({ ...options, ...sources, onChange: loop.wake }, leaving.signal)
   syncer.follow(known)
+  const writeCache = createCacheWriter('NetworkPolicies', options.log, leaving.signal)
   await known.ready
   const sync = async (): Promise<Result> => {
     await syncer.settle()
     syncer.report(undefined)
-    await known
-      .saveCheckpoint()
-      .catch((error: unknown) => syncer.warnOnce('cannot save NetworkPolicies to disk', error))
+    await writeCache(known.saveCheckpoint)
     return DONE
   }
   await loop.run(

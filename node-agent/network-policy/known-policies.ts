@@ -38,15 +38,26 @@ const NOTHING: PolicySnapshot = { policies: [], parties: [], own: [], namespaces
 const openCheckpoint = (dataDir: string) =>
   createCheckpoint<PolicySnapshot>(dataDir, 'policies', systemClock.monotonicMs)
 
-/** For a machine that does not watch policies: lists those of one namespace, falling back to the checkpoint. */
+function isComplete({ policies, parties, own, namespaces }: PolicySnapshot): boolean {
+  const hasWorkloads = [...parties, ...own].every(({ addresses, labels, ports }) => addresses && labels && ports)
+  return hasWorkloads && Boolean(namespaces) && policies.every(({ metadata }) => metadata.namespace)
+}
+
+/**
+ * For a machine that does not watch policies: lists those of one namespace, falling back to the checkpoint. Undefined if
+ * that is damaged.
+ */
 export async function fetchPolicies(
   { client, dataDir }: Pick<PolicyCacheOptions, 'client' | 'dataDir'>,
   namespace: string,
-): Promise<PolicySnapshot['policies']> {
+): Promise<PolicySnapshot['policies'] | undefined> {
   try {
     return (await client.list(NetworkPolicy, { namespace, timeoutMs: FETCH_TIMEOUT_MS })).items
   } catch {
-    return (await openCheckpoint(dataDir).read())?.policies ?? [] // pods must also start while no server is reachable
+    // Pods must also start while no server is reachable.
+    const checkpoint = openCheckpoint(dataDir)
+    const stored = await checkpoint.read(isComplete)
+    return checkpoint.isDamaged() ? undefined : (stored?.policies ?? [])
   }
 }
 
@@ -55,7 +66,7 @@ export function watchPolicies(options: PolicyCacheOptions, signal: AbortSignal):
   const copy = openCheckpoint(dataDir)
   let last: PolicySnapshot | undefined
   let kept: PolicySnapshot | undefined
-  let [isSynced, isUrgent] = [false, false]
+  let isSynced = false
   let listed: PolicySnapshot['policies'] | undefined
   /** Keeps its identity until a policy changes, so that it is indexed only once. */
   const list = (): PolicySnapshot['policies'] => {
@@ -67,7 +78,6 @@ export function watchPolicies(options: PolicyCacheOptions, signal: AbortSignal):
     kind: NetworkPolicy,
     log,
     onChange: () => {
-      isUrgent = true
       listed = undefined
       workloads.invalidate()
       onChange()
@@ -81,7 +91,7 @@ export function watchPolicies(options: PolicyCacheOptions, signal: AbortSignal):
     return waitForSync()
   })
   const start = async (): Promise<void> => {
-    last = await copy.read()
+    last = await copy.read(isComplete)
     await Promise.race([synced, sleep(systemClock, serverWaitMs, signal)])
   }
   return {
@@ -101,10 +111,10 @@ export function watchPolicies(options: PolicyCacheOptions, signal: AbortSignal):
     },
     saveCheckpoint: async (isLast = false) => {
       if (!isSynced || last === undefined || last === kept) return
-      if (last === NOTHING) await copy.remove()
-      else if (!(await copy.save(last, isLast || isUrgent))) return
-      kept = last
-      isUrgent = false
+      const saving = last
+      if (saving === NOTHING) await copy.remove()
+      else if (!(await copy.save(saving, isLast || saving.policies !== kept?.policies))) return
+      kept = saving
     },
     removeCheckpoint: copy.remove,
   }

@@ -47,15 +47,19 @@ const ADDRESSES = 'ipv4_addr'
 const ADDRESSES_AND_PORTS = 'ipv4_addr . inet_proto . inet_service'
 const MAX_PORT = 65_535
 
-/** Undefined if no policy selects a pod on this machine. */
-export function plan(snapshot: PolicySnapshot): Rules | undefined {
+/** Undefined if no policy selects a pod on this machine. A rejected policy isolates its pods, but allows nothing. */
+export function plan(
+  snapshot: PolicySnapshot,
+  isRejected: (policy: Readonly<NetworkPolicy>) => boolean = () => false,
+): Rules | undefined {
   const draft = createDraft(snapshot)
   for (const pod of snapshot.own) {
     const near = policiesSelecting(snapshot.policies, pod)
     for (const direction of ['ingress', 'egress'] as const) {
       const policies = near.filter(({ spec }) => typesOf(spec).includes(direction))
       if (policies.length === 0) continue
-      const lines = policies.flatMap(({ spec }) =>
+      const accepted = policies.filter((policy) => !isRejected(policy))
+      const lines = accepted.flatMap(({ spec }) =>
         rulesOf(spec, direction).flatMap((rule) => linesOf(rule, direction, pod, draft)),
       )
       draft.restrict(pod, direction, [...new Set(lines)].toSorted())

@@ -8,7 +8,7 @@ import { run, runOrThrow } from '../../lib/os/command.ts'
 import { diffElements, type Elements, formatChanges } from '../network/listing.ts'
 import { POLICIES_TABLE as TABLE } from '../network/names.ts'
 import { chain } from '../network/rules.ts'
-import { createChangeDetector, removeTable, type Table } from '../network/table.ts'
+import { checkTransaction, createChangeDetector, removeTable, type Table } from '../network/table.ts'
 import type { Rules } from './plan.ts'
 
 export interface PolicyTable {
@@ -67,6 +67,12 @@ export function createPolicyTable(): PolicyTable {
       written = undefined
     }),
   }
+}
+
+/** A dry run. Resolves with nft's error, if it rejects the rules. */
+export function checkRules({ sets, chains, elements }: Rules): Promise<string | undefined> {
+  const additions = formatChanges(diffElements(new Map(), elements), TABLE)
+  return checkTransaction([`add table ${TABLE}`, `delete table ${TABLE}`, tableText(sets, chains), ...additions])
 }
 
 async function hasStamp({ stamp }: AppliedTable): Promise<boolean> {

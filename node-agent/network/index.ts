@@ -10,6 +10,7 @@ import type { Logger } from 'pino'
 import type { Ipv4Range } from '../../crds/subnet/ipv4-range.ts'
 import { DEFAULT_SERVICE_RANGE, SERVICE_RANGE_OVERLAP } from '../../crds/subnet/service-range.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
+import { readSubnets } from '../../crds/subnet/subnet-network.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
@@ -20,6 +21,7 @@ import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createDockerOverlay, type OverlayState } from './docker/index.ts'
+import { PeerRejectedError } from './kernel.ts'
 import type { TunnelHosts } from './names.ts'
 import { createProbe, type ProbeOptions } from './probe/index.ts'
 import type { NetworkState } from './probe/verdict.ts'
@@ -146,6 +148,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
       serviceRange.refresh()
       // A server that has sent the Subnets is about to send the Service range.
       if (!isSynced || serviceRange.isKnown()) status.setSetup(await reconciler.reconcile(signal))
+      reconciler.throwIfPeerRejected()
       return DONE
     } finally {
       if (isAbsent()) {
@@ -158,7 +161,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     const following = informer.start(signal)
     const others = [probe, overlay, serviceRange, wireguard, wireguardCheck].map((part) => part.start(signal))
     void sleep(systemClock, 2 * serverWaitMs, signal).then(settle)
-    checkpointed = await checkpoint.read()
+    checkpointed = await checkpoint.read(readSubnets)
     // Without a checkpoint there is nothing to fall back on, so wait for the API server.
     await Promise.race([synced, checkpointed ? sleep(systemClock, serverWaitMs, signal) : following])
     const retry = { delayMs: RETRY, onError: status.reportSetupError }
@@ -262,7 +265,11 @@ function createStatus({ log, onState }: NetworkOptions, services: () => ServiceN
     docker = state
     update()
   }
-  const reportSetupError = (error: unknown): void => set('setup')({ isReady: false, message: reasonOf(error) })
+  const warnOnce = createWarnOnce(log)
+  const reportSetupError = (error: unknown): void => {
+    if (error instanceof PeerRejectedError) warnOnce('cannot add the route to a machine', error)
+    else set('setup')({ isReady: false, message: reasonOf(error) })
+  }
   const reportPolicyError = (error: unknown): void => {
     const message = `cannot enforce NetworkPolicies: ${reasonOf(error)}`
     set('policies')(error === undefined ? undefined : { isReady: false, reason: 'PoliciesNotEnforced', message })

@@ -5,7 +5,7 @@ import { spawn } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
 import { type Ipv4Range, parseEnclosingRange, parseRange } from '../../crds/subnet/ipv4-range.ts'
-import { run, runOrThrow, runToExit, toolEnv } from '../../lib/os/command.ts'
+import { run, runToExit, toolEnv } from '../../lib/os/command.ts'
 import type { UsedRange } from '../../lib/os/host-networks.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { Route, Uplink } from './mesh.ts'
@@ -183,7 +183,12 @@ function remote(routes: readonly IpJsonEntry[]): UsedRange[] {
   })
 }
 
-/** Resolves with the number of commands. If one fails, still runs the rest and then rejects with the first error. */
+/** The kernel rejected only entries that lead to particular machines, so the rest of the network works. */
+export class PeerRejectedError extends Error {}
+
+const PEER_COMMAND = /^(?:neigh replace|fdb replace|route replace \S+ via) /
+
+/** Resolves with the number of commands. If one fails, still runs the rest and then rejects with the worst error. */
 export async function apply({ prepare, forward, finish }: Steps): Promise<number> {
   const refused: unknown[] = []
   for (const [tool, lines] of [
@@ -191,14 +196,22 @@ export async function apply({ prepare, forward, finish }: Steps): Promise<number
     ['bridge', forward],
     ['ip', finish],
   ] as const) {
-    if (lines.length === 0) continue
-    const input = `${lines.join('\n')}\n`
-    await runOrThrow(tool, ['-force', '-batch', '-'], { input, timeoutMs: TIMEOUT_MS }).catch((e: unknown) =>
-      refused.push(e),
-    )
+    if (lines.length > 0) await runBatch(tool, lines).catch((error: unknown) => refused.push(error))
   }
-  if (refused.length > 0) throw refused[0]
+  if (refused.length > 0) throw refused.find((error) => !(error instanceof PeerRejectedError)) ?? refused[0]
   return prepare.length + forward.length + finish.length
+}
+
+async function runBatch(tool: string, lines: readonly string[]): Promise<void> {
+  const input = `${lines.join('\n')}\n`
+  const { code, stderr } = await runToExit(tool, ['-force', '-batch', '-'], { input, timeoutMs: TIMEOUT_MS })
+  if (code === 0) return
+  const failed = [...stderr.matchAll(/^Command failed -:(\d+)$/gm)].map(([, number]) => lines[Number(number) - 1] ?? '')
+  if (failed.length > 0 && failed.every((line) => PEER_COMMAND.test(line)))
+    throw new PeerRejectedError(
+      `"${tool} ${failed[0]}" failed (${stderr.split('\n', 1)[0]}); find its lease with "kubectl get subnets"`,
+    )
+  throw new Error(`${tool} -force -batch - failed (${code}): ${stderr.trim()}`)
 }
 
 const FORWARDING = '/proc/sys/net/ipv4/ip_forward'

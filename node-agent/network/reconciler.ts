@@ -18,10 +18,11 @@ import { type Lock, tryLock } from '../../lib/os/socket-lock.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import type { Checkpoint } from '../last-known.ts'
 import type { WarnOnce } from '../warn-once.ts'
+import { createCheckpointSaver } from './checkpoint.ts'
 import { splitRange } from './docker/settings.ts'
 import { syncAcceptRules, syncIpv6Rules } from './firewall.ts'
 import { syncFirewalld } from './firewalld.ts'
-import { allowForwarding, apply, type Kernel, observe, watchKernel, withIpv6 } from './kernel.ts'
+import { allowForwarding, apply, type Kernel, observe, PeerRejectedError, watchKernel, withIpv6 } from './kernel.ts'
 import { acquireLease, type LeaseDeps, type LeaseReport, leaseOf, publishLease, releaseLeases } from './lease.ts'
 import {
   buildMesh,
@@ -78,6 +79,8 @@ export interface ReconcilerDeps extends LeaseDeps, WireguardDeps {
 export interface Reconciler {
   /** Resolves with undefined if the fleet has no pod network. Rejects if it cannot be set up on this machine. */
   reconcile(signal: AbortSignal): Promise<NetworkState | undefined>
+  /** Throws if the last round had to leave out another machine. */
+  throwIfPeerRejected(): void
   localRange(): LocalRange | undefined
   /** The ranges of the whole pod network. */
   ranges(): readonly Ipv4Range[]
@@ -86,8 +89,6 @@ export interface Reconciler {
   stop(): Promise<void>
 }
 
-/** In a larger fleet, leases change too often to checkpoint each change. */
-const MAX_LEASES_FOR_PROMPT_CHECKPOINT = 100
 const PUBLISH_RETRY_MS = 2_000
 const NO_IPV4 = 'this machine has no IPv4 address; only the wireguard backend works over IPv6'
 
@@ -99,7 +100,8 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
   let probeTarget: ProbeTarget | undefined
   let ranges: readonly Ipv4Range[] = []
   let tunnelHosts: TunnelHosts | undefined
-  let checkpointedSettings: string | undefined
+  const saveCheckpoint = createCheckpointSaver(deps, membership.isHeld)
+  let peerError: PeerRejectedError | undefined
   let address: string | undefined
   let retry: NodeJS.Timeout | undefined
   /** The machine's last range, in which containers may still have addresses. */
@@ -123,12 +125,16 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
     await deps.checkpoint.remove()
   }
   return {
+    throwIfPeerRejected: () => {
+      if (peerError) throw peerError
+    },
     localRange: () => own,
     ranges: () => ranges,
     probeTarget: () => probeTarget,
     // The ingress proxy can be updated before the first round.
     tunnelHosts: () => (state ? tunnelHosts : tunnelHostsOf(readSubnets(deps.subnets()), deps.machineName)),
     reconcile: async (signal) => {
+      peerError = undefined
       const analysis = readSubnets(deps.subnets())
       if (analysis.root === undefined) {
         await leave(signal)
@@ -143,16 +149,13 @@ export function createReconciler(deps: ReconcilerDeps): Reconciler {
       const joined = await joinNetwork({ deps, analysis, network, before }, signal)
       if (joined === undefined) return state
       state = joined.state
+      peerError = joined.peerError
       probeTarget = joined.probeTarget
       setOwn(joined.localRange)
       // Connections from the old address would hang until they time out, while peers wait for the new one.
       if (address !== undefined && address !== joined.address) deps.client.reconnect()
       address = joined.address
-      // After a crash without a server, a stale checkpoint would restore plain text or a revoked key.
-      const settings = `${network.root.metadata.generation} ${formatBackend(network.backend)}`
-      const hasKeys = network.backend.type === 'wireguard' && analysis.leases.length <= MAX_LEASES_FOR_PROMPT_CHECKPOINT
-      if (await attempt(deps, deps.checkpoint.save(deps.subnets(), hasKeys || settings !== checkpointedSettings)))
-        checkpointedSettings = settings
+      await saveCheckpoint(network, analysis.leases.length, signal)
       clearTimeout(retry)
       if (!(await attempt(deps, publishLease(deps, joined.lease, joined.report, signal))))
         retry = setTimeout(deps.onKernelChange, PUBLISH_RETRY_MS).unref()
@@ -225,6 +228,7 @@ interface JoinedNetwork {
   readonly report: LeaseReport
   /** Set if only the traffic within the machine works. */
   readonly error: Error | undefined
+  readonly peerError: PeerRejectedError | undefined
 }
 
 /** Returns undefined while the machine has no range; the new Subnet triggers the next round. */
@@ -259,8 +263,10 @@ async function joinNetwork(
   const { cidr, dnsAddress, exempt, localHosts } = deps.services()
   const input = { network, localLease: lease, leases: analysis.leases, uplink, publicIP: ends.publicIP }
   const mesh = buildMesh({ ...input, mac, docker, services: { cidr, dnsAddress, exempt } })
-  const programMesh = (hasDevice: boolean) =>
-    program(deps, hasDevice ? mesh : { ...NO_MESH, ranges: mesh.ranges }, kernel, uplink)
+  let peerError: PeerRejectedError | undefined
+  const programMesh = async (hasDevice: boolean): Promise<void> => {
+    peerError = await program(deps, hasDevice ? mesh : { ...NO_MESH, ranges: mesh.ranges }, kernel, uplink)
+  }
   const wireguard = isEncrypted ? await setUpWireguard(deps, input, programMesh) : undefined
   if (!isEncrypted) await deps.wireguard.configure(undefined).then(() => programMesh(true))
   const [mtu, dockerMtu] = [mtuOf(network, uplink), dockerMtuOf(network, uplink)]
@@ -292,6 +298,7 @@ async function joinNetwork(
       status: isEncrypted && !disconnected ? {} : { wireguard: disconnected && { disconnected: [...disconnected] } },
     },
     error: wireguard?.error,
+    peerError,
   }
 }
 
@@ -340,7 +347,7 @@ async function program(
   mesh: Mesh,
   kernel: Kernel,
   { link }: Uplink,
-): Promise<void> {
+): Promise<PeerRejectedError | undefined> {
   const steps = plan(mesh, kernel)
   const { all = [], isMasqueraded, wireguard, vxlan } = mesh.ranges ?? {}
   if (isMasqueraded) await allowForwarding()
@@ -348,7 +355,12 @@ async function program(
   // Plain text is blocked before the routes of another backend are removed, and VXLAN is filtered before its port opens.
   // An error here recurs below.
   const early = wireguard || vxlan ? await syncTable().catch(() => undefined) : undefined
-  const count = await apply(steps)
+  let peerError: PeerRejectedError | undefined
+  const count = await apply(steps).catch((error: unknown) => {
+    if (!(error instanceof PeerRejectedError)) throw error
+    peerError = error
+    return 0
+  })
   const rules = [...(early ?? (await syncTable())), ...(await syncAcceptRules(mesh))]
   if (wireguard || kernel.wireguard) rules.push(...(await syncIpv6Rules(wireguard?.port)))
   // firewalld may be starting or reloading. If it keeps blocking pods, the probe reports that and asks for another round.
@@ -356,9 +368,10 @@ async function program(
     (changes) => rules.push(...changes),
     (error: unknown) => warnOnce('cannot add the pod network to firewalld', error),
   )
-  if (count + rules.length === 0) return
+  if (count + rules.length === 0) return peerError
   const [first] = [...steps.prepare, ...steps.forward, ...steps.finish, ...rules]
   log.info({ changes: count + rules.length, first }, 'network set up')
+  return peerError
 }
 
 const MAX_NAMED = 3

@@ -1,7 +1,10 @@
 /** Follows the fleet's Service range, and its overlap with this machine's networks. */
+
+import { isIPv4 } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { Service } from '../../crds/kubernetes/index.ts'
+import { parseRange } from '../../crds/subnet/ipv4-range.ts'
 import { DEFAULT_SERVICE_RANGE, publishedServiceRange, type ServiceRange } from '../../crds/subnet/service-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
@@ -12,6 +15,7 @@ import { createLoop } from '../../lib/controller/loop.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { readHostNetworks } from '../../lib/os/host-networks.ts'
 import { systemClock } from '../../lib/time/clock.ts'
+import { createCacheWriter } from '../cache-writer.ts'
 import { type Checkpoint, createCheckpoint } from '../last-known.ts'
 import { machineAddresses, planServiceNetwork, type ServiceNetwork, withoutOverlap } from './service-overlap.ts'
 
@@ -76,18 +80,20 @@ export function watchServiceRange(
       isSynced = true
       loop.wake()
     })
-    range = await checkpoint.read()
+    range = await checkpoint.read(isComplete)
+    const writeCache = createCacheWriter('the Service range', log, signal)
     const sync = async (): Promise<Result> => {
       if (isSynced) range = publishedServiceRange(informer.list()[0]) ?? range ?? DEFAULT_SERVICE_RANGE
       refresh()
-      if (range)
-        await checkpoint
-          .save(range, true)
-          .catch((err: unknown) => log.warn({ err }, 'failed to checkpoint the Service range'))
+      await writeCache(async () => range && checkpoint.save(range, true))
       return DONE
     }
     await loop.run({ sync, resyncMs: RESYNC_MS }, signal)
     await watching
   }
   return { start, refresh, current: () => current, isKnown: () => isKnown }
+}
+
+function isComplete({ cidr, range, apiAddress, dnsAddress }: ServiceRange): boolean {
+  return isDeepStrictEqual(parseRange(cidr), range) && [apiAddress, dnsAddress].every((address) => isIPv4(address))
 }

@@ -10,6 +10,7 @@ import { randomInt } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { limiter } from '../../lib/async/limiter.ts'
 import { runOrThrow, runToExit } from '../../lib/os/command.ts'
+import { findRejected } from '../find-rejected.ts'
 import {
   diffElements,
   digestOf,
@@ -23,14 +24,16 @@ import {
 } from './listing.ts'
 import { affinityRules, type Ranges, TABLE, tableText } from './rules.ts'
 
+type OnRejected = (frontend: string, cause: string) => void
+
 export interface Table {
   /** Undefined removes the table. `vteps` may send to the VXLAN tunnel. Resolves with the commands that were needed. */
   syncRules(ranges: Ranges | undefined, vteps?: readonly string[]): Promise<readonly string[]>
   /**
    * Applies the elements that `make` derives from the current ones, and resolves with them; with undefined if there is
-   * no table.
+   * no table. A frontend that nft rejects is left out until it changes, and reported to `onRejected`.
    */
-  syncElements(make: (before: Elements) => Elements): Promise<Elements | undefined>
+  syncElements(make: (before: Elements) => Elements, onRejected?: OnRejected): Promise<Elements | undefined>
   /**
    * Processes a line of `nft monitor`; undefined means lost lines. Returns true if another process may have changed the
    * table.
@@ -56,6 +59,7 @@ export function createTable(): Table {
   let wanted: Elements | undefined
   let vteps: Group = new Map()
   let seen: ObservedTable | undefined
+  const rejected = new Map<string, Group>()
   let [foreignChanges, lastUnread, lastRepaired] = [0, 0, 0]
   const settle = async (own: Ranges, isTrusted: boolean): Promise<readonly string[]> => {
     if (!isTrusted && seen && (await readStamp()) !== seen?.stamp) seen = undefined
@@ -73,6 +77,25 @@ export function createTable(): Table {
     if (foreignChanges === changesBefore) seen = after
     return isEnough ? lines : [`table ${TABLE}`]
   }
+  const settleElements = async (own: Ranges, all: Elements, onRejected?: OnRejected): Promise<void> => {
+    for (const [key, group] of rejected) if (!isDeepStrictEqual(all.get(key), group)) rejected.delete(key)
+    wanted = omitGroups(all, rejected)
+    try {
+      await settle(own, true).catch(() => settle(own, false)) // another process may just have changed it
+    } catch (error) {
+      if (!(error instanceof RejectedTransactionError)) throw error
+      const culprits = await findRejected([...wanted], (groups) =>
+        checkTransaction(creationLines(own, new Map(groups))),
+      )
+      if (culprits.size === 0) throw error
+      for (const [[key, group], cause] of culprits) {
+        rejected.set(key, group)
+        onRejected?.(key, cause)
+      }
+      wanted = omitGroups(all, rejected)
+      await settle(own, false)
+    }
+  }
   return {
     onMonitorLine: createChangeDetector(TABLE, (isUnread) => {
       foreignChanges += 1
@@ -88,18 +111,37 @@ export function createTable(): Table {
         wanted = undefined
         return removeTable(TABLE)
       }),
-    syncElements: (change) =>
+    syncElements: (change, onRejected) =>
       serialize(async () => {
         const own = ranges
         if (own === undefined) return undefined
         const changesBefore = foreignChanges
         const current = seen ?? (await observeTable(own))
         if (foreignChanges === changesBefore) seen = current
-        wanted = change(current.elements)
-        await settle(own, true).catch(() => settle(own, false)) // another process may just have changed it
+        await settleElements(own, change(current.elements), onRejected)
         return wanted
       }),
   }
+}
+
+function omitGroups(elements: Elements, omitted: Elements): Elements {
+  return omitted.size === 0 ? elements : new Map([...elements].filter(([key]) => !omitted.has(key)))
+}
+
+function creationLines(own: Ranges, elements: Elements): string[] {
+  const all = diffElements(new Map(), elements)
+  const text = tableText(own, chainCapacity(all))
+  const rest = [...missingChains(all, new Set()), ...formatChanges(all, TABLE)]
+  return [`add table ${TABLE}`, `delete table ${TABLE}`, text, ...rest]
+}
+
+/** A dry run. Resolves with nft's first error, if it rejects the transaction. */
+export async function checkTransaction(lines: readonly string[]): Promise<string | undefined> {
+  const { code, stderr } = await runToExit('nft', ['--check', '-f', '-'], {
+    ...OPTIONS,
+    input: `${lines.join('\n')}\n`,
+  })
+  return code === 0 ? undefined : (/Error: (.*)/.exec(stderr)?.[1] ?? `exit status ${code}`)
 }
 
 class RejectedTransactionError extends Error {}
@@ -115,12 +157,7 @@ function createWriter() {
     if (code !== 0) throw new RejectedTransactionError(`nft -f - failed (${code}): ${stderr.trim()}`)
     return stamp
   }
-  const create = async (own: Ranges, elements: Elements): Promise<void> => {
-    const all = diffElements(new Map(), elements)
-    const text = tableText(own, chainCapacity(all))
-    const rest = [...missingChains(all, new Set()), ...formatChanges(all, TABLE)]
-    await write([`add table ${TABLE}`, `delete table ${TABLE}`, text, ...rest], '')
-  }
+  const create = (own: Ranges, elements: Elements): Promise<string> => write(creationLines(own, elements), '')
   return {
     recreate: async (own: Ranges, elements: Elements, isWanted: boolean): Promise<ObservedTable> => {
       await create(own, elements).catch((error: unknown) => {

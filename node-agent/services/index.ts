@@ -13,15 +13,16 @@ import { MAX_PORT_CONFLICTS, type PortConflict } from '../../crds/machine/port-c
 import { parseRange } from '../../crds/subnet/ipv4-range.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { createBackoff } from '../../lib/async/backoff.ts'
-import { limiter } from '../../lib/async/limiter.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
-import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
+import { AGAIN, createLoop, type Loop, type SyncResult } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { createCacheWriter } from '../cache-writer.ts'
 import { createDnsManager } from '../dns/index.ts'
 import type { DnsState } from '../dns/name-servers.ts'
 import { createCheckpoint } from '../last-known.ts'
@@ -54,6 +55,7 @@ export interface ServicesOptions {
   readonly onDnsState?: (state: DnsState | undefined) => void
   /** Called after each update with the LoadBalancer ports that the machine cannot open. */
   readonly onPortConflicts?: (conflicts: readonly PortConflict[]) => void
+  readonly events?: Pick<EventRecorder, 'record'>
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
 }
@@ -87,12 +89,11 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
   const loop = createLoop()
   // A restarted agent keeps forwarding them until it has listed the pods, which may wait for Docker.
   const checkpoint = createCheckpoint<readonly HostPort[]>(options.dataDir, 'host-ports', systemClock.monotonicMs)
-  const serialize = limiter(1)
   let hostPorts: readonly HostPort[] | undefined
   return {
     name: 'services',
     async start(signal) {
-      const saved = await checkpoint.read()
+      const saved = await checkpoint.read(Array.isArray)
       hostPorts ??= saved ?? []
       await run({ ...options, onKnown, hostPorts: () => hostPorts ?? [] }, loop, signal)
     },
@@ -101,9 +102,7 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
       if (isDeepStrictEqual(ports, hostPorts)) return
       hostPorts = ports
       loop.wake()
-      serialize(() => checkpoint.save(ports, true)).catch((err: unknown) =>
-        options.log.warn({ err }, 'failed to checkpoint host ports'),
-      )
+      checkpoint.save(ports, true).catch((err: unknown) => options.log.warn({ err }, 'failed to checkpoint host ports'))
     },
     async inNamespace(namespace, signal) {
       while (known === undefined && options.network.localRange()) await once(following, 'change', { signal })
@@ -138,18 +137,21 @@ async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Prom
   const warnOnce = createWarnOnce(options.log)
   const proxier = createProxier(options, warnOnce, leaving.signal)
   const dns = createDnsManager({ ...options, onState: options.onDnsState }, leaving.signal)
+  const writeCache = createCacheWriter('Services', options.log, leaving.signal)
   await known.ready
-  const sync = async (): Promise<Result> => {
+  const sync = async (): Promise<SyncResult> => {
     const localRange = network.localRange()
     if (!localRange) return DONE
-    const dnsSynced = dns
-      .sync(known.forDns())
-      .catch((error: unknown) => warnOnce('failed to update DNS records', error))
+    const dnsSynced = dns.sync(known.forDns()).catch((error: unknown) => {
+      warnOnce('failed to update DNS records', error)
+      return error
+    })
     try {
-      return await proxier.apply(known, localRange)
+      const result = await proxier.apply(known, localRange)
+      return { ...result, error: await dnsSynced }
     } finally {
       await dnsSynced
-      await known.checkpoint().catch((error: unknown) => warnOnce('failed to checkpoint Services', error))
+      await writeCache(known.checkpoint)
     }
   }
   await loop.run(
@@ -170,7 +172,7 @@ async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Prom
 }
 
 function createProxier(
-  { client, machineName, network, hostPorts, onPortConflicts }: RunOptions,
+  { client, machineName, network, hostPorts, onPortConflicts, events }: RunOptions,
   warnOnce: WarnOnce,
   signal: AbortSignal,
 ) {
@@ -198,10 +200,19 @@ function createProxier(
     const machine = { ...describeMachine(machineName, own, network), zone, hostPorts: hostPorts() }
     const { context, frontends } = updateFrontends(known.takeChanges(), { machine, unitPorts, listensAt })
     let before: Elements = new Map()
+    const onRejected = (frontend: string, cause: string): void => {
+      const message = `${machineName} does not forward ${frontend}, because nft rejected its rules: ${cause}`
+      warnOnce(`skipping the Service frontend ${frontend}`, cause)
+      for (const { metadata } of listServicesAt(frontends.get(frontend)?.address ?? '', known.objects()))
+        events?.record(
+          { apiVersion: 'v1', kind: 'Service', metadata },
+          { type: 'Warning', reason: 'RulesRejected', message },
+        )
+    }
     const after = await network.table.syncElements((there) => {
       before = there
       return buildElements(frontends, there)
-    })
+    }, onRejected)
     // The network is about to create the table, or has just removed it.
     if (after === undefined) return { requeueAfterMs: RETRY.firstMs }
     const machinePorts = { address: network.machines().get(machineName) ?? '', context, listensAt }
@@ -228,6 +239,10 @@ function createProxier(
     return expiryMs === undefined ? DONE : { requeueAfterMs: expiryMs }
   }
   return { apply, idle: connections.idle }
+}
+
+function listServicesAt(address: string, { services }: Objects): Objects['services'] {
+  return services.filter(({ spec }) => spec.clusterIP === address || spec.externalIPs?.includes(address))
 }
 
 function describeMachine(

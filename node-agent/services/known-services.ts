@@ -89,7 +89,7 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
     options.onChange()
   })
   const start = async (): Promise<void> => {
-    const found = await copy.read()
+    const found = await copy.read(isComplete)
     if (found) copied = found
     unseenCopy = statesOf(copied.services, copied.slices)
     // The informers may no longer have them.
@@ -129,6 +129,13 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
     },
     removeCheckpoint: copy.remove,
   }
+}
+
+function isComplete({ services, slices }: Objects): boolean {
+  const hasServices = services.every(({ metadata, spec }) => metadata && spec)
+  return (
+    hasServices && slices.every(({ metadata, endpoints }) => metadata && endpoints.every(({ addresses }) => addresses))
+  )
 }
 
 function listLoadBalancers(services: Informer<Service>): string[] {

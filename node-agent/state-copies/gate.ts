@@ -2,6 +2,8 @@
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
+import { settlesWithin } from '../../lib/async/settles-within.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { uidOf } from '../bound-objects.ts'
 import { effectiveDesiredState, unitNameOf } from '../units/bound-units.ts'
@@ -17,6 +19,8 @@ export interface GateInput {
   readonly installed: ReadonlySet<string>
   /** Whether systemd has skipped the last start of this systemd unit, perhaps because its state is gone. */
   readonly isSkipped: (unitName: string) => boolean
+  /** Called when a check ends that the gate had stopped waiting for. */
+  readonly wake: () => void
 }
 
 export interface StateVerdict {
@@ -24,6 +28,8 @@ export interface StateVerdict {
   readonly obstacle: string | undefined
   /** The recorded directories of a Unit that may start. */
   readonly directories: readonly DirectoryInUse[]
+  /** The check is still running, so the Unit must wait. */
+  readonly isPending?: boolean
 }
 
 export interface StateGate {
@@ -47,16 +53,21 @@ interface Verdict extends StateVerdict {
 
 /** A start follows a change of its Unit, which is always checked. Without one, a verdict is reused for this long. */
 const VERDICT_MS = 5_000
+/** The other Units wait this long for a check. */
+const WAIT_MS = 2_000
+const HUNG_MS = 20_000
+const HUNG = 'its state directories do not respond; check their disks and mounts with "dmesg" and "findmnt"'
 
 export function createGate(inventory: Inventory, { onChange, onSynced, signal }: GateOptions): StateGate {
   const { users } = inventory
   const verdicts = new WeakMap<Readonly<Unit>, Verdict>()
+  const slowChecks = createSlowChecks()
 
   async function checkUnit(unit: Readonly<Unit>, online: boolean, isInstalled = true): Promise<Verdict> {
     const previous = verdicts.get(unit)
     const copyName = users.get(unit.metadata.name)?.copyName
     const obstacle = await inventory
-      .exclusively(() => admit({ unit, online, isInstalled, signal }, inventory))
+      .inspecting(unit.metadata.name, () => admit({ unit, online, isInstalled, signal }, inventory))
       .catch(describeFailure)
     const directories = users.get(unit.metadata.name)?.directories ?? []
     const verdict = { obstacle, directories, checkedMs: performance.now() }
@@ -71,24 +82,31 @@ export function createGate(inventory: Inventory, { onChange, onSynced, signal }:
     const { units, online, installed, isSkipped } = input
     const wanted = units.filter((unit) => verdicts.has(unit) || usesState(unit))
     const byUid = new Map<string, StateVerdict>()
-    for (const unit of wanted) {
+    const judge = async (unit: Readonly<Unit>): Promise<StateVerdict> => {
+      const { name } = unit.metadata
       const verdict = verdicts.get(unit)
       const isRecent = verdict !== undefined && performance.now() - verdict.checkedMs < VERDICT_MS
       const isReusable = isRecent && (verdict.obstacle !== undefined || !isSkipped(unitNameOf(unit)))
-      byUid.set(uidOf(unit), isReusable ? verdict : await checkUnit(unit, online, installed.has(unit.metadata.name)))
+      if (isReusable && !slowChecks.has(name)) return verdict
+      return slowChecks.run(unit, () => checkUnit(unit, online, installed.has(name)), input.wake)
     }
+    for (const unit of wanted) byUid.set(uidOf(unit), await judge(unit))
     await releaseRemoved(new Set(wanted.map(({ metadata }) => metadata.name)), input)
     if (online) onSynced()
     return byUid
   }
 
-  async function releaseRemoved(wantedNames: ReadonlySet<string>, { units, installed }: GateInput): Promise<void> {
+  async function releaseRemoved(
+    wantedNames: ReadonlySet<string>,
+    { units, installed, wake }: GateInput,
+  ): Promise<void> {
     for (const [name, { unit, copyName }] of users) {
       if (wantedNames.has(name)) continue
       const hasBecomeStateless = units.some((other) => other.metadata.name === name && isWanted(other))
       if (installed.has(name) && !hasBecomeStateless) continue
       // The unit may have created or replaced its directories since the last check.
-      if (copyName) await checkUnit(unit, false)
+      if (copyName || slowChecks.has(name)) await slowChecks.run(unit, () => checkUnit(unit, false), wake)
+      if (slowChecks.has(name)) continue
       verdicts.delete(unit)
       users.delete(name)
       onChange(name)
@@ -97,10 +115,44 @@ export function createGate(inventory: Inventory, { onChange, onSynced, signal }:
 
   async function checkRestart(unitName: string): Promise<string | undefined> {
     const user = [...users.values()].find(({ unit }) => unitNameOf(unit) === unitName)
-    return user && (await checkUnit(user.unit, true)).obstacle
+    if (user === undefined) return undefined
+    const checking = checkUnit(user.unit, true)
+    return (await settlesWithin(checking, scaledTimeout(HUNG_MS))) ? (await checking).obstacle : HUNG
   }
 
   return { check, checkRestart }
+}
+
+interface SlowChecks {
+  /** Whether the Unit has a slow check whose verdict `run` has not returned yet. */
+  has(name: string): boolean
+  /** Leaves a slow check running in the background. A later call returns its verdict. */
+  run(unit: Readonly<Unit>, check: () => Promise<Verdict>, wake: () => void): Promise<StateVerdict>
+}
+
+function createSlowChecks(): SlowChecks {
+  const byName = new Map<string, { readonly unit: Readonly<Unit>; readonly sinceMs: number; verdict?: Verdict }>()
+  const pending: StateVerdict = { obstacle: undefined, directories: [], isPending: true }
+  const run: SlowChecks['run'] = async (unit, check, wake) => {
+    const { name } = unit.metadata
+    const earlier = byName.get(name)
+    if (earlier && !earlier.verdict) {
+      const isHung = performance.now() - earlier.sinceMs >= scaledTimeout(HUNG_MS)
+      return isHung ? { obstacle: HUNG, directories: [] } : pending
+    }
+    byName.delete(name)
+    if (earlier?.verdict && earlier.unit === unit) return earlier.verdict
+    const started = { unit, sinceMs: performance.now() }
+    const checking = check()
+    if (await settlesWithin(checking, scaledTimeout(WAIT_MS))) return checking
+    byName.set(name, started)
+    void checking.then((verdict) => {
+      byName.set(name, { ...started, verdict })
+      wake()
+    })
+    return pending
+  }
+  return { has: (name) => byName.has(name), run }
 }
 
 function isWanted(unit: Readonly<Unit>): boolean {

@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { limiter } from '../../lib/async/limiter.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
@@ -20,6 +19,7 @@ import { createGate, type StateGate } from './gate.ts'
 import { type Inventory, recordInPlace, resolveDirectories } from './inventory.ts'
 import { ledgerDirectory, openLedger } from './ledger.ts'
 import { containsFiles, type LocatedCopy, locate } from './locate.ts'
+import { createStateLocks } from './locks.ts'
 import { publishCopies, writeReport } from './publish.ts'
 import { removeCopy } from './remove.ts'
 import { searchForState } from './search.ts'
@@ -46,8 +46,8 @@ const CHECK_MS = 60_000
 export async function openStateCopies(options: Options): Promise<StateCopies> {
   const { client, machineName, dataDir, records, log, signal } = options
   const ledger = await openLedger(ledgerDirectory(dataDir), log)
-  const inventory: Inventory = { client, machineName, ledger, users: new Map(), exclusively: limiter(1), log }
-  const reports = createController({ name: 'unit state', reconcile: report(options, inventory), log })
+  const inventory: Inventory = { client, machineName, ledger, users: new Map(), ...createStateLocks(), log }
+  const reports = createController({ name: 'unit state', reconcile: report(options, inventory), workers: 4, log })
   const removals = createController({
     name: 'discarded unit state',
     reconcile: remove(records, inventory),
@@ -78,8 +78,12 @@ export async function openStateCopies(options: Options): Promise<StateCopies> {
       const entry = ledger.get(copyName)
       return entry && locate(entry)
     },
-    rename: (units, renames, installedBy) =>
-      inventory.exclusively(() => recordRenames(units, renames, installedBy, inventory)).finally(reportAll),
+    rename: (units, renames, installedBy) => {
+      const names = units.map(({ metadata }) => metadata.name)
+      return inventory
+        .exclusively(names, () => recordRenames(units, renames, installedBy, inventory))
+        .finally(reportAll)
+    },
     start: async (stop) => {
       // Until both are known, a report could call a copy unused, and a deletion could take it from its unit.
       await Promise.race([Promise.all([records.ready, unitsKnown]), aborted(stop)])

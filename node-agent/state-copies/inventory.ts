@@ -7,16 +7,15 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Directory, Entry, Ledger } from './ledger.ts'
 import { containsFiles, type DirectoryInUse, identify, type LocatedCopy, locate, resolveDirectory } from './locate.ts'
+import type { StateLocks } from './locks.ts'
 import { findActive, isStillNamed } from './plan.ts'
 
-export interface Inventory {
+export interface Inventory extends StateLocks {
   readonly client: ApiClient
   readonly machineName: string
   readonly ledger: Ledger
   /** The stateful Units that are installed here or about to be, by name. */
   readonly users: Map<string, User>
-  /** Serializes access to the ledger and the directories, so that no check sees half of a transfer's renames. */
-  readonly exclusively: <T>(work: () => Promise<T>) => Promise<T>
   readonly log: Logger
 }
 

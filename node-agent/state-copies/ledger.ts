@@ -50,7 +50,11 @@ export async function readEntry(directory: string, name: string): Promise<Entry 
 /** The copy of a damaged file is reported as missing, and its directories are recorded as another copy. */
 export async function openLedger(directory: string, log: Logger): Promise<Ledger> {
   const entries = new Map<string, Entry>()
-  for (const file of await listIfExists(directory)) {
+  const files = await listIfExists(directory).catch((err: unknown) => {
+    log.error({ err, directory }, 'cannot read the records of unit state')
+    return []
+  })
+  for (const file of files) {
     if (!file.endsWith('.json')) continue
     try {
       const entry = Entry.parse(JSON.parse(await readFile(join(directory, file), 'utf8')))

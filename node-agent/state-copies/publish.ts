@@ -15,11 +15,11 @@ export async function publishCopies(
   inventory: Inventory,
   signal: AbortSignal,
 ): Promise<void> {
-  const { client, machineName, ledger, exclusively } = inventory
+  const { client, machineName, ledger, inspecting } = inventory
   const recordedNames = records.map(({ metadata }) => metadata.name)
   const unrecorded = ledger.list().filter((entry) => entry.unitName === unitName && !recordedNames.includes(entry.name))
   const publish = async (record: Copy): Promise<void> => {
-    const report = await exclusively(() => inspect(record, inventory))
+    const report = await inspecting(unitName, () => inspect(record, inventory))
     await writeReport(record, { ...report, checkID: record.status?.checkID }, inventory, signal)
   }
   for (const record of records) if (record.status?.role !== 'Discarded') await publish(record)

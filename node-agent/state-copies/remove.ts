@@ -18,12 +18,15 @@ const RECURSIVE = { recursive: true, force: true } as const
 
 /** A copy that has been used since the controller's decision stays in the ledger, and so gets a new record. */
 export async function removeCopy(record: Copy, inventory: Inventory): Promise<void> {
-  const { ledger, exclusively, log } = inventory
+  const { ledger, exclusively, inspecting, log } = inventory
   const { name } = record.metadata
-  const detached = await exclusively(() => detach(record, inventory))
+  const owners = [record.spec.owner.name]
+  // `detach` reads the directories of all Units. If one of them hangs, this waits without blocking the others.
+  for (const entry of ledger.list()) await inspecting(entry.unitName, () => locate(entry)).catch(() => undefined)
+  const detached = await exclusively(owners, () => detach(record, inventory))
   if (detached === undefined) return
   for (const path of detached) await removeDurable(path)
-  await exclusively(() => ledger.remove(name))
+  await exclusively(owners, () => ledger.remove(name))
   log.info({ copy: name, paths: detached }, 'removed a discarded copy of unit state')
 }
 

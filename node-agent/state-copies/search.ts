@@ -5,6 +5,7 @@ import { affects, replacedStateSuffix, VolumeTransfer } from '../../crds/machine
 import { Unit } from '../../crds/unit/unit.ts'
 import { isTemplate } from '../../crds/unit/unit-name.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { isDirectoryOpen } from '../../lib/os/open-directories.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import {
@@ -19,19 +20,19 @@ import type { Directory } from './ledger.ts'
 import { containsFiles, identify, listSetAsideVersions } from './locate.ts'
 
 export async function searchForState(inventory: Inventory, signal: AbortSignal): Promise<void> {
-  const { client, machineName, exclusively } = inventory
+  const { client, machineName, inspecting } = inventory
   const { items: units } = await client.list(Unit, { signal })
   const { items: transfers } = await client.list(VolumeTransfer, { namespace: UNIT_BACKUP_NAMESPACE, signal })
-  for (const unit of units) {
+  await forEachConcurrently(units, 1, async (unit) => {
     const belongsElsewhere = isBoundByOwner(unit) && unit.spec.machineName !== machineName
-    if (!hasDurableState(unit) || isTemplate(unitNameOf(unit)) || belongsElsewhere) continue
+    if (!hasDurableState(unit) || isTemplate(unitNameOf(unit)) || belongsElsewhere) return
     const owner = sourceFor({ name: unit.metadata.name })
     const foreignSuffixes = transfers.filter((transfer) => !affects(owner, transfer)).map(replacedStateSuffix)
-    await exclusively(async () => {
+    await inspecting(unit.metadata.name, async () => {
       await adoptUnused(unit, inventory)
       await adoptSetAside(unit, foreignSuffixes, inventory)
     })
-  }
+  })
 }
 
 /** Replicas often have the same StateDirectory=, so a directory that a Unit uses here belongs to that Unit. */

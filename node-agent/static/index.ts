@@ -54,6 +54,8 @@ interface LoadedManifest {
 }
 
 const MAX_OBJECTS = 500
+/** No event signals that a file has become readable again. */
+const RETRY_MS = 60_000
 const RESYNC_MS = 3_600_000
 const EMPTY_MANIFEST: Manifest = { pods: [], units: [] }
 
@@ -77,7 +79,8 @@ export async function openStaticObjects(options: Options): Promise<StaticObjects
       log.info({ folder: directory, pods: all.pods.length, units: all.units.length }, 'loaded static manifests')
       for (const listener of listeners) listener()
     }
-    return isBeingWritten ? { requeueAfterMs: WRITE_SETTLE_MS } : DONE
+    if (isBeingWritten) return { requeueAfterMs: WRITE_SETTLE_MS }
+    return now.errors.length > 0 ? { requeueAfterMs: RETRY_MS } : DONE
   }
   const subscribe = (listener: () => void) => {
     listeners.add(listener)
@@ -122,7 +125,8 @@ async function openFiles({
     const found = tryParseManifest(text, machineName)
     if (typeof found !== 'string') used.set(metadata.name, found)
   }
-  let before: ReadonlyMap<string, ManifestFile> = new Map()
+  // The cached files stay in use while the directory cannot be read.
+  let before: ReadonlyMap<string, ManifestFile> = new Map(used)
   return {
     read: async () => {
       const problems: string[] = []

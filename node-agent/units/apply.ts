@@ -6,6 +6,7 @@
 import type { Logger } from 'pino'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { backoffMs } from '../../lib/async/backoff.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { ObjectCache } from '../object-cache.ts'
 import type { AgentState, RecordFile, UnitRecord } from './agent-state.ts'
@@ -31,7 +32,7 @@ type LocalVerb = Exclude<Verb, 'claim' | 'release'>
 
 const RETRY_BACKOFF = { firstMs: 1_000, maxMs: 60_000, jitter: 0 }
 
-/** Rejects only with DriverUnavailableError or if the records cannot be saved. The next pass starts over. */
+/** Rejects if the service manager is unavailable. The next pass starts over. */
 export async function apply(
   actions: readonly Action[],
   { epoch, gates, desired }: Observation,
@@ -80,8 +81,28 @@ async function perform(verb: LocalVerb, actions: readonly Action[], round: Apply
     round.state.dirty.add(unitName)
     round.state.hints.resetBackoff(unitName)
   }
-  const outcomes = verb === 'keep' ? await cacheObjects(actions, round) : await change(verb, actions, round)
+  const outcomes = await performIsolated(verb, actions, round)
   return new Map(outcomes.flatMap(({ name, refused }) => (refused === undefined ? [] : [[name, refused] as const])))
+}
+
+/** A file that cannot be written or removed fails its whole batch, which is then repeated for one unit at a time. */
+async function performIsolated(
+  verb: LocalVerb,
+  actions: readonly Action[],
+  round: ApplyContext,
+): Promise<readonly Outcome[]> {
+  try {
+    return verb === 'keep' ? await cacheObjects(actions, round) : await change(verb, actions, round)
+  } catch (error) {
+    const isFileError = (verb === 'install' || verb === 'remove') && error instanceof Error && 'path' in error
+    if (verb !== 'keep' && !isFileError) throw error
+    const step = verb === 'keep' ? 'keep a copy of the Unit on disk' : `${verb} the unit's files`
+    const refused = `cannot ${step}: ${errorMessage(error)}`
+    if (actions.length === 1) return actions.map(({ unitName }) => ({ name: unitName, refused }))
+    const outcomes: Outcome[] = []
+    for (const action of actions) outcomes.push(...(await performIsolated(verb, [action], round)))
+    return outcomes
+  }
 }
 
 function change(
@@ -94,23 +115,18 @@ function change(
   return driver.install(actions.flatMap(({ uid }) => desired.get(uid)?.file ?? []))
 }
 
-/** A unit starts only after its object is durably cached. If the write fails, the whole batch waits. */
+/** A unit starts only after its object is durably cached. */
 async function cacheObjects(
   actions: readonly Action[],
   { objectCache, state, unit }: ApplyDeps,
 ): Promise<readonly Outcome[]> {
   const objects = actions.flatMap(({ uid }) => unit(uid) ?? [])
-  try {
-    await objectCache.save(objects)
-    for (const object of objects) {
-      state.cachedUnits.set(uidOf(object), object)
-      state.claimed.delete(uidOf(object))
-    }
-    return []
-  } catch (error) {
-    const refused = `cannot keep a copy of the Unit on disk: ${(error as Error).message}`
-    return actions.map(({ unitName }) => ({ name: unitName, refused }))
+  await objectCache.save(objects)
+  for (const object of objects) {
+    state.cachedUnits.set(uidOf(object), object)
+    state.claimed.delete(uidOf(object))
   }
+  return []
 }
 
 interface ApplyContext extends ApplyDeps, Pick<Observation, 'epoch' | 'gates'> {

@@ -9,12 +9,13 @@ import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { aborted, sleep, systemClock } from '../../lib/time/clock.ts'
+import { createCacheWriter } from '../cache-writer.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
 import type { IsInRotation } from '../services/departures.ts'
 import type { StateGate } from '../state-copies/gate.ts'
 import type { StaticObjectSource } from '../static/index.ts'
 import { reconcileMirrors } from '../static/mirrors.ts'
-import { type AgentState, createAgentState, openRecords } from './agent-state.ts'
+import { type AgentState, createAgentState, openRecords, type RecordFile } from './agent-state.ts'
 import { createBoundUnits, unitNameOf } from './bound-units.ts'
 import { createClaims } from './claims.ts'
 import type { UnitDriver } from './driver.ts'
@@ -77,7 +78,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   })
   const units = createBoundUnits(machineName, informer, staticUnits)
   const objectCache = openObjectCache<Unit>(dataDir, 'Unit')
-  const records = openRecords(dataDir)
+  const records = openRecordCache(options, signal)
   const state = createAgentState(await loadCopies(objectCache, log), await records.load(), { wake, signal })
   const sources = await openUnitSources({ client, dataDir, wake, readsSecrets: driver.kind === 'system', log, signal })
   const templates = watchTemplates({ client, wake, log, signal })
@@ -132,6 +133,13 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   const mirrors = reconcileMirrors({ client, kind: Unit, machineName, informer, staticObjects: mirrored, log }, signal)
   await Promise.all([informer.start(signal), watchDriver(driver, state, wake, { log, signal }), rounds(), mirrors])
   unsubscribe()
+}
+
+/** Units must still be stopped, restarted and reported while their records cannot be saved. */
+function openRecordCache({ dataDir, log }: UnitsOptions, signal: AbortSignal): RecordFile {
+  const { load, save } = openRecords(dataDir)
+  const writeCache = createCacheWriter('the records of units', log, signal)
+  return { load, save: (records) => writeCache(() => save(records)) }
 }
 
 /** Prefers the server's state, and falls back to the disk cache after `waitMs`. */

@@ -68,7 +68,8 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
 
 function applyVerdict(unit: DesiredUnit, verdict: StateVerdict | undefined, { kind }: Observer): DesiredUnit {
   if (verdict === undefined) return unit
-  const { obstacle, directories } = verdict
+  const { obstacle, directories, isPending } = verdict
+  if (isPending) return { ...unit, missing: STATE_PENDING }
   if (obstacle) return { ...unit, missing: { reason: 'StateMissing', message: obstacle, isPending: false } }
   // Only the system manager keeps state in /var/lib.
   if (kind !== 'system' || unit.file === undefined || directories.length === 0) return unit
@@ -218,6 +219,7 @@ function readUnit(
   }
 }
 
+const STATE_PENDING = { message: 'checking its state directories', isPending: true }
 const TEMPLATE_PENDING = { message: 'waiting for a referenced template', isPending: true }
 
 function claimOf(unit: Readonly<Unit>): NonNullable<DesiredUnit['exclusive']> {

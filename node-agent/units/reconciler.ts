@@ -49,7 +49,7 @@ const COALESCE_MS = 3
 /** Runs until `signal` aborts. Never rejects: errors are logged, reported and retried in the next pass. */
 export function reconcile(deps: ReconcilerDeps, loop: Loop, signal: AbortSignal): Promise<void> {
   const retry = { delayMs: RETRY_MS, onError: (error: unknown) => handleFailure(error, deps) }
-  return loop.run({ sync: () => runPass(deps), retry, coalesceMs: COALESCE_MS }, signal)
+  return loop.run({ sync: () => runPass(deps, loop.wake), retry, coalesceMs: COALESCE_MS }, signal)
 }
 
 function handleFailure(error: unknown, { state, onDriverError, log }: ReconcilerDeps): void {
@@ -59,12 +59,12 @@ function handleFailure(error: unknown, { state, onDriverError, log }: Reconciler
   log[isUnavailable ? 'warn' : 'error']({ err: error }, 'failed to reconcile units')
 }
 
-async function runPass(deps: ReconcilerDeps): Promise<Result> {
+async function runPass(deps: ReconcilerDeps, wake: () => void): Promise<Result> {
   const { driver, state, units, templates, claims, isOnline, onDriverError, onReconciled } = deps
   const input = observeInput(deps)
   const installed = new Set([...state.records.values()].map(({ name }) => name))
   const isSkipped = (unitName: string): boolean => state.observed.get(unitName)?.rest?.how === 'skipped'
-  const checkState: ObserveInput['checkState'] = () => deps.stateCopies.check({ ...input, installed, isSkipped })
+  const checkState: ObserveInput['checkState'] = () => deps.stateCopies.check({ ...input, installed, isSkipped, wake })
   const observation = await observe(driver, state, { ...input, checkState })
   onDriverError(undefined)
   const actions = plan(observation)

@@ -152,13 +152,10 @@ export async function openCredentialBlobs(dataDir: string): Promise<CredentialBl
   }
 }
 
+/** An unreadable directory counts as empty. The units that need a credential then report why it cannot be stored. */
 async function listFiles(directory: string): Promise<string[]> {
-  try {
-    return (await readdir(directory)).filter((file) => file.endsWith(SUFFIX))
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-    throw new Error(`cannot read the credentials in ${directory}`, { cause: error })
-  }
+  const files = await readdir(directory).catch(() => [])
+  return files.filter((file) => file.endsWith(SUFFIX))
 }
 
 /** Returns the blob for the named credential. Rejects with the output of systemd-creds, never with the value. */

@@ -5,6 +5,7 @@
  */
 import { mkdir, readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import type { DropIn, UnitFile } from './driver.ts'
 import { isUnitName } from './unit-name.ts'
 
@@ -16,8 +17,14 @@ export interface UnitDirectory {
   dropInsOf(name: string): string
   /** A directory for per-unit notes, by unit name. */
   readonly notes: string
-  /** Names must have passed `isUnitName`. Removes obsolete drop-ins and reports whether each unit changed. */
-  write(files: readonly UnitFile[]): Promise<ReadonlyMap<string, WriteResult>>
+  /**
+   * Names must have passed `isUnitName`. Removes obsolete drop-ins and reports whether each unit changed. With
+   * `onError`, a unit that cannot be written does not fail the others.
+   */
+  write(
+    files: readonly UnitFile[],
+    onError?: (name: string, error: unknown) => void,
+  ): Promise<ReadonlyMap<string, WriteResult>>
   remove(names: readonly string[]): Promise<void>
   names(): Promise<readonly string[]>
   /** Reads all installed units, or those among `names`. */
@@ -47,21 +54,20 @@ export async function openUnitDirectory(dir: string): Promise<UnitDirectory> {
     dropInsOf,
     names: async () => (await readdir(dir)).filter(isUnitName),
     read,
-    async write(files) {
+    async write(files, onError) {
       const found = new Set(await readdir(dir))
-      return new Map(
-        await Promise.all(
-          files.map(async (file) => {
-            const before = found.has(file.name)
-              ? await readUnit(dir, file.name, found.has(file.name + SUFFIX))
-              : undefined
-            return [
-              file.name,
-              await writeUnit(dir, withSortedDropIns(file), before, found.has(file.name + SUFFIX)),
-            ] as const
-          }),
-        ),
-      )
+      const results = new Map<string, WriteResult>(files.map(({ name }) => [name, 'same']))
+      await forEachConcurrently(files, files.length, async (file) => {
+        const hasDropIns = found.has(file.name + SUFFIX)
+        const before = found.has(file.name) ? await readUnit(dir, file.name, hasDropIns) : undefined
+        try {
+          results.set(file.name, await writeUnit(dir, withSortedDropIns(file), before, hasDropIns))
+        } catch (error) {
+          if (onError === undefined) throw error
+          onError(file.name, error)
+        }
+      })
+      return results
     },
     // Remove the unit file last: the removal is retried as long as it exists.
     async remove(names) {
@@ -93,9 +99,11 @@ export function isSameFile(one: UnitFile, other: UnitFile): boolean {
   return left.every(({ name, content }, index) => name === right[index]?.name && content === right[index]?.content)
 }
 
+/** An unreadable file counts as empty, so that it is rewritten like a truncated one. */
 async function readUnit(dir: string, name: string, hasDropIns: boolean): Promise<UnitFile> {
-  const content = await readFile(join(dir, name), 'utf8')
-  return withSortedDropIns({ name, content, dropIns: hasDropIns ? await readDropIns(join(dir, name + SUFFIX)) : [] })
+  const content = await readFile(join(dir, name), 'utf8').catch(() => '')
+  const dropIns = hasDropIns ? await readDropIns(join(dir, name + SUFFIX)).catch(() => []) : []
+  return withSortedDropIns({ name, content, dropIns })
 }
 
 async function readDropIns(directory: string): Promise<DropIn[]> {

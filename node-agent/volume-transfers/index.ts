@@ -8,6 +8,7 @@ import {
   type TransferProgress,
   VolumeTransfer,
 } from '../../crds/machine/volume-transfer.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile, type Source } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
@@ -74,13 +75,14 @@ async function removeStaging(
   options: ReceiverOptions,
   signal: AbortSignal,
 ): Promise<void> {
-  for (const root of Object.values(stagingRoots(options))) {
-    for (const name of await listIfExists(root).catch(() => [])) {
-      if (unfinished.has(name)) continue
+  await forEachConcurrently(Object.values(stagingRoots(options)), 1, async (root) => {
+    const names = await listIfExists(root).catch(() => [])
+    await forEachConcurrently(names, 1, async (name) => {
+      if (unfinished.has(name)) return
       await removeUnusedCopy(name, options, signal)
       await removeStagingDirectory(join(root, name))
-    }
-  }
+    })
+  })
 }
 
 /** Does the work of the transfer's current phase. Never rejects. */

@@ -9,6 +9,7 @@ import {
   replacedStateSuffix,
   VolumeTransfer,
 } from '../../crds/machine/volume-transfer.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
@@ -31,7 +32,7 @@ export function createReplacedState(options: ReceiverOptions): Runnable {
     transfer.spec.unitName !== undefined && replacedStateMachine(transfer) === machineName
   const reconcile: Reconcile = async (_, { signal }) => {
     const context = { ...options, transfers, signal }
-    for (const transfer of transfers.list().filter(isKeptHere)) await syncTransfer(transfer, context)
+    await forEachConcurrently(transfers.list().filter(isKeptHere), 1, (transfer) => syncTransfer(transfer, context))
     return DONE
   }
   const controller = createController({ name: 'replaced state', reconcile, log })

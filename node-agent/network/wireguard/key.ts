@@ -16,9 +16,20 @@ const DER_PREFIX = Buffer.from('302e020100300506032b656e04220420', 'hex')
 
 const directoryOf = (dataDir: string): string => join(dataDir, 'agent', 'wireguard')
 
+/** The device keeps this key while the disk can neither read nor replace its file. */
+let current: Key | undefined
+
 /** The file is named after `identity`, so the key is replaced when that changes: by a rotation, or on a cloned disk. */
 export async function ensureKey(dataDir: string, identity: readonly unknown[]): Promise<Key> {
   const privateKeyFile = join(directoryOf(dataDir), `${digestOf(JSON.stringify(identity))}.key`)
+  current = await readOrCreateKey(dataDir, privateKeyFile).catch((error: unknown) => {
+    if (current?.privateKeyFile !== privateKeyFile) throw error
+    return current
+  })
+  return current
+}
+
+async function readOrCreateKey(dataDir: string, privateKeyFile: string): Promise<Key> {
   let secret = Buffer.from(await readFile(privateKeyFile, 'utf8').catch(() => ''), 'base64')
   if (secret.length !== KEY_BYTES) {
     secret = randomBytes(KEY_BYTES)

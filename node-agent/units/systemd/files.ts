@@ -8,7 +8,7 @@ import { basename, dirname, join } from 'node:path'
 import { parseUnit, UnitFileError } from '../../../crds/unit/unit-syntax.ts'
 import { listIfExists } from '../../../lib/os/files.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
-import { ignoreErrno } from '../../../lib/util/errors.ts'
+import { errorMessage, ignoreErrno } from '../../../lib/util/errors.ts'
 import type { Outcome, UnitFile } from '../driver.ts'
 import { isSameFile, type UnitDirectory, validateDropIns } from '../unit-directory.ts'
 import { isUnitName, splitUnitName } from '../unit-name.ts'
@@ -81,8 +81,10 @@ async function writeAndLink(
 ): Promise<ReadonlySet<string>> {
   if (files.length === 0) return new Set()
   const { runtimeDirectory: runtimeDir } = directories
-  const written = await dir.write(files)
-  const names = files.map(({ name }) => name)
+  const written = await dir.write(files, (name, error) => {
+    refused.set(name, `cannot install the unit's files: ${errorMessage(error)}`)
+  })
+  const names = files.map(({ name }) => name).filter((name) => !refused.has(name))
   const packages = await takeOver(names, { bus, dir, searchPath: directories })
   for (const [name, why] of packages) if (why !== undefined) refused.set(name, why)
   const free = files.filter(({ name }) => !refused.has(name))

@@ -3,7 +3,11 @@ import { execSync } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { setImmediate } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
+import { apply, PeerRejectedError } from '../../../node-agent/network/kernel.ts'
+import { POLICIES_TABLE } from '../../../node-agent/network/names.ts'
 import { createTable } from '../../../node-agent/network/table.ts'
+import { createPolicyApplier, type Policy } from '../../../node-agent/network-policy/apply.ts'
+import { createPolicyTable } from '../../../node-agent/network-policy/table.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
@@ -65,5 +69,62 @@ for (const [index, call] of CALLS.entries())
     assert.match(shell('nft list map ip flotilla vip'), '10.96.0.9')
     assert.match(outcome, 'was terminated by SIGTERM')
   })
+
+test('a frontend that nft rejects is reported once, and blocks neither other frontends nor the rules', async () => {
+  const table = createTable()
+  await table.syncRules(RANGES)
+  const rejected: string[] = []
+  const sync = (...ports: number[]) => {
+    const keys = ports.map((port) => `10.96.0.7 . tcp . ${port}`)
+    const elements = new Map(keys.map((key) => [key, new Map([[`vip ${key}`, 'goto n1']])]))
+    return table.syncElements(
+      () => elements,
+      (key) => rejected.push(key),
+    )
+  }
+  await sync(80, 99_999)
+  assert.match(shell('nft list map ip flotilla vip'), '10.96.0.7 . tcp . 80')
+  await sync(99_999, 81)
+  await table.syncRules(RANGES)
+  assert.match(shell('nft list map ip flotilla vip'), '10.96.0.7 . tcp . 81')
+  assert.equal(rejected, ['10.96.0.7 . tcp . 99999'])
+})
+
+test('a policy that nft rejects isolates its pods, and the other policies apply', async () => {
+  const policy = (namespace: string, port: number) =>
+    ({ metadata: { name: 'web', namespace }, spec: { podSelector: {}, ingress: [{ ports: [{ port }] }] } }) as Policy
+  const pod = (namespace: string, address: string) => ({
+    uid: namespace,
+    namespace,
+    labels: {},
+    addresses: [address],
+    ports: [],
+  })
+  const rejected: unknown[] = []
+  const applyPolicies = createPolicyApplier(createPolicyTable(), ({ metadata }) => rejected.push(metadata.namespace))
+  const own = [pod('bad', '10.244.1.2'), pod('good', '10.244.1.3')]
+  await applyPolicies({ policies: [policy('bad', 99_999), policy('good', 80)], own, parties: [], namespaces: {} })
+
+  const rulesOf = (address: string): string => {
+    const chain = new RegExp(`${address} : goto (\\w+)`).exec(shell(`nft list map ${POLICIES_TABLE} ingress`))?.[1]
+    return shell(`nft list chain ${POLICIES_TABLE} ${chain}`)
+  }
+  assert.equal(rejected, ['bad'])
+  assert.match(rulesOf('10.244.1.2'), 'goto no')
+  assert.not.match(rulesOf('10.244.1.2'), 'accept')
+  assert.match(rulesOf('10.244.1.3'), 'dport 80 accept')
+})
+
+test("a peer's rejected route is distinguished from a failed setup, and later routes are added", async () => {
+  const prepare = ['link add uplink type bridge', 'addr add 192.0.2.1/24 dev uplink', 'link set uplink up']
+  const finish = [
+    'route replace 10.244.2.0/24 via 192.0.2.255 dev uplink',
+    'route replace 10.244.3.0/24 via 192.0.2.3 dev uplink',
+  ]
+  const attempt = () => apply({ prepare, forward: [], finish }).catch((error: unknown) => error)
+  assert.instance(await attempt(), PeerRejectedError)
+  assert.match(shell('ip route'), '10.244.3.0/24')
+  assert.match(String(await attempt()), 'File exists')
+})
 
 test.run()
