@@ -59,6 +59,9 @@ const COPY_RETRY_MS = 30_000
 const REPAIR_RETRY_MS = 300_000
 const COALESCE_MS = 20
 
+/** A sync may verify all images, or wait for a load. */
+const STUCK_MS = 3_600_000
+
 export function openLoadedImages(options: ContextOptions): LoadedImages {
   const changes = new EventEmitter()
   const stopping = new AbortController()
@@ -146,7 +149,8 @@ async function reconcile(context: ImageContext, state: ReconcileState, signal: A
   // A 404 comes from a server that predates LoadedImages.
   const onError = (err: unknown): void =>
     log[isApiError(err, 404) ? 'debug' : 'warn']({ err }, 'loaded images not synced')
-  await loop.run({ sync, retry: { delayMs: RETRY, onError }, coalesceMs: COALESCE_MS }, signal)
+  const retry = { delayMs: RETRY, onError }
+  await loop.run({ sync, retry, stuckAfterMs: STUCK_MS, coalesceMs: COALESCE_MS }, signal)
 }
 
 /** A copy does not block the loop. After a failure, the loop is woken to decide whether it is still needed. */

@@ -127,7 +127,7 @@ async function install(
 }
 
 /** The name of the backend that contains the alert's line, or that uses the user list or stick table with that line. */
-export function findRejectedBackend(
+function findRejectedBackend(
   config: string,
   alert: string,
   backends: readonly Pick<Backend, 'name' | 'rules'>[],

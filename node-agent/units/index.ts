@@ -155,8 +155,12 @@ async function drainWrites(writes: readonly Promise<void>[]): Promise<void> {
   timeout.abort()
 }
 
-function loadCopies(copies: ObjectCache<Unit>, log: Logger): Promise<ReadonlyMap<string, Unit>> {
-  return copies.load((file, error) => log.error({ file, err: error }, 'skipping unreadable cached object'))
+async function loadCopies(copies: ObjectCache<Unit>, log: Logger): Promise<ReadonlyMap<string, Unit>> {
+  const loaded = await copies.load((file, error) =>
+    log.error({ file, err: error }, 'skipping unreadable cached object'),
+  )
+  // A damaged copy that cannot be rendered would fail every pass.
+  return new Map([...loaded].filter(([, { spec }]) => typeof spec?.content === 'string'))
 }
 
 async function watchDriver(

@@ -351,4 +351,24 @@ test('an HTTPS backend gets a server name, a default backend replaces an empty S
   )
 })
 
+/** Makes the check of the machine's HAProxy fail at each line that contains the word "unsupported". */
+const INSTALL_STRICT_HAPROXY = `set -e
+real=$(command -v haproxy)
+cp "$real" /run/haproxy-real
+cat >/run/haproxy-strict <<'SCRIPT'
+#!/bin/sh
+[ "$1" != -c ] || sed -i '/unsupported/s/http-request/no-such-keyword/' "$3"
+exec /run/haproxy-real "$@"
+SCRIPT
+chmod +x /run/haproxy-strict
+mount --bind /run/haproxy-strict "$real"`
+
+test('a route that HAProxy rejects returns 503, and later routes are served', async () => {
+  await runOrThrow('nsenter', ['--mount', `--target=${stage.machine.pid}`, 'sh', '-c', INSTALL_STRICT_HAPROXY])
+  const rejected = await route('strict/admin', 'a', { ...LOGIN, 'auth-realm': 'unsupported' })
+  await route('strict/', 'b')
+  await at('strict', { '/admin': 503, '/': `${B} /` })
+  assert.match(await warning(rejected, 'RulesRejected'), 'strict/admin')
+})
+
 test.run()
