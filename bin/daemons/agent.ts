@@ -11,7 +11,7 @@ import { knownServers } from '../../lib/client/known-servers.ts'
 import { serverOf, serversFile } from '../../lib/client/server-addresses.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
-import { CONFIG_DIR } from '../../lib/os/installation.ts'
+import { CONFIG_DIR, SERVERS_COPY } from '../../lib/os/installation.ts'
 import { ROOT_ETCD_SOCKET } from '../../lib/server-api/legacy-forwarding.ts'
 import type { LegacySettings } from '../../node-agent/etcd-v2-forward/listeners.ts'
 import { certificateRenewal, type Renewal } from '../../node-agent/machine/certificate.ts'
@@ -57,7 +57,8 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
   if (outdated !== undefined) log.error(outdated)
   const file = serversFile(dataDir, 'agent')
-  const servers = knownServers({ configured: serverOf(kubeconfig), file, log })
+  const copy = flags.kubeconfig === join(CONFIG_DIR, 'kubeconfig') ? SERVERS_COPY : undefined
+  const servers = knownServers({ configured: serverOf(kubeconfig), file, copy, log })
   const name = flags.name ?? machineNameFor(kubeconfig)
   const tls = certificateOf(kubeconfig)
   const serve = tls && { ...parseListenAddress(flags.listen), tls }

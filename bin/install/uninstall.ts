@@ -5,7 +5,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { assessDeparture, type Departure } from '../../api-server/managed-etcd/departure.ts'
 import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
-import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
+import { CONFIG_DIR, DATA_DIR, SERVERS_COPY } from '../../lib/os/installation.ts'
 import { SERVER_RECORD_DIR, SERVER_RUN_DIR } from '../../lib/os/server-service.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { removeCompatUnits } from '../../node-agent/compat-units/generator.ts'
@@ -36,6 +36,7 @@ export async function uninstall(context: CommandContext, isForced: boolean): Pro
   for (const unit of [PROXY_SERVICE, ORDER_UNIT]) await systemctl('stop', unit).catch(() => undefined)
   for (const directory of [RUN_DIRECTORY, SERVER_RUN_DIR, SERVER_RECORD_DIR])
     await rm(directory, { recursive: true, force: true })
+  await rm(SERVERS_COPY, { force: true })
   await removeCompatUnits()
   await removeBackupDropIn()
   await systemctl('daemon-reload')

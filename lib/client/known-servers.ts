@@ -20,6 +20,8 @@ export interface KnownServersOptions {
   readonly configured: ServerAddress
   /** The cache file. */
   readonly file: string
+  /** A second cache file, for a start without the disk of the first. */
+  readonly copy?: string | undefined
   readonly log: Logger
   /** Default 30 000. */
   readonly refreshIntervalMs?: number
@@ -43,10 +45,14 @@ const HTTPS_PORT = 6443
 export function knownServers({
   configured,
   file,
+  copy,
   log,
   refreshIntervalMs = POLL_INTERVAL_MS,
 }: KnownServersOptions): KnownServers {
-  let found = readServers(file)
+  const files = copy === undefined ? [file] : [file, copy]
+  const cached = files.map(readServers)
+  let found = cached.find((servers) => servers.length > 0) ?? []
+  let isSaved = cached.every((servers) => isDeepStrictEqual(servers, found))
   const list = createServerList([configured, ...found])
   const server = `${configured.host}:${configured.port}`
   const pause = createBackoff({ firstMs: Math.min(FIRST_POLL_MS, refreshIntervalMs), maxMs: refreshIntervalMs })
@@ -55,13 +61,15 @@ export function knownServers({
     const { items } = await client.list(EndpointSlice, { namespace: 'default', signal })
     const now = addressesOf(items)
     // An empty list means that the server has not registered yet.
-    if (now.length === 0 || isDeepStrictEqual(now, found)) return
+    if (now.length === 0 || (isSaved && isDeepStrictEqual(now, found))) return
     found = now
+    isSaved = true
     pause.reset()
     list.replace([configured, ...found])
-    await writeServers(file, found).catch((err: unknown) =>
-      log.warn({ err, file }, 'cannot save the list of API servers'),
-    )
+    for (const path of files)
+      await writeServers(path, found).catch((err: unknown) =>
+        log.warn({ err, file: path }, 'cannot save the list of API servers'),
+      )
   }
   const start = async (client: Pick<ApiReader, 'list'>, signal: AbortSignal): Promise<void> => {
     let lastLogged: string | undefined

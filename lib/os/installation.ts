@@ -13,6 +13,9 @@ export const DEFAULT_DATA_DIR = isRoot ? DATA_DIR : join(homedir(), '.local/shar
 /** Holds service settings and the credentials of a joined host. */
 export const CONFIG_DIR = '/etc/flotilla'
 
+/** A copy of the agent's list of servers. Its kubeconfig may name only this host's, which needs the data directory. */
+export const SERVERS_COPY = join(CONFIG_DIR, 'servers.json')
+
 export function isInstalled(): boolean {
   return ['/usr/lib/systemd/system', '/etc/systemd/system'].some((directory) =>
     ['server', 'agent'].some((component) => existsSync(`${directory}/flotilla-${component}.service`)),

@@ -10,7 +10,7 @@ import { REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
 import { parseServerUrl, readServers, serverOf, serversFile } from '../../../lib/client/server-addresses.ts'
 import type { ServerAddress } from '../../../lib/client/server-list.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
-import { CONFIG_DIR, DATA_DIR, DEFAULT_DATA_DIR, isInstalled } from '../../../lib/os/installation.ts'
+import { CONFIG_DIR, DATA_DIR, DEFAULT_DATA_DIR, isInstalled, SERVERS_COPY } from '../../../lib/os/installation.ts'
 import { checkClock } from '../../../lib/time/clock.ts'
 import { describeFileError } from '../terminal/failure.ts'
 
@@ -52,7 +52,8 @@ function missing(wanted: readonly string[], named: string | undefined, listed: r
 /** Every server that the installed agent knows, if `path` is its kubeconfig. The one it joined through may be gone. */
 export function agentServerAddresses(config: KubeConfig, path: string): ServerAddress[] | undefined {
   if (path !== join(CONFIG_DIR, 'kubeconfig')) return undefined
-  return [serverOf(config), ...readServers(serversFile(DATA_DIR, 'agent'))]
+  const known = readServers(serversFile(DATA_DIR, 'agent'))
+  return [serverOf(config), ...(known.length > 0 ? known : readServers(SERVERS_COPY))]
 }
 
 /**

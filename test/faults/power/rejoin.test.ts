@@ -39,9 +39,10 @@ async function expectRefusal(name: string, pattern: RegExp): Promise<void> {
 
 step('the first server creates no fleet without its disk, and starts when the disk appears', async () => {
   await whileStopped('host1', `mkdir /var/lib/empty && mount --bind /var/lib/empty ${DATA}`)
+  await fleet.on('host1', 'systemctl restart flotilla-agent')
   await waitForOutput('status', /host1 is down: .*data is missing/)
   assert.not.match(await fleet.on('host1', `ls ${DATA}`), /pki|etcd/)
-  await fleet.on('host1', `umount --lazy ${DATA}`)
+  await fleet.on('host1', `umount --lazy ${DATA} && systemctl restart flotilla-agent`)
   await waitForOutput('etcd status', WHOLE)
 })
 
