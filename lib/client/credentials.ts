@@ -78,7 +78,7 @@ export function createCredentials(source: CredentialsSource): Credentials {
   const accessTo = (pool: Pool): Promise<Access> => {
     const cached = known.get(pool)
     if (cached && performance.now() - cached.readAtMs <= maxAgeMs) return cached.access
-    const access = readAccess(pool.kubeconfig, server)
+    const access = pool.readAccess(server)
     known.set(pool, { access, readAtMs: performance.now() })
     return access
   }
@@ -101,7 +101,7 @@ export function createCredentials(source: CredentialsSource): Credentials {
     access: () => accessTo(calls),
     leaseAccess: () => accessTo(leases),
     invalidate: () => known.clear(),
-    watchAccess: () => readAccess(watches.kubeconfig, server),
+    watchAccess: () => watches.readAccess(server),
     limitWatchOpening: limiter(WATCHES_OPENING),
     reportTimeout: (dispatcher) => {
       const [first, second] = servers?.inOrder() ?? []
@@ -161,7 +161,10 @@ function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: DialOpti
   const onConnected = (server: ServerAddress): void => {
     connectedTo = server
   }
-  const createDispatcher: Factory['createDispatcher'] = (cluster, tls) => {
+  let lastTls: object = {}
+  let lastHeaders: Access['headers'] | undefined
+  const createDispatcher = (cluster: unknown, tls: object): Dispatcher => {
+    lastTls = tls
     const options = original.createDispatcherOptions(cluster, tls)
     const key = JSON.stringify(options)
     if (pool?.key === key) return pool.dispatcher
@@ -172,8 +175,19 @@ function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: DialOpti
     pool = { key, dispatcher: direct ?? original.createDispatcher(cluster, tls) ?? new Agent(limits) }
     return pool.dispatcher
   }
+  const view = Object.assign(Object.create(kubeconfig), { createDispatcher }) as KubeConfig
   return {
-    kubeconfig: Object.assign(Object.create(kubeconfig), { createDispatcher }) as KubeConfig,
+    /** Keeps the last credentials while their disk fails, so that the process can still report that failure. */
+    readAccess: async (server: string): Promise<Access> => {
+      try {
+        const access = await readAccess(view, server)
+        lastHeaders = access.headers
+        return access
+      } catch (error) {
+        if (lastHeaders === undefined || (error as NodeJS.ErrnoException).code !== 'EIO') throw error
+        return { dispatcher: createDispatcher(kubeconfig.getCurrentCluster(), lastTls), headers: lastHeaders }
+      }
+    },
     isCurrent: (dispatcher: Dispatcher) => pool?.dispatcher === dispatcher,
     /** The server of the newest connection. */
     connectedTo: () => connectedTo,

@@ -24,11 +24,14 @@ export interface PodRemedy {
 
 /** Outlasts a restart of Docker. */
 export const FAULT_GRACE_MS = 30_000
+const CLEANUP_GRACE_MS = 10_000
 const UNREADY_GRACE_MS = 120_000
 /** Allows for a binding that was in flight, and for the clocks of different servers. */
 const BINDING_MARGIN_MS = 10_000
 
 export function planPod(pod: Readonly<Pod>, context: PodContext): PodRemedy | undefined {
+  // The agent has reported that its containers have stopped, but cannot remove them.
+  if (isTerminal(pod) && pod.metadata.deletionGracePeriodSeconds) return { do: 'remove', afterMs: CLEANUP_GRACE_MS }
   const kind = controllerKind(pod)
   if (kind === undefined || kind === 'DaemonSet' || isMirror(pod) || usesLocalData(pod, context)) return undefined
   const { creationTimestamp, deletionTimestamp, deletionGracePeriodSeconds = 0 } = pod.metadata

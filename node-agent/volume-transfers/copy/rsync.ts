@@ -111,10 +111,17 @@ function waitForExit(child: ChildProcess): Promise<number> {
   })
 }
 
+async function writeDaemonConfig(path: string): Promise<string> {
+  await writeDurable(path, DAEMON_CONFIG, 0o600)
+  return path
+}
+
 /** Starts a daemon for one connection. Resolves with undefined if rsync is not installed. */
 export async function startDaemon(directory: string, dataDir: string): Promise<Daemon | undefined> {
-  const config = join(dataDir, 'agent', 'rsyncd.conf')
-  await writeDurable(config, DAEMON_CONFIG, 0o600)
+  // A move is also how data is rescued from a disk that is read-only or full.
+  const config =
+    (await writeDaemonConfig(join(dataDir, 'agent', 'rsyncd.conf')).catch(() => undefined)) ??
+    (await writeDaemonConfig('/run/flotilla-rsyncd.conf'))
   const daemon = spawn('rsync', ['--server', '--daemon', `--config=${config}`, '.'], {
     env: { ...toolEnv, VOLUME: directory },
     stdio: ['pipe', 'pipe', 'ignore'],

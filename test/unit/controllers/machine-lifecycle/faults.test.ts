@@ -88,6 +88,7 @@ const rows: readonly (readonly [string, Pod | Unit, string])[] = [
   ['a terminating replica', pod('ReplicaSet', READY, {}, DELETED), 'remove at 40 s'],
   ['a terminating pod of a Recreate Deployment', pod('ReplicaSet', READY, {}, RECREATED), 'stays'],
   ['a terminating member of a StatefulSet', pod('StatefulSet', READY, {}, DELETED), 'stays'],
+  ['a deleted member that has stopped', pod('StatefulSet', { phase: 'Failed' }, {}, DELETED), 'remove at 10 s'],
   ['a running unit', heldUnit('Running'), 'stays'],
   ['a completed unit', heldUnit('Completed'), 'stays'],
   ['a failed unit', heldUnit('Failed'), 'release at 30 s'],
