@@ -16,6 +16,7 @@ import {
   type MemberState,
 } from '../store/etcd/cluster.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
+import { createMemberReader } from '../store/etcd/member-reader.ts'
 import type { ConsistencyCheck } from './consistency.ts'
 import { consistencyCondition } from './consistency-plan.ts'
 import type { LocalMember } from './maintenance.ts'
@@ -75,9 +76,13 @@ async function withCluster<T>(
   }
 }
 
-async function report(cluster: EtcdCluster, { observedSeconds, consistency }: AdministrationDeps, compare: boolean) {
+async function report(
+  cluster: EtcdCluster,
+  { observedSeconds, consistency, tls }: AdministrationDeps,
+  compare: boolean,
+) {
   const [probed, alarms, verdict] = await Promise.all([
-    probeMembers(cluster),
+    probeMembers(cluster).then((all) => markStalled(all, tls)),
     cluster.alarms().catch((): Alarm[] => []),
     compare ? consistency?.check() : consistency?.verdict,
   ])
@@ -101,6 +106,20 @@ async function probeMember(cluster: EtcdCluster, member: Member): Promise<Probed
   } catch (error) {
     return { member, state: undefined, problem: (error as Error).message }
   }
+}
+
+/** On a hung disk, a member still returns its last status. One that is behind must therefore prove that it catches up. */
+function markStalled(probed: readonly ProbedMember[], tls: EtcdTls): Promise<ProbedMember[]> {
+  const check = async (each: ProbedMember): Promise<ProbedMember> => {
+    const { member, state } = each
+    if (member.isLearner || state?.leader === undefined) return each
+    const isBehind = probed.some((other) => BigInt(other.state?.revision ?? 0) > BigInt(state.revision))
+    if (!isBehind) return each
+    const reader = createMemberReader(member.clientURLs[0] ?? '', tls)
+    if ((await reader.readRevision().finally(reader.close)) !== undefined) return each
+    return { member, state: undefined, problem: 'it does not apply new writes: check its disk and its network' }
+  }
+  return Promise.all(probed.map(check))
 }
 
 const formatMemberId = (id: string): string => BigInt(id).toString(16)
@@ -162,7 +181,7 @@ function noSpaceMessage(members: readonly string[]): string {
 }
 
 async function remove(cluster: EtcdCluster, name: string, tls: EtcdTls): Promise<{ removed: string; id: string }> {
-  const members = (await probeMembers(cluster)).map((probed) => reportOf(probed, []))
+  const members = (await markStalled(await probeMembers(cluster), tls)).map((probed) => reportOf(probed, []))
   const target = members.find((member) => displayName(member) === name || member.id === name)
   const known = members.map(displayName).join(', ')
   if (target === undefined) throw new StatusError(404, 'NotFound', `member ${name} not found; members: ${known}`, {})

@@ -63,5 +63,8 @@ async function readData(reader: MemberReader, revision: bigint): Promise<Sample[
   // This read starts after `revision` was committed, so lag cannot explain a lower result.
   const current = await reader.readRevision()
   if (current === undefined) return undefined
-  return current < revision ? 'incomplete' : reader.readHash(revision)
+  if (current < revision) return 'incomplete'
+  // If the request names the revision of the last compaction, etcd 3.4 rejects it, and 3.5 returns a cached hash.
+  const newest = current === revision ? await reader.readHash() : undefined
+  return newest?.revision === revision ? newest : reader.readHash(revision)
 }

@@ -13,7 +13,7 @@ import type { EtcdResponse } from '../../api-server/store/etcd/messages.ts'
 import type { Condition, MemberReport } from '../../lib/server-api/control-plane.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
-import { until } from '../support/until.ts'
+import { until, untilMatches } from '../support/until.ts'
 import { within } from '../support/within.ts'
 
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
@@ -93,6 +93,8 @@ async function withMembers(binaries: Binaries, work: (members: Trio) => Promise<
     await first.put('payee', VALUE)
     for (const other of others) await other.start({ do: 'join', fetch: () => first.running.controlPlane.credentials() })
     await untilCompared(first, /all members have the same data/)
+    // Commits the database files, so that they contain the value.
+    for (const member of members) await member.call('Maintenance.Defragment', {})
     await work(members)
   } finally {
     await Promise.all(members.map((member) => member.stop()))
@@ -100,7 +102,7 @@ async function withMembers(binaries: Binaries, work: (members: Trio) => Promise<
 }
 
 async function untilCompared(member: TestMember, expected: RegExp): Promise<void> {
-  await until(async () => expected.test((await member.compare())?.message ?? ''), { what: String(expected), ...SLOW })
+  await untilMatches(async () => (await member.compare())?.message ?? '', expected, SLOW)
 }
 
 async function survivesMaintenance([first, second, third]: Trio): Promise<void> {
@@ -137,8 +139,6 @@ async function isolatesLeader(members: Trio): Promise<void> {
   }
   const leader = await until(findLeader, { what: 'a leader', ...SLOW })
   const other = leader === members[0] ? members[1] : members[0]
-  // Commits the database file.
-  await leader.call('Maintenance.Defragment', {})
   await leader.flipBit()
   await other.call('Maintenance.Alarm', RAISE_CORRUPT_ALARM)
   assert.match((await within(SLOW.timeoutMs, leader.running.failed, 'the verdict')).message, DAMAGED)

@@ -1,6 +1,5 @@
 /** Reads the state of one member's own copy of the data, without failover. No call writes to a disk. */
 import { createEndpoint, type EtcdTls } from './endpoint.ts'
-import { isCompacted } from './errors.ts'
 import type { EtcdResponse } from './messages.ts'
 
 export interface KeyspaceHash {
@@ -12,8 +11,8 @@ export interface KeyspaceHash {
 export interface MemberReader {
   /** A linearizable read, which succeeds only once the member has applied every committed write. */
   readRevision(): Promise<bigint | undefined>
-  /** Hashes the keys and their history up to `revision`. Fails if that is compacted. */
-  readHash(revision: bigint): Promise<KeyspaceHash | undefined>
+  /** Hashes the keys and their history up to `revision`, by default the newest. Fails if that is compacted. */
+  readHash(revision?: bigint): Promise<(KeyspaceHash & { readonly revision: bigint }) | undefined>
   close(): void
 }
 
@@ -27,26 +26,21 @@ const READ_TIMEOUT_MS = 2_000
 const HASH_TIMEOUT_MS = 20_000
 const EMPTY_READ = { key: Buffer.from('health'), count_only: true }
 
-export function createMemberReader(url: string, tls: EtcdTls, signal: AbortSignal): MemberReader {
+export function createMemberReader(url: string, tls: EtcdTls, signal?: AbortSignal): MemberReader {
   const endpoint = createEndpoint(url, tls)
-  const hashAt = (revision: bigint): Promise<HashResponse> =>
-    endpoint.call('Maintenance.HashKV', { revision: String(revision) }, { timeoutMs: HASH_TIMEOUT_MS, signal })
-  /** etcd rejects the revision of its last compaction, even if nothing was written since. 0 selects the newest. */
-  const hashIfNewest = async (revision: bigint): Promise<HashResponse | undefined> => {
-    const response = await hashAt(0n).catch(() => undefined)
-    return response?.header?.revision === String(revision) ? response : undefined
-  }
   return {
     async readRevision() {
       const limits = { timeoutMs: READ_TIMEOUT_MS, signal }
       const response = await endpoint.call('KV.Range', EMPTY_READ, limits).catch(() => undefined)
       return response?.header ? BigInt(response.header.revision) : undefined
     },
-    async readHash(revision) {
-      const response = await hashAt(revision).catch((error: unknown) =>
-        isCompacted(error) ? hashIfNewest(revision) : undefined,
-      )
-      return response && { hash: response.hash, compactRevision: response.compact_revision }
+    async readHash(revision = 0n) {
+      const limits = { timeoutMs: HASH_TIMEOUT_MS, signal }
+      const request = { revision: String(revision) }
+      const response = await endpoint.call<HashResponse>('Maintenance.HashKV', request, limits).catch(() => undefined)
+      if (!response?.header) return undefined
+      const hashedRevision = revision === 0n ? BigInt(response.header.revision) : revision
+      return { hash: response.hash, compactRevision: response.compact_revision, revision: hashedRevision }
     },
     close: () => endpoint.close(),
   }
