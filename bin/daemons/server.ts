@@ -6,6 +6,7 @@ import type { Logger } from 'pino'
 import { readKeyFile } from '../../api-server/backups/key-files.ts'
 import { startApiServer } from '../../api-server/main.ts'
 import { MemberRemovedError } from '../../api-server/managed-etcd/failures.ts'
+import { recordInitialized, rejectMissingData } from '../../api-server/missing-data.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { readHostNetworks } from '../../lib/os/host-networks.ts'
 import { DATA_DIR } from '../../lib/os/installation.ts'
@@ -21,7 +22,6 @@ import {
   startManagedEtcdFromFlags,
 } from './etcd-flags.ts'
 import { explainStartFailure } from './full-disk.ts'
-import { recordInitialized, rejectMissingData } from './missing-data.ts'
 import { type OidcFlags, resolveOidcFlags } from './oidc-flags.ts'
 import {
   type AuditFlags,

@@ -10,7 +10,6 @@ import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { runLoop } from '../../lib/controller/loop.ts'
 import { replaceSynced } from '../../lib/os/durable-file.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
-import type { LoadedImages } from '../images/index.ts'
 import { findDockerDirectories } from './docker-directories.ts'
 import type { Engine } from './engine.ts'
 
@@ -36,7 +35,7 @@ export function createImageCleaner(
   { docker }: Pick<Engine, 'docker'>,
   dataDir: string,
   log: Logger,
-  loadedImages?: Pick<LoadedImages, 'isHeld'>,
+  loadedImages?: { isHeld(localId: string): boolean },
 ): ImageCleaner {
   const file = join(dataDir, RECORD_FILE)
   /** Least recently used first. */

@@ -12,7 +12,7 @@ const IDENTITY_SCRIPT =
   'PATH=/usr/bin:/bin; case $(LC_ALL=C stat -Lc %.9W "$0") in "$1"|[!1-9]*) ;; *) ls -A "$0/" | grep -qvx lost+found;; esac'
 
 /** These settings can hide the host's shell from the unit's commands. */
-const OWN_ROOT = /^\s*(?:RootDirectory|RootImage|TemporaryFileSystem)\s*=/m
+const OWN_ROOT = /^[ \t]*(?:RootDirectory|RootImage|TemporaryFileSystem)[ \t]*=/m
 
 export function addStateGuard(file: UnitFile, directories: readonly DirectoryInUse[]): UnitFile {
   const { dropIns = [] } = file

@@ -4,8 +4,8 @@
  * selects other cuts, and `FLOTILLA_TEST_CUTS` sets their number on each file system.
  */
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
+import { retry } from '../../../lib/async/retry.ts'
 import { hostNameOf } from '../../soak/operations/applications.ts'
 import { findPostgresql } from '../../soak/operations/backups.ts'
 import { parseRows } from '../../soak/operations/clients.ts'
@@ -45,16 +45,14 @@ class Client {
   }
 
   async writeUntil(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
+    // A row whose request failed may or may not be stored, so each attempt takes a new one.
+    const insert = async (): Promise<void> => {
       const row = ++this.#lastRow
-      try {
-        await this.#request('POST', String(row))
-        this.acknowledged.push(row)
-      } catch {
-        // The row may or may not be stored.
-        await delay(FAILURE_BACKOFF_MS)
-      }
+      await this.#request('POST', String(row))
+      this.acknowledged.push(row)
     }
+    const untilAborted = { isRetryable: () => true, delayMs: () => FAILURE_BACKOFF_MS, signal }
+    while (!signal.aborted) await retry(insert, untilAborted).catch(() => undefined)
   }
 
   async #request(method: string, query: string): Promise<string> {

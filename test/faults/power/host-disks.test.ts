@@ -56,7 +56,7 @@ for (const fileSystem of ['ext4', 'xfs'] as const) {
     await using hosts = await openDebianHosts({ disks: { fileSystem } })
     const host = await hosts.create('host')
     const disk = hosts.disk('host')
-    const write = () => writeFile(`/proc/${host.pid()}/root/root/file`, 'text')
+    const write = () => writeFile(join(`/proc/${host.pid()}/root`, 'root/file'), 'text')
     await disk.fail()
     await rejects(write(), { code: 'EIO' })
     await powerCycle(hosts)

@@ -64,7 +64,11 @@ test('a hung disk is reported until it responds', async () => {
 
 test('a disk with I/O errors is reported', async () => {
   await fleet.disk('host3').fail()
-  await waitForDisk('IOError').finally(powerCycle)
+  try {
+    await waitForDisk('IOError')
+  } finally {
+    await powerCycle()
+  }
   await waitForDisk(undefined)
 })
 

@@ -92,8 +92,8 @@ const VOLUMES: readonly StoredResult[] = [
   },
   {
     commands: ['volume export'],
-    run: `on host3 'flotilla volume export pvc/data --to /root/exported --kubeconfig /var/lib/flotilla/kubeconfig'`,
-    check: `on host3 'cat /root/exported/large' | cmp - first/large`,
+    run: `on host3 'flotilla volume export pvc/data --to /srv/exported --kubeconfig /var/lib/flotilla/kubeconfig'`,
+    check: `on host3 'cat /srv/exported/large' | cmp - first/large`,
   },
   {
     commands: ['backups enable', 'volume backup'],
@@ -175,10 +175,10 @@ const HOST_CHANGES: readonly StoredResult[] = [
   {
     // On the removed host, where no other writer commits the file system's journal.
     commands: ['backup', 'restore'],
-    run: `flotilla backup fleet.backup; scp fleet.backup root@host4:/root/
+    run: `flotilla backup fleet.backup; scp fleet.backup root@host4:/srv/
       on host4 'apt-get -qq install etcd-server && systemctl disable --now etcd && sync -f /'
-      on host4 'flotilla restore /root/fleet.backup --data-dir /var/lib/restored --store etcd --cluster-init'`,
-    check: `on host4 'flotilla backup /root/again.backup --data-dir /var/lib/restored'`,
+      on host4 'flotilla restore /srv/fleet.backup --data-dir /var/lib/restored --store etcd --cluster-init'`,
+    check: `on host4 'flotilla backup /srv/again.backup --data-dir /var/lib/restored'`,
   },
   {
     commands: ['cloud-config apply'],

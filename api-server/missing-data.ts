@@ -2,20 +2,11 @@
 import { existsSync, statSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { readMemberFile } from '../../api-server/managed-etcd/member.ts'
-import {
-  migratedStoreDirectory,
-  restoringDirectory,
-  storeDirectory,
-} from '../../api-server/store/embedded/directories.ts'
-import { writeDurable } from '../../lib/os/durable-file.ts'
-import { CONFIG_DIR, DATA_DIR } from '../../lib/os/installation.ts'
-import {
-  enablementLink,
-  formatRejoinCommand,
-  JOIN_REQUEST_FILE,
-  SERVER_RECORD_DIR,
-} from '../../lib/os/server-service.ts'
+import { writeDurable } from '../lib/os/durable-file.ts'
+import { CONFIG_DIR, DATA_DIR } from '../lib/os/installation.ts'
+import { enablementLink, formatRejoinCommand, JOIN_REQUEST_FILE, SERVER_RECORD_DIR } from '../lib/os/server-service.ts'
+import { readMemberFile } from './managed-etcd/member.ts'
+import { migratedStoreDirectory, restoringDirectory, storeDirectory } from './store/embedded/directories.ts'
 
 export interface StoreFlags {
   readonly dataDir: string
