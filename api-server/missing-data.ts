@@ -16,7 +16,9 @@ export interface StoreFlags {
   readonly discovery?: string
 }
 
-const INITIALIZED = join(SERVER_RECORD_DIR, 'initialized')
+/** In a data directory that only the memory store has used. */
+const MEMORY_ONLY = 'memory-only'
+export const INITIALIZED = join(SERVER_RECORD_DIR, 'initialized')
 /** manifests/install/remote/check-data-disk.sh reads it. */
 const SEPARATE_DISK = join(SERVER_RECORD_DIR, 'separate-disk')
 
@@ -29,7 +31,8 @@ export async function rejectMissingData(
   // A join creates no fleet, but from saved settings it would replace the member whose disk is only unmounted.
   const mayJoin = !isInitializedHost || existsSync(join(dataDir, JOIN_REQUEST_FILE))
   if (mayJoin && (flags.join ?? flags.discovery) !== undefined) return
-  const hasServed = isInitializedHost || existsSync(join(dataDir, 'controllers.kubeconfig'))
+  const hasStoredData = existsSync(join(dataDir, 'controllers.kubeconfig')) && !existsSync(join(dataDir, MEMORY_ONLY))
+  const hasServed = isInitializedHost || hasStoredData
   const missing = hasServed ? await findMissingPath(flags) : undefined
   if (missing === undefined) return
 
@@ -84,6 +87,13 @@ export async function recordInitialized(): Promise<void> {
   await createRecord(INITIALIZED, `The server does not start without its data in ${DATA_DIR}.`)
   if (statSync(DATA_DIR).dev === statSync('/').dev) await rm(SEPARATE_DISK, { force: true })
   else await createRecord(SEPARATE_DISK, `${DATA_DIR} is not on the root file system.`)
+}
+
+/** Call before the server first writes its credentials, which otherwise prove that it has had data. */
+export async function recordStoreType({ dataDir, store }: StoreFlags): Promise<void> {
+  const marker = join(dataDir, MEMORY_ONLY)
+  if (store !== 'memory') await rm(marker, { force: true })
+  else if (!existsSync(join(dataDir, 'controllers.kubeconfig'))) await createRecord(marker, 'No data was stored here.')
 }
 
 async function createRecord(file: string, explanation: string): Promise<void> {

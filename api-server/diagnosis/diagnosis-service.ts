@@ -106,7 +106,7 @@ async function checkStore(
     return undefined
   } catch (error) {
     const effect = 'so nothing can change and this report may be outdated'
-    const message = `the store is unreachable or has lost its quorum, ${effect}: ${(error as Error).message}`
+    const message = `the store is unreachable, is overloaded or has lost its quorum, ${effect}: ${(error as Error).message}`
     return { reason: 'StoreUnavailable', message }
   }
 }

@@ -6,6 +6,7 @@ import { limiter } from '../../lib/async/limiter.ts'
 import { hostOfMemberName } from '../../lib/diagnosis/report.ts'
 import type { Condition, MemberReport } from '../../lib/server-api/control-plane.ts'
 import { checkMemberRemoval, countTolerableFailures, displayName, isVoter } from '../../lib/server-api/membership.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { StatusError } from '../registry/errors.ts'
 import {
@@ -16,7 +17,7 @@ import {
   type MemberState,
 } from '../store/etcd/cluster.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
-import { createMemberReader } from '../store/etcd/member-reader.ts'
+import { createMemberReader, READ_TIMEOUT_MS } from '../store/etcd/member-reader.ts'
 import type { ConsistencyCheck } from './consistency.ts'
 import { consistencyCondition } from './consistency-plan.ts'
 import type { LocalMember } from './maintenance.ts'
@@ -116,7 +117,7 @@ function markStalled(probed: readonly ProbedMember[], tls: EtcdTls): Promise<Pro
     const isBehind = probed.some((other) => BigInt(other.state?.revision ?? 0) > BigInt(state.revision))
     if (!isBehind) return each
     const reader = createMemberReader(member.clientURLs[0] ?? '', tls)
-    if ((await reader.readRevision().finally(reader.close)) !== undefined) return each
+    if ((await reader.readRevision(scaledTimeout(READ_TIMEOUT_MS)).finally(reader.close)) !== undefined) return each
     return { member, state: undefined, problem: 'it does not apply new writes: check its disk and its network' }
   }
   return Promise.all(probed.map(check))

@@ -1,6 +1,7 @@
 /** Decides from the members' hashes whose data is damaged. Pure. */
 import { hostOfMemberName } from '../../lib/diagnosis/report.ts'
 import type { Condition } from '../../lib/server-api/control-plane.ts'
+import { quorumSize } from '../../lib/server-api/membership.ts'
 import type { KeyspaceHash } from '../store/etcd/member-reader.ts'
 
 export interface Sample {
@@ -20,12 +21,10 @@ export interface Verdict {
   readonly disputed: readonly string[]
 }
 
-export const quorumOf = (voterCount: number): number => Math.floor(voterCount / 2) + 1
-
 /** The newest revision that a majority has reached, so that no damaged member chooses it alone. */
 export function chooseRevision(revisions: readonly bigint[], voterCount: number): bigint | undefined {
   const newestFirst = revisions.toSorted((one, other) => Number(other - one))
-  return newestFirst.slice(0, quorumOf(voterCount)).at(-1)
+  return newestFirst.slice(0, quorumSize(voterCount)).at(-1)
 }
 
 /** A hash covers the history since the last compaction, so it is comparable only with the same compaction. */
@@ -41,7 +40,7 @@ export function judge(samples: readonly Sample[]): Verdict {
   const voterCount = samples.length
   const namesOf = (relation: 'same' | 'different', sample: Sample): string[] =>
     samples.filter((other) => relate(sample, other) === relation).map(({ name }) => name)
-  const reference = samples.find((sample) => namesOf('same', sample).length >= quorumOf(voterCount))
+  const reference = samples.find((sample) => namesOf('same', sample).length >= quorumSize(voterCount))
   if (reference !== undefined)
     return { voterCount, intact: namesOf('same', reference), damaged: namesOf('different', reference), disputed: [] }
   const disputed = samples.filter((sample) => namesOf('different', sample).length > 0).map(({ name }) => name)
@@ -52,12 +51,12 @@ export function judge(samples: readonly Sample[]): Verdict {
 export function describeDifference({ damaged, disputed, voterCount }: Verdict): string | undefined {
   if (damaged.length > 0) {
     const commands = damaged.map((name) => `"flotilla machine add --server ${hostOfMemberName(name)}"`).join(' and ')
-    return `the data of etcd member ${damaged.join(', ')} is damaged, because it differs from the majority's: once its server has stopped, run ${commands}`
+    return `the data of etcd member ${damaged.join(', ')} is damaged, because it differs from the majority's: run ${commands}; if its server does not stop by itself, first run "flotilla etcd remove MEMBER"`
   }
   if (disputed.length === 0) return undefined
   const remedy =
     disputed.length < voterCount
-      ? 'start the other servers'
+      ? 'start the other servers or, if they are lost, restore a backup'
       : 'restore a backup, or keep one member and replace each other one with "flotilla etcd remove MEMBER" and "flotilla machine add --server HOST"'
   return `the data of the etcd members ${disputed.join(', ')} differs, and no majority shows which is damaged: ${remedy}`
 }

@@ -35,7 +35,7 @@ const INTERVAL_MS = 60_000
 const RECHECK_MS = 5_000
 /** A member applies no writes while it hashes, so a large database is compared less often. */
 const PAUSE_PER_HASH_TIME = { settled: 200, unsettled: 10, maxMs: 600_000 }
-/** After a power cut, the member that decides a dispute may still be booting. */
+/** How long a start waits for a comparison that the other members do not answer. */
 const STARTUP = { timeoutMs: 30_000, pollMs: 500 }
 const STATE_TIMEOUT_MS = 1_500
 
@@ -44,6 +44,7 @@ export class ConsistencyCheck {
   readonly #signal: AbortSignal
   readonly #loop = createLoop()
   readonly #oneAtATime = limiter(1)
+  readonly #distrusted = new Set<string>()
   #queued: Promise<Verdict> | undefined
   #last: Comparison = NOT_COMPARED
   #damagedUrls: readonly string[] = []
@@ -80,14 +81,17 @@ export class ConsistencyCheck {
       throw unavailable(`cannot copy the store: ${describeDifference(verdict)}`)
   }
 
-  /** Waits for a verdict on the local member, for a limited time and only while one is possible. */
+  /**
+   * Waits for a verdict on the local member. While it differs from another member, it waits for the missing one without
+   * a limit, because one update through a damaged member would copy the wrong value to all.
+   */
   async checkAtStartup(signal: AbortSignal): Promise<void> {
     const deadlineMs = performance.now() + STARTUP.timeoutMs
-    while (performance.now() < deadlineMs) {
+    while (performance.now() < deadlineMs || this.#last.disputed.includes(this.#deps.name)) {
       const { intact, disputed, voterCount } = await this.#enqueue()
       const isTie = disputed.length > 0 && disputed.length === voterCount
       if (intact.includes(this.#deps.name) || this.isOwnDamaged || isTie) return
-      await delay(STARTUP.pollMs, undefined, { signal })
+      await delay(disputed.length > 0 ? RECHECK_MS : STARTUP.pollMs, undefined, { signal })
     }
   }
 
@@ -137,8 +141,13 @@ export class ConsistencyCheck {
   #record(comparison: Comparison, members: readonly Member[]): void {
     const difference = describeDifference(comparison)
     if (difference !== undefined && difference !== describeDifference(this.#last)) this.#deps.log.error(difference)
+    // A member that fails to respond is not acquitted.
+    const isInconclusive = comparison.intact.length + comparison.disputed.length === 0
+    if (isInconclusive && describeDifference(this.#last) !== undefined) return
     this.#last = comparison
-    const urls = members.filter(({ name }) => comparison.damaged.includes(name)).flatMap(({ clientURLs }) => clientURLs)
+    for (const name of comparison.damaged) this.#distrusted.add(name)
+    for (const name of comparison.intact) this.#distrusted.delete(name)
+    const urls = members.filter(({ name }) => this.#distrusted.has(name)).flatMap(({ clientURLs }) => clientURLs)
     if (urls.join() !== this.#damagedUrls.join()) this.#deps.onDamagedUrls(urls)
     this.#damagedUrls = urls
   }

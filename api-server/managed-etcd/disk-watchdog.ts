@@ -6,11 +6,12 @@ import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { runLoop } from '../../lib/controller/loop.ts'
+import { classifyDiskError } from '../../lib/os/disk-errors.ts'
+import { quorumSize } from '../../lib/server-api/membership.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
 import { createMemberReader } from '../store/etcd/member-reader.ts'
-import { quorumOf } from './consistency-plan.ts'
 
 interface WatchdogDeps {
   /** etcd's data directory. */
@@ -26,7 +27,7 @@ const POLL_MS = 5_000
 const HUNG_AFTER_MS = 15_000
 const MIN_VOTERS = 3
 /** A full disk is not listed: the server must keep running to report it. */
-const FAULTS: Readonly<Record<string, string>> = { EROFS: 'is read-only', EIO: 'fails with I/O errors' }
+const FAULTS = { ReadOnly: 'is read-only', IOError: 'fails with I/O errors' }
 
 /** Resolves when `signal` aborts, or after a failure. */
 export async function runDiskWatchdog(deps: WatchdogDeps, signal: AbortSignal): Promise<void> {
@@ -51,7 +52,7 @@ async function othersHaveQuorum({ ownUrl, urls, tls }: WatchdogDeps, signal: Abo
   const voters = urls()
   const readers = voters.filter((url) => url !== ownUrl).map((url) => createMemberReader(url, tls, signal))
   const revisions = await Promise.all(readers.map((reader) => reader.readRevision().finally(reader.close)))
-  return revisions.filter((revision) => revision !== undefined).length >= quorumOf(voters.length)
+  return revisions.filter((revision) => revision !== undefined).length >= quorumSize(voters.length)
 }
 
 function findDiskFault(directory: string, signal: AbortSignal): Promise<string | undefined> {
@@ -66,6 +67,7 @@ async function tryWrite(file: string): Promise<string | undefined> {
     await rm(file)
     return undefined
   } catch (error) {
-    return FAULTS[(error as NodeJS.ErrnoException).code ?? '']
+    const reason = classifyDiskError(error)
+    return reason && FAULTS[reason]
   }
 }

@@ -6,7 +6,7 @@ import type { Logger } from 'pino'
 import { readKeyFile } from '../../api-server/backups/key-files.ts'
 import { startApiServer } from '../../api-server/main.ts'
 import { MemberRemovedError } from '../../api-server/managed-etcd/failures.ts'
-import { recordInitialized, rejectMissingData } from '../../api-server/missing-data.ts'
+import { recordInitialized, recordStoreType, rejectMissingData } from '../../api-server/missing-data.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { readHostNetworks } from '../../lib/os/host-networks.ts'
 import { DATA_DIR } from '../../lib/os/installation.ts'
@@ -77,6 +77,7 @@ async function recordFailure(flags: ServerFlags, error: unknown): Promise<void> 
 async function serve(flags: ServerFlags, signal: AbortSignal): Promise<void> {
   await openDataDir(flags.dataDir)
   await rejectMissingData(flags)
+  await recordStoreType(flags)
   const log = createLog(flags.logLevel, 'server')
   const etcdV2 = await etcdV2Settings(flags)
   const backups = resolveBackupSchedule(flags, isSystemdService())

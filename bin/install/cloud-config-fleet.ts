@@ -3,6 +3,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { join as joinPath } from 'node:path'
+import { INITIALIZED } from '../../api-server/missing-data.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { isBootstrapUrl, parseBootstrapUrl, plainDiscoveryRefusal } from '../../lib/join/bootstrap-url.ts'
 import { isJoinUrl, type JoinCredentials, parseJoinCredentials } from '../../lib/join/credentials.ts'
@@ -133,7 +134,7 @@ async function joinAsServer(
   { name, address }: { readonly name: string | undefined; readonly address: string | undefined },
   session: InstallContext,
 ): Promise<void> {
-  if (existsSync(ADMINISTRATOR)) return
+  if (existsSync(ADMINISTRATOR) || existsSync(INITIALIZED)) return
   const { kubeconfig } = await join(invitation, { name, configDir: CONFIG_DIR }, session.print, session.signal)
   const settings = new Map(Object.entries({ FLOTILLA_STORE: 'etcd', FLOTILLA_JOIN: kubeconfig }))
   // The server uses the machine's network, unless that address is behind NAT.

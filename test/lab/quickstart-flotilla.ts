@@ -79,7 +79,7 @@ step('status reports a rejected unit, and "why" explains it', async () => {
   await until(isReported, { what: 'status to report it as a problem' })
   assert.match(await run('why', 'unit/gone.service'), /no\/such\/program/)
   await run('delete', 'unit', 'gone.service')
-  assert.match(await run('status'), /no problems found/)
+  await until(async () => (await run('status')).includes('no problems found'), { what: 'the end of the problem' })
 })
 
 step('delete stops the units and removes their files', async () => {

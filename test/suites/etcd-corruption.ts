@@ -2,7 +2,7 @@
 import { rejects } from 'node:assert/strict'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
-import pino from 'pino'
+import pino, { pino } from 'pino'
 import * as assert from 'uvu/assert'
 import { type ManagedEtcd, startManagedEtcd } from '../../api-server/managed-etcd/index.ts'
 import { startMemberCopy } from '../../api-server/managed-etcd/offline.ts'
@@ -39,8 +39,8 @@ class TestMember {
     return this.#running
   }
 
-  async start(bootstrapMode?: BootstrapMode): Promise<void> {
-    const options = { dataDir: this.dataDir, binary: this.#binary, listen: LISTEN, bootstrapMode, log }
+  async start(bootstrapMode?: BootstrapMode, logger = log): Promise<void> {
+    const options = { dataDir: this.dataDir, binary: this.#binary, listen: LISTEN, bootstrapMode, log: logger }
     this.#running = await startManagedEtcd(options, new AbortController().signal)
   }
 
@@ -157,9 +157,8 @@ async function rejectsAtStart([first, second]: Trio): Promise<void> {
 
 async function waitsForMajority(members: Trio): Promise<void> {
   const [damaged, intact, late] = members
-  await Promise.all(members.map((member) => member.stop()))
+  await late.stop()
   await damaged.flipBit()
-  await Promise.all([damaged.start(), intact.start()])
   await untilCompared(intact, /no majority shows which is damaged: start the other servers/)
   await using store = await openEtcdStore(intact.running.etcd)
   await rejects(store.readAll(), /cannot copy the store/)
@@ -170,12 +169,26 @@ async function waitsForMajority(members: Trio): Promise<void> {
   await store.readAll()
 }
 
+async function delaysDisputedStart(members: Trio): Promise<void> {
+  const [damaged, intact, late] = members
+  await Promise.all(members.map((member) => member.stop()))
+  await damaged.flipBit()
+  const errors: string[] = []
+  const logger = pino({ level: 'error' }, { write: (line) => void errors.push(line) })
+  const startLate = async (): Promise<void> => {
+    await untilMatches(async () => errors.join(), /no majority shows which is damaged/, SLOW)
+    await late.start()
+  }
+  await Promise.all([rejects(damaged.start(), DAMAGED), intact.start(undefined, logger), startLate()])
+}
+
 /** `binaries` is called in each test. With `isFull`, the suite also has the slow cases. */
 export function etcdCorruptionSuite(name: string, binaries: () => Binaries, { isFull = false } = {}): void {
   const test = suiteOf(`managed etcd: corruption (${name})`, { needs: ['etcd'] })
   test('a damaged member does not start', () => withMembers(binaries(), rejectsAtStart))
   test('a damaged leader stops for good, and the others clear the alarm', () => withMembers(binaries(), isolatesLeader))
   if (isFull) {
+    test('a start waits for the member that decides a dispute', () => withMembers(binaries(), delaysDisputedStart))
     test('compaction, defragmentation and lag cause no verdict', () => withMembers(binaries(), survivesMaintenance))
     test('two members that differ keep running until the third decides', () =>
       withMembers(binaries(), waitsForMajority))

@@ -6,8 +6,8 @@ import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { View } from '../view.ts'
 import { toObjectRef } from './result.ts'
 
-/** An agent renews four times per lease, and a renewal times out after an eighth. */
-const SILENT_SHARE = 3 / 8
+/** An agent renews four times per lease, so a renewal that is merely late does not reach this. */
+const SILENT_SHARE = 1 / 2
 
 /** The machines that are still Ready, but have missed a heartbeat. */
 export function findSilentMachines(view: View): Notice[] {

@@ -10,7 +10,7 @@ export interface KeyspaceHash {
 /** Calls resolve with undefined if they fail. */
 export interface MemberReader {
   /** A linearizable read, which succeeds only once the member has applied every committed write. */
-  readRevision(): Promise<bigint | undefined>
+  readRevision(timeoutMs?: number): Promise<bigint | undefined>
   /** Hashes the keys and their history up to `revision`, by default the newest. Fails if that is compacted. */
   readHash(revision?: bigint): Promise<(KeyspaceHash & { readonly revision: bigint }) | undefined>
   close(): void
@@ -21,7 +21,8 @@ interface HashResponse extends EtcdResponse {
   readonly compact_revision: string
 }
 
-const READ_TIMEOUT_MS = 2_000
+/** Not scaled by the lease, because every comparison waits this long for a host that is off. */
+export const READ_TIMEOUT_MS = 2_000
 /** A hash reads the whole database. */
 const HASH_TIMEOUT_MS = 20_000
 const EMPTY_READ = { key: Buffer.from('health'), count_only: true }
@@ -29,8 +30,8 @@ const EMPTY_READ = { key: Buffer.from('health'), count_only: true }
 export function createMemberReader(url: string, tls: EtcdTls, signal?: AbortSignal): MemberReader {
   const endpoint = createEndpoint(url, tls)
   return {
-    async readRevision() {
-      const limits = { timeoutMs: READ_TIMEOUT_MS, signal }
+    async readRevision(timeoutMs = READ_TIMEOUT_MS) {
+      const limits = { timeoutMs, signal }
       const response = await endpoint.call('KV.Range', EMPTY_READ, limits).catch(() => undefined)
       return response?.header ? BigInt(response.header.revision) : undefined
     },

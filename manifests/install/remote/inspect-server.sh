@@ -16,7 +16,8 @@ if [ -n "$(ls $data/etcd/member/wal)" ] && [ -s $data/pki/ca.key ]; then echo ha
 if [ -e $data/etcd/damaged ]; then echo isMarkedDamaged=yes; fi
 if [ -e $data/etcd/removed ]; then echo isMarkedRemoved=yes; fi
 
-if [ -d $run ]; then
+# After a downgrade, the directory remains but is no longer updated.
+if [ -d $run ] && [ -n "$(systemctl show -P RuntimeDirectory flotilla-server)" ]; then
   echo "lastError=$(cat $run/last-error)"
   if [ "$(cat $run/serving)" = "$(systemctl show -P MainPID flotilla-server)" ]; then echo isServing=yes; fi
 else

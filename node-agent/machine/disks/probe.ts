@@ -2,6 +2,7 @@
 import { constants, open, realpath, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { DiskFailureReason } from '../../../crds/machine/machine-faults.ts'
+import { classifyDiskError } from '../../../lib/os/disk-errors.ts'
 import { findMountPoint, type Mount } from '../../../lib/os/mount-points.ts'
 
 export interface DiskTarget {
@@ -21,8 +22,6 @@ export type DiskProbe = (mounts: readonly Mount[], onProgress: () => void) => Pr
 export const BLOCK_BYTES = 4_096
 const ABSENT_NAME = '.flotilla-disk-check'
 const O_TMPFILE = 0o20000000 | constants.O_DIRECTORY
-/** "Structure needs cleaning", for which Node.js has no name. */
-const EUCLEAN = -117
 
 declare const WebAssembly: { Memory: new (pages: { initial: number }) => { buffer: ArrayBuffer } }
 let alignedBlock: Uint8Array | undefined
@@ -36,7 +35,7 @@ export function createDiskProbe(target: DiskTarget): DiskProbe {
     if (!isWritableExpected) return undefined
 
     const sample = target.sampleFile ?? (mount?.source.startsWith('/dev/') ? mount.source : undefined)
-    const attempt = (call: Promise<void>) => call.then(() => undefined, classifyError).finally(onProgress)
+    const attempt = (call: Promise<void>) => call.then(() => undefined, classifyDiskError).finally(onProgress)
     const suspicion =
       classifyOptions(mount?.superOptions ?? []) ??
       // The kernel acquires write access to the file system before it looks up the name.
@@ -44,7 +43,7 @@ export function createDiskProbe(target: DiskTarget): DiskProbe {
       (sample === undefined ? undefined : await attempt(readUncached(sample)))
     return suspicion && confirm(suspicion, directory)
   }
-  return (mounts, onProgress) => probe(mounts, onProgress).catch(classifyError)
+  return (mounts, onProgress) => probe(mounts, onProgress).catch(classifyDiskError)
 }
 
 export function findMount(path: string, mounts: readonly Mount[]): Mount | undefined {
@@ -57,13 +56,6 @@ export function findMount(path: string, mounts: readonly Mount[]): Mount | undef
 function classifyOptions(superOptions: readonly string[]): DiskFailureReason | undefined {
   if (superOptions.includes('shutdown')) return 'IOError'
   return superOptions.includes('emergency_ro') ? 'ReadOnly' : undefined
-}
-
-/** Other errors, such as those of a full disk or a missing permission, are not failures of the disk. */
-function classifyError(error: unknown): DiskFailureReason | undefined {
-  const { code, errno } = error as NodeJS.ErrnoException
-  if (code === 'EROFS') return 'ReadOnly'
-  return code === 'EIO' || code === 'ENXIO' || errno === EUCLEAN ? 'IOError' : undefined
 }
 
 async function readUncached(path: string): Promise<void> {
@@ -84,6 +76,6 @@ async function confirm(suspicion: DiskFailureReason, directory: string): Promise
     await file.write(Buffer.alloc(BLOCK_BYTES)).finally(() => file.close())
     return undefined
   } catch (error) {
-    return classifyError(error) ?? suspicion
+    return classifyDiskError(error) ?? suspicion
   }
 }

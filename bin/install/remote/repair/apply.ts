@@ -46,8 +46,10 @@ export function repairServers(
 
 /** The host's address on its route to the other servers. */
 async function findAddress({ host }: Candidate, fleet: Fleet): Promise<string> {
-  const members = await listEtcdMembers(fleet.flotilla)
-  const [peer = ''] = members.filter(({ answers }) => answers).flatMap(listMemberHosts)
+  // The only server of a fleet cannot answer.
+  const members = await listEtcdMembers(fleet.flotilla).catch(() => [])
+  const [peer] = members.filter(({ answers }) => answers).flatMap(listMemberHosts)
+  if (peer === undefined) return host.address
   return parseFields(await host.run(networkCommand('source', peer))).source ?? host.address
 }
 

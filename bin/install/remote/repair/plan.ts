@@ -33,7 +33,7 @@ export function planRepair(state: ServerState, members: readonly MemberReport[])
   const isUnlisted = members.length > 0 && own === undefined
   const repair: Repair = { ...chooseAction(state, isUnlisted), own, hasLostAddress: hasLostAddress(state) }
   const withoutServer = members.map((member) => (member === own ? { ...member, answers: false } : member))
-  const needsQuorum = repair.action === 'rejoin' || repair.action === 'move'
+  const needsQuorum = repair.action === 'rejoin' || (repair.action === 'move' && !isOnlyMember(state))
   if (needsQuorum && countTolerableFailures(withoutServer) < 0)
     throw new Error(
       [
@@ -43,6 +43,10 @@ export function planRepair(state: ServerState, members: readonly MemberReport[])
       ].join('\n'),
     )
   return repair
+}
+
+function isOnlyMember({ member }: ServerState): boolean {
+  return member?.endpoints.every((url) => url === member.clientUrl) === true
 }
 
 function chooseAction(state: ServerState, isUnlisted: boolean): Pick<Repair, 'action' | 'cause'> {

@@ -59,7 +59,7 @@ test('a machine is silent by the arrival of its heartbeat, whatever its own cloc
     const { progressing } = await diagnoser.fleet({ canRead: () => true, controlPlane: undefined })
     return progressing.filter(({ isDown }) => isDown).length
   }
-  assert.equal([await countSilent(16, 0), await countSilent(10, 600)], [1, 0])
+  assert.equal([await countSilent(21, 0), await countSilent(10, 600)], [1, 0])
 })
 
 test('a caller who may not see the servers is told that the store is down', async () => {

@@ -2,10 +2,10 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { rejectMissingData, type StoreFlags } from '../../../../api-server/missing-data.ts'
-import { publishFailure } from '../../../../bin/daemons/server-state.ts'
-import { errorMessage } from '../../../../lib/util/errors.ts'
-import { tempDir } from '../../../support/temp-dir.ts'
+import { rejectMissingData, type StoreFlags } from '../../../api-server/missing-data.ts'
+import { publishFailure } from '../../../bin/daemons/server-state.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('a server without its data')
 type Flags = Omit<StoreFlags, 'dataDir'>
