@@ -35,7 +35,8 @@ export async function imageDirectory(info: StorageInfo, systemRoot: () => Promis
   const { DockerRootDir, Containerd } = info
   if (!usesContainerdStore(info)) return DockerRootDir
   const managedRoot = join(DockerRootDir, 'containerd', 'daemon')
-  if (!Containerd?.Address?.endsWith(SYSTEM_CONTAINERD.socket) && existsSync(managedRoot)) return managedRoot
+  const socket = Containerd?.Address?.replace(/^(?:unix:\/\/)?(?:\/var)?/, '')
+  if (socket !== SYSTEM_CONTAINERD.socket && existsSync(managedRoot)) return managedRoot
   const root = await systemRoot()
   return existsSync(root) ? root : DockerRootDir
 }
