@@ -3,7 +3,7 @@
 import { createSocket } from 'node:dgram'
 import { Resolver } from 'node:dns/promises'
 import { once } from 'node:events'
-import { writeFile } from 'node:fs/promises'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import * as dnsPacket from 'dns-packet'
@@ -11,6 +11,7 @@ import pino from 'pino'
 import * as assert from 'uvu/assert'
 import type { Service } from '../../../crds/kubernetes/index.ts'
 import { createDnsManager, type DnsManager } from '../../../node-agent/dns/index.ts'
+import { readMemoryRecords } from '../../../node-agent/dns/memory-records.ts'
 import type { DnsState } from '../../../node-agent/dns/name-servers.ts'
 import { serveDns } from '../../../node-agent/dns/server.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
@@ -249,6 +250,21 @@ test('an upstream server that forwards back to this machine is skipped and repor
   await waitForState(false, /^external names cannot be resolved: 127\.0\.0\.4 in /)
   await writeFile(resolvConf, `nameserver ${ADDRESS}\nnameserver ${GOOD}\n`)
   await waitForState(undefined, /^$/)
+})
+
+test('the records follow the fleet while they cannot be saved, and afterward', async () => {
+  const serve = async (name: string): Promise<void> => {
+    await agent.names.sync(services('web', name))
+    await until(() => resolver.resolve4(`${name}.default.svc.cluster.local`), { what: name, timeoutMs: 10_000 })
+  }
+  const file = join(dataDir, 'agent', 'names.json')
+  await serve('before')
+  await rm(file, { force: true })
+  await mkdir(join(file, 'obstacle'), { recursive: true })
+  await serve('unsaved')
+  await rm(file, { recursive: true })
+  await serve('saved')
+  await until(() => readMemoryRecords(dataDir) === undefined, { what: 'only the disk has them', timeoutMs: 10_000 })
 })
 
 test.run()
