@@ -2,7 +2,7 @@
 import { rejects } from 'node:assert/strict'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
-import pino, { pino } from 'pino'
+import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { type ManagedEtcd, startManagedEtcd } from '../../api-server/managed-etcd/index.ts'
 import { startMemberCopy } from '../../api-server/managed-etcd/offline.ts'

@@ -1,5 +1,6 @@
 /** get, list and watch. */
 
+import { warningHeaders } from '../../../lib/http/warning-headers.ts'
 import { transformFormat } from '../../registry/changes.ts'
 import { selectsConvertedFields } from '../../registry/conversion.ts'
 import type { RenderedObject } from '../../registry/entry.ts'
@@ -19,7 +20,6 @@ import {
   sendBytes,
   sendList,
   wantsYaml,
-  warningHeaders,
 } from '../reply.ts'
 import type { Caller } from '../request.ts'
 import { getMirror, listMirrors } from './mirrors.ts'
