@@ -31,7 +31,7 @@ export function createMachineFactsReader(
     if (last && manager.diskFailures?.some(({ type }) => type === DISK_FAILURE)) return last
     const facts = await readFacts({ hasSystemd, address })
     const hasBecomeUnreadable = last?.facts.machineID && !facts.machineID
-    return hasBecomeUnreadable ? last : { facts, cloudConfig: await checkCloudConfig() }
+    return hasBecomeUnreadable ? last : { facts, cloudConfig: (await checkCloudConfig()) ?? last?.cloudConfig }
   })
   return async () => {
     const { facts, cloudConfig } = await readHost()

@@ -47,6 +47,8 @@ export interface InactiveReason {
   readonly how: 'skipped' | 'done' | 'exited' | 'stopped'
   /** The failed condition as written in the unit file: `ConditionPathExists=/etc/app`. */
   readonly unmet?: string
+  /** An ExecCondition= did not run, because systemd could not set up its user, directory or sandbox. */
+  readonly isSetupFailure?: boolean
   /** The manager has unloaded the unit, so `how` is inferred from the unit file. */
   readonly isGuess?: boolean
 }

@@ -4,11 +4,11 @@
  */
 import { rm } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
-import { listIfExists, readTextOrEmpty } from '../os/files.ts'
+import { readBootID } from '../os/boot.ts'
+import { listIfExists } from '../os/files.ts'
 
 export function resticCacheDir(dataDir: string): string {
-  const bootID = readTextOrEmpty('/proc/sys/kernel/random/boot_id').trim()
-  return join(dataDir, 'agent', 'restic-cache', `boot-${bootID}`)
+  return join(dataDir, 'agent', 'restic-cache', `boot-${readBootID()}`)
 }
 
 export async function removeCachesOfEarlierBoots(dataDir: string): Promise<void> {

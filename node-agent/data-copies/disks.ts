@@ -8,11 +8,11 @@ import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { isWithin } from '../../crds/backup/state-directories.ts'
 import { keyedLimiter } from '../../lib/async/limiter.ts'
+import { readBootID } from '../../lib/os/boot.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { removeDurable, syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
 import { listIfExists, readTextIfExists, readTextOrEmpty } from '../../lib/os/files.ts'
 import { findMountPoint, listMounts, type Mount, parseFstab, resolveLinks } from '../../lib/os/mount-points.ts'
-import { readBootID } from '../machine/boot.ts'
 import { isBlank, readBirthTime } from './contents.ts'
 
 export interface DiskHost {

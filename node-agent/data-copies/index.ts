@@ -10,6 +10,7 @@ import { createController, DONE, type Reconcile } from '../../lib/controller/con
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
+import { findMountPoint, listMountPoints } from '../../lib/os/mount-points.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { removeCounter } from './counters.ts'
 import { advanceCounter, checkCounter, hasCounter } from './rollback.ts'
@@ -52,10 +53,14 @@ export function createDataCopies(options: DataCopiesOptions): DataCopies {
   informer.subscribe(onChange)
 
   const exclusively = keyedLimiter()
+  // Each operation on a hung disk would block another thread.
+  const onePerDisk = keyedLimiter()
   const perform = (operation: typeof checkCounter, copy: Copy, signal: AbortSignal): Promise<void> =>
-    exclusively(keyOf(copy), () =>
-      retryOnConflict(ATTEMPTS, () => operation(copy, options, signal)).catch(ignoreApiError(404)),
-    )
+    exclusively(keyOf(copy), async () => {
+      const [path = '/'] = copy.status?.report?.paths ?? []
+      const attempt = (): Promise<void> => retryOnConflict(ATTEMPTS, () => operation(copy, options, signal))
+      await onePerDisk(findMountPoint(path, await listMountPoints()), attempt).catch(ignoreApiError(404))
+    })
   const reconcile: Reconcile = async ({ name: key }, { signal }) => {
     const copy = informer.get(key)
     if (copy === undefined || !hasCounter(copy) || copy.status?.report?.state !== 'Present') {

@@ -6,10 +6,10 @@ import * as z from 'zod'
 import { HOST_CRASHED, REPEATED_CRASHES, UNCLEAN_SHUTDOWN } from '../../crds/machine/host-crash.ts'
 import type { MachineWarning } from '../../crds/machine/machine-warnings.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import { readBootID, readBootTimeMs } from '../../lib/os/boot.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { formatTime } from '../../lib/time/format.ts'
-import { readBootID, readBootTimeMs } from './boot.ts'
 
 const BootRecord = z.object({
   /** The boot in which the agent runs. Absent once it has stopped in an orderly way. */
@@ -56,7 +56,7 @@ export function describeCrashes(crashesMs: readonly number[], nowMs: number): Ma
   const isRepeated = recent.length >= MIN_REPEATED && nowMs - lastMs < PROBLEM_MS
   const frequency = recent.length > 1 ? ` ${recent.length} times within a day` : ''
   const message =
-    `the host crashed or lost power${frequency}, and booted again at ${formatTime(new Date(lastMs))}; ` +
+    `the host crashed or lost its power or disk${frequency}, and booted again at ${formatTime(new Date(lastMs))}; ` +
     'on the host, "journalctl -b -1 -e" shows the end of the previous boot'
   return { type: HOST_CRASHED, reason: isRepeated ? REPEATED_CRASHES : UNCLEAN_SHUTDOWN, message }
 }

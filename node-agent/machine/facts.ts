@@ -11,10 +11,10 @@ import {
 } from 'node:os'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { parseEnclosingRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
+import { readInitStartTicks } from '../../lib/os/boot.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { findExternalAddress } from '../../lib/os/external-address.ts'
 import { isPodNetworkLink } from '../network/names.ts'
-import { readInitStartTicks } from './boot.ts'
 
 type Status = NonNullable<Machine['status']>
 

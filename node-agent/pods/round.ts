@@ -1,9 +1,9 @@
 /** One round of the pod reconcile loop. A pod that cannot be synced is skipped, and left to the watchdog. */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { equalsIgnoringNulls } from '../../lib/encoding/json.ts'
+import { readBootTimeMs } from '../../lib/os/boot.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
-import { readBootTimeMs } from '../machine/boot.ts'
 import type { PodContents } from './contents.ts'
 import { LABEL } from './engine.ts'
 import type { Eviction } from './evictions.ts'

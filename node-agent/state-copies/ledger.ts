@@ -50,11 +50,7 @@ export async function readEntry(directory: string, name: string): Promise<Entry 
 /** The copy of a damaged file is reported as missing, and its directories are recorded as another copy. */
 export async function openLedger(directory: string, log: Logger): Promise<Ledger> {
   const entries = new Map<string, Entry>()
-  const files = await listIfExists(directory).catch((err: unknown) => {
-    log.error({ err, directory }, 'cannot read the records of unit state')
-    return []
-  })
-  for (const file of files) {
+  for (const file of await listIfExists(directory)) {
     if (!file.endsWith('.json')) continue
     try {
       const entry = Entry.parse(JSON.parse(await readFile(join(directory, file), 'utf8')))

@@ -3,9 +3,11 @@ import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { overlaps } from '../../crds/backup/state-directories.ts'
 import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
+import { settlesWithin } from '../../lib/async/settles-within.ts'
 import { type Copy, generationOf } from '../../lib/data-copies/copies.ts'
 import { removeDurable, syncDirectory } from '../../lib/os/durable-file.ts'
 import { listMountPoints } from '../../lib/os/mount-points.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { renameAll } from '../volume-transfers/state-paths.ts'
 import { hasOwnFiles, type Inventory, listUsedPaths } from './inventory.ts'
 import type { Entry } from './ledger.ts'
@@ -15,14 +17,21 @@ import { isInPlace } from './plan.ts'
 /** Directories are renamed first, so that a unit or a revert never finds a part of them. */
 const DISCARDED = `${REPLACED_STATE_PREFIX}discarded`
 const RECURSIVE = { recursive: true, force: true } as const
+const INSPECTION_TIMEOUT_MS = 10_000
 
 /** A copy that has been used since the controller's decision stays in the ledger, and so gets a new record. */
 export async function removeCopy(record: Copy, inventory: Inventory): Promise<void> {
   const { ledger, exclusively, inspecting, log } = inventory
   const { name } = record.metadata
   const owners = [record.spec.owner.name]
-  // `detach` reads the directories of all Units. If one of them hangs, this waits without blocking the others.
-  for (const entry of ledger.list()) await inspecting(entry.unitName, () => locate(entry)).catch(() => undefined)
+  // `detach` reads the directories of all Units. If one of them hangs, this fails without blocking the others.
+  for (const entry of ledger.list()) {
+    const inspection = inspecting(entry.unitName, () => locate(entry)).catch(() => undefined)
+    if (!(await settlesWithin(inspection, scaledTimeout(INSPECTION_TIMEOUT_MS))))
+      throw new Error(
+        `the state of ${entry.unitName}, which may share its directories, does not respond: check that disk`,
+      )
+  }
   const detached = await exclusively(owners, () => detach(record, inventory))
   if (detached === undefined) return
   for (const path of detached) await removeDurable(path)

@@ -29,6 +29,8 @@ export interface AgentState {
   readonly inFlight: Set<string>
   /** Start time by UID, until the unit has been observed to leave the inactive state. */
   readonly justStarted: Map<string, number>
+  /** The UIDs of the stateful units for which systemd could not run the state guard's command. */
+  readonly failedSetups: Set<string>
   /** By UID, the process that a restart has yet to replace. Its state must not be reported for the new spec. */
   readonly replacedPids: Map<string, number>
   /** By UID, since when a due stop or restart has waited for the unit to leave its Services. */
@@ -86,6 +88,7 @@ export function createAgentState(
     refusals: new Map(),
     inFlight: new Set(),
     justStarted: new Map(),
+    failedSetups: new Set(),
     replacedPids: new Map(),
     departingSinceMs: new Map(),
     installs: 0,

@@ -42,7 +42,8 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
   await skipNeedlessRestarts(rendered, state.records, driver)
   await readStates(driver, state, rendered, now.nowMs)
   const verdicts = (await now.checkState?.()) ?? new Map<string, StateVerdict>()
-  const desired = rendered.map((unit) => applyVerdict(unit, verdicts.get(unit.uid), driver))
+  trackFailedSetups(verdicts, state)
+  const desired = rendered.map((unit) => applyVerdict(unit, verdicts.get(unit.uid), driver, state))
   const gates = await now.exclusive.gates(desired.filter(({ exclusive }) => exclusive).map(({ uid }) => uid))
   state.expireStarts(now.nowMs)
   forgetFailedStarts(state)
@@ -66,14 +67,30 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
   }
 }
 
-function applyVerdict(unit: DesiredUnit, verdict: StateVerdict | undefined, { kind }: Observer): DesiredUnit {
+function trackFailedSetups(
+  verdicts: ReadonlyMap<string, StateVerdict>,
+  { failedSetups, records, observed }: AgentState,
+): void {
+  for (const uid of failedSetups) if (!verdicts.has(uid)) failedSetups.delete(uid)
+  for (const uid of verdicts.keys()) {
+    const seen = observed.get(records.get(uid)?.unitName ?? '')
+    if (seen?.rest?.isSetupFailure) failedSetups.add(uid)
+  }
+}
+
+function applyVerdict(
+  unit: DesiredUnit,
+  verdict: StateVerdict | undefined,
+  { kind }: Observer,
+  { failedSetups }: AgentState,
+): DesiredUnit {
   if (verdict === undefined) return unit
   const { obstacle, directories, isPending } = verdict
   if (isPending) return { ...unit, missing: STATE_PENDING }
   if (obstacle) return { ...unit, missing: { reason: 'StateMissing', message: obstacle, isPending: false } }
   // Only the system manager keeps state in /var/lib.
   if (kind !== 'system' || unit.file === undefined || directories.length === 0) return unit
-  const file = addStateGuard(unit.file, directories)
+  const file = addStateGuard(unit.file, directories, failedSetups.has(unit.uid))
   return { ...unit, file, filesHash: filesHash(file) }
 }
 

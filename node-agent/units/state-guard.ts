@@ -14,11 +14,16 @@ const IDENTITY_SCRIPT =
 /** These settings can hide the host's shell from the unit's commands. */
 const OWN_ROOT = /^[ \t]*(?:RootDirectory|RootImage|TemporaryFileSystem)[ \t]*=/m
 
-export function addStateGuard(file: UnitFile, directories: readonly DirectoryInUse[]): UnitFile {
+/** With `hasSetupFailed`, it adds no command, whose skip would hide the unit's own failure and disable Restart=. */
+export function addStateGuard(
+  file: UnitFile,
+  directories: readonly DirectoryInUse[],
+  hasSetupFailed = false,
+): UnitFile {
   const { dropIns = [] } = file
   const hasOwnRoot = [file, ...dropIns].some(({ content }) => OWN_ROOT.test(content))
   const conditions = directories.flatMap(listConditions).map(escapeSpecifiers)
-  const commands = hasOwnRoot ? [] : directories.flatMap(listIdentityChecks)
+  const commands = hasOwnRoot || hasSetupFailed ? [] : directories.flatMap(listIdentityChecks)
   const content = ['[Unit]', ...conditions, '[Service]', ...commands, ''].join('\n')
   return { ...file, dropIns: [...dropIns, { name: STATE_DROP_IN, content }] }
 }
@@ -26,7 +31,8 @@ export function addStateGuard(file: UnitFile, directories: readonly DirectoryInU
 /** False if one of the unit's own conditions may have caused the skip. */
 export function isSkippedByGuard({ rest }: ObservedUnit, directories: readonly DirectoryInUse[]): boolean {
   const unmet = rest?.unmet ?? ''
-  if (unmet.startsWith(`ExecCondition=/bin/sh -c ${IDENTITY_SCRIPT}`)) return true
+  // A skip has no command if the guard's has since been removed.
+  if (rest?.unmet === '' || unmet.startsWith(`ExecCondition=/bin/sh -c ${IDENTITY_SCRIPT}`)) return true
   return directories.flatMap(listConditions).includes(unmet)
 }
 

@@ -26,6 +26,7 @@ import {
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
+import { settlesWithin } from '../../../lib/async/settles-within.ts'
 import { isApiError, writeUnlessChanged } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
@@ -214,12 +215,26 @@ async function reportOutdated(volume: Volume, { successor }: VolumeRecord, optio
   options.events.record(subject, { type: 'Warning', reason: 'VolumeFailedDelete', message })
 }
 
+/** A large tree takes longer than a reconciliation may. The function returns false while its removal continues. */
+function createRemover(): (path: string) => Promise<boolean> {
+  const removals = new Map<string, Promise<void>>()
+  return async (path) => {
+    const removal = removals.get(path) ?? removeDurable(path)
+    removals.set(path, removal)
+    if (!(await settlesWithin(removal, DISK_POLL_MS))) return false
+    removals.delete(path)
+    await removal
+    return true
+  }
+}
+
 function checkVolume(
   volumes: Informer<PersistentVolume>,
   records: VolumeRecords,
   options: DirectoriesOptions,
 ): Reconcile {
   const { client, machineName, events, log } = options
+  const remove = createRemover()
   return async ({ name }, { signal }) => {
     const volume = volumes.get(name)
     const newerRecord = await records.sync(name)
@@ -234,7 +249,7 @@ function checkVolume(
     if (isToBeRemoved(volume)) {
       if (await findUnmountedDisk(path, options)) return { requeueAfterMs: DISK_POLL_MS }
       await rm(fillStateDirectory(path), { recursive: true, force: true })
-      await removeDurable(path)
+      if (!(await remove(path))) return { requeueAfterMs: DISK_POLL_MS }
       await rm(join(claimsOf(options), name), { force: true })
       await records.forget(name)
       await forgetPath(path, options)

@@ -161,6 +161,11 @@ async function readInactiveCause(bus: SystemdBus, path: string, isService: boole
   }
 }
 
+/** The last field is the exit status. */
+type ExecCommand = readonly [path: string, words: readonly string[], ...details: unknown[]]
+/** systemd's own codes, for a command whose user, directory or sandbox it could not set up. */
+const FIRST_SETUP_EXIT_CODE = 200
+
 async function readServiceInactiveCause(bus: SystemdBus, path: string): Promise<InactiveReason> {
   const service = (property: string) => bus.property(path, SERVICE, property)
   const [type, isKept, result, endedAt, leftAt] = await Promise.all([
@@ -171,8 +176,10 @@ async function readServiceInactiveCause(bus: SystemdBus, path: string): Promise<
     bus.property(path, UNIT, 'ActiveExitTimestampMonotonic'),
   ])
   if (result === 'exec-condition') {
-    const commands = (await service('ExecCondition')) as readonly (readonly [path: string, words: readonly string[]])[]
-    return { how: 'skipped', unmet: commands.map(([, words]) => `ExecCondition=${words.join(' ')}`).join(' or ') }
+    const commands = (await service('ExecCondition')) as readonly ExecCommand[]
+    const unmet = commands.map(([, words]) => `ExecCondition=${words.join(' ')}`).join(' or ')
+    const isSetupFailure = commands.some((command) => Number(command.at(-1)) >= FIRST_SETUP_EXIT_CODE)
+    return { how: 'skipped', unmet, ...(isSetupFailure && { isSetupFailure }) }
   }
   if (isKept) return { how: 'stopped' }
   if (type === 'oneshot') return { how: 'done' }

@@ -64,6 +64,18 @@ function awaitGuard(name: string, machine: string) {
   return until(isLoaded, { what: `the state guard of ${name}`, timeoutMs })
 }
 
+test('Restart= keeps retrying a stateful Unit whose working directory is missing', async () => {
+  await fleet.on('m1', 'mkdir /run/late')
+  const lines = ['Restart=always', 'RestartSec=3', 'WorkingDirectory=/run/late']
+  await start('late', { ...PINNED, machineName: 'm1' }, lines)
+  await awaitGuard('late', 'm1')
+  await fleet.on('m1', 'rmdir /run/late && systemctl kill --kill-who=main late')
+  const isRetrying = async () => (await fleet.on('m1', 'systemctl show -P ExecMainStatus late')) === '200'
+  await until(isRetrying, { what: "the unit's own failure", timeoutMs })
+  await fleet.on('m1', 'mkdir /run/late')
+  assert.is(await readFiles('late'), 'orders')
+})
+
 test('systemd does not restart Units without their state, and they start when it returns', async () => {
   await fleet.on('m1', 'mkdir /run/bare /var/lib/bare; touch /var/lib/bare/stale; mount --bind /run/bare /var/lib/bare')
   const cases = [

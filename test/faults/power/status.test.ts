@@ -42,7 +42,7 @@ test('three crashes of a host are reported as such, and not blamed on its pod', 
     await fleet.boot(['host3'])
     assert.is((await waitForRun(crash)).lastState?.terminated?.reason, 'HostCrashed')
   }
-  const output = await waitForStatus(/^machine\/host3: the host crashed or lost power \d+ times/m)
+  const output = await waitForStatus(/^machine\/host3: the host crashed or lost its power or disk \d+ times/m)
   assert.not.match(output, 'pod/stock')
 })
 

@@ -1,6 +1,6 @@
 /** The host's current boot. */
 import { uptime } from 'node:os'
-import { readTextOrEmpty } from '../../lib/os/files.ts'
+import { readTextOrEmpty } from './files.ts'
 
 const TICK_MS = 10
 
