@@ -76,7 +76,7 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
   const context = createImageContext(options, inventory, onChange, stopping.signal)
   const { integrity } = context
   const listHeld = () =>
-    inventory.list().filter(({ references, localId }) => references.length > 0 && !integrity.knownDamage(localId))
+    inventory.list().filter(({ references, localId }) => references.length > 0 && integrity.isExportable(localId))
   return {
     name: 'loaded images',
     integrity,
@@ -107,7 +107,8 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
     export: async (id) => {
       const held = listHeld().find((image) => image.id === id)
       if (held === undefined) throw new Error('it does not have the image')
-      if (await integrity.check(held.localId, 'now')) throw new Error('its copy is damaged')
+      await integrity.check(held.localId, 'now')
+      if (!integrity.isExportable(held.localId)) throw new Error('its copy is damaged')
       return saveImage((await context.openStore()).engine, held.localId).catch((error: unknown) => {
         // Docker compares checksums while it saves, and so may have found damage that leaves the sizes unchanged.
         integrity.check(held.localId, 'thorough').catch(() => undefined)

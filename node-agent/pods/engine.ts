@@ -21,7 +21,7 @@ import {
 } from './engine-listing.ts'
 import { type ImageHealthCheck, type ImageHealthConfig, parseImageHealthCheck } from './probes/health-check.ts'
 import { type ContainerSize, updateSettings } from './sandbox/resources.ts'
-import { SANDBOX_IMAGE, sandboxImage } from './sandbox-image.ts'
+import { SANDBOX_IMAGE, sandboxImage, withUniqueLayer } from './sandbox-image.ts'
 
 export { type EngineContainer, LABEL }
 
@@ -263,7 +263,8 @@ async function ensureSandboxImage(docker: Dockerode): Promise<void> {
 export async function importSandboxImage(docker: Dockerode): Promise<void> {
   const { archive, changes } = sandboxImage()
   const [repo, tag] = SANDBOX_IMAGE.split(':')
-  await awaitProgress(docker, await docker.importImage(archive as unknown as string, { repo, tag, changes }))
+  const layer = withUniqueLayer(archive) as unknown as string
+  await awaitProgress(docker, await docker.importImage(layer, { repo, tag, changes }))
 }
 
 async function execInContainer(

@@ -124,7 +124,7 @@ async function requireImage(engine: Engine, name: string): Promise<ImageInfo> {
   return image
 }
 
-/** Builds the sandbox image if it is absent or damaged. */
+/** Builds the sandbox image if it is absent or damaged. Running sandboxes keep the image that they have. */
 export async function ensureIntactSandboxImage(
   engine: Engine,
   { loadedImages }: Pick<ImageSources, 'loadedImages'>,
@@ -136,8 +136,10 @@ export async function ensureIntactSandboxImage(
   if (presentId && !(await integrity.check(presentId, mode))) return
   const build = async (): Promise<string> => {
     const existingId = await findImageId(engine, SANDBOX_IMAGE)
-    if (existingId) return existingId
+    if (existingId && !integrity.knownDamage(existingId)) return existingId
     await call(() => importSandboxImage(engine.docker), PULL_MS)
+    // Docker refuses this while a sandbox uses the image.
+    if (existingId) await call(() => engine.docker.getImage(existingId).remove()).catch(() => undefined)
     return (await requireImage(engine, SANDBOX_IMAGE)).id
   }
   await serializeSandboxBuilds(async () => integrity.acquire(build, await findImageId(engine, SANDBOX_IMAGE)))

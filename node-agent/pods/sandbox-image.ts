@@ -2,6 +2,7 @@
  * The image of the pause container, which holds a pod's network namespace. The agent builds it, so no registry is
  * needed. It contains one program of about 200 bytes that lets the kernel reap child processes and sleeps.
  */
+import { randomUUID } from 'node:crypto'
 import { END_OF_ARCHIVE, tarHeader, tarPadding } from '../../lib/images/tar.ts'
 
 export const SANDBOX_IMAGE = 'flotilla/sandbox:1'
@@ -39,6 +40,11 @@ export function sandboxImage(arch: string = process.arch): { readonly archive: B
   const header = tarHeader('pause', binary.length, 0o755)
   const archive = Buffer.concat([header, binary, tarPadding(binary.length), END_OF_ARCHIVE])
   return { archive, changes: ['ENTRYPOINT ["/pause"]'] }
+}
+
+/** Adds an empty file with a random name, so that Docker cannot reuse the layer of an earlier, damaged import. */
+export function withUniqueLayer(archive: Buffer): Buffer {
+  return Buffer.concat([tarHeader(randomUUID(), 0, 0o644), archive])
 }
 
 /** An ELF executable with a single segment that covers the whole file. */

@@ -1,9 +1,10 @@
 /** The repair of damaged images, for each of Docker's image stores. The tests empty files, as a power cut does. */
 import { execFileSync } from 'node:child_process'
-import { readFileSync, truncateSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../crds/index.ts'
+import { openImageStorage } from '../../node-agent/images/integrity/storage.ts'
 import { ensureImage } from '../../node-agent/pods/images.ts'
 import type { PodContainer } from '../../node-agent/pods/plan.ts'
 import { SANDBOX_IMAGE } from '../../node-agent/pods/sandbox-image.ts'
@@ -109,15 +110,18 @@ test('a pulled image is pulled again, and is kept while its registry is down', a
   await dockerd.engine.docker.getImage(image).remove()
 })
 
-test('a damaged sandbox image is rebuilt', async () => {
+test('a damaged sandbox image is rebuilt, and running pods are not disturbed', async () => {
   await createPod('before', BUSYBOX)
   await m1.waitForPod('before', isReady)
-  await deletePod('before')
-  truncateSync(findFile('pause'))
+  const listRunning = async () => (await m1.dockerd.engine.docker.listContainers()).map(({ Id }) => Id)
+  const runningBefore = await listRunning()
+  rmSync(findFile('pause'))
   assert.ok(await m1.loadedImages.integrity.check(await findId(SANDBOX_IMAGE), 'now'))
   await createPod('after', BUSYBOX)
   await m1.waitForPod('after', isReady)
-  await deletePod('after')
+  const runningAfter = await listRunning()
+  assert.ok(runningBefore.every((id) => runningAfter.includes(id)))
+  await Promise.all(['before', 'after'].map(deletePod))
 })
 
 test('a damaged lower layer is not exported, and all images that share it are copied again', async () => {
@@ -146,6 +150,25 @@ test('a crashing pod reveals the damage of the only copy, and a second load repa
   await m1.waitForPod('sole', isReady)
   assert.is(readFileSync(findFile('sole.txt'), 'utf8'), 'sole')
   await deletePod('sole')
+})
+
+test('a corrupt index prevents exports but not starts, and a load repairs it once the image is unused', async () => {
+  const { integrity } = m1.loadedImages
+  const archive = buildArchive('index')
+  assert.is((await load(archive, '-m', 'm1')).code, 0)
+  const id = await findId('index:1')
+  const storage = await openImageStorage(m1.dockerd.engine, new AbortController().signal)
+  truncateSync((await storage.listLayers(id)).at(-1)?.index ?? '', 20)
+  assert.is(await integrity.check(id, 'now'), undefined)
+  assert.not.ok(integrity.isExportable(id))
+  await createPod('index', 'index:1')
+  await m1.waitForPod('index', isReady)
+  assert.ok(await integrity.commit({ localIds: [id], supersededIds: [], begunMs: Date.now() }), 'nothing is removed')
+  await deletePod('index')
+  const listContainers = () => m1.dockerd.engine.docker.listContainers({ all: true })
+  await until(async () => (await listContainers()).every(({ ImageID }) => ImageID !== id), { what: 'an unused image' })
+  assert.is((await load(archive, '-m', 'm1')).code, 0)
+  assert.ok(integrity.isExportable(id))
 })
 
 test("a load fails while a user's container holds the damaged layer", async () => {

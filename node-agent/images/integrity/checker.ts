@@ -9,14 +9,17 @@ import { openLayerVerifier, type VerifyOptions } from './verifier.ts'
 /**
  * Each mode waits for the first verification of an image since the agent started. After that, `once` does nothing,
  * `background` repeats it now and then without waiting, and `now` and `thorough` (see `VerifyOptions`) wait for another.
+ * Only `now` waits until the end of a slow verification.
  */
 export type CheckMode = 'once' | 'background' | 'now' | 'thorough'
 
 export interface ImageChecker {
   /** An image that cannot be verified counts as intact. A damaged one remains so until an intact copy replaces it. */
   check(localId: string, mode: CheckMode): Promise<Damage | undefined>
+  /** Unlike `check` and `knownDamage`, also reports damage that is limited to an index. */
   verify(localId: string, options: VerifyOptions): Promise<Damage | undefined>
   knownDamage(localId: string): Damage | undefined
+  isExportable(localId: string): boolean
   markDamaged(localId: string, damage: Damage): Promise<void>
 }
 
@@ -29,6 +32,8 @@ interface CheckerOptions {
 }
 
 const VERIFY_TIMEOUT_MS = 10 * 60_000
+/** A container waits this long for the checksums, and then for a comparison of the sizes alone. */
+const WAIT_MS = { checksums: 2_000, sizes: 20_000 }
 const MIN_REST_MS = 5_000
 /** Background verification of an image takes at most a hundredth of the time. */
 const REST_FACTOR = 100
@@ -40,6 +45,10 @@ export function createImageChecker(options: CheckerOptions, signal: AbortSignal)
   const dueAtMs = new Map<string, number>()
   const running = new Map<string, Promise<Damage | undefined>>()
 
+  const knownDamage = (localId: string): Damage | undefined => {
+    const damage = damages.get(localId)
+    return damage?.isIndexOnly ? undefined : damage
+  }
   const setDamage = async (localId: string, damage: Damage | undefined): Promise<void> => {
     const wasDamaged = damages.delete(localId)
     if (damage) damages.set(localId, damage)
@@ -50,6 +59,8 @@ export function createImageChecker(options: CheckerOptions, signal: AbortSignal)
     const layers = await storage.listLayers(localId)
     if (layers.length === 0) return
     const damage = await verifier.verify(layers, settings, deadline)
+    // Correct sizes do not prove that an image is intact.
+    if (settings.isSizeOnly && (damage === undefined || damage.isIndexOnly)) return
     // An image that was removed meanwhile has lost its files, too.
     if (damage && (await storage.listLayers(localId)).at(-1)?.directory !== layers.at(-1)?.directory) return
     await setDamage(localId, damage)
@@ -67,23 +78,37 @@ export function createImageChecker(options: CheckerOptions, signal: AbortSignal)
     dueAtMs.set(localId, nowMs + Math.max(MIN_REST_MS, REST_FACTOR * (nowMs - begunMs)))
     return damages.get(localId)
   }
-  const verifyShared = (localId: string, isThorough: boolean): Promise<Damage | undefined> => {
-    const key = `${localId} ${isThorough}`
-    const result = running.get(key) ?? verify(localId, { isThorough }).finally(() => running.delete(key))
+  const verifyShared = (localId: string, settings: VerifyOptions): Promise<Damage | undefined> => {
+    const key = `${localId} ${JSON.stringify(settings)}`
+    const result = running.get(key) ?? verify(localId, settings).finally(() => running.delete(key))
     running.set(key, result)
     return result
   }
+  const verifyBriefly = async (localId: string, settings: VerifyOptions): Promise<void> => {
+    if (await finishesWithin(verifyShared(localId, settings), WAIT_MS.checksums)) return
+    await finishesWithin(verifyShared(localId, { isSizeOnly: true }), WAIT_MS.sizes)
+  }
   return {
     verify,
-    knownDamage: (localId) => damages.get(localId),
+    knownDamage,
+    isExportable: (localId) => !damages.has(localId),
     markDamaged: setDamage,
     check: async (localId, mode) => {
       const dueMs = dueAtMs.get(localId)
-      if (dueMs === undefined || damages.has(localId) || mode === 'now' || mode === 'thorough')
-        return verifyShared(localId, mode === 'thorough')
+      if (mode === 'now') await verifyShared(localId, {})
+      else if (mode === 'thorough') await verifyBriefly(localId, { isThorough: true })
+      else if (dueMs === undefined || knownDamage(localId)) await verifyBriefly(localId, {})
       // If Docker is unavailable, the container's start reports it.
-      if (mode === 'background' && performance.now() >= dueMs) verifyShared(localId, false).catch(() => undefined)
-      return undefined
+      else if (mode === 'background' && performance.now() >= dueMs) verifyShared(localId, {}).catch(() => undefined)
+      return knownDamage(localId)
     },
   }
+}
+
+/** The work continues after the timeout. */
+function finishesWithin(work: Promise<unknown>, timeoutMs: number): Promise<boolean> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(resolve, timeoutMs, false)
+    void work.then(() => resolve(true), reject).finally(() => clearTimeout(timer))
+  })
 }

@@ -14,7 +14,7 @@ import { findLayerUsers, findObstacle, removeLayerUsers } from './removal.ts'
 import { type ImageStorage, openImageStorage } from './storage.ts'
 
 /** All IDs are Docker's. */
-export interface ImageIntegrity extends Pick<ImageChecker, 'check' | 'knownDamage'> {
+export interface ImageIntegrity extends Pick<ImageChecker, 'check' | 'knownDamage' | 'isExportable'> {
   /**
    * Flushes and verifies images that have just arrived. Resolves with false if Docker reused a damaged layer, which is
    * then removed, so that they must be fetched again. Rejects with a RepairError if it cannot be removed.
@@ -78,12 +78,18 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
     for (const { image } of users.images) removedTags.set(image.Id, listTags(image))
     await removeLayerUsers(engine, storage, users, damage)
   }
+  /** Images with a damaged index still run, so its repair must not cost a container or another image. */
+  const shouldRepair = async (damage: Damage, arrivedIds: readonly string[]): Promise<boolean> => {
+    if (!damage.isIndexOnly) return true
+    const { images, containers } = await findLayerUsers(await openEngine(), await openStorage(), damage)
+    return containers.length === 0 && images.every(({ image }) => arrivedIds.includes(image.Id))
+  }
   const commit: ImageIntegrity['commit'] = async ({ localIds, supersededIds, begunMs }) => {
     await (await openStorage()).flush()
     const damages: Damage[] = []
     for (const localId of localIds) {
       const damage = await checker.verify(localId, { isThorough: true, unpackedSinceMs: begunMs })
-      if (damage) {
+      if (damage && (await shouldRepair(damage, localIds))) {
         damages.push(damage)
         for (const id of [localId, ...supersededIds]) replaceableIds.add(id)
       } else {
@@ -97,6 +103,7 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
   return {
     check: checker.check,
     knownDamage: checker.knownDamage,
+    isExportable: checker.isExportable,
     commit,
     acquire: async (fetch, presentId) => {
       const supersededIds = presentId === undefined ? [] : [presentId]

@@ -43,6 +43,10 @@ export interface Damage {
   /** The `directory` or the `index` of a layer. Every image that has it is damaged. */
   readonly path: string
   readonly description: string
+  /** The image cannot be exported, but its containers can run. */
+  readonly isIndexOnly?: boolean
+  /** The disk returned an error, which may be temporary. */
+  readonly isUnreadable?: boolean
 }
 
 export interface LayerSurvey {
@@ -57,6 +61,13 @@ export class DamagedIndexError extends Error {}
 /** Leaves threads of Node.js's pool to the rest of the agent. */
 const STAT_CONCURRENCY = 2
 const UNDECODABLE = '\uFFFD'
+/** EIO, EBADMSG and EUCLEAN. Node.js has no names for the last two, which report a corrupt file system. */
+const DISK_ERRNOS = [-5, -74, -117]
+
+export function isDiskError(error: unknown): boolean {
+  const { errno = 0, syscall } = error as NodeJS.ErrnoException
+  return syscall !== undefined && DISK_ERRNOS.includes(errno)
+}
 
 export function computeChainIds(diffIds: readonly string[]): string[] {
   const chainIds: string[] = []
@@ -105,6 +116,7 @@ export function statIfExists(path: string): Promise<Stats | undefined> {
 export async function compareFiles(
   layer: Layer,
   survey: LayerSurvey,
+  isSizeOnly: boolean,
   signal: AbortSignal,
 ): Promise<Damage | undefined> {
   const { directory, index } = layer
@@ -114,8 +126,11 @@ export async function compareFiles(
     expected = await layer.readIndex(signal)
   } catch (error) {
     const isZlibError = ['Z_BUF_ERROR', 'Z_DATA_ERROR'].includes((error as NodeJS.ErrnoException).code ?? '')
-    if (isZlibError || error instanceof DamagedIndexError) return { path: index, description: `${index} is corrupt` }
-    throw error
+    const isUnreadable = isDiskError(error)
+    if (!isZlibError && !isUnreadable && !(error instanceof DamagedIndexError)) throw error
+    // If all files are empty, they were probably lost together with the index.
+    const isIndexOnly = survey.sizes.size === 0 || [...survey.sizes.values()].some((size) => size > 0)
+    return { path: index, description: `${index} is corrupt`, isIndexOnly, isUnreadable }
   }
   const files = [...expected].filter(([path, { size }]) => size > 0 && isComparable(path, survey))
   for (const [path, { size }] of files) {
@@ -123,6 +138,7 @@ export async function compareFiles(
     if (actual === undefined) return { path: directory, description: `${path} is missing` }
     if (actual !== size) return { path: directory, description: `${path} has ${actual} bytes instead of ${size}` }
   }
+  if (isSizeOnly) return undefined
   for (const [path, { checksum }] of files) {
     const actual = await computeChecksum(createReadStream(join(directory, path), { signal }), layer.createChecksum())
     if (actual !== checksum) return { path: directory, description: `${path} has the wrong checksum` }

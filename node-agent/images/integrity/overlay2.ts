@@ -64,6 +64,8 @@ async function readTarSplit(path: string, signal: AbortSignal): Promise<Map<stri
     for (const line of lines) {
       const { name, size, payload }: TarSplitEntry = JSON.parse(line)
       if (name && size) files.set(posix.resolve('/', name), { size, checksum: payload })
+      // A later entry replaces an earlier one.
+      else if (name) files.delete(posix.resolve('/', name))
     }
   }
   return files

@@ -1,10 +1,9 @@
 /** Removes a damaged layer. Docker reuses a layer, whatever its state, until no image or container refers to it. */
 import type { ContainerInfo, ImageInfo as ImageSummary } from 'dockerode'
 import { call, type Engine, isRefusal, LABEL } from '../../pods/engine.ts'
-import { SANDBOX_IMAGE } from '../../pods/sandbox-image.ts'
 import { FILL_CONTAINER_PREFIX } from '../../pods/volumes/image-copy.ts'
 import type { Damage, Layer, LayerStore } from './layer.ts'
-import { describeImage, listDigests, listImages, listTags } from './names.ts'
+import { describeImage, listDigests, listImages } from './names.ts'
 
 interface AffectedImage {
   readonly image: ImageSummary
@@ -48,7 +47,7 @@ export function findObstacle({ images, containers }: LayerUsers, ownership: Owne
   const isManaged = (image: ImageSummary): boolean => {
     // A power cut can also lose the agent's record of a pull.
     const isPulledForPod = listDigests(image).length > 0 && podContainers.some(({ ImageID }) => ImageID === image.Id)
-    return managedIds.has(image.Id) || isPulledForPod || listTags(image).includes(SANDBOX_IMAGE)
+    return managedIds.has(image.Id) || isPulledForPod
   }
   const fillsVolume = ({ Names }: ContainerInfo): boolean =>
     Names?.[0]?.startsWith(`/${FILL_CONTAINER_PREFIX}`) === true

@@ -6,17 +6,20 @@ import { type Limiter, limiter } from '../../../lib/async/limiter.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
-import { compareFiles, type Damage, type Layer, statIfExists, surveyLayer } from './layer.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { compareFiles, type Damage, isDiskError, type Layer, statIfExists, surveyLayer } from './layer.ts'
 
 export interface VerifyOptions {
   /** Also reads the files that appear unchanged, unless that was done within the last hour. */
   readonly isThorough?: boolean
+  /** Computes no checksums of files, and does not wait for a verification that does. */
+  readonly isSizeOnly?: boolean
   /** Docker has checked the digests of the layers that it unpacked since this time. */
   readonly unpackedSinceMs?: number
 }
 
 export interface LayerVerifier {
-  /** Resolves with the damage of the lowest damaged layer. */
+  /** Resolves with the damage of the lowest damaged layer. Damaged files take precedence over a damaged index. */
   verify(layers: readonly Layer[], options: VerifyOptions, signal: AbortSignal): Promise<Damage | undefined>
   /** Writes new results, if any. A result holds after a power cut only if `flush` has put the layer on disk first. */
   save(flush: () => Promise<void>): Promise<void>
@@ -41,7 +44,7 @@ export function openLayerVerifier(dataDir: string): LayerVerifier {
   const serializeSaves = limiter(1)
   let hasUnsavedResults = false
 
-  const verifyLayer = async (layer: Layer, options: VerifyOptions, signal: AbortSignal) => {
+  const compareLayer = async (layer: Layer, options: VerifyOptions, signal: AbortSignal) => {
     const { directory, index } = layer
     const description = await layer.checkMetadata?.()
     if (description) return { path: directory, description }
@@ -49,21 +52,34 @@ export function openLayerVerifier(dataDir: string): LayerVerifier {
     const known = results.get(keyOf(layer))
     const isDue = options.isThorough && Math.abs(Date.now() - (known?.comparedAtMs ?? 0)) > COMPARE_INTERVAL_MS
     if (known?.fingerprint === survey.fingerprint && !isDue) return known.damage
+    if (options.isSizeOnly) return compareFiles(layer, survey, true, signal)
     const isNew = known === undefined && (await wasJustUnpacked(layer, options))
-    const damage = isNew ? undefined : await compareFiles(layer, survey, signal)
+    const damage = isNew ? undefined : await compareFiles(layer, survey, false, signal)
     results.set(keyOf(layer), { directory, index, fingerprint: survey.fingerprint, comparedAtMs: Date.now(), damage })
     hasUnsavedResults = true
     return damage
   }
+  const verifyLayer = async (layer: Layer, options: VerifyOptions, signal: AbortSignal) => {
+    const damage: Damage | undefined = await compareLayer(layer, options, signal).catch((error: unknown) => {
+      if (!isDiskError(error)) throw error
+      return { path: layer.directory, description: `a file is unreadable: ${errorMessage(error)}`, isUnreadable: true }
+    })
+    // The layer is read again next time, because the disk may have recovered.
+    if (damage?.isUnreadable) results.delete(keyOf(layer))
+    return damage
+  }
   return {
     verify: async (layers, options, signal) => {
+      let indexDamage: Damage | undefined
       for (const layer of layers) {
         const lock = locks.get(keyOf(layer)) ?? limiter(1)
         locks.set(keyOf(layer), lock)
-        const damage = await lock(() => verifyLayer(layer, options, signal))
-        if (damage) return damage
+        const run = (): Promise<Damage | undefined> => verifyLayer(layer, options, signal)
+        const damage = await (options.isSizeOnly ? run() : lock(run))
+        if (damage && !damage.isIndexOnly) return damage
+        indexDamage ??= damage
       }
-      return undefined
+      return indexDamage
     },
     save: (flush) =>
       serializeSaves(async () => {

@@ -1,4 +1,4 @@
-// deadline: 90 s
+// deadline: 120 s
 /** Damaged images in Docker's classic image store. */
 import { runDamagedImagesSuite } from '../../suites/damaged-images-suite.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
