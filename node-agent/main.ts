@@ -205,6 +205,7 @@ function createPodsRunnable(
       void linkLogs?.(pods)
     },
     diskFailure: () => manager.diskFailures?.find(({ type }) => type === DISK_FAILURE)?.message,
+    conditions: register.conditions,
     onEngine: reportTo(manager, 'docker', register),
     ...(socketPath !== undefined && { socketPath }),
     ...(servers && { servers: servers.list }),

@@ -9,6 +9,7 @@ import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import { DRAINED, EVICT_FROM_ANNOTATION, MOVED_FROM, MOVED_UNREADY, withoutDrain } from '../../crds/machine/drain.ts'
 import { Machine } from '../../crds/machine/machine.ts'
+import { findPodFault } from '../../crds/machine/machine-faults.ts'
 import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { parentUid } from '../../crds/unit/unit-set.ts'
@@ -89,8 +90,9 @@ export function createDrain(options: DrainOptions): Runnable {
       WRITES_AT_ONCE,
       async (action) => void (await carryOut(action)),
     )
-    // Retry the evictions that a budget blocked: they may become possible without any event.
-    return actions.some((action) => action.do === 'evict') ? { requeueAfterMs: EVICT_AGAIN_MS } : DONE
+    // No event reports that a budget allows an eviction, or that a deletion on a faulty machine is overdue.
+    const mustPoll = actions.some((action) => action.do === 'evict') || observed.machines.some(findPodFault)
+    return mustPoll ? { requeueAfterMs: EVICT_AGAIN_MS } : DONE
   }
   const controller = createController({ name: 'drain', reconcile, log, clock, backoff: RETRY })
   const sources = [

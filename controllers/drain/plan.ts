@@ -158,7 +158,7 @@ interface EvictionRound {
 function planMachineDrain(
   name: string,
   machine: Readonly<Machine> | undefined,
-  { units, pods: allPods = [], refused }: Observed,
+  { units, pods: allPods = [], refused, now }: Observed,
   limits: Limits,
 ): EvictionRound {
   const isFullDrain = machine !== undefined && isDraining(machine)
@@ -173,7 +173,9 @@ function planMachineDrain(
   const pods = isFullDrain ? classifyPods(name, allPods) : NO_PODS
   const most = drainParallelism(machine ?? {})
   // A machine that cannot stop its pods would otherwise keep all others waiting behind the first.
-  const terminating = findPodFault(machine) ? 0 : pods.terminating.length
+  const isStuck = ({ metadata }: Readonly<Pod>): boolean =>
+    findPodFault(machine) !== undefined && Date.parse(metadata.deletionTimestamp ?? '') < now.getTime()
+  const terminating = pods.terminating.filter((pod) => !isStuck(pod)).length
   // Units and pods share the concurrency limit.
   const { taken: movedGroups, held: blocked } = choose(leaving, movingAway.length + terminating, most, limits)
   const podEvictionLimit = Math.max(0, most - movingAway.length - terminating - movedGroups.flat().length)

@@ -8,6 +8,8 @@ export const VOLUME_DISK_FAILURE = 'VolumeDiskFailure'
 export const DISK_CONDITIONS: readonly string[] = [DISK_FAILURE, VOLUME_DISK_FAILURE]
 
 export type DiskFailureReason = 'ReadOnly' | 'IOError' | 'Hung'
+/** Replaces IOError and Hung if only Docker's own disk has failed, so that the volumes are still readable. */
+export const DOCKER_DISK = 'DockerDisk'
 
 export interface MachineConditions {
   readonly status?: { readonly conditions?: readonly Condition[] | undefined } | undefined

@@ -1,6 +1,6 @@
 /** A machine's readiness. */
 
-import { findDiskFailure, type MachineConditions } from '../../crds/machine/machine-faults.ts'
+import { DOCKER_DISK, findDiskFailure, type MachineConditions } from '../../crds/machine/machine-faults.ts'
 import { findCondition } from '../controller/conditions.ts'
 
 /** Whether the machine exists, renews its lease and can run workloads. */
@@ -11,7 +11,10 @@ export function isMachineReady(machine: MachineConditions | undefined): boolean 
 /** Whether the machine is ready, and can read the data that it stores. */
 export function isMachineReadable(machine: MachineConditions | undefined): boolean {
   const failure = findDiskFailure(machine)
-  return isMachineReady(machine) && (failure === undefined || failure.reason === 'ReadOnly')
+  return (
+    isMachineReady(machine) &&
+    (failure === undefined || failure.reason === 'ReadOnly' || failure.reason === DOCKER_DISK)
+  )
 }
 
 /** Whether the machine is ready, and can store data. */

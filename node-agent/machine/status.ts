@@ -5,7 +5,7 @@ import { AUTHORITIES_ANNOTATION } from '../../crds/access/ca-rotation.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { isRecord } from '../../crds/kind/record.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { DISK_CONDITIONS } from '../../crds/machine/machine-faults.ts'
+import { DISK_CONDITIONS, findDockerFailure } from '../../crds/machine/machine-faults.ts'
 import { MACHINE_WARNINGS, type MachineWarning } from '../../crds/machine/machine-warnings.ts'
 import { NETWORK_READY, PEERS_REACHABLE } from '../../crds/machine/network-isolation.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
@@ -198,7 +198,10 @@ function conditionsOf(
     (all, one) => setCondition(all, { ...one, ...about }, now),
     isAwaitingLease ? [...(before ?? [])] : setCondition(before, { type: 'Ready', ...about, ...ready }, now),
   )
-  const replaced = [...OPTIONAL_CONDITIONS, docker && DOCKER_READY, ingress !== undefined && INGRESS_READY]
+  // A failure outlasts a restart of the agent, until Docker has been contacted.
+  const keepsDocker =
+    docker === undefined || (isUnused(docker) && findDockerFailure({ status: { conditions: before } }))
+  const replaced = [...OPTIONAL_CONDITIONS, !keepsDocker && DOCKER_READY, ingress !== undefined && INGRESS_READY]
   const others = reported.filter(({ type }) => !replaced.includes(type))
   const sometimes = [
     ...(network === undefined ? [] : [{ type: NETWORK_READY, ...about, ...networkReady(network) }]),

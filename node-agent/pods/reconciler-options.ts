@@ -1,5 +1,6 @@
 /** The dependencies of the pod reconcile loop and its watchdog. */
 import type { Logger } from 'pino'
+import type { Condition } from '../../crds/kind/metadata.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
@@ -48,6 +49,8 @@ export interface ReconcilerOptions {
   readonly servers?: ServerList
   /** Why the machine cannot write to its disk, while that is so. */
   readonly diskFailure?: () => string | undefined
+  /** The Machine's conditions; empty until they have been read. */
+  readonly conditions?: () => readonly Condition[]
   /** Called after each round, and while there are no pods. */
   readonly onEngine?: (state: EngineState) => void
   /** Called with every listing of Docker's containers. */

@@ -1,10 +1,11 @@
 /**
  * The pod reconcile loop. Each round lists Docker's containers, plans, and starts steps, which run in the background.
- * Docker is not contacted until there is a pod, so a machine without pods does not activate it.
+ * Docker is not contacted until there is a pod or a reported failure, so an idle machine does not activate it.
  */
 import { setMaxListeners } from 'node:events'
 import { availableParallelism } from 'node:os'
 import { setImmediate } from 'node:timers/promises'
+import { findDockerFailure } from '../../crds/machine/machine-faults.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
@@ -32,6 +33,7 @@ import type { PodWorkerState } from './worker-state.ts'
 const RESYNC_MS = 60_000
 /** Keeps the connection to Docker, and what is known of it, between pods that follow each other, such as those of Jobs. */
 const LINGER_MS = 5_000
+const CONDITIONS_POLL_MS = 2_000
 const ENGINE_RETRY_MS = 1_000
 /** The loop rests as long as a round took, up to this limit, to batch changes and leave CPU time to containers. */
 const MAX_REST_MS = 100
@@ -45,24 +47,32 @@ const SANDBOX_CONCURRENCY = 2 * availableParallelism()
 export async function reconcile(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
   const { pods, loop, socketPath, onEngine, onPods } = options
   const sync = async (): Promise<Result> => {
-    if (pods.hasPods()) {
-      await whilePodsExist(options, signal)
+    const idle = idleEngineState(socketPath)
+    const conditions = options.conditions?.()
+    const isUnverified = !pods.hasPods() && idle.error === undefined
+    const inherited = isUnverified ? findDockerFailure({ status: { conditions } })?.message : undefined
+    if (pods.hasPods() || inherited !== undefined) {
+      await whilePodsExist(options, inherited, signal)
       return AGAIN
     }
-    onEngine?.(idleEngineState(socketPath))
+    onEngine?.(idle)
     onPods?.([])
-    return DONE
+    return conditions?.length === 0 ? { requeueAfterMs: CONDITIONS_POLL_MS } : DONE
   }
   await loop.run({ sync, resyncMs: RESYNC_MS, isLongRunning: true }, signal)
 }
 
 /** The relay and the watchdog keep running while Docker is unavailable, because the containers may too. */
-async function whilePodsExist(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
+async function whilePodsExist(
+  options: ReconcilerOptions,
+  inherited: string | undefined,
+  signal: AbortSignal,
+): Promise<void> {
   const { pods, servers, network, socketPath, log } = options
   const leaving = childController(signal)
   setMaxListeners(0, leaving.signal)
   const relaying = servers && relayApi({ servers, network, log }, leaving.signal)
-  const health = createRuntimeHealth(options)
+  const health = createRuntimeHealth(options, inherited)
   const rounds: RoundState = { health, observed: new Map(), skipped: new Set() }
   const watching = runWatchdog(rounds, options, leaving.signal)
   const sync = async (): Promise<Result> => {

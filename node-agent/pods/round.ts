@@ -19,6 +19,7 @@ import { reportStatus } from './status-report.ts'
 import { isStarting, type StepDependencies, startSteps, stepTargetOf } from './steps.ts'
 import type { RoundState } from './watchdog/index.ts'
 import { withLostContainers } from './watchdog/status.ts'
+import { collectEvidence } from './watchdog/test-sandbox.ts'
 import { createPodWorkerState, type PodWorkerState } from './worker-state.ts'
 
 export interface Tools extends StepDependencies {
@@ -92,7 +93,7 @@ export async function round(
     const steps = planOrphan(orphan, ORPHAN_GRACE_SECONDS)
     startSteps(steps, stepTargetOf(undefined, orphan), ensurePodState(uid, workers), tools, loop.wake)
   }
-  rounds.health.roundSucceeded(tools.engine.version())
+  rounds.health.roundSucceeded(tools.engine.version(), collectEvidence([...observed.values()], workers))
   return requeueAtMs
 }
 

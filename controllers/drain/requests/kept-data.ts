@@ -4,7 +4,7 @@ import { requestStatus } from '../../../crds/machine/drain-request.ts'
 import { type Copy, findCurrent, ownerKey } from '../../../lib/data-copies/copies.ts'
 import { describeChoices, findSoleDataCopies } from '../../../lib/data-copies/on-machine.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { isMachineReadable } from '../../../lib/workloads/machine-state.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { fail, type Incomplete, type Observed } from './steps.ts'
 
 const MAX_NAMED = 3
@@ -26,7 +26,7 @@ export function checkFailovers(observed: Observed): Incomplete | undefined {
 
 /** The copies on a machine that is not ready cannot be rescued, so they do not prevent its removal. */
 export function checkKeptData({ remove, moveVolumes }: DrainRequest, observed: Observed): Incomplete | undefined {
-  if (!remove || !moveVolumes || !isMachineReadable(observed.machine)) return undefined
+  if (!remove || !moveVolumes || !isMachineReady(observed.machine)) return undefined
   const undecided = listUndecided(observed).map((copy) => `${ownerKey(copy)} (${describeChoices(copy)})`)
   if (undecided.length === 0) return undefined
   const { name } = observed.machine.metadata

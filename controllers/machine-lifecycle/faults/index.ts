@@ -109,6 +109,8 @@ function createLookups({ claims, volumes, deployments }: FaultSources): Omit<Pod
       if (volume === undefined) return false
       return isDeclaredShared(volume) || (affinityTerms(volume) === undefined && volume.spec.hostPath === undefined)
     },
+    isExclusiveClaim: (namespace, name) =>
+      claims.get(`${namespace}/${name}`)?.spec.accessModes?.includes('ReadWriteOncePod') ?? false,
     isRecreated: (pod) => deployments.get(workloadKey(pod) ?? '')?.spec.strategy?.type === 'Recreate',
   }
 }

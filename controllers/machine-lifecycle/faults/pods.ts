@@ -11,6 +11,8 @@ export interface PodContext {
   readonly faultSeenAtMs: number
   /** Whether other machines can mount the claim's volume. */
   readonly isSharedClaim: (namespace: string, name: string) => boolean
+  /** Whether the claim has the access mode ReadWriteOncePod. */
+  readonly isExclusiveClaim: (namespace: string, name: string) => boolean
   /** Whether the pod belongs to a Deployment with the Recreate strategy. */
   readonly isRecreated: (pod: Readonly<Pod>) => boolean
 }
@@ -26,6 +28,8 @@ export interface PodRemedy {
 export const FAULT_GRACE_MS = 30_000
 const CLEANUP_GRACE_MS = 10_000
 const UNREADY_GRACE_MS = 120_000
+/** How long Docker gets to return with the exit code, on which the result of a Job depends. */
+const EXIT_CODE_WAIT_MS = 300_000
 /** Allows for a binding that was in flight, and for the clocks of different servers. */
 const BINDING_MARGIN_MS = 10_000
 
@@ -35,7 +39,8 @@ export function planPod(pod: Readonly<Pod>, context: PodContext): PodRemedy | un
   const kind = controllerKind(pod)
   if (kind === undefined || kind === 'DaemonSet' || isMirror(pod) || usesLocalData(pod, context)) return undefined
   const { creationTimestamp, deletionTimestamp, deletionGracePeriodSeconds = 0 } = pod.metadata
-  const mayOverlap = (kind === 'ReplicaSet' || kind === 'ReplicationController') && !context.isRecreated(pod)
+  const isReplica = kind === 'ReplicaSet' || kind === 'ReplicationController'
+  const mayOverlap = isReplica && !context.isRecreated(pod) && !usesExclusiveClaim(pod, context)
   if (deletionTimestamp) {
     if (!mayOverlap || !deletionGracePeriodSeconds) return undefined
     return { do: 'remove', afterMs: deletionGracePeriodSeconds * 1_000 + FAULT_GRACE_MS }
@@ -47,7 +52,21 @@ export function planPod(pod: Readonly<Pod>, context: PodContext): PodRemedy | un
   const isDown = hasLostContainers(pod) || !hasRunningContainer(pod)
   if (!isDown && !mayOverlap) return undefined
   const toleratedMs = toleratedSeconds(pod.spec.tolerations as Tolerations, UNREACHABLE) * 1_000
-  return { do: 'replace', afterMs: Math.max(toleratedMs, isDown ? FAULT_GRACE_MS : UNREADY_GRACE_MS) }
+  const downGraceMs = mayHaveSucceeded(pod) ? EXIT_CODE_WAIT_MS : FAULT_GRACE_MS
+  return { do: 'replace', afterMs: Math.max(toleratedMs, isDown ? downGraceMs : UNREADY_GRACE_MS) }
+}
+
+function mayHaveSucceeded({ spec, status }: Readonly<Pod>): boolean {
+  const { restartPolicy = 'Always' } = spec
+  const hasStarted = (status?.containerStatuses ?? []).some(
+    ({ state, lastState }) => state?.running || state?.terminated || lastState?.terminated,
+  )
+  return restartPolicy !== 'Always' && hasStarted
+}
+
+function usesExclusiveClaim({ metadata, spec }: Readonly<Pod>, { isExclusiveClaim }: PodContext): boolean {
+  const claims = (spec.volumes ?? []).flatMap(({ persistentVolumeClaim }) => persistentVolumeClaim ?? [])
+  return claims.some(({ claimName }) => isExclusiveClaim(metadata.namespace ?? '', claimName))
 }
 
 function hasRunningContainer({ status }: Readonly<Pod>): boolean {

@@ -4,7 +4,12 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { DISK_FAILURE, type DiskFailureReason, VOLUME_DISK_FAILURE } from '../../../crds/machine/machine-faults.ts'
+import {
+  DISK_FAILURE,
+  type DiskFailureReason,
+  DOCKER_DISK,
+  VOLUME_DISK_FAILURE,
+} from '../../../crds/machine/machine-faults.ts'
 import type { NewCondition } from '../../../lib/controller/conditions.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { listMounts, type Mount } from '../../../lib/os/mount-points.ts'
@@ -121,8 +126,11 @@ function buildConditions(checks: readonly Check[], discovery: Operation): NewCon
     return reason ? [{ ...check.target, reason, text: `the disk of ${check.target.path} ${SYMPTOMS[reason]}` }] : []
   })
   const required = failures.find(({ isRequired }) => isRequired)
-  if (required)
-    return [{ type: DISK_FAILURE, status: 'True', reason: required.reason, message: `${required.text}; ${REMEDY}` }]
+  if (required) {
+    const isDataIntact = failures.every(({ isDockerOnly }) => isDockerOnly) && !isHung(discovery)
+    const reason = isDataIntact && required.reason !== 'ReadOnly' ? DOCKER_DISK : required.reason
+    return [{ type: DISK_FAILURE, status: 'True', reason, message: `${required.text}; ${REMEDY}` }]
+  }
   if (isHung(discovery)) return [ALL_BLOCKED]
   const [first] = failures
   if (first === undefined) return []

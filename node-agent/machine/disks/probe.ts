@@ -10,6 +10,8 @@ export interface DiskTarget {
   readonly path: string
   /** Whether the whole machine depends on it. */
   readonly isRequired: boolean
+  /** Whether it stores only containers and images. */
+  readonly isDockerOnly?: boolean
   /** A mount that was never seen writable is then taken to be read-only on purpose. */
   readonly mayBeReadOnly: boolean
   /** A file to read instead of the block device, which not every agent can open. */

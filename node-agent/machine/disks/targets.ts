@@ -36,7 +36,12 @@ export function listRequiredTargets({ dataDir, hasSystemUnits, dockerDirectories
   return [
     { path: dataDir, isRequired: true, mayBeReadOnly: false, sampleFile: samplePath(dataDir) },
     { path: join(dataDir, 'agent', 'volumes'), isRequired: true, mayBeReadOnly: false },
-    ...[...hostPaths].map((path) => ({ path, isRequired: true, mayBeReadOnly: true })),
+    ...[...hostPaths].map((path) => ({
+      path,
+      isRequired: true,
+      mayBeReadOnly: true,
+      isDockerOnly: path !== '/var/lib',
+    })),
   ]
 }
 

@@ -9,10 +9,11 @@ import type { Outcome } from './probe.ts'
 const DOCKER_EXIT_CODES = [126, -1]
 const CHECK_MS = 5_000
 
-/** Runs `probe`, and discards a failure unless Docker accepted the request and still works. */
+/** Runs `probe`, and discards a failure unless Docker still works. */
 export async function unlessDockerFails(
   engine: Pick<Engine, 'run' | 'docker'>,
   probe: (engine: Pick<Engine, 'run'>) => Promise<Outcome | undefined>,
+  isRetry = false,
 ): Promise<Outcome | undefined> {
   const progress = { isAnswered: false, hasExited: false }
   const onAnswer = (): void => {
@@ -25,7 +26,8 @@ export async function unlessDockerFails(
   }
   const outcome = await probe({ run })
   if (outcome === undefined || progress.hasExited) return outcome
-  if (!progress.isAnswered) return undefined
   const isHealthy = await call(() => reachesContainerd(engine.docker), faultDelay(CHECK_MS)).catch(() => false)
-  return isHealthy ? outcome : undefined
+  if (!isHealthy) return undefined
+  // The command has not run, and Docker may have just returned from a restart.
+  return progress.isAnswered || isRetry ? outcome : unlessDockerFails(engine, probe, true)
 }

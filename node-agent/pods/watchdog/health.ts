@@ -6,11 +6,12 @@ import { reachesContainerd } from '../docker-check.ts'
 import { call, EngineUnavailableError, openEngine } from '../engine.ts'
 import { faultDelay } from '../fault-delay.ts'
 import type { ReconcilerOptions } from '../reconciler-options.ts'
+import { createSandboxTester, runTestSandbox, type StartEvidence } from './test-sandbox.ts'
 
 export interface RuntimeHealth {
   /** False while Docker or containerd does not answer. Its list is then outdated, and a start would fail a Job. */
   beginRound(): boolean
-  roundSucceeded(version: string | undefined): void
+  roundSucceeded(version: string | undefined, evidence: StartEvidence): void
   roundFailed(error: unknown): void
   /** Durations are sums of these steps, so that the time in which the agent itself was frozen does not count. */
   advance(stepMs: number): void
@@ -20,7 +21,7 @@ export interface RuntimeHealth {
   problem(): { readonly message: string; readonly lastedMs: number } | undefined
 }
 
-type Options = Pick<ReconcilerOptions, 'socketPath' | 'onEngine' | 'log' | 'loop' | 'diskFailure'> & {
+type Options = Pick<ReconcilerOptions, 'socketPath' | 'onEngine' | 'log' | 'loop' | 'diskFailure' | 'loadedImages'> & {
   readonly network: Pick<ReconcilerOptions['network'], 'isDockerSettled'>
 }
 
@@ -40,9 +41,11 @@ const CONTAINERD_DOWN =
   'Docker cannot reach containerd; check "journalctl -u containerd" on the machine, and restart it'
 const AGENT_ADVICE = 'check "journalctl -u flotilla-agent" on the machine'
 
-export function createRuntimeHealth(options: Options): RuntimeHealth {
+/** `inherited` is a problem that was reported before the agent started. */
+export function createRuntimeHealth(options: Options, inherited?: string): RuntimeHealth {
   const { onEngine, network, log, loop } = options
   const checks = createChecks(options)
+  const tester = createSandboxTester(() => runTestSandbox(options), loop.wake, inherited)
   let nowMs = 0
   let dueSinceMs: number | undefined
   let reported: { readonly message: string; readonly sinceMs: number } | undefined
@@ -55,17 +58,21 @@ export function createRuntimeHealth(options: Options): RuntimeHealth {
     onEngine?.({ isUsed: true, error: message })
     loop.wake()
   }
+  if (inherited !== undefined) report(inherited)
   return {
     beginRound: () => {
       dueSinceMs ??= nowMs
       return checks.problem() === undefined
     },
-    roundSucceeded: (version) => {
+    roundSucceeded: (version, evidence) => {
       checks.noteAnswer()
       if (checks.problem() !== undefined) return
       dueSinceMs = undefined
-      reported = undefined
       loggedError = undefined
+      tester.observe(evidence)
+      const problem = tester.problem()
+      if (problem !== undefined) return report(problem)
+      reported = undefined
       onEngine?.({ isUsed: true, error: undefined, version })
     },
     roundFailed: (error) => {
@@ -86,6 +93,7 @@ export function createRuntimeHealth(options: Options): RuntimeHealth {
       nowMs += stepMs
       checks.advance(stepMs)
       const problem = checks.problem()
+      if (problem === undefined) tester.advance(stepMs)
       const isExplained = reported !== undefined || options.diskFailure?.() !== undefined
       if (problem !== undefined) report(problem)
       else if (!isExplained && overdueMs() >= scaledTimeout(STUCK_MS))

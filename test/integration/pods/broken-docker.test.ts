@@ -1,4 +1,4 @@
-// deadline: 180 s
+// deadline: 300 s
 /** A broken container stops only its own pod, and pods are reported and deleted without Docker. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -101,6 +101,15 @@ test('without Docker, a restarted agent reports the pods that have stopped, and 
   }
   await waitForRestart(lost)
   assert.equal((await reread(running)).status, running.status)
+})
+
+test('a Docker that starts no container is reported until a test sandbox runs', async () => {
+  proxy.intercept = async (_method, path) => (path.includes('/start') ? 'fail' : undefined)
+  await machine.createPod('unstarted', { containers: [shell('exec sleep 1000')] })
+  const problem = (): string => machine.engineStates.at(-1)?.error ?? ''
+  await waitFor('Docker is reported', async () => /test container: .*injected/.test(problem()))
+  proxy.intercept = undefined
+  await waitFor('the report ends', async () => problem() === '')
 })
 
 test.run()

@@ -5,7 +5,7 @@ import type { Pod, PodDisruptionBudget } from '../../../../crds/kubernetes/index
 import { EVICT_FROM_ANNOTATION, MOVED_FROM } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit, withFault } from '../../../support/objects.ts'
 import { type Fleet, planFleet } from './plan-fleet.ts'
 
 const test = suite('drain plan')
@@ -130,6 +130,18 @@ const rows: readonly Row[] = [
     units: [runs('a.service', 'm1')],
     pods: [pod('a', 'ReplicaSet'), pod('b', 'Job'), pod('c', 'Job', { deletionTimestamp: 'now' })],
     expect: ['off a.service', 'evict 1 of a+b', /^Draining: 1 unit and 3 pods to go/],
+  },
+  {
+    title: 'on a faulty machine, only an overdue deletion frees its slot',
+    machines: [withFault(drained('2'), 'docker'), machine('m2')],
+    units: [],
+    pods: [
+      pod('a', 'ReplicaSet'),
+      pod('b', 'Job'),
+      pod('c', 'Job', { deletionTimestamp: '1960-01-01T00:00:00Z' }),
+      pod('d', 'Job', { deletionTimestamp: '2100-01-01T00:00:00Z' }),
+    ],
+    expect: ['evict 1 of a+b', /^Draining: /],
   },
   {
     title: 'the default concurrency is four',

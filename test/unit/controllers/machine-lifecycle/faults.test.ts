@@ -52,7 +52,11 @@ async function firstAction(workload: Pod | Unit, machinesAt: (seconds: number) =
   const sources = {
     pods: ofKind('Pod'),
     units: ofKind('Unit'),
-    claims: new Map(['nfs', 'local'].map((volumeName) => [`default/${volumeName}`, { spec: { volumeName } }])),
+    claims: new Map<string, object>([
+      ['default/nfs', { spec: { volumeName: 'nfs' } }],
+      ['default/local', { spec: { volumeName: 'local' } }],
+      ['default/exclusive', { spec: { volumeName: 'nfs', accessModes: ['ReadWriteOncePod'] } }],
+    ]),
     volumes: new Map<string, object>([
       ['nfs', { metadata: {}, spec: { nfs: {} } }],
       ['local', { metadata: {}, spec: { nodeAffinity: { required: { nodeSelectorTerms: [] } } } }],
@@ -75,7 +79,8 @@ const RECREATED = { ...DELETED, labels: { 'pod-template-hash': '1' } }
 const rows: readonly (readonly [string, Pod | Unit, string])[] = [
   ['a ready pod', pod('ReplicaSet', READY), 'stays'],
   ['a pod that lost its containers', pod('ReplicaSet', LOST), 'replace at 30 s'],
-  ['a pod that never started', pod('Job', {}), 'replace at 30 s'],
+  ['a pod that never started', pod('Job', {}, { restartPolicy: 'Never' }), 'replace at 30 s'],
+  ['a pod that may have succeeded', pod('Job', LOST, { restartPolicy: 'Never' }), 'replace at 300 s'],
   ['an unready replica', pod('ReplicaSet', RUNNING), 'replace at 120 s'],
   ["a Job's unready pod", pod('Job', RUNNING), 'stays'],
   ['a bare pod', pod(undefined, LOST), 'stays'],
@@ -86,6 +91,7 @@ const rows: readonly (readonly [string, Pod | Unit, string])[] = [
   ['a pod that reads a host path', pod('ReplicaSet', LOST, hostPath(true)), 'replace at 30 s'],
   ['a pod bound despite the fault', pod('ReplicaSet', {}, {}, { creationTimestamp: '2026-01-01T00:00:30Z' }), 'stays'],
   ['a terminating replica', pod('ReplicaSet', READY, {}, DELETED), 'remove at 40 s'],
+  ['a terminating replica with an exclusive claim', pod('ReplicaSet', READY, claim('exclusive'), DELETED), 'stays'],
   ['a terminating pod of a Recreate Deployment', pod('ReplicaSet', READY, {}, RECREATED), 'stays'],
   ['a terminating member of a StatefulSet', pod('StatefulSet', READY, {}, DELETED), 'stays'],
   ['a deleted member that has stopped', pod('StatefulSet', { phase: 'Failed' }, {}, DELETED), 'remove at 10 s'],

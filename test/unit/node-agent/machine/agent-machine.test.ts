@@ -88,6 +88,13 @@ for (const [name, docker, condition, pods] of DOCKER)
     assert.is(status?.allocatable?.pods, pods)
   })
 
+test('a restarted agent keeps a failure of Docker until it has contacted Docker', () => {
+  const status = statusChange(bare, { ...machineFacts, docker: { isUsed: true, error: 'gone' } }, NOW) ?? {}
+  const docker = { isUsed: false, error: undefined }
+  const change = statusChange({ ...bare, status }, { ...machineFacts, docker }, NOW)
+  assert.ok(conditionsOf({ ...status, ...change }).includes('DockerReady=False Unreachable'))
+})
+
 test('the DNS condition appears when a server loops back to the machine', () => {
   const reported = (dns: { isReady: boolean; message: string } | undefined, before = {}) =>
     statusChange({ ...bare, status: before }, { ...machineFacts, dns }, NOW) ?? {}
