@@ -377,8 +377,11 @@ async function program(
 const MAX_NAMED = 3
 
 /** `isIsolated`: the machine's only IPv4 address is that of a Docker bridge, which suffices for its own pods. */
-function stateOf(range: string, { unreachable, routes, wireguard }: Mesh, isIsolated: boolean): NetworkState {
+function stateOf(range: string, { unreachable, routes, device, wireguard }: Mesh, isIsolated: boolean): NetworkState {
   if (isIsolated && !wireguard && routes.size > 0) return { isReady: false, message: NO_IPV4 }
   if (unreachable.length === 0) return { isReady: true, message: `has ${range}` }
-  return { isReady: false, message: `cannot reach ${abbreviateList(unreachable, MAX_NAMED, '; ')}` }
+  const message = `cannot reach ${abbreviateList(unreachable, MAX_NAMED, '; ')}`
+  // The default reason would turn pods and traffic away. With host-gw, a machine without any route may be the cause.
+  const isInNetwork = device !== undefined || routes.size > 0
+  return { isReady: false, message, ...(isInNetwork && { reason: 'PeerLeaseUnusable' }) }
 }
