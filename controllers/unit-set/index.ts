@@ -27,7 +27,7 @@ import {
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, type Clock, systemClock } from '../../lib/time/clock.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { isMachineReady, isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import { createMutationCache, MUTATION_TTL_MS, type MutationCache } from '../mutation-cache.ts'
 import { machinesForGlobal, restrictsOtherUnits } from '../scheduler/simulate.ts'
 import { untilDeadlineMs } from './deadline.ts'
@@ -119,7 +119,9 @@ function observe(
     if (is) instanceNames.add(name)
     return is
   }
-  const isReachable = (machine: string): boolean => isMachineReady(machines.get(machine))
+  // Unlike a replica, a Global instance cannot leave a machine with a failed disk.
+  const canUpdate = isGlobal(parent.spec) ? isMachineWritable : isMachineReady
+  const isReachable = (machine: string): boolean => canUpdate(machines.get(machine))
   const present = new Set(children.flatMap(({ spec }) => spec.machineName || []))
   const answer =
     isParent(parent) && isGlobal(parent.spec)
@@ -149,6 +151,7 @@ function affectedGlobals(
 ): Readonly<Unit>[] {
   const parents = units.inGroup(globalGroup, GLOBAL)
   if (parents.length === 0 || !before || !after || isMachineReady(before) !== isMachineReady(after)) return parents
+  if (isMachineWritable(before) !== isMachineWritable(after)) return parents
   const { name } = after.metadata
   const local = placedOn({ units, pods }, name)
   const now = clock.now()

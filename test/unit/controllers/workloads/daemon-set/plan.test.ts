@@ -5,6 +5,7 @@ import { eligibleMachines, newPod } from '../../../../../controllers/workloads/d
 import { planHistory } from '../../../../../controllers/workloads/shared/revisions.ts'
 import type { ControllerRevision, DaemonSet, Pod } from '../../../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../../../crds/kubernetes/well-known-keys.ts'
+import type { Machine } from '../../../../../crds/machine/machine.ts'
 import { machine } from '../../../../support/objects.ts'
 
 const test = suite('DaemonSet plan')
@@ -211,5 +212,17 @@ test('a rollback renumbers its revision, and unused revisions expire', () => {
   for (let image = 0; image < 12; image++) revise(`more-${image}`, [first])
   assert.is(stored.length, 12, 'the limit of ten, the current one, and one in use')
 })
+
+for (const fault of [
+  { type: 'DiskFailure', status: 'True', reason: 'ReadOnly' },
+  { type: 'DockerReady', status: 'False', reason: 'DockerUnreachable' },
+])
+  test(`a rollout skips a machine with ${fault.type}=${fault.status}, which keeps its pod`, () => {
+    const set = setOf('a')
+    const faulty = { ...machine('m1'), status: { ...machine('m1').status, conditions: [fault] } } as Machine
+    const eligible = eligibleMachines(set, [faulty, machine('m2'), machine('m3')], new Date(NOW_MS))
+    const { remove } = plan({ set, pods: OLD, ...eligible, hash: 'new', nowMs: NOW_MS })
+    assert.is(remove.map(({ metadata }) => metadata.name).join(), 'm2 old')
+  })
 
 test.run()
