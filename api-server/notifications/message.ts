@@ -46,12 +46,18 @@ const REPEAT_LABELS: Readonly<Record<RepeatReason, string>> = {
 }
 const MAX_ALERTS = 8
 const MAX_LINE_LENGTH = 400
+/** Fits a server's last error with its remedy. Workloads get less, because hundreds of their messages may be stored. */
+const MAX_FLEET_CAUSE_LENGTH = 1_600
 const RECENT_CREATION_MS = 60_000
 
 /** One bounded line without control characters, direction overrides or split surrogate pairs. */
 export function toLine(text: string): string {
-  const line = stripVTControlCharacters(text.slice(0, MAX_LINE_LENGTH)).replace(/[\p{C}\p{Zl}\p{Zp}]/gu, ' ')
-  return text.length > MAX_LINE_LENGTH ? `${line}…` : line
+  return toBoundedLine(text, MAX_LINE_LENGTH)
+}
+
+function toBoundedLine(text: string, maxLength: number): string {
+  const line = stripVTControlCharacters(text.slice(0, maxLength)).replace(/[\p{C}\p{Zl}\p{Zp}]/gu, ' ')
+  return text.length > maxLength ? `${line}…` : line
 }
 
 export function createMessage(type: Message['type'], texts: Texts): Message {
@@ -69,12 +75,14 @@ export function describeProblem(finding: Finding, { log, change }: Evidence, sta
     summary: isImpaired ? `has the problem ${cause.reason}` : summary,
     reason: cause.reason,
     since: new Date(startMs).toISOString(),
-    cause: `${formatRef(cause.object)}${where}: ${cause.message}`,
     change: change && describeChange(change),
     undo: change && undoCommand(change, finding, startMs),
     affected: abbreviateList(others, 8),
   })
-  return { ...message, log: log.length > 0 ? log.map(toLine) : undefined }
+  const isWorkload = Boolean(cause.object.namespace) || cause.object.kind === 'Unit'
+  const maxLength = isWorkload ? MAX_LINE_LENGTH : MAX_FLEET_CAUSE_LENGTH
+  const causeLine = toBoundedLine(`${formatRef(cause.object)}${where}: ${cause.message}`, maxLength)
+  return { ...message, cause: causeLine, log: log.length > 0 ? log.map(toLine) : undefined }
 }
 
 function describeChange({ object, action, user, time, summary }: RecentChange): string {

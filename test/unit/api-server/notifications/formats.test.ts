@@ -50,6 +50,15 @@ test('long messages fit the limits of Discord and ntfy without a split character
   }
 })
 
+test("the remedy after a machine's long error is delivered in every format", () => {
+  const machine = { kind: 'Machine', name: 'm1' }
+  const remedy = 'flotilla machine add --server m1'
+  const cause = { object: machine, reason: 'ServerDown', message: `${'error '.repeat(200)}: run ${remedy}` }
+  const finding = { object: machine, summary: 'is ready', cause, affected: 1, others: [] }
+  const message = describeProblem(finding, { log: [], change }, 0)
+  for (const format of ['json', 'slack', 'ntfy', 'alertmanager']) assert.match(encode(format, message).body, remedy)
+})
+
 test('no format has log lines unless the receiver includes them', () => {
   const message = { ...messageWith('a'), log: ['password'] }
   for (const format of ['json', 'slack', 'ntfy', 'alertmanager'])
