@@ -8,6 +8,7 @@ import { restic } from '../../lib/restic/run.ts'
 import { encodeTag } from '../../lib/restic/snapshots.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { createHangGuard } from '../hang-guard.ts'
 import type { Member } from './job.ts'
 import { PauseLimitError } from './pause.ts'
 import { takeBackups } from './take.ts'
@@ -17,6 +18,10 @@ type Backup = Readonly<VolumeBackup>
 
 const UNLOCK_TIMEOUT_MS = 10_000
 const PROGRESS_INTERVAL_MS = 2_000
+const LOOKUP_TIMEOUT_MS = 120_000
+
+/** Backups run one at a time, so a source on a hung disk must fail. */
+const guardLookup = createHangGuard(LOOKUP_TIMEOUT_MS)
 
 export async function reportStatus({ metadata }: Backup, status: BackupStatus, client: ApiClient): Promise<void> {
   const { name, namespace = '', uid } = metadata
@@ -77,11 +82,12 @@ export async function attemptSet(
 
 async function loadMember(backup: Backup, host: Host, signal: AbortSignal): Promise<Member> {
   const { policyName, claim, copy, warnings = [] } = backup.status ?? {}
+  const source = sourceKey(sourceOf(backup))
   return {
     name: backup.spec.source.name,
-    target: await findTarget(backup, host, signal),
+    target: await guardLookup(`the data of ${source}`, () => findTarget(backup, host, signal)),
     policy: policyName ? (await host.client.get(BackupPolicy, policyName, { signal })).spec : {},
-    tags: { source: sourceKey(sourceOf(backup)), claim: claim && encodeTag(claim), copy: copy && encodeTag(copy) },
+    tags: { source, claim: claim && encodeTag(claim), copy: copy && encodeTag(copy) },
     warnings,
   }
 }

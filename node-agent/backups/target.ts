@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { mkdir, realpath, writeFile } from 'node:fs/promises'
+import { access, mkdir, realpath, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Writable } from 'node:stream'
 import type Docker from 'dockerode'
@@ -184,9 +184,11 @@ async function identifyState(directories: readonly string[], { name }: Host): Pr
   return createHash('sha256').update(`${name}\n${identities}`).digest('hex').slice(0, 32)
 }
 
-function resolveAll(paths: readonly string[], { name }: Host): Promise<string[]> {
-  const missing = paths.find((path) => !existsSync(path))
-  if (missing) throw new Error(`${missing} does not exist on ${name}; if it was lost, run "flotilla volume restore"`)
+async function resolveAll(paths: readonly string[], { name }: Host): Promise<string[]> {
+  for (const path of paths)
+    await access(path).catch(() => {
+      throw new Error(`${path} does not exist on ${name}; if it was lost, run "flotilla volume restore"`)
+    })
   return Promise.all(paths.map((path) => realpath(path)))
 }
 

@@ -12,6 +12,7 @@ import { keyOf } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import { createHangGuard } from '../hang-guard.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
 import { type ManifestFile, readManifestDirectory, WRITE_SETTLE_MS, watchManifestDirectory } from './directory.ts'
 import { type Manifest, readManifest } from './manifest.ts'
@@ -56,6 +57,7 @@ interface LoadedManifest {
 const MAX_OBJECTS = 500
 /** No event signals that a file has become readable again. */
 const RETRY_MS = 60_000
+const READ_TIMEOUT_MS = 15_000
 const RESYNC_MS = 3_600_000
 const EMPTY_MANIFEST: Manifest = { pods: [], units: [] }
 
@@ -125,12 +127,13 @@ async function openFiles({
     const found = tryParseManifest(text, machineName)
     if (typeof found !== 'string') used.set(metadata.name, found)
   }
+  const guard = createHangGuard(READ_TIMEOUT_MS)
   // The cached files stay in use while the directory cannot be read.
   let before: ReadonlyMap<string, ManifestFile> = new Map(used)
   return {
     read: async () => {
       const problems: string[] = []
-      before = await readManifestDirectory(directory).catch((error: Error) => {
+      before = await guard(directory, () => readManifestDirectory(directory)).catch((error: Error) => {
         problems.push(error.message)
         return before
       })
