@@ -27,6 +27,12 @@ export function listDigests({ RepoDigests }: ImageSummary): string[] {
   return (RepoDigests ?? []).filter((digest) => !digest.startsWith('<none>'))
 }
 
+/** False for an image that was built or imported on the machine. */
+export async function isFromRegistry(engine: Engine, localId: string): Promise<boolean> {
+  const image = (await listImages(engine)).find(({ Id }) => Id === localId)
+  return image === undefined || listDigests(image).length > 0
+}
+
 export function describeImage(image: ImageSummary): string {
   return listTags(image)[0] ?? shortImageId(image.Id)
 }
