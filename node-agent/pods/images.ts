@@ -70,9 +70,10 @@ async function pullByPolicy(
   engine: Engine,
   { image = '', imagePullPolicy }: PodContainer,
   logins: readonly RegistryLogin[],
-  { onPulled, recordEvent, loadedImages, checkMode = 'background' }: ImageCallbacks,
+  callbacks: ImageCallbacks,
   signal: AbortSignal,
 ): Promise<ImageInfo> {
+  const { recordEvent, loadedImages, checkMode = 'background' } = callbacks
   const integrity = loadedImages?.integrity
   const inspected = await engine.image(image).catch(() => undefined)
   const presentId =
@@ -93,13 +94,32 @@ async function pullByPolicy(
     if (problem) throw new ContainerError('ImageDamaged', `${problem}, and imagePullPolicy is Never; ${LOAD_REMEDY}`)
     throw new ContainerError('ErrImageNeverPull', `Container image "${image}" is not present with pull policy of Never`)
   }
+  return pullImage(engine, { image, logins, presentId, problem }, callbacks, signal)
+}
+
+interface PullRequest {
+  readonly image: string
+  readonly logins: readonly RegistryLogin[]
+  /** The image that has this name on the machine. */
+  readonly presentId: string | undefined
+  /** Describes the damage of that image. */
+  readonly problem: string | undefined
+}
+
+async function pullImage(
+  engine: Engine,
+  { image, logins, presentId, problem }: PullRequest,
+  { onPulled, recordEvent, loadedImages }: ImageCallbacks,
+  signal: AbortSignal,
+): Promise<ImageInfo> {
+  const integrity = loadedImages?.integrity
   recordEvent('Normal', 'Pulling', `Pulling image "${image}"`)
   const begunMs = performance.now()
   const pull = async (): Promise<string> => {
     await withDeadline(signal, PULL_MS, (stop) => pullWithAny(engine, image, logins, stop))
     const id = await findImageId(engine, image)
     if (id === undefined) throw new Error(`"${image}" was pulled, but Docker does not have it`)
-    if (id !== presentId || damage) onPulled(id)
+    if (id !== presentId || problem) onPulled(id)
     return id
   }
   try {
