@@ -58,8 +58,8 @@ test('a Unit whose state directory cannot be read blocks no other Unit', async (
   await fleet.on('host3', 'ln -s looped /var/lib/looped')
   for (const name of ['looped', 'sound']) {
     const content = `[Service]\nStateDirectory=${name}\nExecStart=/bin/sleep 86400\n`
-    const spec = { machineName: 'host3', unitName: `${name}.service`, desiredState: 'launched', content }
-    await fleet.apply({ apiVersion: Unit.apiVersion, kind: Unit.kind, metadata: { name }, spec })
+    const spec = { machineName: 'host3', desiredState: 'launched', content }
+    await fleet.apply({ apiVersion: Unit.apiVersion, kind: Unit.kind, metadata: { name: `${name}.service` }, spec })
   }
   await until(() => fleet.on('host3', 'systemctl is-active sound'), { what: 'the other Unit', ...SLOW })
   assert.is(await fleet.on('host3', 'systemctl is-active looped || true'), 'inactive')
