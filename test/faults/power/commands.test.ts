@@ -1,5 +1,9 @@
 // deadline: 1500 s
 /** Cuts the power of all hosts as soon as a command has succeeded. The fleet must return by itself, with the result. */
+
+import * as assert from 'uvu/assert'
+import { REPEATED_CRASHES } from '../../../crds/machine/host-crash.ts'
+import type { FleetReport } from '../../../lib/diagnosis/report.ts'
 import { type Storage, startRestServer } from '../../support/backup-repository.ts'
 import { SHELL_FUNCTIONS, STORED_RESULTS } from '../../support/commands/stored-results.ts'
 import { buildImageArchive } from '../../support/pods/image-archive.ts'
@@ -61,6 +65,16 @@ for (const [round, result] of STORED_RESULTS.entries()) {
   })
 }
 
-test('the fleet has no problems after the last cut', () => untilSucceeds('flotilla status'))
+test('the crashes are the only problem after the last cut', async () => {
+  const hasRecovered = async (): Promise<boolean> => {
+    const { problems } = JSON.parse(await fleet.flotilla('status -o json')) as FleetReport
+    assert.equal(
+      problems.filter(({ cause }) => cause.reason !== REPEATED_CRASHES),
+      [],
+    )
+    return true
+  }
+  await until(hasRecovered, { what: 'a healthy fleet', timeoutMs: CHECK_TIMEOUT_MS })
+})
 
 test.run()

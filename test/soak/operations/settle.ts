@@ -1,4 +1,6 @@
 /** Waits after a step until every application answers through every machine, and Flotilla reports nothing to wait for. */
+
+import { REPEATED_CRASHES } from '../../../crds/machine/host-crash.ts'
 import { type FleetReport, formatRef } from '../../../lib/diagnosis/report.ts'
 import { APPLICATIONS, STORES, VOLUMES } from './applications.ts'
 import { backUp } from './kinds/data.ts'
@@ -27,9 +29,11 @@ async function findUnanswered({ run }: Operator): Promise<string[]> {
 
 async function findReported(operator: Operator): Promise<Map<string, string>> {
   const { problems, progressing } = await operator.query<FleetReport>('flotilla status')
+  // The schedule itself crashes the hosts, and that report lasts an hour.
+  const unexpected = problems.filter(({ cause }) => cause.reason !== REPEATED_CRASHES)
   return new Map([
     ...progressing.map(({ object, message }) => [formatRef(object), message] as const),
-    ...problems.map(({ object, cause }) => [formatRef(object), `${cause.reason}: ${cause.message}`] as const),
+    ...unexpected.map(({ object, cause }) => [formatRef(object), `${cause.reason}: ${cause.message}`] as const),
   ])
 }
 
