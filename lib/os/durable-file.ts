@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { lstat, open, readdir, rename, rm, stat, unlink } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { ignoreErrno } from '../util/errors.ts'
+import { errorMessage, ignoreErrno } from '../util/errors.ts'
 import { runOrThrow, userToolEnv } from './command.ts'
 
 const TEMPORARY = /\.[0-9a-f]{12}\.tmp$/
@@ -14,7 +14,7 @@ class FileWriteError extends Error {
   readonly path: string
 
   constructor(path: string, cause: unknown) {
-    super(`writing ${path}`, { cause })
+    super(`writing ${path}: ${(cause as NodeJS.ErrnoException).code ?? errorMessage(cause)}`, { cause })
     this.path = path
   }
 }

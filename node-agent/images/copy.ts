@@ -8,10 +8,10 @@ import { drained } from '../../lib/async/drained.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { LOADED_IMAGES, objectPath } from '../../lib/client/resources.ts'
 import { restrictArchive } from '../../lib/images/archive.ts'
-import { holdsImage } from '../../lib/images/holders.ts'
+import { holdsImage, lacksDocker } from '../../lib/images/holders.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import type { Engine } from '../pods/engine.ts'
 import { TRANSFER_TIMEOUT_MS } from './local-store.ts'
 
@@ -55,11 +55,11 @@ export async function copyImage(
   throw new NoSourceError(`no machine that has it could send it (${failures.join('; ')})`)
 }
 
-/** Ready machines first, and in random order to spread the load. */
+/** Healthy machines first, and in random order to spread the load. */
 function orderSources(holders: readonly Readonly<Machine>[]): string[] {
   const ranked = holders.map((machine) => ({
     name: machine.metadata.name,
-    rank: (isMachineReady(machine) ? 0 : 1) + Math.random(),
+    rank: (isMachineWritable(machine) && !lacksDocker(machine) ? 0 : 1) + Math.random(),
   }))
   return ranked.toSorted((a, b) => a.rank - b.rank).map(({ name }) => name)
 }

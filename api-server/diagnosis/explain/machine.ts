@@ -67,11 +67,10 @@ function explainFault(machine: Readonly<Machine>): Omit<Explanation, 'because'> 
   const { name } = machine.metadata
   const drain = `to move the workloads that still run there: flotilla drain ${name}`
   if (fault.type !== DISK_FAILURE) {
-    const next = [`flotilla exec ${name} -- journalctl -u docker -n 30`, drain]
+    const next = [`flotilla exec ${name} -- journalctl -u docker -n 10 --grep 'panic|fatal|fail|error'`, drain]
     return { verdict: `${describeFault(fault)}, and takes no new pods`, tone: 'bad', next }
   }
-  const restore = 'to restore a volume on another machine: flotilla volume restore pvc/NAME --to MACHINE'
-  const next = [`run "dmesg" on ${name}, repair or replace the disk, and reboot`, drain, restore]
+  const next = [`run "dmesg" on ${name}, repair or replace the disk, and reboot`, drain]
   return { verdict: `${describeFault(fault)}, and takes no new workloads`, tone: 'bad', next }
 }
 

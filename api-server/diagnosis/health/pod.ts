@@ -24,7 +24,7 @@ import { explainPod } from '../explain/pod.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner } from '../owners.ts'
 import type { View } from '../view.ts'
-import { checkBoundMachine, checkMachineFault, describeVolumesOn } from './machine.ts'
+import { checkBoundMachine, checkMachineFault, describeVolumesOn, suggestDataRescue } from './machine.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
@@ -78,7 +78,8 @@ export async function assessPod(pod: Readonly<Pod>, view: View): Promise<Assessm
   // A cause with this reason already quotes the probe.
   const probe = view.query && result.cause?.reason !== 'NotReady' ? await describeProbeFailure(pod, view) : []
   const because = [...explanation.because, ...probe, ...(egress ? [egress.description] : [])]
-  const next = [...explanation.next, ...(egress ? [egress.next] : [])]
+  const rescue = claimNames(pod).length > 0 ? await suggestDataRescue(machine, view) : []
+  const next = [...rescue, ...explanation.next, ...(egress ? [egress.next] : [])]
   return toAssessment(pod, { ...explanation, because, next }, result)
 }
 
@@ -293,6 +294,21 @@ function checkInitContainer(
   return view.isOlderThan(since, START_TIMEOUT_MS) ? failure : { ...PROGRESSING, waitingFor: failure.cause }
 }
 
+/** A repair that fails sets the container's waiting reason. Until then, only an Event shows it. */
+async function checkImageRepair(
+  pod: Readonly<Pod>,
+  since: string | undefined,
+  view: View,
+): Promise<HealthResult | undefined> {
+  if (view.isOlderThan(since, START_TIMEOUT_MS)) return undefined
+  const damage = await view.findLatestWarning(
+    pod,
+    ({ reason, lastTimestamp }) => reason === 'ImageDamaged' && !view.isOlderThan(lastTimestamp, START_TIMEOUT_MS),
+  )
+  if (damage === undefined) return undefined
+  return { ...PROGRESSING, waitingFor: failed(pod, 'ImageDamaged', `${damage}, and is being replaced`).cause }
+}
+
 async function checkUnreadyPod(pod: Readonly<Pod>, view: View): Promise<HealthResult> {
   const { metadata, spec, status } = pod
   const condition = status?.conditions?.find(({ type }) => type === 'Ready')
@@ -310,6 +326,8 @@ async function checkUnreadyPod(pod: Readonly<Pod>, view: View): Promise<HealthRe
     ({ reason = '', lastTimestamp }) => /^Failed(?!Scheduling)/.test(reason) && isCurrent(lastTimestamp),
   )
   if (warning && !hasStarted) return failed(pod, 'FailedToStart', warning, { since })
+  const repair = await checkImageRepair(pod, since, view)
+  if (repair) return repair
   const message = init ? `${containerLabel(pod, init.name)} has not finished` : condition?.message || condition?.reason
   // The time that the init containers took does not count against the others.
   const initialized = status?.conditions?.find(({ type, status }) => type === 'Initialized' && status === 'True')

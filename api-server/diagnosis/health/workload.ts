@@ -3,7 +3,7 @@
 import { isSameTemplate } from '../../../controllers/workloads/shared/template-hash.ts'
 import { type DaemonSet, type Deployment, Pod, type ReplicaSet, type StatefulSet } from '../../../crds/index.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { listOwnedCandidates, listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { assessUnmatchedDaemonSet, matchesNoMachine } from './daemon-set.ts'
@@ -63,6 +63,14 @@ function summarizeRollout(workload: Workload): Rollout {
   return { desired, existing, available, updated: updatedReplicas, toUpdate: Math.max(0, desired - held) }
 }
 
+/** A workload's status lags behind that of its pods, for as long as no controllers run. */
+function discountUnavailable(rollout: Rollout, pods: readonly CheckedPod[]): Rollout {
+  const unavailable = pods.filter(
+    ({ pod }) => !pod.metadata.deletionTimestamp && !isTerminal(pod) && !isPodAvailable(pod),
+  )
+  return { ...rollout, available: Math.min(rollout.available, Math.max(0, rollout.existing - unavailable.length)) }
+}
+
 export async function checkOwnedPods(owner: PartialObject, view: View): Promise<CheckedPod[]> {
   const checked: CheckedPod[] = []
   for (const pod of await listOwnedCandidates<Pod>(owner, Pod, view))
@@ -72,8 +80,8 @@ export async function checkOwnedPods(owner: PartialObject, view: View): Promise<
 
 export async function assessWorkload(workload: Workload, view: View): Promise<Assessment> {
   if (matchesNoMachine(workload)) return assessUnmatchedDaemonSet(workload, view)
-  const rollout = summarizeRollout(workload)
   const pods = await checkOwnedPods(workload, view)
+  const rollout = discountUnavailable(summarizeRollout(workload), pods)
   const result = checkDeletion(workload, view) ?? (await checkWorkload(workload, rollout, pods, view))
   const shown = result.health === 'healthy' ? [] : pods
   const verdict = describeRollout(workload, rollout, result)

@@ -5,7 +5,7 @@ import { createDiagnoser } from '../../../../api-server/diagnosis/index.ts'
 import { createMemorySource } from '../../../../api-server/diagnosis/memory-source.ts'
 import { MACHINE_LEASES } from '../../../../crds/group.ts'
 import { KINDS } from '../../../../crds/index.ts'
-import { deployment, manifest, podSpec } from '../../../support/workload-objects.ts'
+import { deployment, manifest, podSpec, workload } from '../../../support/workload-objects.ts'
 import {
   ago,
   assessFirst,
@@ -14,6 +14,7 @@ import {
   M1,
   machine,
   NOW,
+  ownedBy,
   pod,
   READY,
   running,
@@ -48,6 +49,16 @@ test('a workload is down during its grace period if no replica is available', as
     return (await assessFirst([web])).report.progressing.map((notice) => notice.isDown)
   }
   assert.equal([await isDown(0), await isDown(1)], [[true], [undefined]])
+})
+
+test('a workload is down as soon as its only pod is, although its own status is outdated', async () => {
+  const status = { replicas: 1, readyReplicas: 1, availableReplicas: 1, updatedReplicas: 1 }
+  const database = stored(workload('StatefulSet', 'db', podSpec()), status)
+  const { report } = await assessFirst([database, pod({}, { seconds: 5, metadata: ownedBy(database) })])
+  assert.equal(
+    report.progressing.map(({ isDown }) => isDown),
+    [true],
+  )
 })
 
 test('a machine is silent by the arrival of its heartbeat, whatever its own clock says', async () => {
