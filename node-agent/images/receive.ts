@@ -43,6 +43,7 @@ async function loadDurably(
   archive: Readable,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
+  await integrity.prepare()
   const imagesBefore = await listImages(engine)
   signal.throwIfAborted()
   const begunMs = Date.now()

@@ -331,6 +331,8 @@ async function inspectImage(docker: Dockerode, reference: string): Promise<Image
     const healthCheck = parseImageHealthCheck(config as ImageHealthConfig)
     return { id, architecture, user: config.User ?? '', healthCheck, volumes: Object.keys(config.Volumes ?? {}) }
   } catch (error) {
+    // Docker keeps the name of an image whose layer it could not load at its start, but neither lists nor runs it.
+    if (isStatus(error, 500) && String(error).includes('layer does not exist')) return undefined
     if (isStatus(error, 404)) return undefined
     throw error
   }

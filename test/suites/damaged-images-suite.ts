@@ -1,9 +1,10 @@
 /** The repair of damaged images, for each of Docker's image stores. The tests empty files, as a power cut does. */
 import { execFileSync } from 'node:child_process'
-import { readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../crds/index.ts'
+import { toHex } from '../../node-agent/images/integrity/layer.ts'
 import { openImageStorage } from '../../node-agent/images/integrity/storage.ts'
 import { ensureImage } from '../../node-agent/pods/images.ts'
 import type { PodContainer } from '../../node-agent/pods/plan.ts'
@@ -28,6 +29,7 @@ let m2: ExtraMachine
 /** The caller has moved to its own network. */
 export function runDamagedImagesSuite(imageStore: ImageStore): void {
   store = imageStore
+  if (store === 'overlay2') test('images whose records Docker cannot load are replaced', replacesCorruptRecords)
   test.run()
 }
 
@@ -187,3 +189,49 @@ test("a load fails while a user's container holds the damaged layer", async () =
   assert.equal(await load(archive, '-m', 'm1'), { code: 0, stdout: 'm1: loaded held:1\n', stderr: '' })
   assert.is(readFileSync(findFile('held.txt'), 'utf8'), 'held')
 })
+
+/** Empties a file of a layer's entry in overlay2's layerdb, and returns its path. */
+async function emptyLayerRecord(image: string, position: number, file: string): Promise<string> {
+  const storage = await openImageStorage(m1.dockerd.engine, new AbortController().signal)
+  const index = (await storage.listLayers(await findId(image)))[position]?.index
+  assert.ok(index, `${image} has the layer`)
+  const path = join(dirname(index), file)
+  truncateSync(path)
+  return path
+}
+
+async function replacesCorruptRecords(): Promise<void> {
+  const { loadedImages, dockerd } = m1
+  await using registry = await startImageRegistry()
+  const pulled = `${registry.host}/pulled:1`
+  const callbacks = { loadedImages, onPulled: () => {}, recordEvent: () => {} }
+  const ensure = (image: string) =>
+    ensureImage(dockerd.engine, { name: 'c', image } as PodContainer, [], callbacks, new AbortController().signal)
+  const pulledId = (await ensure(pulled)).id
+  const archive = buildArchive('upper', 'config')
+  assert.is((await load(archive, '-m', 'm1')).code, 0)
+  assert.is((await load(buildArchive('lower'))).code, 0)
+  const healthyId = await findId(BUSYBOX)
+
+  const paths = [
+    await emptyLayerRecord('upper:1', 1, 'cache-id'),
+    await emptyLayerRecord('lower:1', 0, 'diff'),
+    await emptyLayerRecord(pulled, 0, 'size'),
+    await emptyLayerRecord(SANDBOX_IMAGE, 0, 'diff'),
+  ]
+  await loadedImages.integrity.prepare()
+  for (const path of paths) assert.ok(existsSync(path), 'a record that Docker has loaded stays')
+  truncateSync(join(dataRoot, 'image/overlay2/imagedb/content/sha256', toHex(await findId('config:1'))))
+  await dockerd.stop()
+  await dockerd.start()
+
+  assert.is(await findId('upper:1'), '')
+  await loadedImages.reclaim()
+  assert.is((await load(archive, '-m', 'm1')).stderr, '')
+  for (const image of ['upper:1', 'config:1']) assert.ok(await findId(image), `${image} is loaded again`)
+  assert.is((await ensure(pulled)).id, pulledId)
+  await createPod('lower', 'lower:1', 'test -s /lower.txt')
+  await m1.waitForPod('lower', isReady)
+  assert.is(await findId(BUSYBOX), healthyId)
+  await deletePod('lower')
+}

@@ -15,6 +15,8 @@ import { type ImageStorage, openImageStorage } from './storage.ts'
 
 /** All IDs are Docker's. */
 export interface ImageIntegrity extends Pick<ImageChecker, 'check' | 'knownDamage' | 'isExportable'> {
+  /** Moves aside the corrupt records that would make Docker fail or skip a load or pull. */
+  prepare(): Promise<void>
   /**
    * Flushes and verifies images that have just arrived. Resolves with false if Docker reused a damaged layer, which is
    * then removed, so that they must be fetched again. Rejects with a RepairError if it cannot be removed.
@@ -66,7 +68,9 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
   }
   const checker = createImageChecker({ dataDir, log, openStorage, onChange }, signal)
   const serializeRemovals = limiter(1)
+  const serializePreparations = limiter(1)
 
+  const prepare = (): Promise<void> => serializePreparations(() => quarantineRecords(options, openStorage))
   const removeLayer = async (damage: Damage): Promise<void> => {
     const [engine, storage] = await Promise.all([openEngine(), openStorage()])
     const users = await findLayerUsers(engine, storage, damage)
@@ -104,10 +108,12 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
     check: checker.check,
     knownDamage: checker.knownDamage,
     isExportable: checker.isExportable,
+    prepare,
     commit,
     acquire: async (fetch, presentId) => {
       const supersededIds = presentId === undefined ? [] : [presentId]
       const wasIntact = presentId !== undefined && !checker.knownDamage(presentId)
+      await prepare()
       for (let count = 0; count < MAX_FETCHES; count++) {
         const begunMs = Date.now()
         const localId = await fetch()
@@ -119,6 +125,21 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
         `Docker on ${machineName} does not release a damaged layer of the image; check the disk, and run "systemctl restart docker" on that machine`,
       )
     },
+  }
+}
+
+/** A failure is only logged, because the image that is about to arrive may not need these records. */
+async function quarantineRecords(
+  { log, openEngine }: IntegrityOptions,
+  openStorage: () => Promise<ImageStorage>,
+): Promise<void> {
+  const listImageIds = async (): Promise<string[]> => (await listImages(await openEngine())).map(({ Id }) => Id)
+  const storage = await openStorage()
+  try {
+    const paths = (await storage.quarantineRecords?.(listImageIds)) ?? []
+    if (paths.length > 0) log.warn({ paths }, 'moved aside image records that Docker cannot load')
+  } catch (err) {
+    log.warn({ err }, "cannot check Docker's image records")
   }
 }
 

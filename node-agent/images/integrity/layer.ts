@@ -35,6 +35,8 @@ export interface Layer {
 export interface LayerStore {
   /** Lowest first. Empty if the image is absent or not unpacked. */
   listLayers(localId: string): Promise<Layer[]>
+  /** Moves aside the records that Docker cannot load, except those of the listed images. Resolves with their paths. */
+  quarantineRecords?(listImageIds: () => Promise<string[]>): Promise<string[]>
   /** Deletes layers that outlived their images. */
   discard?(layers: readonly Layer[]): Promise<void>
 }

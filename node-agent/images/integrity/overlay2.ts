@@ -5,7 +5,8 @@ import { pipeline } from 'node:stream'
 import { createGunzip } from 'node:zlib'
 import { readTextIfExists } from '../../../lib/os/files.ts'
 import { createCrc64 } from './crc64.ts'
-import { computeChainIds, type ExpectedFile, type Layer, type LayerStore, statIfExists, toHex } from './layer.ts'
+import { type ExpectedFile, type Layer, type LayerStore, statIfExists, toHex } from './layer.ts'
+import { quarantineRecords, readChainIds } from './overlay2-records.ts'
 
 /** A line of tar-split.json.gz. Only a file with content has a size, and its payload is its checksum. */
 interface TarSplitEntry {
@@ -18,11 +19,10 @@ interface TarSplitEntry {
 export function openOverlay2Store(dataRoot: string): LayerStore {
   const database = join(dataRoot, 'image', 'overlay2')
   return {
+    quarantineRecords: (listImageIds) => quarantineRecords(database, listImageIds),
     listLayers: async (localId) => {
-      const text = await readTextIfExists(join(database, 'imagedb', 'content', 'sha256', toHex(localId)))
-      const config: { rootfs?: { diff_ids?: string[] } } = JSON.parse(text ?? '{}')
       const layers: Layer[] = []
-      for (const [position, chainId] of computeChainIds(config.rootfs?.diff_ids ?? []).entries()) {
+      for (const [position, chainId] of (await readChainIds(database, localId)).entries()) {
         const record = join(database, 'layerdb', 'sha256', toHex(chainId))
         const cacheId = await readTextIfExists(join(record, 'cache-id'))
         if (!cacheId) return []
