@@ -1,10 +1,12 @@
 /** `flotilla agent`: loads credentials, selects a unit driver and runs the node agent. */
 
+import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { KubeConfig } from '@kubernetes/client-node'
 import type { Logger } from 'pino'
 import { claimsToBeMachine, MACHINES_GROUP, machineUser } from '../../crds/access/identity.ts'
+import { REJOIN_HINT } from '../../crds/machine/machine-removal.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { type ApiClient, connect } from '../../lib/client/client.ts'
 import { knownServers } from '../../lib/client/known-servers.ts'
@@ -53,6 +55,8 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const kubeconfig = loadKubeconfig(flags.kubeconfig)
   // The agent must run to report a read-only disk.
   await openDataDir(dataDir, { mayBeReadOnly: true })
+  const tls = certificateOf(kubeconfig)
+  if (tls) rejectDamagedCredentials(tls, kubeconfig, flags.kubeconfig)
   // Not fatal: units must start and keep running without a server.
   const outdated = checkCertificateValidity(kubeconfig, flags.kubeconfig)
   if (outdated !== undefined) log.error(outdated)
@@ -60,7 +64,6 @@ export async function agent(flags: AgentFlags): Promise<void> {
   const copy = flags.kubeconfig === join(CONFIG_DIR, 'kubeconfig') ? SERVERS_COPY : undefined
   const servers = knownServers({ configured: serverOf(kubeconfig), file, copy, log })
   const name = flags.name ?? machineNameFor(kubeconfig)
-  const tls = certificateOf(kubeconfig)
   const serve = tls && { ...parseListenAddress(flags.listen), tls }
   const legacy = tls && resolveLegacySettings(servers.list, flags, tls)
   if (serve === undefined)
@@ -130,6 +133,23 @@ function certificateOf(kubeconfig: KubeConfig): ServeSettings['tls'] | undefined
   const ca = pem(cluster?.caData, cluster?.caFile)
   if (!cert || !key || !ca || !claimsToBeMachine({ user: user?.name ?? '', groups: [] })) return undefined
   return { cert, key, ca }
+}
+
+/** OpenSSL's own error names neither the file nor a remedy. */
+function rejectDamagedCredentials(tls: ServeSettings['tls'], kubeconfig: KubeConfig, path: string): void {
+  const user = kubeconfig.getCurrentUser()
+  const parts = [
+    { file: user?.certFile, parse: () => new X509Certificate(tls.cert) },
+    { file: user?.keyFile, parse: () => createPrivateKey(tls.key) },
+    { file: kubeconfig.getCurrentCluster()?.caFile, parse: () => new X509Certificate(tls.ca) },
+  ]
+  for (const { file, parse } of parts) {
+    try {
+      parse()
+    } catch (cause) {
+      throw new Error(`${file || path} is damaged: repeat "flotilla machine add HOST", or ${REJOIN_HINT}`, { cause })
+    }
+  }
 }
 
 function resolveLegacySettings(

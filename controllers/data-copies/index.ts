@@ -14,7 +14,7 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { copiesOf, expiryTime, machineOfCopy, ownerKey } from '../../lib/data-copies/copies.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { aborted } from '../../lib/time/clock.ts'
-import { isMachineReadable } from '../../lib/workloads/machine-state.ts'
+import { isMachineReadable, isMachineReady, isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import { claimGroupOf, claimKeyOf } from '../persistent-volumes/matching.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import type { Observed, Transfer, Volume } from './observed.ts'
@@ -66,7 +66,9 @@ function followChanges(sources: Sources, enqueue: Enqueue): (() => void)[] {
     })
   }
   const machineChanges = distinctChanges(machines, (machine) => [
+    isMachineReady(machine),
     isMachineReadable(machine),
+    isMachineWritable(machine),
     machine.status?.agentVersion,
     machine.status?.agentFeatures,
   ])

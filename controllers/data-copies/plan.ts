@@ -4,7 +4,7 @@ import { directoryState } from '../../crds/machine/volume-directories.ts'
 import { type Copy, expiryTime, findCurrent, isKept, isLost, mayBeNewerThan } from '../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../lib/data-copies/deletion.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
-import { isMachineReadable } from '../../lib/workloads/machine-state.ts'
+import { isMachineReadable, isMachineReady, isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import { planClaim } from './claims.ts'
 import { planDeletion } from './deletion.ts'
 import { findMachine, findReplacingTransfer, findVolume, type Observed } from './observed.ts'
@@ -23,12 +23,20 @@ const REASON_TEXTS = {
 export function plan(observed: Observed): Step | undefined {
   const { owner, copies } = observed
   return (
-    firstResult(copies, (copy) => record(copy, { state: findState(copy, observed) })) ??
+    firstResult(copies, (copy) =>
+      record(copy, { state: findState(copy, observed), hasFailedDisk: hasFailedDisk(copy, observed) }),
+    ) ??
     (owner.kind === 'Unit' ? planUnit(observed) : planClaim(observed)) ??
     firstResult(copies.filter(isKept), (copy) => relateToCurrent(copy, observed)) ??
     firstResult(copies, (copy) => record(copy, { message: explain(copy, observed) })) ??
     planDeletion(observed)
   )
+}
+
+/** Recorded for tenants, who cannot read the Machine. */
+function hasFailedDisk({ spec }: Copy, observed: Observed): true | undefined {
+  const machine = findMachine(spec.machineName, observed)
+  return (isMachineReady(machine) && !isMachineWritable(machine)) || undefined
 }
 
 function findState(copy: Copy, observed: Observed): CopyStatus['state'] {

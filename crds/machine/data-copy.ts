@@ -92,6 +92,7 @@ const Status = z.strictObject({
   newerThanBackup: text('Time of a restored backup that lacks the last writes to this copy.'),
   precedesLoss: flag('Whether later data was lost, or the history is unknown, so that this copy may be the best one.'),
   isRetained: flag('Whether only an administrator can delete the data, because of the type or policy of its volume.'),
+  hasFailedDisk: flag('Whether its machine is ready, but reports that a disk has failed.'),
   checkID: text('Requests a new report. The current copy is checked before another copy is deleted.'),
   report: Report.optional().describe('Reported by the machine.'),
 })

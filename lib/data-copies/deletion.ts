@@ -54,6 +54,8 @@ function describeDamage(current: Copy): string | undefined {
   const { machineName } = current.spec
   const state = current.status?.state
   if (state === 'MachineRemoved') return `it may be the only copy, because ${machineName} was removed`
+  if (current.status?.hasFailedDisk)
+    return `it may be the only intact copy, because a disk of ${machineName} has failed`
   if (state === 'Unreachable') return `it may be the only copy, because ${machineName} is not ready`
   if (!isAvailable(current)) return `it may be the only copy, because the current one is missing on ${machineName}`
   if (isDisowned(current)) return `${machineName} reports that the current copy has been replaced`

@@ -251,6 +251,9 @@ spec:
                 isRetained:
                   description: Whether only an administrator can delete the data, because of the type or policy of its volume.
                   type: boolean
+                hasFailedDisk:
+                  description: Whether its machine is ready, but reports that a disk has failed.
+                  type: boolean
                 checkID:
                   description: Requests a new report. The current copy is checked before another copy is deleted.
                   type: string

@@ -43,7 +43,7 @@ export function explainCopyProblem(problem: CopyProblem, data: OwnerData): DataF
     case 'Lost':
       return explainLost(problem, data)
     case 'Unreachable':
-      return explainUnreachable(problem, data)
+      return problem.copy.status?.hasFailedDisk ? explainFailedDisk(problem, data) : explainUnreachable(problem, data)
   }
 }
 
@@ -71,6 +71,14 @@ function explainUnreachable(problem: CopyProblem, data: OwnerData): DataFinding 
   const message = `its data is on ${problem.copy.spec.machineName}, which is not ready`
   const remedies = suggestReplacements(problem.copy, data)
   return { ...problem, reason: 'MachineNotReady', summary: 'cannot reach its data', message, remedies }
+}
+
+function explainFailedDisk(problem: CopyProblem, data: OwnerData): DataFinding {
+  const { copy } = problem
+  const message = `its data is on ${copy.spec.machineName}, which has a failed disk`
+  const move = `to move it: flotilla volume move ${ownerKey(copy)} --to MACHINE`
+  const remedies = copy.status?.state === 'Present' ? [move] : suggestReplacements(copy, data)
+  return { ...problem, reason: 'DataOnFailedDisk', summary: 'may be unable to store data', message, remedies }
 }
 
 function explainRollback(problem: CopyProblem, data: OwnerData): DataFinding {

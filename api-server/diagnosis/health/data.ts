@@ -9,7 +9,14 @@ import { controllerOf } from '../../../crds/kind/owners.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { heldBy } from '../../../crds/machine/volume-directories.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
-import { type Copy, type CopyProblem, findCopyProblems, isKept, ownerKey } from '../../../lib/data-copies/copies.ts'
+import {
+  type Copy,
+  type CopyProblem,
+  findCopyProblems,
+  findCurrent,
+  isKept,
+  ownerKey,
+} from '../../../lib/data-copies/copies.ts'
 import { type Assessment, type Cause, formatRef, type Problem } from '../../../lib/diagnosis/report.ts'
 import { type DataFinding, explainCopyProblem } from '../explain/data.ts'
 import { forEachYielding, type Indexer } from '../object-index.ts'
@@ -22,8 +29,16 @@ const SUSPECT = 'suspect'
 /** Groups the copies by their owner, and those that may have a problem also as `SUSPECT`. */
 const byOwner: Indexer = (handle, source) => {
   const copy = source.read(handle) as DataCopy
-  const isSuspect = isKept(copy) || findCopyProblems([copy]).length > 0
+  const isSuspect = isKept(copy) || findProblems([copy]).length > 0
   return isSuspect ? [ownerKey(copy), SUSPECT] : [ownerKey(copy)]
+}
+
+/** Adds a copy on a read-only disk, which a transfer can read but its workload cannot use. */
+function findProblems(copies: readonly Copy[]): CopyProblem[] {
+  const problems = findCopyProblems(copies)
+  const current = findCurrent(copies)
+  if (!current?.status?.hasFailedDisk || problems.some(({ copy }) => copy === current)) return problems
+  return [{ kind: 'Unreachable', copy: current }, ...problems]
 }
 
 /** The claims and Units that may have a problem with their data. */
@@ -42,7 +57,7 @@ export function listSuspectOwners(view: View): Promise<PartialObject[]> {
 export async function findDataFindings(owner: PartialObject, view: View): Promise<DataFinding[]> {
   const source = sourceFor(owner.metadata)
   const copies = await view.listGroup<Copy>(DataCopy, byOwner, sourceKey(source))
-  const problems = findCopyProblems(copies).filter((problem) => affects(problem, owner))
+  const problems = findProblems(copies).filter((problem) => affects(problem, owner))
   if (problems.length === 0) return []
   const history = await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source))
   const backups = completedBackups(history, source)
@@ -68,8 +83,8 @@ export async function withDataProblems(failures: readonly Problem[], view: View)
     const position = positions.get(formatRef(object)) ?? -1
     const failure = failures[position]
     for (const finding of await findDataFindings(owner, view)) {
-      // The machine is reported instead, unless it is only rebooting.
-      if (finding.kind === 'Unreachable') continue
+      // A machine that is down is reported instead. On a failed disk, a workload may still pass its probes.
+      if (finding.kind === 'Unreachable' && !finding.copy.status?.hasFailedDisk) continue
       const cause = toCause(owner, finding)
       if (failure?.cause.reason === cause.reason)
         problems[position] = { ...failure, cause: { ...failure.cause, message: cause.message, related: cause.related } }

@@ -174,8 +174,8 @@ export async function assessMachine(machine: Readonly<Machine>, view: View): Pro
 }
 
 /** The commands that get data off a failed disk. A move loses nothing, so it is preferred while the disk is readable. */
-export async function suggestDataRescue(machine: Readonly<Machine> | undefined, view: View): Promise<string[]> {
-  if (!view.query || !machine || !findDiskFailure(machine) || !view.canList(DataCopy)) return []
+async function suggestDataRescue(machine: Readonly<Machine>, view: View): Promise<string[]> {
+  if (!view.query || !findDiskFailure(machine) || !view.canList(DataCopy)) return []
   const sole = findSoleDataCopies(machine.metadata.name, await view.scan<DataCopy>(DataCopy))
   const verb = isMachineReadable(machine) ? 'move' : 'restore'
   const current = sole.filter(({ isCurrent }) => isCurrent).slice(0, MAX_RESCUE_COMMANDS)

@@ -24,7 +24,7 @@ import { explainPod } from '../explain/pod.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner } from '../owners.ts'
 import type { View } from '../view.ts'
-import { checkBoundMachine, checkMachineFault, describeVolumesOn, suggestDataRescue } from './machine.ts'
+import { checkBoundMachine, checkMachineFault, describeVolumesOn } from './machine.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
@@ -78,8 +78,7 @@ export async function assessPod(pod: Readonly<Pod>, view: View): Promise<Assessm
   // A cause with this reason already quotes the probe.
   const probe = view.query && result.cause?.reason !== 'NotReady' ? await describeProbeFailure(pod, view) : []
   const because = [...explanation.because, ...probe, ...(egress ? [egress.description] : [])]
-  const rescue = claimNames(pod).length > 0 ? await suggestDataRescue(machine, view) : []
-  const next = [...rescue, ...explanation.next, ...(egress ? [egress.next] : [])]
+  const next = [...explanation.next, ...(egress ? [egress.next] : [])]
   return toAssessment(pod, { ...explanation, because, next }, result)
 }
 

@@ -57,6 +57,15 @@ async function assertOneProblem(
   assert.match(causes[0]?.message ?? '', message)
 }
 
+test('a tenant is told that its claim is on a failed disk, and to move it while the disk is readable', async () => {
+  const onDisk = (state: CopyStatus['state']) => [
+    CLAIM,
+    recordedCopy('new', { state, hasFailedDisk: true }, { volumeName: 'new' }),
+  ]
+  await assertOneProblem(onDisk('Present'), 'DataOnFailedDisk', /volume move pvc\/default\/data/, HIDDEN_FROM_TENANTS)
+  await assertOneProblem(onDisk('Unreachable'), 'DataOnFailedDisk', /has a failed disk$/, HIDDEN_FROM_TENANTS)
+})
+
 test('state that was left behind is a problem without a backup, after one, and while the Unit is inactive', async () => {
   const commands = /is on m2; .*revert unit\/db.service --copy old; .*discard unit\/db.service --copy old$/
   await assertOneProblem([unit(), ...afterFailover()], 'StateLost', commands)
