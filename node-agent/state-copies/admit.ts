@@ -10,8 +10,16 @@ import { copiesOf } from '../../lib/data-copies/copies.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
-import { createEntry, type Inventory, locateCopiesOf, recordInPlace, resolveDirectories } from './inventory.ts'
-import { listDirectoriesInUse, listFilled } from './locate.ts'
+import {
+  createEntry,
+  type Inventory,
+  locateCopiesOf,
+  recordAs,
+  recordInPlace,
+  resolveDirectories,
+} from './inventory.ts'
+import type { Entry } from './ledger.ts'
+import { listDirectoriesInUse, listFilled, locate } from './locate.ts'
 import { findActive, findExpected, findStartObstacle, isElsewhere, type StartFacts } from './plan.ts'
 
 interface Request {
@@ -44,9 +52,13 @@ export async function admit(request: Request, inventory: Inventory): Promise<str
     if (isInstalled && isElsewhere(facts) && filled.length > 0) await recordInPlace(unit, inventory)
     return obstacle
   }
-  if (!isInstalled) await acceptCopiedFiles(facts, inventory)
-  const entry = await recordInPlace(unit, inventory)
-  users.set(name, { unit, copyName: entry.name, directories: await listDirectoriesInUse(entry) })
+  // A directory can disappear during this check, and must not then be recorded as a new, empty copy.
+  const active = findActive(unit, copies)?.entry ?? (isInstalled ? undefined : acceptCopiedFiles(facts))
+  const entry = await recordAs(active, unit, inventory)
+  const directories = await listDirectoriesInUse(entry)
+  const { missing } = await locate(entry)
+  if (missing) return missing.message
+  users.set(name, { unit, copyName: entry.name, directories })
   return undefined
 }
 
@@ -62,12 +74,12 @@ async function recordAbsence(unit: Readonly<Unit>, { ledger, machineName }: Inve
 }
 
 /** Files that replace the directories of an unloaded unit are the user's copy of them, as on a larger disk. */
-async function acceptCopiedFiles(facts: StartFacts, { ledger }: Inventory): Promise<void> {
+function acceptCopiedFiles(facts: StartFacts): Entry | undefined {
   const expected = findExpected(facts)
-  if (!expected?.missing || expected.suffix || findActive(facts.unit, facts.copies)) return
-  if (!expected.displaced.every((name) => facts.filled.includes(name))) return
+  if (!expected?.missing || expected.suffix) return undefined
+  if (!expected.displaced.every((name) => facts.filled.includes(name))) return undefined
   const directories = expected.entry.directories.map(({ name }) => ({ name }))
-  await ledger.put({ ...expected.entry, directories })
+  return { ...expected.entry, directories }
 }
 
 /** Every instance of a Global unit has `failover: none`, so only its parent shows whether it waits on a new disk. */

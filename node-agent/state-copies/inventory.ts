@@ -55,8 +55,19 @@ export function createEntry(unitName: string, directories: Directory[]): Entry {
 
 /** Stores the directories that are in place as a copy of the unit's state, unless they already are one. */
 export async function recordInPlace(unit: Readonly<Unit>, inventory: Inventory, installedBy?: string): Promise<Entry> {
+  const active = findActive(unit, await locateCopiesOf(unit.metadata.name, inventory))
+  return recordAs(active?.entry, unit, inventory, installedBy)
+}
+
+/** Like `recordInPlace`, for a caller that has already found the copy that is in place, or that there is none. */
+export async function recordAs(
+  active: Entry | undefined,
+  unit: Readonly<Unit>,
+  inventory: Inventory,
+  installedBy?: string,
+): Promise<Entry> {
   const unitName = unit.metadata.name
-  const known = findActive(unit, await locateCopiesOf(unitName, inventory))?.entry ?? createEntry(unitName, [])
+  const known = active ?? createEntry(unitName, [])
   // A directory that the unit no longer names becomes a copy of its own, so that its data stays visible.
   const dropped = known.directories.filter((directory) => directory.id !== undefined && !isStillNamed(directory, unit))
   if (dropped.length > 0) await inventory.ledger.put({ ...createEntry(unitName, dropped), isSuperseded: true })
