@@ -214,7 +214,7 @@ const GO_CRASH = /^(?:panic: |fatal error: |unexpected fault address|SIG[A-Z]+: 
 const DAMAGE =
   /^panic: |fault address|SIGBUS|\bwal|\bsnap|\bcrc|proto: |unexpected EOF|database|backend|corrupt|out of range|unmarshal|input\/output/i
 const HOST_PROBLEM =
-  /no space|quota|denied|not permitted|read-only|too many open|of memory|allocate|temporarily|locked|timeout|listen tcp|downgrade/i
+  /no space|quota|denied|not permitted|read-only|input\/output|too many open|of memory|allocate|temporarily|locked|timeout|listen tcp|downgrade/i
 
 /** Whether etcd's fatal message points to its files rather than to the host. */
 export function indicatesDamage(crash: string): boolean {

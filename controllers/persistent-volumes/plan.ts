@@ -190,7 +190,9 @@ function keepBound(claim: Claim, volume: Volume): ClaimStep | undefined {
 
 function missingMessage(volume: Volume): string {
   const { name } = volume.metadata
-  return `the directory of volume ${name} is missing on machine ${directoryMachine(volume)}; for the next steps, run: kubectl describe pv ${name}`
+  const claim = volume.spec.claimRef
+  const command = claim ? `flotilla why pvc/${claim.namespace}/${claim.name}` : `kubectl describe pv ${name}`
+  return `the directory of volume ${name} is missing on machine ${directoryMachine(volume)}; for the next steps, run: ${command}`
 }
 
 /** A volume that is reserved for the claim, else the smallest that matches, else a new directory. */

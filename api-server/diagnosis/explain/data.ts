@@ -64,6 +64,8 @@ function explainLost(problem: CopyProblem, data: OwnerData): DataFinding {
   const { copy } = problem
   const remedies = [...suggestReplacements(copy, data), `to start empty: flotilla volume reset ${ownerKey(copy)}`]
   if (isDiskAbsent(copy)) remedies.unshift(`to continue with its data, mount the disk on ${copy.spec.machineName}`)
+  else if (copy.status?.state === 'Missing')
+    remedies.unshift('if the directory still exists, put it back or mount its disk')
   return { ...problem, ...describeLoss(copy), summary: 'is missing its data', remedies }
 }
 
@@ -159,7 +161,9 @@ function suggestReplacements(copy: Copy, { copies, backups }: OwnerData): string
   const kept = findNewerCopy(candidates, backup?.status?.snapshotTime)
   const remedies: string[] = []
   if (kept) {
-    const comparison = backup ? `, which is newer than the backup of ${backup.status?.snapshotTime}` : ''
+    const comparison = backup
+      ? `, which is newer than the backup of ${backup.status?.snapshotTime}`
+      : ', which lacks the later writes'
     remedies.push(`to continue from the copy on ${kept.spec.machineName}${comparison}: ${formatRevertCommand(kept)}`)
   }
   if (backup) remedies.push(suggestRestore(backup, !isCurrent || backup !== backups[0]))

@@ -2,6 +2,7 @@
 
 import { ConfigMap, Machine, Secret, Unit } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
+import { DISK_FAILURE } from '../../../crds/machine/machine-faults.ts'
 import {
   ACTIVE,
   DEADLINE_EXCEEDED,
@@ -38,6 +39,7 @@ import {
   isAnyProgressing,
   PROGRESSING,
   toAssessment,
+  toBriefAssessment,
   toObjectRef,
   withAvailability,
   withOperation,
@@ -57,6 +59,11 @@ export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Asse
   const operation = findUnfinishedRestart(unit) && restartOperation(unit)
   const { readyReplicas = 0, desiredReplicas = 0 } = unit.status ?? {}
   const result = withAvailability(await checkUnit(unit, view), readyReplicas, desiredReplicas)
+  // Any error of the unit itself is then a consequence, and its remedy would mislead.
+  if (name && result.cause?.reason === DISK_FAILURE) {
+    const next = [`flotilla why machine/${name}`]
+    return withOperation(toBriefAssessment(unit, `is on ${name}, which has a failed disk`, result, next), operation)
+  }
   const isLooping = result.cause?.reason === 'CrashLoop' && !isParent(unit)
   const verdict = isLooping ? `keeps restarting on ${name}` : explanation.verdict
   const culprit = result.cause?.exitCode ? view.get<Unit>(Unit, undefined, result.cause.object.name) : undefined

@@ -126,8 +126,8 @@ test('a tenant sees why the data is missing, and is offered a kept copy only if 
     recordedCopy('old', { role: 'Kept', reason: 'Moved', lastUsedTime: '2026-03-02T00:00:00Z' }),
   ]
   for (const [time, message] of [
-    ['01T00', /not mounted; [^;]*--copy old; [^;]*volume restore[^;]*; [^;]*volume reset/],
-    ['03T00', /not mounted; [^;]*volume restore[^;]*; [^;]*volume reset/],
+    ['01T00', /not mounted; [^;]*put it back[^;]*; [^;]*--copy old; [^;]*volume restore[^;]*; [^;]*volume reset/],
+    ['03T00', /not mounted; [^;]*put it back[^;]*; [^;]*volume restore[^;]*; [^;]*volume reset/],
   ] as const)
     await assertOneProblem([...objects, completedBackup(time)], 'DirectoryMissing', message, HIDDEN_FROM_TENANTS)
 })
