@@ -65,12 +65,12 @@ export function createWireguardMonitor(onChange: () => void): WireguardMonitor {
     applied = undefined // the next round repairs the device, or reports the error
     onChange()
   }
-  const sync = async (): Promise<Result> => {
-    await serialize(async () => {
+  // `applied` is read under the lock, because a waiting `configure` clears it for a moment, and does not wake the loop.
+  const sync = (): Promise<Result> =>
+    serialize(async () => {
       if (applied) await poll(applied).catch(onFailure)
+      return applied ? { requeueAfterMs: POLL_MS } : DONE
     })
-    return applied ? { requeueAfterMs: POLL_MS } : DONE
-  }
   return {
     peers: () => applied?.peers,
     disconnected: () => disconnected,
