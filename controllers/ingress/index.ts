@@ -7,7 +7,6 @@ import type { Logger } from 'pino'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import * as kinds from '../../crds/kubernetes/network.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
@@ -25,6 +24,7 @@ import {
 } from '../../lib/ingress/class.ts'
 import { type IngressVerdict, isHandledByBuiltInController, planIngresses, servicesOf } from '../../lib/ingress/plan.ts'
 import { createProblemReporter, REPEAT_MS } from '../../lib/ingress/report.ts'
+import { canForward } from '../load-balancer/plan.ts'
 import { AS_DEFAULT, defaultChange, findIngressProblems, type Proxies, summarizeProxies } from './plan.ts'
 
 export interface IngressOptions {
@@ -62,7 +62,7 @@ export function createIngress(options: IngressOptions): Runnable {
     ingressClasses,
     { subscribe: services.subscribe, isRelevant: (key: string) => backends.has(key) },
     {
-      subscribe: distinctChanges(machines, (machine) => [summarizeProxies([machine]), isIsolated(machine)]).subscribe,
+      subscribe: distinctChanges(machines, (machine) => [summarizeProxies([machine]), canForward(machine)]).subscribe,
       isRelevant: () => backends.size > 0 && !isDeepStrictEqual(summarizeProxies(machines.list()), proxies),
     },
   ]

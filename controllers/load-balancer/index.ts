@@ -5,7 +5,6 @@
 import { Service } from '../../crds/kubernetes/index.ts'
 import { findPortsError, PORT_IN_USE } from '../../crds/kubernetes/load-balancer.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
@@ -20,7 +19,7 @@ import {
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { runsIngressProxy } from './conflicts.ts'
-import { addressOf, buildConditions, plan, type StatusUpdate } from './plan.ts'
+import { addressOf, buildConditions, canForward, plan, type StatusUpdate } from './plan.ts'
 
 export interface LoadBalancerOptions extends ControllerDeps {
   readonly client: Pick<ApiWriter, 'patch'>
@@ -68,7 +67,7 @@ function groupByRelevance(service: Readonly<Service>): string | undefined {
 }
 
 function readPlannedFields(machine: Readonly<Machine>): unknown {
-  return [addressOf(machine), isIsolated(machine), runsIngressProxy(machine), machine.status?.portConflicts]
+  return [addressOf(machine), canForward(machine), runsIngressProxy(machine), machine.status?.portConflicts]
 }
 
 function addsFirstAddress({ service, ingress }: StatusUpdate): boolean {

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Service } from '../../crds/kubernetes/index.ts'
 import { findPortsError, PORT_IN_USE, PORTS_ERROR } from '../../crds/kubernetes/load-balancer.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { findDiskFailure } from '../../crds/machine/machine-faults.ts'
 import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import { setCondition } from '../../lib/controller/conditions.ts'
@@ -64,9 +65,14 @@ export function buildConditions({ service, portsError }: StatusUpdate, now: Date
   ]
 }
 
-/** Leaves out isolated machines, which reach only their own endpoints, unless there are no others. */
+/** An isolated machine reaches only its own endpoints, and one whose disk returns errors cannot update its rules. */
+export function canForward(machine: Readonly<Machine>): boolean {
+  return !isIsolated(machine) && findDiskFailure(machine)?.reason !== 'IOError'
+}
+
+/** Leaves out the machines that cannot forward, unless there are no others. */
 export function preferConnected(hosts: readonly Host[]): readonly Host[] {
-  const connected = hosts.filter(({ machine }) => !isIsolated(machine))
+  const connected = hosts.filter(({ machine }) => canForward(machine))
   return connected.length > 0 ? connected : hosts
 }
 
