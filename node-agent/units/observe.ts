@@ -67,6 +67,9 @@ export async function observe(driver: Observer, state: AgentState, now: ObserveI
   }
 }
 
+/** A simple service is briefly active before its setup fails. */
+const SETUP_PROVEN_MS = 2_000
+
 function trackFailedSetups(
   verdicts: ReadonlyMap<string, StateVerdict>,
   { failedSetups, records, observed }: AgentState,
@@ -74,7 +77,9 @@ function trackFailedSetups(
   for (const uid of failedSetups) if (!verdicts.has(uid)) failedSetups.delete(uid)
   for (const uid of verdicts.keys()) {
     const seen = observed.get(records.get(uid)?.unitName ?? '')
+    const activeSinceMs = (seen?.activeEnterTimestampUs ?? 0) / 1_000
     if (seen?.rest?.isSetupFailure) failedSetups.add(uid)
+    else if (activeSinceMs > 0 && Date.now() - activeSinceMs > SETUP_PROVEN_MS) failedSetups.delete(uid)
   }
 }
 

@@ -3,7 +3,7 @@
 import { isSameTemplate } from '../../../controllers/workloads/shared/template-hash.ts'
 import { type DaemonSet, type Deployment, Pod, type ReplicaSet, type StatefulSet } from '../../../crds/index.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
-import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { listOwnedCandidates, listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { assessUnmatchedDaemonSet, matchesNoMachine } from './daemon-set.ts'
@@ -11,6 +11,7 @@ import { assessPod, checkPod, findLastExit } from './pod.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
+  CONTROLLER_GRACE_MS,
   checkDeletion,
   failed,
   firstFailure,
@@ -64,10 +65,14 @@ function summarizeRollout(workload: Workload): Rollout {
 }
 
 /** A workload's status lags behind that of its pods, for as long as no controllers run. */
-function discountUnavailable(rollout: Rollout, pods: readonly CheckedPod[]): Rollout {
-  const unavailable = pods.filter(
-    ({ pod }) => !pod.metadata.deletionTimestamp && !isTerminal(pod) && !isPodAvailable(pod),
+function discountUnavailable(workload: Workload, pods: readonly CheckedPod[], view: View): Rollout {
+  const rollout = summarizeRollout(workload)
+  // A DaemonSet counts machines, and no status counts a new pod yet.
+  if (workload.kind === 'DaemonSet') return rollout
+  const counted = pods.filter(
+    ({ pod }) => isActive(pod) && view.isOlderThan(pod.metadata.creationTimestamp, CONTROLLER_GRACE_MS),
   )
+  const unavailable = counted.filter(({ pod }) => !isPodAvailable(pod))
   return { ...rollout, available: Math.min(rollout.available, Math.max(0, rollout.existing - unavailable.length)) }
 }
 
@@ -81,7 +86,7 @@ export async function checkOwnedPods(owner: PartialObject, view: View): Promise<
 export async function assessWorkload(workload: Workload, view: View): Promise<Assessment> {
   if (matchesNoMachine(workload)) return assessUnmatchedDaemonSet(workload, view)
   const pods = await checkOwnedPods(workload, view)
-  const rollout = discountUnavailable(summarizeRollout(workload), pods)
+  const rollout = discountUnavailable(workload, pods, view)
   const result = checkDeletion(workload, view) ?? (await checkWorkload(workload, rollout, pods, view))
   const shown = result.health === 'healthy' ? [] : pods
   const verdict = describeRollout(workload, rollout, result)

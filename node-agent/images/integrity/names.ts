@@ -28,9 +28,11 @@ export function listDigests({ RepoDigests }: ImageSummary): string[] {
 }
 
 /** False for an image that was built or imported on the machine. */
-export async function isFromRegistry(engine: Engine, localId: string): Promise<boolean> {
+export async function isFromRegistry(engine: Engine, localId: string, pulledIds: readonly string[]): Promise<boolean> {
   const image = (await listImages(engine)).find(({ Id }) => Id === localId)
-  return image === undefined || listDigests(image).length > 0
+  if (image === undefined || pulledIds.includes(localId)) return true
+  // The containerd store gives every image its ID as a digest.
+  return listDigests(image).some((digest) => !digest.endsWith(`@${localId}`))
 }
 
 export function describeImage(image: ImageSummary): string {

@@ -74,6 +74,7 @@ test('Restart= keeps retrying a stateful Unit whose working directory is missing
   await until(isRetrying, { what: "the unit's own failure", timeoutMs })
   await fleet.on('m1', 'mkdir /run/late')
   assert.is(await readFiles('late'), 'orders')
+  await awaitGuard('late', 'm1')
 })
 
 test('systemd does not restart Units without their state, and they start when it returns', async () => {

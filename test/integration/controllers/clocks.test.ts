@@ -73,14 +73,4 @@ test('status reports a machine whose clock is ahead, until it is corrected', asy
   }
 })
 
-test('status reports a machine whose clock is wrong, until it is corrected', async () => {
-  await using server = await startProduct(['server'])
-  const clock = fakeClock('+1h')
-  await using _agent = await (await joinMachine(server))(clock.env)
-  const isReported = async () => /clock of machine m1 is \S+ ahead/.test((await runCommand(['status'], server)).stdout)
-  await until(isReported, { what: 'the report', timeoutMs: 30_000 })
-  clock.set('+0')
-  await until(async () => !(await isReported()), { what: 'the end of the report', timeoutMs: 30_000 })
-})
-
 test.run()
