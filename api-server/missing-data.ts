@@ -18,7 +18,6 @@ export interface StoreFlags {
 
 /** In a data directory that only the memory store has used. */
 const MEMORY_ONLY = 'memory-only'
-export const INITIALIZED = join(SERVER_RECORD_DIR, 'initialized')
 /** manifests/install/remote/check-data-disk.sh reads it. */
 const SEPARATE_DISK = join(SERVER_RECORD_DIR, 'separate-disk')
 
@@ -50,7 +49,7 @@ function hasHostServed(dataDir: string): boolean {
   // 0.4.0 kept no record, but it enabled the controllers only after the server had started.
   const isServerOfFleet =
     existsSync(enablementLink('flotilla-controllers')) && existsSync(join(CONFIG_DIR, 'kubeconfig'))
-  return existsSync(INITIALIZED) || isServerOfFleet
+  return existsSync(INITIALIZED_RECORD) || isServerOfFleet
 }
 
 /** Undefined also if the store itself refuses to open, because its error is more specific. */
@@ -84,7 +83,7 @@ function hasContent(file: string): boolean {
 /** Records outside the data directory that the installed server has data. `flotilla uninstall` deletes the record. */
 export async function recordInitialized(): Promise<void> {
   await rm(join(DATA_DIR, JOIN_REQUEST_FILE), { force: true })
-  await createRecord(INITIALIZED, `The server does not start without its data in ${DATA_DIR}.`)
+  await createRecord(INITIALIZED_RECORD, `The server does not start without its data in ${DATA_DIR}.`)
   if (statSync(DATA_DIR).dev === statSync('/').dev) await rm(SEPARATE_DISK, { force: true })
   else await createRecord(SEPARATE_DISK, `${DATA_DIR} is not on the root file system.`)
 }

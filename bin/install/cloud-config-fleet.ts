@@ -3,12 +3,12 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { join as joinPath } from 'node:path'
-import { INITIALIZED } from '../../api-server/missing-data.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { isBootstrapUrl, parseBootstrapUrl, plainDiscoveryRefusal } from '../../lib/join/bootstrap-url.ts'
 import { isJoinUrl, type JoinCredentials, parseJoinCredentials } from '../../lib/join/credentials.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { CONFIG_DIR } from '../../lib/os/installation.ts'
+import { INITIALIZED_RECORD } from '../../lib/os/server-service.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { type DaemonSettings, rebootLabels } from '../../node-agent/cloud-config/daemon-settings.ts'
 import { systemctl } from '../../node-agent/cloud-config/unit-commands.ts'
@@ -134,7 +134,7 @@ async function joinAsServer(
   { name, address }: { readonly name: string | undefined; readonly address: string | undefined },
   session: InstallContext,
 ): Promise<void> {
-  if (existsSync(ADMINISTRATOR) || existsSync(INITIALIZED)) return
+  if (existsSync(ADMINISTRATOR) || existsSync(INITIALIZED_RECORD)) return
   const { kubeconfig } = await join(invitation, { name, configDir: CONFIG_DIR }, session.print, session.signal)
   const settings = new Map(Object.entries({ FLOTILLA_STORE: 'etcd', FLOTILLA_JOIN: kubeconfig }))
   // The server uses the machine's network, unless that address is behind NAT.

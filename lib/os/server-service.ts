@@ -15,6 +15,8 @@ export const LAST_ERROR_FILE = 'last-error'
 
 /** The unit's ConfigurationDirectory. It outlasts the loss of the data directory. */
 export const SERVER_RECORD_DIR = join(CONFIG_DIR, 'server')
+/** Exists once the server has had data. */
+export const INITIALIZED_RECORD = `${SERVER_RECORD_DIR}/initialized`
 /** In the data directory. Allows a server whose data is missing to join. */
 export const JOIN_REQUEST_FILE = 'join-requested'
 
