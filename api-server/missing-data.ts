@@ -4,7 +4,13 @@ import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { writeDurable } from '../lib/os/durable-file.ts'
 import { CONFIG_DIR, DATA_DIR } from '../lib/os/installation.ts'
-import { enablementLink, formatRejoinCommand, JOIN_REQUEST_FILE, SERVER_RECORD_DIR } from '../lib/os/server-service.ts'
+import {
+  enablementLink,
+  formatRejoinCommand,
+  INITIALIZED_RECORD,
+  JOIN_REQUEST_FILE,
+  SERVER_RECORD_DIR,
+} from '../lib/os/server-service.ts'
 import { readMemberFile } from './managed-etcd/member.ts'
 import { migratedStoreDirectory, restoringDirectory, storeDirectory } from './store/embedded/directories.ts'
 
