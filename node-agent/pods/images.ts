@@ -7,7 +7,7 @@ import { errorMessage } from '../../lib/util/errors.ts'
 import type { LoadedImages } from '../images/index.ts'
 import type { CheckMode } from '../images/integrity/checker.ts'
 import { describeDamage, RepairError } from '../images/integrity/index.ts'
-import { findImageId } from '../images/integrity/names.ts'
+import { findImageId, isFromRegistry } from '../images/integrity/names.ts'
 import type { RecordImageEvent } from '../images/resolve.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 import {
@@ -85,7 +85,7 @@ async function pullByPolicy(
   }
   const problem = damage && describeDamage(image, damage)
   if (problem) recordEvent('Warning', 'ImageDamaged', problem)
-  if (presentId && problem && imagePullPolicy !== 'Always' && !(await integrity?.isFromRegistry(presentId))) {
+  if (presentId && problem && imagePullPolicy !== 'Always' && !(await isFromRegistry(engine, presentId))) {
     // A registry's image of that name is another program. Nothing can replace this one, so it runs if it can.
     if (inspected && checkMode !== 'thorough') return inspected
     throw new ContainerError('ImageDamaged', `${problem}, and it is not from a registry; ${LOAD_REMEDY}`)

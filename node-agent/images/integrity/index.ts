@@ -9,13 +9,12 @@ import { listPulledImages } from '../../pods/image-cleaner.ts'
 import type { Inventory } from '../inventory.ts'
 import { createImageChecker, type ImageChecker } from './checker.ts'
 import type { Damage } from './layer.ts'
-import { describeImage, isFromRegistry, listImages, listTags, restoreTags } from './names.ts'
+import { describeImage, listImages, listTags, restoreTags } from './names.ts'
 import { findLayerUsers, findObstacle, removeLayerUsers } from './removal.ts'
 import { type ImageStorage, openImageStorage } from './storage.ts'
 
 /** All IDs are Docker's. */
 export interface ImageIntegrity extends Pick<ImageChecker, 'check' | 'knownDamage' | 'isExportable'> {
-  isFromRegistry(localId: string): Promise<boolean>
   /** Moves aside the corrupt records that would make Docker fail or skip a load or pull. */
   prepare(): Promise<void>
   /**
@@ -110,7 +109,6 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
     knownDamage: checker.knownDamage,
     isExportable: checker.isExportable,
     prepare,
-    isFromRegistry: async (localId) => isFromRegistry(await openEngine(), localId, await listPulledImages(dataDir)),
     commit,
     acquire: async (fetch, presentId) => {
       const supersededIds = presentId === undefined ? [] : [presentId]

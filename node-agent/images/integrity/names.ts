@@ -27,12 +27,19 @@ export function listDigests({ RepoDigests }: ImageSummary): string[] {
   return (RepoDigests ?? []).filter((digest) => !digest.startsWith('<none>'))
 }
 
-/** False for an image that was built or imported on the machine. */
-export async function isFromRegistry(engine: Engine, localId: string, pulledIds: readonly string[]): Promise<boolean> {
+interface ImageOrigin {
+  readonly Pull?: readonly unknown[]
+  readonly Build?: readonly unknown[]
+}
+
+/** False if Docker shows that the image was built or imported on the machine. */
+export async function isFromRegistry(engine: Engine, localId: string): Promise<boolean> {
   const image = (await listImages(engine)).find(({ Id }) => Id === localId)
-  if (image === undefined || pulledIds.includes(localId)) return true
-  // The containerd store gives every image its ID as a digest.
-  return listDigests(image).some((digest) => !digest.endsWith(`@${localId}`))
+  if (image && listDigests(image).length === 0) return false
+  // The containerd store gives every image a digest, but a recent Docker also records its origin.
+  const details = await call(() => engine.docker.getImage(localId).inspect()).catch(() => ({}))
+  const { Pull = [], Build = [] } = (details as { Identity?: ImageOrigin }).Identity ?? {}
+  return Pull.length > 0 || Build.length === 0
 }
 
 export function describeImage(image: ImageSummary): string {
