@@ -27,14 +27,21 @@ export function createMachineFactsReader(
 ): () => Promise<MachineFacts> {
   const hasSystemd = driver.kind === 'system' || driver.kind === 'user'
   const checkCloudConfig = cloudConfigWatch(dataDir)
-  const readHost = withLastResult<Pick<MachineFacts, 'facts' | 'cloudConfig'>>(async (last) => {
-    if (last && manager.diskFailures?.some(({ type }) => type === DISK_FAILURE)) return last
+  const hasFailedDisk = (): boolean => manager.diskFailures?.some(({ type }) => type === DISK_FAILURE) ?? false
+  const readHost = withLastResult<Facts>(async (last) => {
+    if (last && hasFailedDisk()) return last
     const facts = await readFacts({ hasSystemd, address })
-    const hasBecomeUnreadable = last?.facts.machineID && !facts.machineID
-    return hasBecomeUnreadable ? last : { facts, cloudConfig: (await checkCloudConfig()) ?? last?.cloudConfig }
+    return last?.machineID && !facts.machineID ? last : facts
   })
+  const readCloudConfig = withLastResult<Pick<MachineFacts, 'cloudConfig'>>(
+    async (last) => {
+      const current = hasFailedDisk() ? undefined : await checkCloudConfig()
+      return { cloudConfig: current ?? last?.cloudConfig }
+    },
+    { cloudConfig: undefined },
+  )
   return async () => {
-    const { facts, cloudConfig } = await readHost()
+    const [facts, { cloudConfig }] = await Promise.all([readHost(), readCloudConfig()])
     manager.hostAddress = addressOf(facts)
     return {
       facts,
@@ -68,8 +75,8 @@ export function createMachineFactsReader(
 }
 
 /** Falls back to the last result if `read` fails or hangs, so that a failed disk cannot prevent its own report. */
-function withLastResult<T>(read: (last: T | undefined) => Promise<T>): () => Promise<T> {
-  let last: T | undefined
+function withLastResult<T>(read: (last: T | undefined) => Promise<T>, initial?: T): () => Promise<T> {
+  let last = initial
   let inFlight: Promise<T> | undefined
   const refresh = async (): Promise<T> => {
     try {

@@ -5,7 +5,6 @@ import { lstat, mkdir, readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import * as z from 'zod'
-import { settlesWithin } from '../../lib/async/settles-within.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 
 const CloudConfigRecord = z.object({
@@ -24,7 +23,6 @@ type CloudConfigRecord = z.infer<typeof CloudConfigRecord>
 
 /** Bounds the size of the Machine's status. */
 const MAX_DRIFT_ENTRIES = 20
-const CHECK_WAIT_MS = 3_000
 
 const recordPath = (dataDir: string): string => join(dataDir, 'cloud-config.json')
 
@@ -61,7 +59,7 @@ interface CloudConfigState {
 }
 
 /**
- * Returns a drift check, which yields undefined if nothing was applied or the disk hangs. A file is hashed again
+ * Returns a drift check, which yields undefined if nothing was applied. A file is hashed again
  * only after it changes.
  */
 export function cloudConfigWatch(
@@ -79,7 +77,7 @@ export function cloudConfigWatch(
     seen.set(path, { version, found })
     return found
   }
-  const check = async (): Promise<CloudConfigState | undefined> => {
+  return async (): Promise<CloudConfigState | undefined> => {
     const record = await readRecord(dataDir)
     if (record === undefined) return undefined
     const { source, sha256, appliedAt, files, hostname: wanted } = record
@@ -90,15 +88,6 @@ export function cloudConfigWatch(
       else if (found !== expected) drifted.push(`${path} ${found === undefined ? 'is gone' : 'was changed'}`)
     }
     return { source, sha256, appliedAt, drifted: drifted.slice(0, MAX_DRIFT_ENTRIES) }
-  }
-  let running: Promise<CloudConfigState | undefined> | undefined
-  // A file on a hung mount must not hold up the rest of the Machine's status.
-  return async () => {
-    running ??= check().finally(() => {
-      running = undefined
-    })
-    const result = running
-    return (await settlesWithin(result, CHECK_WAIT_MS)) ? result : undefined
   }
 }
 
