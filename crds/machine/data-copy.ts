@@ -33,6 +33,11 @@ const Report = z.strictObject({
   isDiskAbsent: flag('Whether the data is missing because its disk is not mounted, so that it may return.'),
   isLocal: flag('Whether a local or hostPath volume is on a file system that other machines do not share.'),
   paths: z.array(z.string().max(4096)).max(256).optional().describe('Directories of the copy on the machine.'),
+  unconfirmedPaths: z
+    .array(z.string().max(4096))
+    .max(256)
+    .optional()
+    .describe('Paths that an upgrade found only by name. They may belong to the host, and are never deleted.'),
   suffix: text("Suffix with which a transfer has renamed a Unit's directories."),
   inUse: flag('Whether the Unit is installed on the machine and has these directories.'),
   isEmpty: flag("Whether a Unit's copy that is not in use contains no files."),

@@ -288,6 +288,13 @@ spec:
                       items:
                         type: string
                         maxLength: 4096
+                    unconfirmedPaths:
+                      description: Paths that an upgrade found only by name. They may belong to the host, and are never deleted.
+                      maxItems: 256
+                      type: array
+                      items:
+                        type: string
+                        maxLength: 4096
                     suffix:
                       description: Suffix with which a transfer has renamed a Unit's directories.
                       type: string

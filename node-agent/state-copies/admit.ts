@@ -1,5 +1,4 @@
 /** Checks one Unit's state directories before it starts, and records them. */
-import { existsSync } from 'node:fs'
 import { hasDurableState, stateDirectories, staysWithState } from '../../crds/backup/state-directories.ts'
 import { sourceFor, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
@@ -19,7 +18,7 @@ import {
   resolveDirectories,
 } from './inventory.ts'
 import type { Entry } from './ledger.ts'
-import { listDirectoriesInUse, listFilled, locate } from './locate.ts'
+import { listDirectoriesInUse, listFilled, locate, readIdentity } from './locate.ts'
 import { findActive, findExpected, findStartObstacle, isElsewhere, type StartFacts } from './plan.ts'
 
 interface Request {
@@ -54,7 +53,7 @@ export async function admit(request: Request, inventory: Inventory): Promise<str
   }
   // A directory can disappear during this check, and must not then be recorded as a new, empty copy.
   const active = findActive(unit, copies)?.entry ?? (isInstalled ? undefined : acceptCopiedFiles(facts))
-  const entry = await recordAs(active, unit, inventory)
+  const entry = await recordAs(active, unit, inventory, { evidence: 'Use' })
   const directories = await listDirectoriesInUse(entry)
   const { missing } = await locate(entry)
   if (missing) return missing.message
@@ -68,7 +67,7 @@ async function recordAbsence(unit: Readonly<Unit>, { ledger, machineName }: Inve
   const location = unit.status?.state
   if (location?.machineName !== machineName || location.copyName !== undefined) return
   if (ledger.list().some(({ unitName }) => unitName === unit.metadata.name)) return
-  if ((await resolveDirectories(unit)).some((path) => existsSync(path))) return
+  for (const path of await resolveDirectories(unit)) if (await readIdentity(path)) return
   const directories = stateDirectories(unit).map((name) => ({ name, id: 'unknown' }))
   await ledger.put(createEntry(unit.metadata.name, directories))
 }

@@ -1,7 +1,7 @@
 /** The copies of Unit state on this machine, and the Units that use them. */
 import { randomBytes } from 'node:crypto'
 import type { Logger } from 'pino'
-import { stateDirectories } from '../../crds/backup/state-directories.ts'
+import { overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { backupNamePrefix, sourceFor } from '../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
@@ -26,6 +26,12 @@ export interface User {
   readonly directories?: readonly DirectoryInUse[]
 }
 
+interface Provenance {
+  readonly installedBy?: string | undefined
+  /** `Name` marks newly recorded directories as unconfirmed. `Use` confirms all that the unit names. */
+  readonly evidence?: 'Name' | 'Use'
+}
+
 export function locateCopiesOf(unitName: string, { ledger }: Inventory): Promise<LocatedCopy[]> {
   const entries = ledger.list().filter((entry) => entry.unitName === unitName)
   return Promise.all(entries.map(locate))
@@ -36,7 +42,7 @@ export function resolveDirectories(unit: Readonly<Unit>): Promise<string[]> {
 }
 
 /** The directories of all Units that are installed here. */
-export async function listUsedPaths({ users }: Inventory): Promise<string[]> {
+export async function listUsedPaths({ users }: Pick<Inventory, 'users'>): Promise<string[]> {
   const paths = await Promise.all([...users.values()].map(({ unit }) => resolveDirectories(unit)))
   return paths.flat()
 }
@@ -56,7 +62,7 @@ export function createEntry(unitName: string, directories: Directory[]): Entry {
 /** Stores the directories that are in place as a copy of the unit's state, unless they already are one. */
 export async function recordInPlace(unit: Readonly<Unit>, inventory: Inventory, installedBy?: string): Promise<Entry> {
   const active = findActive(unit, await locateCopiesOf(unit.metadata.name, inventory))
-  return recordAs(active?.entry, unit, inventory, installedBy)
+  return recordAs(active?.entry, unit, inventory, { installedBy })
 }
 
 /** Like `recordInPlace`, for a caller that has already found the copy that is in place, or that there is none. */
@@ -64,7 +70,7 @@ export async function recordAs(
   active: Entry | undefined,
   unit: Readonly<Unit>,
   inventory: Inventory,
-  installedBy?: string,
+  { installedBy, evidence }: Provenance = {},
 ): Promise<Entry> {
   const unitName = unit.metadata.name
   const known = active ?? createEntry(unitName, [])
@@ -74,9 +80,16 @@ export async function recordAs(
   const directories: Directory[] = []
   for (const name of stateDirectories(unit)) {
     const identified = known.directories.find((directory) => directory.name === name && directory.id !== undefined)
-    directories.push(identified ?? (await identify(name, await resolveDirectory(name))))
+    const directory = { ...(identified ?? (await identify(name, await resolveDirectory(name)))) }
+    if (evidence === 'Use') delete directory.isUnconfirmed
+    else if (!identified && (evidence === 'Name' || overlapsUnconfirmed(name, known))) directory.isUnconfirmed = true
+    directories.push(directory)
   }
   const entry = { ...known, directories, ...(installedBy && { installedBy }) }
   await inventory.ledger.put(entry)
   return entry
+}
+
+function overlapsUnconfirmed(name: string, { directories }: Entry): boolean {
+  return directories.some((other) => other.isUnconfirmed && other.id !== undefined && overlaps(name, other.name))
 }

@@ -14,6 +14,8 @@ const Directory = z.object({
   id: z.string().optional(),
   inode: z.string().optional(),
   mountPoint: z.string().optional(),
+  /** It was found only by its name, and may belong to a service of the host. Such a directory is never deleted. */
+  isUnconfirmed: z.boolean().optional(),
 })
 export type Directory = z.output<typeof Directory>
 

@@ -1,11 +1,12 @@
 /** Finds the directories of a ledger entry by their identity: in place, set aside by a transfer, or nowhere. */
-import { opendir, readdir, stat } from 'node:fs/promises'
+import { readdir, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { isWithin, STATE_ROOT } from '../../crds/backup/state-directories.ts'
 import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { findMountPoint, listMountPoints } from '../../lib/os/mount-points.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
+import { hasEntries, isBlank, isSameDirectory } from '../data-copies/contents.ts'
 import { privatePath, resolveStatePath } from '../volume-transfers/state-paths.ts'
 import type { Directory, Entry } from './ledger.ts'
 
@@ -13,6 +14,8 @@ export interface LocatedCopy {
   readonly entry: Entry
   /** The directories that exist. */
   readonly paths: readonly string[]
+  /** Those of `paths` that may belong to the host. Undefined if there are none. */
+  readonly unconfirmedPaths?: readonly string[] | undefined
   /** The names of the directories that are missing or set aside. */
   readonly displaced: readonly string[]
   /** Set if a transfer has set a directory aside. */
@@ -42,16 +45,19 @@ const ignoreAbsent = ignoreErrno('ENOENT', 'ENOTDIR', 'EACCES')
 export async function locate(entry: Entry): Promise<LocatedCopy> {
   const found: Candidate[] = []
   const displaced: string[] = []
+  const unconfirmed: string[] = []
   let missing: LocatedCopy['missing']
   for (const directory of entry.directories) {
     if (directory.id === undefined) continue
     const candidate = await findDirectory(directory)
     if (candidate === undefined || candidate.suffix) displaced.push(directory.name)
+    if (candidate && directory.isUnconfirmed) unconfirmed.push(candidate.path)
     if (candidate) found.push(candidate)
     else missing ??= await describeMissing(directory)
   }
   const suffix = found.find((candidate) => candidate.suffix)?.suffix
-  return { entry, paths: found.map(({ path }) => path), displaced, suffix, missing }
+  const unconfirmedPaths = unconfirmed.length > 0 ? unconfirmed : undefined
+  return { entry, paths: found.map(({ path }) => path), unconfirmedPaths, displaced, suffix, missing }
 }
 
 /** The directories of a copy that is in place, except those that systemd has yet to create. */
@@ -69,20 +75,18 @@ export async function listDirectoriesInUse({ directories }: Entry): Promise<Dire
 
 async function findDirectory(directory: Directory): Promise<Candidate | undefined> {
   const path = await resolveDirectory(directory.name)
-  if (await isSameDirectory(path, directory)) return { path }
+  if (await isRecordedAs(path, directory)) return { path }
   for (const candidate of await listSetAsideVersions(directory.name))
-    if (await isSameDirectory(candidate.path, directory)) return candidate
+    if (await isRecordedAs(candidate.path, directory)) return candidate
   return undefined
 }
 
-/**
- * A mount point and the directory that is mounted on it can be born in the same clock tick. Some file systems renumber
- * their inodes, and a disk can be mounted elsewhere, so either of the two may differ.
- */
-async function isSameDirectory(path: string, { id, inode, mountPoint }: Directory): Promise<boolean> {
+async function isRecordedAs(path: string, recorded: Directory): Promise<boolean> {
   const found = await readIdentity(path)
-  if (found === undefined || found.id !== id) return false
-  return found.inode === inode || findMountPoint(path, await listMountPoints()) === mountPoint
+  if (found === undefined) return false
+  // The periodic checks of an unchanged directory need not read the mount table.
+  const mountPoint = found.inode === recorded.inode ? undefined : findMountPoint(path, await listMountPoints())
+  return isSameDirectory({ ...recorded, birthTime: recorded.id }, { ...found, birthTime: found.id, mountPoint })
 }
 
 async function describeMissing({ name, mountPoint = '/' }: Directory): Promise<LocatedCopy['missing']> {
@@ -120,7 +124,7 @@ export async function listSetAsideVersions(name: string): Promise<Candidate[]> {
 }
 
 /** A recreated directory often gets the same inode, so the inode serves only on a file system without birth times. */
-async function readIdentity(path: string): Promise<Pick<Directory, 'id' | 'inode'> | undefined> {
+export async function readIdentity(path: string): Promise<Pick<Directory, 'id' | 'inode'> | undefined> {
   const stats = await stat(path, { bigint: true }).catch(ignoreAbsent)
   if (stats === undefined) return undefined
   const inode = String(stats.ino)
@@ -136,10 +140,7 @@ export async function identify(name: string, path: string): Promise<Directory> {
 }
 
 export async function containsFiles(paths: readonly string[]): Promise<boolean> {
-  for (const path of paths) {
-    const entries = (await opendir(path).catch(ignoreAbsent)) ?? []
-    for await (const { name } of entries) if (name !== 'lost+found') return true
-  }
+  for (const path of paths) if (await hasEntries(path).catch(ignoreAbsent)) return true
   return false
 }
 
@@ -148,8 +149,8 @@ export async function listFilled(names: readonly string[]): Promise<string[]> {
   const filled: string[] = []
   for (const name of names) {
     const path = await resolveDirectory(name)
-    const stats = await stat(path).catch(ignoreAbsent)
-    if (stats && (stats.mtimeMs < stats.birthtimeMs || (await containsFiles([path])))) filled.push(name)
+    const isEmpty = (await isBlank(path).catch(ignoreAbsent)) ?? true
+    if (!isEmpty) filled.push(name)
   }
   return filled
 }

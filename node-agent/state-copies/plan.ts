@@ -3,6 +3,7 @@ import { overlaps, stateDirectories } from '../../crds/backup/state-directories.
 import type { CopyReport } from '../../crds/machine/data-copy.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { type Copy, generationOf } from '../../lib/data-copies/copies.ts'
+import { findMountPoint } from '../../lib/os/mount-points.ts'
 import type { Directory, Entry } from './ledger.ts'
 import type { LocatedCopy } from './locate.ts'
 
@@ -115,6 +116,7 @@ export function buildReport(copy: LocatedCopy, inUse: boolean, hasFiles: boolean
     message: missing?.message,
     isDiskAbsent: missing?.isUnmounted || undefined,
     paths: [...paths],
+    unconfirmedPaths: copy.unconfirmedPaths?.slice(),
     suffix,
     inUse,
     isEmpty: !inUse && !missing && !hasFiles,
@@ -123,4 +125,11 @@ export function buildReport(copy: LocatedCopy, inUse: boolean, hasFiles: boolean
     isLeftBehind: entry.isLeftBehind,
     isSuperseded: entry.isSuperseded,
   }
+}
+
+/** Judges a directory that cannot be read by its record. Only another name on another file system rules out sharing. */
+export function mayShare({ name, mountPoint }: Directory, copy: LocatedCopy, mountPoints: readonly string[]): boolean {
+  if (mountPoint === undefined || !mountPoints.includes(mountPoint)) return true
+  if (copy.entry.directories.some((own) => overlaps(name, own.name))) return true
+  return copy.paths.some((path) => findMountPoint(path, mountPoints) === mountPoint)
 }

@@ -1,7 +1,7 @@
 /** Deletes the directories of a copy that the controller has marked as discarded. Every step can be repeated. */
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { overlaps } from '../../crds/backup/state-directories.ts'
+import { overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
 import { settlesWithin } from '../../lib/async/settles-within.ts'
 import { type Copy, generationOf } from '../../lib/data-copies/copies.ts'
@@ -9,10 +9,10 @@ import { removeDurable, syncDirectory } from '../../lib/os/durable-file.ts'
 import { listMountPoints } from '../../lib/os/mount-points.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { renameAll } from '../volume-transfers/state-paths.ts'
-import { hasOwnFiles, type Inventory, listUsedPaths } from './inventory.ts'
-import type { Entry } from './ledger.ts'
+import { hasOwnFiles, type Inventory, listUsedPaths, locateCopiesOf, resolveDirectories } from './inventory.ts'
+import type { Directory, Entry } from './ledger.ts'
 import { locate } from './locate.ts'
-import { isInPlace } from './plan.ts'
+import { isInPlace, mayShare } from './plan.ts'
 
 /** Directories are renamed first, so that a unit or a revert never finds a part of them. */
 const DISCARDED = `${REPLACED_STATE_PREFIX}discarded`
@@ -21,26 +21,38 @@ const INSPECTION_TIMEOUT_MS = 10_000
 
 /** A copy that has been used since the controller's decision stays in the ledger, and so gets a new record. */
 export async function removeCopy(record: Copy, inventory: Inventory): Promise<void> {
-  const { ledger, exclusively, inspecting, log } = inventory
+  const { ledger, exclusively, log } = inventory
   const { name } = record.metadata
   const owners = [record.spec.owner.name]
-  // `detach` reads the directories of all Units. If one of them hangs, this fails without blocking the others.
-  for (const entry of ledger.list()) {
-    const inspection = inspecting(entry.unitName, () => locate(entry)).catch(() => undefined)
-    if (!(await settlesWithin(inspection, scaledTimeout(INSPECTION_TIMEOUT_MS))))
-      throw new Error(
-        `the state of ${entry.unitName}, which may share its directories, does not respond: check that disk`,
-      )
-  }
-  const detached = await exclusively(owners, () => detach(record, inventory))
+  const hungUnits = await findHungUnits(record, inventory)
+  if (hungUnits.includes(record.spec.owner.name)) throw new Error("the unit's state does not respond: check its disk")
+  const detached = await exclusively(owners, () => detach(record, hungUnits, inventory))
   if (detached === undefined) return
   for (const path of detached) await removeDurable(path)
   await exclusively(owners, () => ledger.remove(name))
   log.info({ copy: name, paths: detached }, 'removed a discarded copy of unit state')
 }
 
+/** `detach` excludes all Units while it reads their directories, so it must not touch one that hangs. */
+async function findHungUnits(record: Copy, inventory: Inventory): Promise<string[]> {
+  const { ledger, users, inspecting } = inventory
+  const hungUnits: string[] = []
+  for (const unitName of new Set([...ledger.list().map((entry) => entry.unitName), ...users.keys()])) {
+    const inspection = inspecting(unitName, async () => {
+      const user = users.get(unitName)
+      if (user) await resolveDirectories(user.unit)
+      const copies = await locateCopiesOf(unitName, inventory)
+      const discarded = copies.find(({ entry }) => entry.name === record.metadata.name)
+      // The kernel answers lookups from its cache, but the rename needs the disk.
+      for (const path of discarded?.paths ?? []) await syncDirectory(path)
+    })
+    if (!(await settlesWithin(inspection, scaledTimeout(INSPECTION_TIMEOUT_MS)))) hungUnits.push(unitName)
+  }
+  return hungUnits
+}
+
 /** Resolves with the paths that remain to be deleted, or with undefined if there is nothing more to do. */
-async function detach(record: Copy, inventory: Inventory): Promise<string[] | undefined> {
+async function detach(record: Copy, hungUnits: readonly string[], inventory: Inventory): Promise<string[] | undefined> {
   const { ledger, users } = inventory
   const entry = ledger.get(record.metadata.name)
   if (entry === undefined || users.get(entry.unitName)?.copyName === entry.name) return undefined
@@ -53,9 +65,16 @@ async function detach(record: Copy, inventory: Inventory): Promise<string[] | un
     return undefined
   }
 
-  const needed = await listNeededPaths(entry, inventory)
-  const own = copy.paths.filter((path) => !needed.some((other) => overlaps(path, other)))
   const mountPoints = await listMountPoints()
+  for (const unitName of hungUnits) {
+    if (listRecordedDirectories(unitName, inventory).some((other) => mayShare(other, copy, mountPoints)))
+      throw new Error(`the state of ${unitName}, which may share its directories, does not respond: check that disk`)
+  }
+  const { unconfirmedPaths = [] } = copy
+  if (unconfirmedPaths.length > 0)
+    inventory.log.info({ copy: entry.name, paths: unconfirmedPaths }, 'keeping directories that may belong to the host')
+  const needed = [...unconfirmedPaths, ...(await listNeededPaths(entry, hungUnits, inventory))]
+  const own = copy.paths.filter((path) => !needed.some((other) => overlaps(path, other)))
   const nested = mountPoints.find((mountPoint) => own.some((path) => mountPoint.startsWith(`${path}/`)))
   if (nested) throw new Error(`a file system is mounted at ${nested}; unmount it, and the deletion continues`)
   const detached: string[] = []
@@ -66,11 +85,21 @@ async function detach(record: Copy, inventory: Inventory): Promise<string[] | un
   return detached
 }
 
+/** Includes the directories that an installed unit names, even if nothing else is known about them. */
+function listRecordedDirectories(unitName: string, { ledger, users }: Inventory): Directory[] {
+  const recorded = ledger.list().flatMap((entry) => (entry.unitName === unitName ? entry.directories : []))
+  const user = users.get(unitName)
+  const named = user ? stateDirectories(user.unit) : []
+  const unrecorded = named.filter((name) => !recorded.some((directory) => directory.name === name))
+  return [...recorded, ...unrecorded.map((name) => ({ name }))]
+}
+
 /** A directory that several Units share is deleted with the last of their copies. */
-async function listNeededPaths(entry: Entry, inventory: Inventory): Promise<string[]> {
-  const others = inventory.ledger.list().filter((other) => other !== entry)
+async function listNeededPaths(entry: Entry, hungUnits: readonly string[], inventory: Inventory): Promise<string[]> {
+  const others = inventory.ledger.list().filter((other) => other !== entry && !hungUnits.includes(other.unitName))
+  const users = new Map([...inventory.users].filter(([unitName]) => !hungUnits.includes(unitName)))
   const located = await Promise.all(others.map(locate))
-  return [...located.flatMap(({ paths }) => paths), ...(await listUsedPaths(inventory))]
+  return [...located.flatMap(({ paths }) => paths), ...(await listUsedPaths({ users }))]
 }
 
 async function markDiscarded(path: string): Promise<string> {

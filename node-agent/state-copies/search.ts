@@ -1,4 +1,5 @@
 /** Finds the Unit state that an agent without a ledger has left on this machine. */
+
 import { hasDurableState, overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { sourceFor, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { affects, replacedStateSuffix, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -13,11 +14,12 @@ import {
   type Inventory,
   listUsedPaths,
   locateCopiesOf,
-  recordInPlace,
+  recordAs,
   resolveDirectories,
 } from './inventory.ts'
 import type { Directory } from './ledger.ts'
 import { containsFiles, identify, listSetAsideVersions } from './locate.ts'
+import { findActive } from './plan.ts'
 
 export async function searchForState(inventory: Inventory, signal: AbortSignal): Promise<void> {
   const { client, machineName, inspecting } = inventory
@@ -42,7 +44,9 @@ async function adoptUnused(unit: Readonly<Unit>, inventory: Inventory): Promise<
   if (!(await containsFiles(unused))) return
   // A service of the host, such as the distribution's PostgreSQL, can have a directory of the same name.
   for (const path of unused) if (await isDirectoryOpen(path)) return
-  await recordInPlace(unit, inventory)
+  // That service may also be stopped.
+  const active = findActive(unit, await locateCopiesOf(unit.metadata.name, inventory))
+  await recordAs(active?.entry, unit, inventory, { evidence: 'Name' })
 }
 
 /** `foreignSuffixes` are those of the transfers of other Units. */

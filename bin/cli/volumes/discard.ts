@@ -69,6 +69,16 @@ async function awaitDeletion(session: Session, copy: Copy, request: Request, tim
     return latest === undefined || isWithdrawn(latest) || isAwaitingMachine(latest)
   }
   const latest = findLatest(copy, await pollCopies(session, copy.spec.owner.namespace, isDone, timeoutMs))
+  const unconfirmedPaths = copy.status?.report?.unconfirmedPaths
+  if (unconfirmedPaths && (latest === undefined || isAwaitingMachine(latest))) {
+    const outcome = latest ? 'will be forgotten when its machine returns' : 'is no longer recorded'
+    await out.line(`${describe(copy)} ${outcome}`)
+    for (const path of unconfirmedPaths)
+      await out.line(
+        printable(`${path} is kept, because it may belong to a service of the host; if not, delete it there`),
+      )
+    return true
+  }
   if (latest === undefined) {
     const isOutOfReach = copy.status?.state === 'MachineRemoved'
     const outcome = isOutOfReach ? 'is no longer recorded; any files remain on the removed machine' : 'was deleted'

@@ -10,7 +10,7 @@ import { syncDirectory, writeDurable } from '../../../lib/os/durable-file.ts'
 import { readTextIfExists } from '../../../lib/os/files.ts'
 import { findMountPoint, listMounts, type Mount, resolveLinks } from '../../../lib/os/mount-points.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
-import { isBlank } from '../../data-copies/contents.ts'
+import { isBlank, isSameDirectory } from '../../data-copies/contents.ts'
 import { isVolatile } from '../../data-copies/disks.ts'
 import { statIfExists } from './host-path.ts'
 
@@ -47,11 +47,6 @@ export async function hasUserPath(volume: Volume, path: string, dataDir: string)
   }
   if (!expectsData || expected === undefined) return true
   return isSameDirectory(expected, actual) || !(await isBlank(path))
-}
-
-/** A mount point and the directory on it can have the same birth time, and some file systems renumber their inodes. */
-function isSameDirectory(a: Identity, b: Identity): boolean {
-  return a.birthTime === b.birthTime && (a.inode === b.inode || a.mountPoint === b.mountPoint)
 }
 
 /** Temporary directories are expected to be empty after a reboot, and runtime directories at any time. */
