@@ -11,6 +11,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { Writable } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
+import { abandonAfterAbort } from '../async/abandon.ts'
 import { retry } from '../async/retry.ts'
 import { waitFor } from '../async/wait-for.ts'
 import { runOrThrow } from '../os/command.ts'
@@ -153,7 +154,8 @@ async function runOnce(repository: Repository, args: readonly string[], director
   }
   // A broken pipe means that restic has failed, and its own message is the better one.
   const driving = gate && drive(gate).catch((error: unknown) => child.stdin.destroyed || stop(error))
-  const code = await new Promise((resolve) => child.once('error', stop).once('close', resolve))
+  const closed = new Promise((resolve) => child.once('error', stop).once('close', resolve))
+  const code = await abandonAfterAbort(closed, stopping.signal).catch(() => undefined) // the reason is thrown below
   const { aborted, reason } = stopping.signal
   stopping.abort()
   clearTimeout(killTimer)

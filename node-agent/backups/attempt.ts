@@ -9,6 +9,7 @@ import { encodeTag } from '../../lib/restic/snapshots.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { createHangGuard } from '../hang-guard.ts'
+import { withDiskWatch } from './disk-watch.ts'
 import type { Member } from './job.ts'
 import { PauseLimitError } from './pause.ts'
 import { takeBackups } from './take.ts'
@@ -44,8 +45,9 @@ export async function attemptSet(
     Promise.all(backups.map((backup) => reportStatus(backup, status, client)))
   let reportedMs = performance.now()
   let progress: Promise<unknown> | undefined
+  let hasEnded = false
   const onProgress = (message: string): void => {
-    if (performance.now() - reportedMs < PROGRESS_INTERVAL_MS) return
+    if (hasEnded || performance.now() - reportedMs < PROGRESS_INTERVAL_MS) return
     reportedMs = performance.now()
     progress = reportAll({ message }).catch(() => {}) // the next report replaces it
   }
@@ -62,7 +64,9 @@ export async function attemptSet(
       throw new Error(`the agent on ${host.name} restarted during the backup`)
     const members = await Promise.all(backups.map((backup) => loadMember(backup, host, signal)))
     const setID = backups[0]?.status?.group?.id ?? randomUUID()
-    const saved = await takeBackups({ host, repository, setID, members, onSnapshot, onProgress, signal })
+    const job = { host, repository, setID, members, onSnapshot, onProgress }
+    const directories = members.flatMap(({ target }) => target.directories)
+    const saved = await withDiskWatch(directories, signal, (stop) => takeBackups({ ...job, signal: stop }))
     const completionTime = new Date().toISOString()
     statuses = saved.map((status) => ({ ...status, phase: 'Completed', message: '', completionTime }))
   } catch (error) {
@@ -70,6 +74,7 @@ export async function attemptSet(
     const exceeded = error instanceof PauseLimitError && { exceededPauseSeconds: error.maxPauseSeconds }
     statuses = backups.map(() => ({ ...failedStatus(errorMessage(error)), ...exceeded }))
   }
+  hasEnded = true
   await progress // must not overwrite the final message
   return new Map(
     backups.map((backup, index) => {

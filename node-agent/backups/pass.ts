@@ -1,9 +1,10 @@
 /** Runs `restic backup` once, and reads its result. */
-import { lstatSync } from 'node:fs'
+import { lstat } from 'node:fs/promises'
 import * as z from 'zod'
 import { resticCacheDir } from '../../lib/restic/cache.ts'
 import { lowPriority, ResticError, type ResticOptions, restic } from '../../lib/restic/run.ts'
 import { DUMP_FILE, FIRST_PASS, SNAPSHOT_ID_LENGTH, tagOptions } from '../../lib/restic/snapshots.ts'
+import { ignoreErrno } from '../../lib/util/errors.ts'
 import type { Job, Member } from './job.ts'
 
 export interface Pass extends Pick<ResticOptions, 'onOpen' | 'feed'> {
@@ -46,12 +47,14 @@ export async function runPass(job: Job, member: Member, pass: Pass): Promise<Pas
   const { host, signal } = job
   const { kind, step, args = [], wrapper = [], isUrgent, ...hooks } = pass
   let result: PassResult | undefined
-  let hasLostFile = false
+  // The checks are chained, so that a hung disk occupies only one thread.
+  let hasLostFile = Promise.resolve(false)
   const onLine = (line: string): void => {
     const message = parseMessage(line)
     if (message?.message_type === 'status')
       job.onProgress(`${step}: ${Math.floor(message.bytes_done / 2 ** 20)} MiB read`)
-    if (message?.message_type === 'error') hasLostFile ||= !hasVanished(message.item)
+    if (message?.message_type === 'error')
+      hasLostFile = hasLostFile.then(async (isLost) => isLost || !(await hasVanished(message.item)))
     if (message?.snapshot_id === undefined) return
     result = {
       snapshotID: message.snapshot_id.slice(0, SNAPSHOT_ID_LENGTH),
@@ -70,8 +73,9 @@ export async function runPass(job: Job, member: Member, pass: Pass): Promise<Pas
     await restic(job.repository, command, { ...hooks, cacheDir: resticCacheDir(host.dataDir), prefix, onLine, signal })
   } catch (error) {
     // A running application deletes files between restic's listing and reading them.
-    const isExpected = kind === 'FirstPass' || (kind === 'Live' && !hasLostFile)
-    if (!(result && isExpected && error instanceof ResticError)) throw error
+    if (!(result && error instanceof ResticError)) throw error
+    const isExpected = kind === 'FirstPass' || (kind === 'Live' && !(await hasLostFile))
+    if (!isExpected) throw error
   }
   if (result === undefined) throw new Error('restic did not confirm a snapshot; retry the backup')
   return result
@@ -96,9 +100,9 @@ function parseMessage(line: string): z.output<typeof Message> | undefined {
   }
 }
 
-function hasVanished(path: string): boolean {
+async function hasVanished(path: string): Promise<boolean> {
   try {
-    return lstatSync(path, { throwIfNoEntry: false }) === undefined
+    return (await lstat(path).catch(ignoreErrno('ENOENT', 'ENOTDIR'))) === undefined
   } catch {
     return false
   }

@@ -3,6 +3,7 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { DEFAULT_MAX_PAUSE_SECONDS } from '../../crds/backup/backup-policy.ts'
+import { abandonAfterAbort } from '../../lib/async/abandon.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import { withoutAttributeWrites } from '../data-copies/counters.ts'
 import { pauseProbes } from '../pods/probes/pauses.ts'
@@ -79,6 +80,7 @@ async function runPause(job: PausedJob, work: PausedWork): Promise<Pause> {
   job.signal.addEventListener('abort', cancel)
   let frozen: Frozen | undefined
   const begin = async (): Promise<void> => {
+    stop.signal.throwIfAborted()
     frozen ??= await freezeWriters(job, (error) => stop.abort(error))
     await delay(TICK_MS) // from now on, a write gets a ctime after `frozenAtMs`
   }
@@ -92,7 +94,7 @@ async function runPause(job: PausedJob, work: PausedWork): Promise<Pause> {
     return frozen
   }
   try {
-    frozen = await withoutAttributeWrites(runPaused)
+    frozen = await withoutAttributeWrites(() => abandonAfterAbort(runPaused(), stop.signal))
   } finally {
     job.signal.removeEventListener('abort', cancel)
     stop.abort()

@@ -3,10 +3,12 @@ import { createHash } from 'node:crypto'
 import { mkdir, realpath, rm, stat } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import * as z from 'zod'
+import { settlesWithin } from '../../lib/async/settles-within.ts'
 import type { Copy } from '../../lib/data-copies/copies.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
 import { syncDirectory, writeDurable } from '../../lib/os/durable-file.ts'
 import { readTextIfExists } from '../../lib/os/files.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { ignoreErrno } from '../../lib/util/errors.ts'
 import { isVolatile } from './disks.ts'
 
@@ -40,7 +42,8 @@ const attributeWrites = new Set<Promise<unknown>>()
 export async function withoutAttributeWrites<T>(task: () => Promise<T>): Promise<T> {
   changeDetections += 1
   try {
-    await Promise.allSettled(attributeWrites)
+    // A write to a hung disk can outlast its timeout, and must not block the backups of other disks.
+    await settlesWithin(Promise.allSettled(attributeWrites), scaledTimeout(LIMITS.timeoutMs))
     return await task()
   } finally {
     changeDetections -= 1

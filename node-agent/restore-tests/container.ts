@@ -1,5 +1,4 @@
 /** Runs a restore test's command in a container. Its pod is not in the API, so no Service or workload can select it. */
-import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ContainerCreateOptions } from 'dockerode'
@@ -11,6 +10,7 @@ import { ensureImage, ensureIntactSandboxImage, type ImageSources } from '../pod
 import { hasExited } from '../pods/observed-pod.ts'
 import { refuseRoot } from '../pods/run-as-user.ts'
 import type { ClaimedVolumes } from '../pods/volumes/claimed.ts'
+import { statIfExists } from '../pods/volumes/host-path.ts'
 import { createVolumes } from '../pods/volumes/index.ts'
 import type { CommandOutcome, Copies, Scratch } from './scratch.ts'
 
@@ -91,7 +91,7 @@ export async function waitForContainer(engine: Engine, id: string, signal: Abort
 }
 
 export async function removeContainers({ uid, directory }: Scratch, dockerSocket: string | undefined): Promise<void> {
-  if (!existsSync(join(directory, MARKER))) return
+  if (!(await statIfExists(join(directory, MARKER)))) return
   const engine = await openEngine(dockerSocket)
   const filters = JSON.stringify({ label: [`${TEST_LABEL}=${uid}`] })
   for (const { Id } of await call(() => engine.docker.listContainers({ all: true, filters }))) await engine.remove(Id)

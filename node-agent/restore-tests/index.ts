@@ -80,7 +80,7 @@ async function attempt(
   unsubscribe()
   signal.removeEventListener('abort', stopIfCanceled)
   try {
-    await removeScratch(host)
+    await removeScratch(host, test.metadata.uid)
     return result
   } catch (error) {
     const message = result.message || `the cleanup failed, and the agent will retry it: ${errorMessage(error)}`

@@ -11,12 +11,14 @@ import { requestedSource } from '../../crds/backup/restore-test-history.ts'
 import { sourceKey } from '../../crds/backup/volume-backup.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { Unit } from '../../crds/unit/unit.ts'
+import { abandonAfterAbort } from '../../lib/async/abandon.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { listIfExists } from '../../lib/os/files.ts'
 import { loadRepository } from '../../lib/restic/repository.ts'
 import { type RestoredDirectory, restoreSnapshot } from '../../lib/restic/restore.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { createHangGuard } from '../hang-guard.ts'
 import { findDockerDirectories } from '../pods/docker-directories.ts'
 import { openEngine } from '../pods/engine.ts'
 import { parseThresholds, type Threshold } from '../pods/pressure/thresholds.ts'
@@ -45,6 +47,10 @@ interface Attempt {
 const COPIES = 'copies'
 const DISK_POLL_MS = 200
 const REMOVE_TIMEOUT_MS = 3_600_000
+const LOOKUP_TIMEOUT_MS = 120_000
+
+/** Tests run one at a time, so one whose pod mounts a hung disk must fail. */
+const guardLookup = createHangGuard(LOOKUP_TIMEOUT_MS)
 
 /** Resolves with the result, also after a failure, and aborts `stop`. The caller then calls `removeScratch`. */
 export async function runTest(
@@ -57,11 +63,11 @@ export async function runTest(
   const scratch = { uid, directory: join(scratchRoot(host.dataDir), uid) }
   const attempt = { test, host, scratch, thresholds: parseThresholds(host.evictionHard), stop, onStep }
   try {
-    const copies = await restoreCopies(attempt)
+    const copies = await abandonAfterAbort(restoreCopies(attempt), stop.signal)
     if (!test.status?.command) return { phase: 'Completed', message: '' }
     await onStep('running the command')
     const runCommand = test.spec.source.kind === 'Unit' ? runBesideUnit : runInContainer
-    return toResult(await runCommand(attempt, copies), stop.signal)
+    return toResult(await abandonAfterAbort(runCommand(attempt, copies), stop.signal), stop.signal)
   } catch (error) {
     return { phase: 'Failed', message: errorMessage(stop.signal.reason ?? error) }
   } finally {
@@ -69,24 +75,32 @@ export async function runTest(
   }
 }
 
-/** Removes the processes and files of all tests, also of those that an earlier agent ran. */
-export async function removeScratch({ dataDir, dockerSocket }: Host): Promise<void> {
+/**
+ * Removes the processes and files of all tests, also of those that an earlier agent ran. With `ownUID`, it rejects only
+ * if that test cannot be removed.
+ */
+export async function removeScratch({ dataDir, dockerSocket }: Host, ownUID?: string): Promise<void> {
   const root = scratchRoot(dataDir)
-  const remove = (path: string): Promise<string> =>
-    runOrThrow('rm', ['-rf', '--one-file-system', '--', path], { timeoutMs: REMOVE_TIMEOUT_MS })
   // A disk that is mounted there may have other entries.
   const uids = (await listIfExists(root)).filter((name) => /^[\da-f-]{36}$/.test(name))
   for (const uid of uids) {
-    const scratch = { uid, directory: join(root, uid) }
-    try {
-      await stopService(scratch)
-      await removeContainers(scratch, dockerSocket)
-    } finally {
-      // Frees the space even while Docker is down. The rest records what the next call must remove.
-      await remove(join(scratch.directory, COPIES))
-    }
-    await remove(scratch.directory)
+    await removeTest({ uid, directory: join(root, uid) }, dockerSocket).catch((error: unknown) => {
+      if (ownUID === undefined || uid === ownUID) throw error
+    })
   }
+}
+
+async function removeTest(scratch: Scratch, dockerSocket: string | undefined): Promise<void> {
+  const remove = (path: string): Promise<string> =>
+    runOrThrow('rm', ['-rf', '--one-file-system', '--', path], { timeoutMs: REMOVE_TIMEOUT_MS })
+  try {
+    await stopService(scratch)
+    await removeContainers(scratch, dockerSocket)
+  } finally {
+    // Frees the space even while Docker is down. The rest records what the next call must remove.
+    await remove(join(scratch.directory, COPIES))
+  }
+  await remove(scratch.directory)
 }
 
 async function restoreCopies(attempt: Attempt): Promise<Copies> {
@@ -95,7 +109,7 @@ async function restoreCopies(attempt: Attempt): Promise<Copies> {
   const backups = test.status?.backups ?? []
   const disk: Disk = { role: 'nodefs', path: scratchRoot(host.dataDir) }
   const neededBytes = backups.reduce((sum, { totalBytes = 0 }) => sum + totalBytes, 0)
-  await removeScratch(host)
+  await removeScratch(host, scratch.uid)
   await mkdir(scratch.directory, { recursive: true, mode: 0o700 })
   await requireRoom(disk, neededBytes, thresholds)
   void stopWhenAlmostFull(disk, attempt)
@@ -105,6 +119,7 @@ async function restoreCopies(attempt: Attempt): Promise<Copies> {
   for (const [index, { sourceName, snapshotID }] of backups.entries()) {
     const source = { ...requestedSource(test), name: sourceName }
     const staging = join(scratch.directory, COPIES, String(index))
+    signal.throwIfAborted()
     await onStep(`restoring snapshot ${snapshotID} of ${sourceKey(source)}`)
     // The agent's restic cache is not used, because it would hide damage in the repository.
     copies.set(sourceName, await restoreSnapshot(repository, { snapshotID, source, staging, signal }))
@@ -128,10 +143,13 @@ async function runInContainer(attempt: Attempt, copies: Copies): Promise<Command
   const planned = test.status?.pod as Pod
   const originals = [...copies.values()].flat().map(({ original }) => original)
   const livePaths = [host.dataDir, ...originals.filter((path) => path !== '/')]
+  const subject = `a host path of the pod of ${sourceKey(requestedSource(test))}`
+  const spec = await guardLookup(subject, () => restrictHostPaths(planned.spec, livePaths))
+  signal.throwIfAborted()
   const pod = {
     ...planned,
     metadata: { ...planned.metadata, namespace: test.metadata.namespace ?? '', uid: scratch.uid },
-    spec: { ...(await restrictHostPaths(planned.spec, livePaths)), nodeName: host.name },
+    spec: { ...spec, nodeName: host.name },
   }
   const engine = await openEngine(host.dockerSocket)
   const { images } = await findDockerDirectories(engine)

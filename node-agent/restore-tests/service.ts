@@ -1,6 +1,5 @@
 /** Runs a restore test's command as a transient service, with the user, environment and limits of a Unit. */
 import { once } from 'node:events'
-import { existsSync } from 'node:fs'
 import { stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MAX_OUTPUT_CHARS } from '../../crds/backup/restore-test.ts'
@@ -8,6 +7,7 @@ import { STATE_ROOT, stateDirectories } from '../../crds/backup/state-directorie
 import type { Unit } from '../../crds/unit/unit.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
 import type { RestoredDirectory } from '../../lib/restic/restore.ts'
+import { statIfExists } from '../pods/volumes/host-path.ts'
 import { runCommand } from '../server/command.ts'
 import { unitNameOf } from '../units/bound-units.ts'
 import { isInside, resolveIfExists } from './host-paths.ts'
@@ -119,7 +119,7 @@ export async function runService(request: ServiceRequest, signal: AbortSignal): 
 }
 
 export async function stopService(scratch: Scratch): Promise<void> {
-  if (!existsSync(join(scratch.directory, MARKER))) return
+  if (!(await statIfExists(join(scratch.directory, MARKER)))) return
   const { code, stderr } = await run('systemctl', ['stop', serviceName(scratch)])
   if (code !== 0 && code !== UNIT_NOT_LOADED) throw new Error(stderr.trim())
 }

@@ -42,7 +42,7 @@ const NEGLIGIBLE_SHARE = 0.01
 const BYTES_PER_ENTRY = 2_048
 const SPACE_POLL_MS = 250
 
-/** The names of the scratch directories of running backups and exports. */
+/** The names of the scratch directories of running backups and exports, and of those being removed. */
 const namesInUse = new Set<string>()
 
 /** Calls `work` with a scratch directory for each directory. Its signal aborts if a disk runs low meanwhile. */
@@ -83,11 +83,16 @@ export async function removeScratch(dataDir: string): Promise<void> {
   const root = scratchRoot(dataDir)
   for (const name of await listIfExists(root)) {
     if (namesInUse.has(name)) continue
-    const entry = join(root, name)
-    const elsewhere = await readlink(entry).catch(ignoreErrno('EINVAL', 'ENOENT'))
-    for (const path of elsewhere ? [elsewhere, entry] : [entry])
-      await runOrThrow('rm', ['-rf', '--one-file-system', path], { timeoutMs: WALK_TIMEOUT_MS })
+    // If the removal hangs, later backups skip this directory.
+    namesInUse.add(name)
+    await removeEntry(join(root, name)).finally(() => namesInUse.delete(name))
   }
+}
+
+async function removeEntry(entry: string): Promise<void> {
+  const elsewhere = await readlink(entry).catch(ignoreErrno('EINVAL', 'ENOENT'))
+  for (const path of elsewhere ? [elsewhere, entry] : [entry])
+    await runOrThrow('rm', ['-rf', '--one-file-system', path], { timeoutMs: WALK_TIMEOUT_MS })
 }
 
 /** Throws unless each file system can meet all demands on it and keep its reserve. */
@@ -118,8 +123,13 @@ function findShortfall(needed: number, free: number, reserved: number): number {
 export async function watchSpace(path: string, onLow: (error: Error) => void): Promise<NodeJS.Timeout> {
   const { bavail, blocks, bsize } = await statfs(path)
   const floorBytes = 0.8 * Math.min(bavail * bsize, reserve(blocks * bsize, RESERVE.bytes))
+  let isMeasuring = false
   return setInterval(async () => {
+    // On a hung file system, each call would occupy another thread.
+    if (isMeasuring) return
+    isMeasuring = true
     const space = await statfs(path).catch(() => undefined)
+    isMeasuring = false
     if (space && space.bavail * bsize < floorBytes)
       onLow(new Error(`there is no room left on the file system of ${path}; free some space`))
   }, SPACE_POLL_MS)

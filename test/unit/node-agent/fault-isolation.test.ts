@@ -3,6 +3,7 @@ import { pino } from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { abandonAfterAbort } from '../../../lib/async/abandon.ts'
 import { childController } from '../../../lib/async/abort.ts'
 import { ApiError, rethrowAsRequestFailure } from '../../../lib/client/api-error.ts'
 import type { NewCondition } from '../../../lib/controller/conditions.ts'
@@ -139,6 +140,14 @@ test("a check of one Unit's state that hangs or fails blocks no other Unit", asy
   thaw()
   await reaches('starts,waits,starts')
   assert.ok(wakes > 0)
+})
+
+test('canceled work is awaited while it cleans up, and abandoned if it hangs', async () => {
+  const stop = new AbortController()
+  const outcome = abandonAfterAbort(hang(), stop.signal, 1).catch((reason: unknown) => reason)
+  stop.abort('hung')
+  assert.is(await outcome, 'hung')
+  assert.is(await abandonAfterAbort(Promise.resolve('done'), stop.signal), 'done')
 })
 
 test.run()
