@@ -14,7 +14,7 @@ import {
   isSticky,
   serversOf,
 } from '../../lib/ingress/features/upstream.ts'
-import type { Pattern } from '../../lib/ingress/pattern.ts'
+import { literalPattern, type Pattern } from '../../lib/ingress/pattern.ts'
 import type { IngressPlan, Route, TlsBinding } from '../../lib/ingress/plan.ts'
 import type { Problem } from '../../lib/ingress/problem.ts'
 import type { FrontProxies } from '../../lib/ingress/proxies.ts'
@@ -92,7 +92,7 @@ export interface PlanInput extends Location {
   /** Of the ACME account, if automatic certificates are on. */
   readonly thumbprint: string | undefined
   readonly frontProxies: FrontProxies
-  /** The certificate IDs and backend names that HAProxy refused to load. */
+  /** The backend names and the IDs of certificates, patterns and canaries that HAProxy refused to load. */
   readonly rejected: ReadonlySet<string>
 }
 
@@ -123,7 +123,8 @@ export function planProxy(input: PlanInput): ProxyPlan {
     sections: new Set(),
   }
   const [paths, fallbacks, regexHosts]: [Match[], Match[], RegexHost[]] = [[], [], []]
-  for (const [host, routes] of routesByHost(ingresses.routes)) {
+  const loadable = ingresses.routes.map((route) => replaceRejectedPattern(route, context))
+  for (const [host, routes] of routesByHost(loadable)) {
     const targetOf = (route: Route) => targetFor(route, routes, context)
     const hasRegex = routes.some(({ pattern }) => pattern)
     const isMapped = (route: Route) => !hasRegex || (route.pathType === 'Exact' && route.host === host)
@@ -159,6 +160,26 @@ export function planProxy(input: PlanInput): ProxyPlan {
   }
 }
 
+export function patternId({ source }: Pattern): string {
+  return `pattern ${source}`
+}
+
+export function canaryId(choices: Canary['choices']): string {
+  return `canary ${choices.join()}`
+}
+
+/** Returns 503 for every path that a rejected pattern could match, because a broader route may lack its restrictions. */
+function replaceRejectedPattern(route: Route, { rejected, report }: Context): Route {
+  if (rejected.size === 0) return route
+  const pattern = patternOf(route)
+  if (!rejected.has(patternId(pattern))) return route
+  const prefix = /^[ -~]{1,256}/.exec(pattern.prefix)?.[0] ?? '/'
+  const message = `HAProxy rejected the path ${route.host}${route.path}, so paths that begin with ${prefix} return 503; simplify the path`
+  report(route.ingress, { reason: 'RulesRejected', message })
+  const literal = literalPattern(prefix)
+  return { ...route, pattern: { ...literal, source: `(?i:${literal.source})` }, backend: undefined }
+}
+
 const settingsOf = (route: Route, { ingresses }: Context): Settings =>
   ingresses.verdicts.get(route.ingress)?.settings ?? {}
 
@@ -171,7 +192,13 @@ function targetFor(route: Route, neighbors: readonly Route[], context: Context):
   const inherited = { ...settings, ...balancingOf(own) }
   const canary = backendFor(route, route.canary, inherited, neighbors, context)
   const name = `${SELECTOR}canary-${hashOf(`${main} ${canary}`)}`
-  context.canaries.set(name, { name, choices: canaryChoices(own, { main, canary, cookie: affinityCookie(inherited) }) })
+  const choices = canaryChoices(own, { main, canary, cookie: affinityCookie(inherited) })
+  if (context.rejected.has(canaryId(choices))) {
+    const message = `HAProxy rejected the canary of ${route.host}${route.path}, which gets no requests; check the canary annotations`
+    context.report(route.canary.ingress, { reason: 'RulesRejected', message })
+    return main
+  }
+  context.canaries.set(name, { name, choices })
   return name
 }
 

@@ -3,12 +3,12 @@
 import { existsSync } from 'node:fs'
 import { chmod, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { waitFor } from '../../lib/async/wait-for.ts'
-import { run } from '../../lib/os/command.ts'
+import { runToExit } from '../../lib/os/command.ts'
 import { generatePrivateKey, publicKeyOf, signLeaf, validity } from '../../lib/pki/certificates.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import type { ServiceNetwork } from '../network/service-overlap.ts'
 import { createServerSync, runningVersion } from './admin-socket.ts'
-import type { Backend, ProxyPlan } from './plan.ts'
+import type { ProxyPlan } from './plan.ts'
 import type { PortGuard } from './ports.ts'
 import {
   findHaproxy,
@@ -19,11 +19,12 @@ import {
   startProxy,
   stopProxy,
 } from './process.ts'
+import { findRejectedParts } from './rejected-parts.ts'
 import { CHROOT, CONFIG_FILE, DATA_DIRECTORY, type Rendered, render, SELF_SIGNED_FILE } from './render.ts'
 import { RUN_DIRECTORY } from './state.ts'
 
 export interface IngressProxy {
-  /** The certificate IDs and backend names that HAProxy refused to load, which later plans must omit. */
+  /** The IDs of the parts that HAProxy refused to load, which later plans must omit. */
   readonly rejected: ReadonlySet<string>
   /** Whether HAProxy was running at the last `apply`. A failed reload leaves the previous routes in service. */
   readonly isRunning: boolean
@@ -36,6 +37,7 @@ export interface IngressProxy {
 
 /** Each reload starts a worker, so a burst of route changes is batched. */
 const RELOAD_INTERVAL_MS = 1_000
+const CANDIDATE_FILE = `${CONFIG_FILE}.candidate`
 
 export function createProxy(hasSystemd: boolean, services: () => ServiceNetwork): IngressProxy {
   const rejected = new Set<string>()
@@ -61,12 +63,15 @@ export function createProxy(hasSystemd: boolean, services: () => ServiceNetwork)
     }
     if (nowMs < loadedAtMs + RELOAD_INTERVAL_MS) return loadedAtMs + RELOAD_INTERVAL_MS - nowMs
     hasFiles = true
-    const suspects = plan.backends.filter(({ name }) => !rejected.has(name))
-    const refused = await install(rendered, suspects, signal)
-    if (refused !== undefined) {
-      rejected.add(refused)
+    const error = await checkConfig(rendered, signal)
+    if (error !== undefined) {
+      await requireSupportedVersion(findHaproxy(), signal)
+      const culprits = await findRejectedParts(plan, (reduced) => checkConfig(render(reduced, listeners), signal))
+      if (culprits.every((id) => rejected.has(id))) throw new Error(`HAProxy rejected its configuration: ${error}`)
+      for (const id of culprits) rejected.add(id)
       return 0
     }
+    await rename(CANDIDATE_FILE, CONFIG_FILE)
     written = rendered.config
     if (isRunning) {
       await reloadProxy(signal)
@@ -101,44 +106,23 @@ export function createProxy(hasSystemd: boolean, services: () => ServiceNetwork)
   }
 }
 
-/** Replaces the configuration if HAProxy accepts it. Otherwise returns the certificate or backend at fault, or throws. */
-async function install(
-  { config, files }: Rendered,
-  suspects: readonly Backend[],
-  signal: AbortSignal,
-): Promise<string | undefined> {
+/** Writes the candidate configuration and its files. Resolves with HAProxy's first error, if it rejects them. */
+async function checkConfig({ config, files }: Rendered, signal: AbortSignal): Promise<string | undefined> {
   const haproxy = findHaproxy()
   for (const directory of [DATA_DIRECTORY, CHROOT]) await mkdir(directory, { recursive: true, mode: 0o700 })
   // The workers connect to their successors' sockets in it.
   await chmod(CHROOT, 0o711)
   if (!existsSync(SELF_SIGNED_FILE)) await replaceFile(SELF_SIGNED_FILE, await selfSigned())
   for (const [path, content] of files) if (!existsSync(path)) await replaceFile(path, content)
-  const candidate = `${CONFIG_FILE}.candidate`
-  await writeFile(candidate, config, { mode: 0o600 })
-  const { code, stderr } = await run(haproxy, ['-c', '-f', candidate], { timeoutMs: LOAD_TIMEOUT_MS, signal })
-  if (code === 0) return void (await rename(candidate, CONFIG_FILE))
-  await requireSupportedVersion(haproxy, signal)
-  const alerts = stderr.split('\n').filter((line) => line.startsWith('[ALERT]'))
-  const certificate = /\/([0-9a-f]{24})\.pem/.exec(alerts.join('\n'))?.[1]
-  const culprit = certificate ?? findRejectedBackend(config, alerts[0] ?? '', suspects)
-  if (culprit !== undefined) return culprit
+  await writeFile(CANDIDATE_FILE, config, { mode: 0o600 })
+  const { code, stderr } = await runToExit(haproxy, ['-c', '-f', CANDIDATE_FILE], {
+    timeoutMs: LOAD_TIMEOUT_MS,
+    signal,
+  })
+  if (code === 0) return undefined
+  const alert = stderr.split('\n').find((line) => line.startsWith('[ALERT]'))
   // The process ID would make every attempt a new message.
-  throw new Error(`HAProxy rejected ${candidate}: ${alerts[0]?.replace(/^[^:]*: /, '') ?? `exit status ${code}`}`)
-}
-
-/** The name of the backend that contains the alert's line, or that uses the user list or stick table with that line. */
-function findRejectedBackend(
-  config: string,
-  alert: string,
-  backends: readonly Pick<Backend, 'name' | 'rules'>[],
-): string | undefined {
-  const lineNumber = Number(/\.candidate:(\d+)\]/.exec(alert)?.[1] ?? 0)
-  const title = config.split('\n', lineNumber).findLast((line) => /^\w/.test(line))
-  const [type, section = ''] = title?.split(' ') ?? []
-  const isShared = type === 'userlist' || section.includes(':limit')
-  return backends.find(
-    ({ name, rules }) => name === section || (isShared && rules.some((rule) => rule.includes(section))),
-  )?.name
+  return alert?.replace(/^[^:]*: /, '') ?? `exit status ${code}`
 }
 
 /** Atomic, but not synced: the directory is in memory. */

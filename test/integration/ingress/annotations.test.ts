@@ -371,4 +371,25 @@ test('a route that HAProxy rejects returns 503, and later routes are served', as
   assert.match(await warning(rejected, 'RulesRejected'), 'strict/admin')
 })
 
+test('a pattern or canary that HAProxy rejects in the frontend stops only itself', async () => {
+  const pattern = await route('picky/admin/(unsupported|other)', 'a', REGEX)
+  await route('picky/', 'b')
+  await route('picky/private', 'b', { ...LOGIN, 'limit-rps': '1000' })
+  const canary = await route('picky/', 'a', {
+    canary: 'true',
+    'canary-by-cookie': 'unsupported',
+    'canary-weight': '100',
+  })
+  assert.match(await warning(pattern, 'RulesRejected'), 'paths that begin with /admin/ return 503')
+  assert.match(await warning(canary, 'RulesRejected'), 'gets no requests')
+  await route('picky/later', 'a')
+  await at('picky', {
+    '/later': `${A} /later`,
+    '/admin/other': 503,
+    '/ADMIN/other': 503,
+    '/private': 401,
+    '/': `${B} /`,
+  })
+})
+
 test.run()
