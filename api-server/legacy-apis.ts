@@ -29,6 +29,8 @@ type Listen = string | { readonly listen: string; readonly isDefault: true }
 export interface LegacyApiOptions {
   /** A plain listener for the etcd v2 API; without it only the TLS ports serve `/v2`. */
   readonly legacyListen?: Listen
+  /** The host's agent serves the default etcd v2 address if it binds it first, so that is not worth a notice. */
+  readonly hasLocalAgent?: boolean
   readonly etcdV2?: EtcdV2Settings
   /** Comma-separated `HOST:PORT` or `unix:///PATH`. If unset, only the TLS ports serve `/fleet/v1`. */
   readonly fleetListen?: Listen
@@ -71,11 +73,13 @@ export async function openLegacyApis(
     log,
   })
   cleanups.push(fleetV1.close)
+  // The agent does not serve TLS.
+  const isServedByAgent = options.hasLocalAgent === true && options.etcdV2?.tls === undefined
   return {
     apis: [createTlsHandler(etcdV2.api, etcdV2.policy), createFleetTlsHandler(fleetV1.api)],
     etcdV2Url: etcdV2.url,
     fleetV1Url: fleetV1.url,
-    notices: [...(etcdV2.notice === undefined ? [] : [etcdV2.notice]), ...fleetV1.notices],
+    notices: [...(etcdV2.notice === undefined || isServedByAgent ? [] : [etcdV2.notice]), ...fleetV1.notices],
   }
 }
 

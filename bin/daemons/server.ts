@@ -91,6 +91,7 @@ async function serve(flags: ServerFlags, signal: AbortSignal): Promise<void> {
       tlsSan: certificateNamesOf(flags),
       hostNetworks: readHostNetworks().used,
       legacyListen: legacyListen(flags),
+      hasLocalAgent: isInstalledServer(flags),
       fleetListen: fleetListen(flags),
       etcdV2,
       backups,

@@ -167,6 +167,13 @@ test('an address in use is reported, and is an error if it was set explicitly', 
     /the fleet v1 API is not listening on 127\.0\.0\.1:\d+ because the address is in use; choose another with --fleet-listen/,
   )
   await without.close()
+  const withAgent = await startTestServer({
+    ...options,
+    legacyListen: { listen, isDefault: true },
+    hasLocalAgent: true,
+  })
+  await withAgent.close()
+  assert.equal(withAgent.notices, [], 'the agent serves the default etcd v2 address')
   const refused = await startTestServer({ ...options, fleetListen: listen }).catch((error: Error) => error.message)
   assert.match(
     String(refused),
