@@ -65,7 +65,7 @@ export function buildConditions({ service, portsError }: StatusUpdate, now: Date
   ]
 }
 
-/** An isolated machine reaches only its own endpoints, and one whose disk returns errors cannot update its rules. */
+/** An isolated machine reaches only its own endpoints, and one whose disk returns errors cannot update its routes. */
 export function canForward(machine: Readonly<Machine>): boolean {
   return !isIsolated(machine) && findDiskFailure(machine)?.reason !== 'IOError'
 }

@@ -4,9 +4,9 @@
  */
 import { randomInt } from 'node:crypto'
 import { limiter } from '../../lib/async/limiter.ts'
-import { run, runOrThrow } from '../../lib/os/command.ts'
 import { diffElements, type Elements, formatChanges } from '../network/listing.ts'
 import { POLICIES_TABLE as TABLE } from '../network/names.ts'
+import { runNft, runNftOrThrow } from '../network/nft.ts'
 import { chain } from '../network/rules.ts'
 import { checkTransaction, createChangeDetector, removeTable, type Table } from '../network/table.ts'
 import type { Rules } from './plan.ts'
@@ -49,7 +49,7 @@ export function createPolicyTable(): PolicyTable {
       `add element ${TABLE} stamp { ${stamp} }`,
       '',
     ]
-    await runOrThrow('nft', ['-f', '-'], { ...OPTIONS, input: lines.join('\n') })
+    await runNftOrThrow(['-f', '-'], { ...OPTIONS, input: lines.join('\n') })
     if (foreignChanges === changesBefore) written = { text, elements, stamp }
   }
   return {
@@ -76,7 +76,7 @@ export function checkRules({ sets, chains, elements }: Rules): Promise<string | 
 }
 
 async function hasStamp({ stamp }: AppliedTable): Promise<boolean> {
-  const { code } = await run('nft', ['get', 'element', ...TABLE.split(' '), 'stamp', `{ ${stamp} }`], OPTIONS)
+  const { code } = await runNft(['get', 'element', ...TABLE.split(' '), 'stamp', `{ ${stamp} }`], OPTIONS)
   return code === 0
 }
 

@@ -36,6 +36,7 @@ import {
   vtepMac,
 } from './mesh.ts'
 import { DOCKER_BRIDGE, isDockerBridge, probeAddressOf, type TunnelHosts } from './names.ts'
+import { copyNftToMemory } from './nft.ts'
 import { findDeviceConflict, plan } from './plan.ts'
 import type { ProbeTarget } from './probe/peers.ts'
 import type { NetworkState } from './probe/verdict.ts'
@@ -94,7 +95,7 @@ const NO_IPV4 = 'this machine has no IPv4 address; only the wireguard backend wo
 
 export function createReconciler(deps: ReconcilerDeps): Reconciler {
   const { table } = deps
-  const membership = createMembership(deps.onKernelChange, table.onMonitorLine)
+  const membership = createMembership(deps)
   let own: LocalRange | undefined
   let state: NetworkState | undefined
   let probeTarget: ProbeTarget | undefined
@@ -189,7 +190,7 @@ function networkOf({ root, network, faults }: SubnetAnalysis): Network {
 }
 
 /** Holds the lock that lets only one agent manage the machine's network, and monitors the kernel meanwhile. */
-function createMembership(onKernelChange: () => void, onRuleEvent: Table['onMonitorLine']) {
+function createMembership({ onKernelChange, table, warnOnce }: ReconcilerDeps) {
   let held: { readonly lock: Lock; readonly following: Promise<void>; readonly ending: AbortController } | undefined
   return {
     isHeld: () => held !== undefined,
@@ -199,7 +200,10 @@ function createMembership(onKernelChange: () => void, onRuleEvent: Table['onMoni
       const lock = await tryLock('network') // scoped to the network namespace
       if (lock === undefined) throw new Error('another agent already manages the pod network of this machine')
       const ending = new AbortController()
-      held = { lock, ending, following: watchKernel(onKernelChange, onRuleEvent, ending.signal) }
+      held = { lock, ending, following: watchKernel(onKernelChange, table.onMonitorLine, ending.signal) }
+      copyNftToMemory().catch((error: unknown) =>
+        warnOnce('cannot copy nft to memory; Service rules will not be updated if the root disk fails', error),
+      )
     },
     end: async (): Promise<void> => {
       const before = held

@@ -9,7 +9,6 @@
 import { randomInt } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { limiter } from '../../lib/async/limiter.ts'
-import { runOrThrow, runToExit } from '../../lib/os/command.ts'
 import { findRejected } from '../find-rejected.ts'
 import {
   diffElements,
@@ -22,6 +21,7 @@ import {
   readListing,
   VTEPS,
 } from './listing.ts'
+import { runNft, runNftOrThrow } from './nft.ts'
 import { affinityRules, type Ranges, TABLE, tableText } from './rules.ts'
 
 type OnRejected = (frontend: string, cause: string) => void
@@ -137,7 +137,7 @@ function creationLines(own: Ranges, elements: Elements): string[] {
 
 /** A dry run. Resolves with nft's first error, if it rejects the transaction. */
 export async function checkTransaction(lines: readonly string[]): Promise<string | undefined> {
-  const { code, stderr } = await runToExit('nft', ['--check', '-f', '-'], {
+  const { code, stderr } = await runNft(['--check', '-f', '-'], {
     ...OPTIONS,
     input: `${lines.join('\n')}\n`,
   })
@@ -153,7 +153,7 @@ function createWriter() {
     serial = (serial + 1) % SERIALS
     const stamp = `0x${serial.toString(16).padStart(8, '0')} comment "${comment}"`
     const input = [...lines, `flush set ${TABLE} stamp`, `add element ${TABLE} stamp { ${stamp} }`, '']
-    const { code, stderr } = await runToExit('nft', ['-f', '-'], { ...OPTIONS, input: input.join('\n') })
+    const { code, stderr } = await runNft(['-f', '-'], { ...OPTIONS, input: input.join('\n') })
     if (code !== 0) throw new RejectedTransactionError(`nft -f - failed (${code}): ${stderr.trim()}`)
     return stamp
   }
@@ -201,9 +201,9 @@ export function createChangeDetector(table: string, onForeign: (isUnread: boolea
 
 /** Resolves with the commands that were needed. */
 export async function removeTable(table: string): Promise<string[]> {
-  const tables = await runOrThrow('nft', ['list', 'tables', 'ip'])
+  const tables = await runNftOrThrow(['list', 'tables', 'ip'])
   if (!tables.split('\n').includes(`table ${table}`)) return []
-  await runOrThrow('nft', ['delete', 'table', ...table.split(' ')])
+  await runNftOrThrow(['delete', 'table', ...table.split(' ')])
   return [`delete table ${table}`]
 }
 
@@ -216,12 +216,12 @@ async function observeTable(own: Ranges): Promise<ObservedTable> {
 
 /** Empty if the table does not exist. */
 async function listTable(): Promise<string> {
-  const { code, stdout } = await runToExit('nft', ['list', 'table', ...TABLE.split(' ')], OPTIONS)
+  const { code, stdout } = await runNft(['list', 'table', ...TABLE.split(' ')], OPTIONS)
   return code === 0 ? stdout : ''
 }
 
 async function readStamp(): Promise<string | undefined> {
-  const { stdout } = await runToExit('nft', ['list', 'set', ...TABLE.split(' '), 'stamp'])
+  const { stdout } = await runNft(['list', 'set', ...TABLE.split(' '), 'stamp'])
   return /elements = \{ ([^{}\n]*) \}/.exec(stdout)?.[1]
 }
 

@@ -19,14 +19,14 @@ test.before(async () => {
 
 test.after(() => fleet?.[Symbol.asyncDispose]())
 
-/** Its pods prefer host3. */
-function deployment(name: string): object {
+/** Its pods prefer `host`, and serve their name at /hostname. */
+function deployment(name: string, host = 'host3'): object {
   const labels = { app: name }
-  const preference = { matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['host3'] }] }
+  const preference = { matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: [host] }] }
   const spec = {
     affinity: { nodeAffinity: { preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 100, preference }] } },
     terminationGracePeriodSeconds: 1,
-    containers: [{ name: 'web', image: IMAGE, command: ['httpd', '-f', '-p', '8080'] }],
+    containers: [{ name: 'web', image: IMAGE, command: ['httpd', '-f', '-p', '8080', '-h', '/etc'] }],
   }
   const template = { metadata: { labels }, spec }
   return {
@@ -62,10 +62,24 @@ test('a hung disk is reported until it responds', async () => {
   await waitForDisk(undefined)
 })
 
-test('a disk with I/O errors is reported', async () => {
+/** Points the Service at the pods of `app`, and waits until host3 forwards its node port to them. */
+async function switchNodePort(app: string): Promise<void> {
+  const spec = { type: 'NodePort', selector: { app }, ports: [{ port: 8080, nodePort: 30_080 }] }
+  const service = { apiVersion: 'v1', kind: 'Service', metadata: { name: 'front' }, spec }
+  await fleet.kubectl(`apply -f ${fleet.write('front.json', JSON.stringify(service))}`)
+  const request = `timeout 3 /tmp/busybox wget -qO- http://${fleet.address('host3')}:30080/hostname || true`
+  const isForwarded = async (): Promise<boolean> => (await fleet.on('host1', request)).startsWith(`${app}-`)
+  await until(isForwarded, { what: `the node port of host3 leads to ${app}`, timeoutMs: 60_000 })
+}
+
+test('a disk with I/O errors is reported, and the node ports of its machine follow their endpoints', async () => {
+  await fleet.apply(deployment('blue', 'host2'), deployment('green', 'host2'))
+  await waitForPods('green', /^host2$/)
+  await switchNodePort('blue')
   await fleet.disk('host3').fail()
   try {
     await waitForDisk('IOError')
+    await switchNodePort('green')
   } finally {
     await powerCycle()
   }
