@@ -133,7 +133,7 @@ async function startComponents(
 ): Promise<ApiServer> {
   const { dataDir, log } = options
   const metrics = createMetrics()
-  const { store, pki, fleetID } = await openEncryptedStore(options, metrics, cleanups)
+  const { store, pki, fleetID, damaged } = await openEncryptedStore(options, metrics, cleanups)
   const running = await startRegistry(store, log, cleanups, options)
   await applyPendingCaRotation({ registry: running.registry, pki, log })
   const backends = await startBackends(running.registry, pki, log, cleanups)
@@ -193,7 +193,7 @@ async function startComponents(
     kubeconfigPath,
     pki,
     registry: running.registry,
-    failed: running.failed,
+    failed: Promise.race([running.failed, damaged]),
     controllersKubeconfig: () => controllersKubeconfig(pki, dataDir, url),
     close: () => closeAll(cleanups),
   }
@@ -213,6 +213,8 @@ interface OpenedStore {
   readonly store: EncryptedStore
   readonly fleetID: string | undefined
   readonly pki: Pki
+  /** Resolves if the open store is found to be damaged. */
+  readonly damaged: Promise<Error>
 }
 
 /** Opens the store, with Secrets encrypted under keys derived from the CA key. */
@@ -224,9 +226,14 @@ async function openEncryptedStore(
   const { dataDir, log } = options
   const opening = pkiOf(options)
   opening.catch(() => undefined) // awaited below, once the store is known to be closed with the rest
+  let onDamage: (error: Error) => void = () => undefined
+  const damaged = new Promise<Error>((resolve) => {
+    onDamage = resolve
+  })
   const backend = await openStore(options.store ?? 'embedded', {
     dataDir,
     log,
+    onDamage,
     onTransaction: metrics.transactionEnded,
     ...(options.etcd && { etcd: options.etcd }),
   })
@@ -237,7 +244,7 @@ async function openEncryptedStore(
   const store = await withEncryption(backend, { authorityKeys, incompatibleServers: serversWithoutCa, log })
   cleanups.push(startInBackground((signal) => store.secretKeys.run(signal)))
   cleanups.push(pki.startRenewal(() => store.secretKeys.rewrap(), log))
-  return { store, pki, fleetID: backend.shared?.storeID }
+  return { store, pki, damaged, fleetID: backend.shared?.storeID }
 }
 
 async function announce(

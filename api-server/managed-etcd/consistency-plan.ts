@@ -49,6 +49,7 @@ export function judge(samples: readonly Sample[]): Verdict {
 
 /** The problem and its remedy. Undefined if no difference was found. */
 export function describeDifference({ damaged, disputed, voterCount }: Verdict): string | undefined {
+  if (damaged.length > 0 && voterCount === 1) return 'the data of the only etcd member is damaged: restore a backup'
   if (damaged.length > 0) {
     const commands = damaged.map((name) => `"flotilla machine add --server ${hostOfMemberName(name)}"`).join(' and ')
     return `the data of etcd member ${damaged.join(', ')} is damaged, because it differs from the majority's: run ${commands}; if its server does not stop by itself, first run "flotilla etcd remove MEMBER"`

@@ -1,5 +1,6 @@
 /**
- * Compares the members at startup, periodically and on request, and isolates one that the majority contradicts.
+ * Compares the members at startup, periodically and on request, and isolates one that the majority contradicts. A
+ * single member is compared with its own earlier state.
  *
  * etcd's own checks use the same hashes, but their flags stay off: the periodic check raises an alarm that stops the
  * writes of all members, and the initial check stops whichever member starts later, even the intact one.
@@ -14,16 +15,18 @@ import { createClusterClient, type EtcdCluster, type Member } from '../store/etc
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
 import { type Comparison, compareMembers, NOT_COMPARED } from './comparison.ts'
 import { describeDifference, type Verdict } from './consistency-plan.ts'
+import { DIFFERS_FROM_EARLIER, type SelfComparison } from './self-comparison.ts'
 
 interface ConsistencyDeps {
   /** The local member's name. */
   readonly name: string
   readonly urls: () => readonly string[]
   readonly tls: EtcdTls
+  readonly selfComparison: SelfComparison
   /** Receives the client URLs that the store must not use, whenever they change. */
   readonly onDamagedUrls: (urls: readonly string[]) => void
   /** Stops the local member for good. */
-  readonly onOwnDamage: () => Promise<void>
+  readonly onOwnDamage: (cause: string) => Promise<void>
   readonly log: Logger
 }
 
@@ -38,6 +41,8 @@ const PAUSE_PER_HASH_TIME = { settled: 200, unsettled: 10, maxMs: 600_000 }
 /** How long a start waits for a comparison that the other members do not answer. */
 const STARTUP = { timeoutMs: 30_000, pollMs: 500 }
 const STATE_TIMEOUT_MS = 1_500
+/** A busy store compacts every ten seconds, which is too often for a slower hash. */
+const MAX_HASH_MS_AT_COMPACTION = 100
 
 export class ConsistencyCheck {
   readonly #deps: ConsistencyDeps
@@ -72,6 +77,24 @@ export class ConsistencyCheck {
   /** Brings the next periodic comparison forward. */
   wake(): void {
     this.#loop.wake()
+  }
+
+  /** A compaction invalidates a single member's earlier hash, so that is verified before it and replaced after it. */
+  async aroundCompaction(compact: () => Promise<void>): Promise<void> {
+    const { voterCount, hashMs } = this.#last
+    if (voterCount !== 1 || hashMs > MAX_HASH_MS_AT_COMPACTION) return compact()
+    await this.#enqueue()
+    await compact()
+    await this.#enqueue()
+  }
+
+  /** Takes a single member's last hash. Call after the constructor's signal has aborted. */
+  checkAtStop(signal: AbortSignal): Promise<void> {
+    const { selfComparison, onOwnDamage } = this.#deps
+    return this.#oneAtATime(async () => {
+      if (selfComparison.hasBaseline && (await selfComparison.hasChanged(signal)))
+        await onOwnDamage(DIFFERS_FROM_EARLIER)
+    })
   }
 
   /** Call before the data is copied. Rejects if the copy could come from a damaged member. */
@@ -126,7 +149,7 @@ export class ConsistencyCheck {
     const cluster = createClusterClient(urls(), tls)
     try {
       const members = await cluster.members(this.#signal)
-      this.#record(await compareMembers(members, tls, this.#signal), members)
+      this.#record(await this.#compare(members), members)
       const { intact, damaged } = this.#last
       if (damaged.length > 0) await this.#moveLeadership(cluster, members)
       else if (intact.length > 0) await this.#clearAlarms(cluster)
@@ -135,7 +158,20 @@ export class ConsistencyCheck {
     } finally {
       cluster.close()
     }
-    if (this.isOwnDamaged) await onOwnDamage()
+    if (this.isOwnDamaged) await onOwnDamage(this.#last.voterCount === 1 ? DIFFERS_FROM_EARLIER : DIFFERS_FROM_MAJORITY)
+  }
+
+  async #compare(members: readonly Member[]): Promise<Comparison> {
+    const { name, tls, selfComparison } = this.#deps
+    const comparison = await compareMembers(members, tls, this.#signal)
+    const isOnlyVoter = comparison.voterCount === 1 && comparison.intact.includes(name)
+    if (!isOnlyVoter) {
+      selfComparison.reset()
+      return comparison
+    }
+    const startMs = performance.now()
+    if (await selfComparison.hasChanged(this.#signal)) return { ...comparison, intact: [], damaged: [name] }
+    return { ...comparison, hashMs: performance.now() - startMs }
   }
 
   #record(comparison: Comparison, members: readonly Member[]): void {

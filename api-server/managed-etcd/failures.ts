@@ -7,6 +7,7 @@ import { formatRejoinCommand } from '../../lib/os/server-service.ts'
 import { checkVersionStep, minorOf } from './binary.ts'
 import type { DatabaseSummary } from './database.ts'
 import type { EtcdDataDir, MemberFile } from './member.ts'
+import { DIFFERS_FROM_EARLIER } from './self-comparison.ts'
 import type { PermanentFailure } from './supervisor.ts'
 
 /** Restarting cannot help, so systemd should not try. */
@@ -29,8 +30,12 @@ function errorOf({ kind, message }: PermanentFailure, member: MemberFile, data: 
     return new MemberRemovedError(
       `this server (${member.name}) was removed from the etcd cluster and no longer serves. To use it again, ${rejoinSteps(data)}`,
     )
+  const override =
+    message === DIFFERS_FROM_EARLIER
+      ? `. If there is no backup, delete ${markerOf(data, kind)} to continue with the wrong data`
+      : ''
   if (kind === 'damaged' && member.phase === 'member')
-    return new Error(`the etcd data in ${data.path} is damaged (${message}). ${recoverySteps(member, data)}`)
+    return new Error(`the etcd data in ${data.path} is damaged (${message}). ${recoverySteps(member, data)}${override}`)
   return new Error(kind === 'damaged' ? `etcd crashes after starting: ${message}` : message)
 }
 

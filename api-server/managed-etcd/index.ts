@@ -95,8 +95,8 @@ async function manageMember(context: MemberContext, started: Started, signal: Ab
   let maintaining: Promise<void> | undefined
   const stopAll = async (): Promise<void> => {
     stop.abort()
-    await Promise.all([stopRenewal(), monitoring, maintaining, guard.stopped()])
-    await child.stop()
+    await Promise.all([stopRenewal(), monitoring, maintaining])
+    await guard.stopMember()
   }
   await guard.start(signal).catch(async (error: unknown) => {
     await stopAll()
@@ -110,6 +110,7 @@ async function manageMember(context: MemberContext, started: Started, signal: Ab
       quotaBytes,
       timeouts: TIMEOUTS,
       watchEndpoints: routing.watch,
+      aroundCompaction: (compact) => consistency.aroundCompaction(compact),
       beforeReadAll: () => consistency.requireIntactSource(),
     },
     controlPlane: {

@@ -12,6 +12,7 @@ import { missingDataError, rejectVersionStep } from './failures.ts'
 import { type ManagedEtcd, startManagedEtcd, TIMEOUTS } from './index.ts'
 import { type MemberFile, newMemberName, openEtcdDataDir, readMemberFile, writeMemberFile } from './member.ts'
 import { waitForLeader } from './readiness.ts'
+import { DIFFERS_FROM_EARLIER, SelfComparison } from './self-comparison.ts'
 import { initialBootstrap, type ManagedEtcdOptions, notAMemberMessage, prepareMemberContext } from './start.ts'
 import { etcdArguments, killOrphanedEtcd, superviseEtcd } from './supervisor.ts'
 
@@ -45,6 +46,12 @@ export async function startMemberCopy(
     const command = { member, dataDirectory: copy, files, bootstrap: initialBootstrap(member), isForced: true }
     const child = await superviseEtcd({ binary, arguments: etcdArguments(command), pidFile, log })
     await waitForLeader({ ...context.options, child, member, data, tls }, signal)
+    const selfComparison = new SelfComparison(data.path, member.clientUrl, tls)
+    await selfComparison.load()
+    if (selfComparison.hasBaseline && (await selfComparison.hasChanged(signal))) {
+      await child.stop()
+      throw changedDataError(data.path, selfComparison.path)
+    }
     const etcd = { endpoints: [member.clientUrl], tls, isDedicated: true, timeouts: TIMEOUTS }
     return { etcd, stop: () => child.stop().finally(remove) }
   } catch (error) {
@@ -53,10 +60,17 @@ export async function startMemberCopy(
   }
 }
 
+function changedDataError(directory: string, evidence: string): Error {
+  return new Error(
+    `the etcd data in ${directory} is damaged (${DIFFERS_FROM_EARLIER}): restore an earlier backup. If there is none, delete ${evidence} and try again`,
+  )
+}
+
 /** Other damage, such as a truncated log, leaves a database that is worth saving. */
 async function rejectWrongData(directory: string): Promise<void> {
   const marker = join(directory, 'damaged')
   const cause = await readFile(marker, 'utf8').catch(() => '')
+  if (cause.includes(DIFFERS_FROM_EARLIER)) throw changedDataError(directory, marker)
   if (cause.includes(DIFFERS_FROM_MAJORITY))
     throw new Error(
       `the etcd data in ${directory} is damaged (${DIFFERS_FROM_MAJORITY}): back up another server. If no other copy is left, delete ${marker} and try again`,

@@ -10,7 +10,15 @@ export interface OpenOptions extends EmbeddedOptions {
   /** Connection options for the etcd backend. */
   readonly etcd?: Pick<
     EtcdOptions,
-    'endpoints' | 'tls' | 'prefix' | 'timeouts' | 'watchEndpoints' | 'beforeReadAll' | 'isDedicated' | 'quotaBytes'
+    | 'endpoints'
+    | 'tls'
+    | 'prefix'
+    | 'timeouts'
+    | 'watchEndpoints'
+    | 'beforeReadAll'
+    | 'aroundCompaction'
+    | 'isDedicated'
+    | 'quotaBytes'
   >
 }
 

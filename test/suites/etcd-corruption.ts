@@ -1,6 +1,6 @@
-/** A bit flips in the database of one of three managed etcd members. The members run in this process, without servers. */
+/** A bit flips in the database of a managed etcd member. The members run in this process, without servers. */
 import { rejects } from 'node:assert/strict'
-import { open } from 'node:fs/promises'
+import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import pino from 'pino'
 import * as assert from 'uvu/assert'
@@ -20,6 +20,7 @@ const log = pino({ level: process.env.TEST_LOG ?? 'silent' })
 const LISTEN = { client: '127.0.0.1:0', peer: '127.0.0.1:0' }
 const VALUE = 'ACCOUNT-1000'
 const DAMAGED = /is damaged \(it differs from the data of the other members\)/
+const CHANGED = /is damaged \(it no longer matches its own earlier hash\).*restore.*delete /
 const SLOW = { timeoutMs: 30_000 }
 const RAISE_CORRUPT_ALARM = { action: 1, memberID: '1', alarm: 2 }
 const CHURN = { comparisons: 20, keys: 7, writesPerCompaction: 25 }
@@ -182,11 +183,61 @@ async function delaysDisputedStart(members: Trio): Promise<void> {
   await Promise.all([rejects(damaged.start(), DAMAGED), intact.start(undefined, logger), startLate()])
 }
 
+async function withSingleMember(
+  [, , binary]: Binaries,
+  work: (member: TestMember, binary: string) => Promise<void>,
+): Promise<void> {
+  const member = new TestMember(binary)
+  try {
+    await member.start({ do: 'init' })
+    await member.put('payee', VALUE)
+    await work(member, binary)
+  } finally {
+    await member.stop()
+  }
+}
+
+async function rejectsSingleAtStart(member: TestMember, binary: string): Promise<void> {
+  const { dataDir } = member
+  await member.stop()
+  await member.flipBit()
+  for (const _ of [1, 2]) {
+    await rejects(startMemberCopy({ dataDir, binary, log }, new AbortController().signal), CHANGED)
+    await rejects(member.start(), CHANGED)
+  }
+  await rm(join(dataDir, 'etcd/damaged'))
+  await member.start()
+}
+
+async function stopsSingleAtBackup(member: TestMember): Promise<void> {
+  const checkForBackup = async (): Promise<void> => member.running.etcd.beforeReadAll?.()
+  for (let count = 0; count < CHURN.comparisons; count++) {
+    await member.put(`key-${count % CHURN.keys}`, String(count))
+    const deletion = { request_delete_range: { key: Buffer.from(`key-${(count * 3) % CHURN.keys}`) } }
+    const { header } = await member.call('KV.Txn', { success: [deletion] })
+    await checkForBackup()
+    if (count % 3 === 0) await member.call('KV.Compact', { revision: header?.revision })
+    await checkForBackup()
+  }
+  await member.stop()
+  await member.start()
+  await member.call('Maintenance.Defragment', {})
+  await checkForBackup()
+  await member.flipBit()
+  await member.put('later', '')
+  await rejects(checkForBackup(), /is damaged/)
+  assert.match((await member.running.failed).message, CHANGED)
+}
+
 /** `binaries` is called in each test. With `isFull`, the suite also has the slow cases. */
 export function etcdCorruptionSuite(name: string, binaries: () => Binaries, { isFull = false } = {}): void {
   const test = suiteOf(`managed etcd: corruption (${name})`, { needs: ['etcd'] })
   test('a damaged member does not start', () => withMembers(binaries(), rejectsAtStart))
   test('a damaged leader stops for good, and the others clear the alarm', () => withMembers(binaries(), isolatesLeader))
+  test('a damaged single member starts only if the operator accepts it', () =>
+    withSingleMember(binaries(), rejectsSingleAtStart))
+  test('a single member stops after damage, but not after maintenance', () =>
+    withSingleMember(binaries(), stopsSingleAtBackup))
   if (isFull) {
     test('a start waits for the member that decides a dispute', () => withMembers(binaries(), delaysDisputedStart))
     test('compaction, defragmentation and lag cause no verdict', () => withMembers(binaries(), survivesMaintenance))

@@ -3,9 +3,10 @@
  * when the WAL is full.
  */
 import type { Logger } from 'pino'
+import { hashRow, putRevisions, readRevisions } from './checksum.ts'
 import type { LmdbWriter } from './lmdb-writer.ts'
 import type { Pending, PendingChange } from './pending.ts'
-import { addressOf, encodeNumber, encodePointer, type Tables } from './tables.ts'
+import { addressOf, encodePointer, type Tables } from './tables.ts'
 import type { WriteAheadLog } from './write-ahead-log.ts'
 
 export interface CheckpointDeps {
@@ -94,19 +95,28 @@ export class Checkpoint {
   }
 }
 
-/** Writes the changes, and their newest revision, to the lmdb tables. */
-export function putChanges({ keys, log, meta }: Tables, transactions: readonly (readonly PendingChange[])[]): void {
-  const newest = new Map<string, PendingChange>()
-  for (const changes of transactions) {
-    for (const change of changes) {
-      void log.put(addressOf(change.pointer.modified, change.pointer.changeIndex), change.record)
-      newest.set(change.key, change)
-    }
+/** Writes the changes, their newest revision and the checksum to the lmdb tables. All reads precede the first put. */
+export function putChanges(tables: Tables, transactions: readonly (readonly PendingChange[])[]): void {
+  const { keys, log } = tables
+  // A commit that reported a failure may have been applied. Its rows are written again, but counted once.
+  const stored = readRevisions(tables).revision
+  const changes = transactions.flat()
+  const revision = changes.at(-1)?.pointer.modified
+  if (revision === undefined) return
+  const records: (readonly [address: Buffer, record: Buffer])[] = []
+  const pointers = new Map<string, Buffer | undefined>()
+  let sumChange = 0
+  for (const { type, key, pointer, record } of changes) {
+    const address = addressOf(pointer.modified, pointer.changeIndex)
+    if (pointer.modified > stored) sumChange += hashRow(address, record)
+    records.push([address, record])
+    pointers.set(key, type === 'put' ? encodePointer(pointer) : undefined)
   }
-  for (const { type, key, pointer } of newest.values()) {
-    if (type === 'put') void keys.put(key, encodePointer(pointer))
-    else void keys.remove(key)
+  for (const [key, pointer] of pointers) sumChange += hashRow(key, pointer) - hashRow(key, keys.getBinaryFast(key))
+  putRevisions(tables, { revision }, sumChange)
+  for (const [address, record] of records) void log.put(address, record)
+  for (const [key, pointer] of pointers) {
+    if (pointer === undefined) void keys.remove(key)
+    else void keys.put(key, pointer)
   }
-  const revision = transactions.at(-1)?.[0]?.pointer.modified
-  if (revision !== undefined) void meta.put('revision', encodeNumber(revision))
 }

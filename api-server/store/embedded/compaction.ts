@@ -6,6 +6,7 @@ import type { Logger } from 'pino'
 import { compactionTarget, compactRegularly, type HistoryPolicy, type Sample } from '../history-policy.ts'
 import type { Revision } from '../store.ts'
 import type { Checkpoint } from './checkpoint.ts'
+import { hashRow, putRevisions } from './checksum.ts'
 import type { LmdbWriter, Put } from './lmdb-writer.ts'
 import type { LmdbReader } from './reader.ts'
 import { addressOf, encodeNumber, revisionOf, type Tables } from './tables.ts'
@@ -88,15 +89,18 @@ export async function removePage(
   const done = reader.number('compacted')
   if (done >= target) return true
   const { records, through } = reader.records(done, target)
-  const puts: Put[] = []
+  const obsolete: Buffer[] = []
   for (const { type, before, modified, changeIndex } of records) {
-    const replaced = before && addressOf(before.modified, before.changeIndex)
-    if (replaced) puts.push(() => void tables.log.remove(replaced))
-    const mark = type === 'delete' ? addressOf(modified, changeIndex) : undefined
-    if (mark) puts.push(() => void tables.log.remove(mark))
+    if (before) obsolete.push(addressOf(before.modified, before.changeIndex))
+    if (type === 'delete') obsolete.push(addressOf(modified, changeIndex))
   }
-  const compacted = encodeNumber(through)
-  await lmdb.write([...puts, () => void tables.meta.put('compacted', compacted)])
+  const removeRows: Put = () => {
+    let sumChange = 0
+    for (const address of obsolete) sumChange -= hashRow(address, tables.log.getBinaryFast(address))
+    putRevisions(tables, { compacted: through }, sumChange)
+    for (const address of obsolete) void tables.log.remove(address)
+  }
+  await lmdb.write([removeRows])
   return through >= target
 }
 

@@ -18,6 +18,7 @@ import { type Reads, type SnapshotSource, type Store, UnavailableError } from '.
 import { checkTransaction } from '../transaction.ts'
 import { type Bounds, createWatchHub, DEFAULT_BOUNDS, type WatchHub } from '../watch-hub.ts'
 import { Checkpoint } from './checkpoint.ts'
+import { DamagedStoreError, ensureChecksum, verifyChecksum } from './checksum.ts'
 import { Compaction } from './compaction.ts'
 import { migratedStoreDirectory, restoringDirectory, storeDirectory } from './directories.ts'
 import { checkReadable, migrateFormat } from './format.ts'
@@ -43,6 +44,8 @@ export interface EmbeddedOptions {
   readonly historyMaxAgeMs?: number
   readonly watchBounds?: Bounds
   readonly log?: Pick<Logger, 'info' | 'warn'>
+  /** Called when a backup finds that the open store is damaged. */
+  readonly onDamage?: (error: Error) => void
   /** Milliseconds since 1970. */
   readonly now?: () => number
 }
@@ -98,7 +101,7 @@ export async function openEmbeddedStore(options: EmbeddedOptions): Promise<Embed
     const parts = await openParts(options, directory, release)
     await syncDirectory(directory)
     await syncDirectory(options.dataDir)
-    return createStore(parts)
+    return createStore(parts, options)
   } catch (error) {
     release()
     throw error
@@ -121,6 +124,7 @@ export async function readEmbeddedStore(dataDir: string, warn: (message: string)
     const pending = new Pending()
     const reader = new LmdbReader(tables, pending)
     checkReadable(reader)
+    await verifyChecksum(tables)
     const loss = tables.meta.get('log') && (await replayLog({ tables, reader, pending }))
     if (loss) warn(loss.message)
     const readSnapshot = async () => {
@@ -163,6 +167,9 @@ async function openParts(options: EmbeddedOptions, directory: string, release: (
     const reader = new LmdbReader(tables, pending)
     const lmdb = new LmdbWriter(tables, reader)
     await migrateFormat({ tables, reader, writer: lmdb, log })
+    await ensureChecksum(tables, lmdb, log)
+    // Unmaps the pages that the checksum has read, which would count as the server's memory.
+    await tables.reopen()
     await recoverLog({ tables, reader, lmdb, pending, log })
     const wal = new WriteAheadLog(await openLogFile(logPath(directory)), Buffer.from(tables.meta.get('log') ?? ''))
     const checkpoint = new Checkpoint({ tables, lmdb, pending, wal, log })
@@ -190,9 +197,24 @@ async function closeParts({ tables, hub, group, checkpoint, compaction, lmdb, wa
   release()
 }
 
-function createStore(parts: Parts): EmbeddedStore {
-  const { tables, reader, hub, group, compaction } = parts
-  const name = nameOf(tables)
+/** Pins the current state for a backup. Rejects if the store is damaged. */
+async function readVerified(
+  { tables, reader, lmdb }: Parts,
+  { onDamage }: EmbeddedOptions,
+): ReturnType<Store['readAll']> {
+  const content = reader.readAll()
+  try {
+    await lmdb.runExclusive(() => verifyChecksum(tables))
+    return { ...content, store: nameOf(tables) }
+  } catch (error) {
+    content.release()
+    if (error instanceof DamagedStoreError) onDamage?.(error)
+    throw error
+  }
+}
+
+function createStore(parts: Parts, storeOptions: EmbeddedOptions): EmbeddedStore {
+  const { reader, hub, group, compaction } = parts
   let closing: Promise<void> | undefined
   return {
     get revision() {
@@ -211,9 +233,9 @@ function createStore(parts: Parts): EmbeddedStore {
     compact: (before, { signal } = {}) => compaction.compact(before, signal),
     async readAll({ signal } = {}) {
       signal?.throwIfAborted()
-      return { ...reader.readAll(), store: name }
+      return readVerified(parts, storeOptions)
     },
-    snapshot: (file, options) => writeSnapshot(file, { ...reader.readAll(), store: name }, options),
+    snapshot: async (file, options) => writeSnapshot(file, await readVerified(parts, storeOptions), options),
     compactByPolicy: () => compaction.compactByPolicy(),
     [Symbol.asyncDispose]: () => {
       closing ??= closeParts(parts)

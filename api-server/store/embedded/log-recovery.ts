@@ -14,6 +14,7 @@ import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { RESTORE_GAP } from '../snapshot/file.ts'
 import type { Revision } from '../store.ts'
 import { putChanges } from './checkpoint.ts'
+import { putRevisions } from './checksum.ts'
 import { removePage } from './compaction.ts'
 import { createLog } from './format.ts'
 import type { LmdbWriter } from './lmdb-writer.ts'
@@ -28,7 +29,7 @@ import {
 } from './log-batch.ts'
 import type { Pending, PendingChange } from './pending.ts'
 import type { LmdbReader } from './reader.ts'
-import { decodeRecord, encodeNumber, isRecordHead, type Tables } from './tables.ts'
+import { decodeRecord, isRecordHead, type Tables } from './tables.ts'
 import { logPath } from './write-ahead-log.ts'
 
 interface ReplayDeps {
@@ -111,9 +112,9 @@ async function skipLostRevisions(deps: RecoveryDeps): Promise<void> {
   pending.drop(pending.length)
   const kept = reader.revision
   while (!(await removePage(deps, kept)));
-  const raised = encodeNumber(kept + RESTORE_GAP)
-  await lmdb.write([() => void tables.meta.put('revision', raised), () => void tables.meta.put('compacted', raised)])
-  reader.revision = kept + RESTORE_GAP
+  const raised = kept + RESTORE_GAP
+  await lmdb.write([() => putRevisions(tables, { revision: raised, compacted: raised }, 0)])
+  reader.revision = raised
   reader.compacted = reader.revision
   await lmdb.write([await createLog(tables)])
 }

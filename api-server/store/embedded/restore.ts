@@ -18,6 +18,7 @@ import {
   verifySnapshot,
 } from '../snapshot/file.ts'
 import type { KeyValue, Revision } from '../store.ts'
+import { computeChecksum } from './checksum.ts'
 import { restoringDirectory, storeDirectory } from './directories.ts'
 import { initialMetadata } from './format.ts'
 import { acquireLock } from './owner-lock.ts'
@@ -86,6 +87,8 @@ async function fill(tables: Tables, { file, revisionOffset, revision, options }:
     // A backup has no history: the oldest revision that can be read is its own.
     void tables.meta.put('compacted', newest)
   })
+  tables.root.resetReadTxn()
+  await tables.meta.put('checksum', await computeChecksum(tables))
 }
 
 /**

@@ -4,7 +4,7 @@
  *     keys    key → pointer: the revision and place of its newest record, and the revision that created it
  *     log     revision u64, place u8 → record: one change, with its value and a pointer to the one it replaced
  *     meta    name → number: format, revision (newest), compacted (oldest that can be read); cluster and log: the
- *             store's name, and the marker of its log
+ *             store's name, and the marker of its log; checksum: see checksum.ts
  *     clock   revision u64 → milliseconds since 1970: about when that revision was current, for compaction by age
  *
  * A value is written once, at the end of the log, where lmdb packs pages densely; the table of keys stays small. A record

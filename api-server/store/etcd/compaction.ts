@@ -22,6 +22,8 @@ export interface CompactionDeps {
   readonly endpoints: Endpoints
   readonly metadata: StoreMetadata
   readonly policy: HistoryPolicy
+  /** Wraps each compaction request. */
+  readonly around: (compact: () => Promise<void>) => Promise<void>
   /** etcd's space quota. */
   readonly quotaBytes: number
   readonly log: Pick<Logger, 'info' | 'warn'> | undefined
@@ -67,15 +69,17 @@ export class Compaction {
   }
 
   async compact(before: Revision, { signal }: CallOptions = {}): Promise<void> {
-    const { endpoints, metadata, revision } = this.#deps
+    const { endpoints, metadata, revision, around } = this.#deps
     signal?.throwIfAborted()
     const newest = revision()
     const target = before < newest ? before : newest
     if (target <= this.#compacted) return
     const request = { revision: String(metadata.revisions.toEtcd(target)) }
-    await endpoints.call('KV.Compact', request, { isIdempotent: true, signal }).catch((error: unknown) => {
-      // Another server has already compacted at least this far.
-      if (!isCompacted(error)) throw error
+    await around(async () => {
+      await endpoints.call('KV.Compact', request, { isIdempotent: true, signal }).catch((error: unknown) => {
+        // Another server has already compacted at least this far.
+        if (!isCompacted(error)) throw error
+      })
     })
     if (target > this.#compacted) this.#compacted = target
   }

@@ -35,6 +35,8 @@ export interface EtcdOptions {
   readonly watchEndpoints?: (use: (urls: readonly string[]) => void) => void
   /** Runs before the store is read for a backup, and prevents that by rejecting. */
   readonly beforeReadAll?: () => Promise<void>
+  /** Wraps each compaction request. */
+  readonly aroundCompaction?: (compact: () => Promise<void>) => Promise<void>
   /** The prefix of all keys. */
   readonly prefix?: string
   /** No other application writes to this etcd, which allows deletes while it is full. */
@@ -108,6 +110,7 @@ function assemble(options: EtcdOptions, endpoints: Endpoints, layout: Layout, me
     endpoints,
     metadata,
     policy: historyPolicy(options),
+    around: options.aroundCompaction ?? ((compact) => compact()),
     quotaBytes,
     log,
     now,

@@ -1,6 +1,6 @@
 /** Reads the state of one member's own copy of the data, without failover. No call writes to a disk. */
 import { createEndpoint, type EtcdTls } from './endpoint.ts'
-import type { EtcdResponse } from './messages.ts'
+import type { EtcdResponse, StatusResponse } from './messages.ts'
 
 export interface KeyspaceHash {
   readonly hash: number
@@ -13,6 +13,7 @@ export interface MemberReader {
   readRevision(timeoutMs?: number): Promise<bigint | undefined>
   /** Hashes the keys and their history up to `revision`, by default the newest. Fails if that is compacted. */
   readHash(revision?: bigint): Promise<(KeyspaceHash & { readonly revision: bigint }) | undefined>
+  readVersion(): Promise<string | undefined>
   close(): void
 }
 
@@ -42,6 +43,11 @@ export function createMemberReader(url: string, tls: EtcdTls, signal?: AbortSign
       if (!response?.header) return undefined
       const hashedRevision = revision === 0n ? BigInt(response.header.revision) : revision
       return { hash: response.hash, compactRevision: response.compact_revision, revision: hashedRevision }
+    },
+    async readVersion() {
+      const limits = { timeoutMs: READ_TIMEOUT_MS, signal }
+      const response = await endpoint.call<StatusResponse>('Maintenance.Status', {}, limits).catch(() => undefined)
+      return response?.version
     },
     close: () => endpoint.close(),
   }
