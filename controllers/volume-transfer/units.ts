@@ -27,6 +27,8 @@ import { endHold, fail, hold, patch, report, type Step, WAIT } from './steps.ts'
 import { findCurrentCopy, isStateful } from './unit-groups.ts'
 
 const STOP_TIMEOUT_MS = 600_000
+/** The time for an agent with a failed disk to stop a unit, which it may be unable to confirm. */
+const FAILED_DISK_STOP_MS = 30_000
 /** How long the source may take to set its state aside, and the target to claim the units. */
 const HANDOVER_TIMEOUT_MS = 60_000
 
@@ -70,8 +72,10 @@ function planHeld(transfer: Transfer, observed: Observed): Step {
   const unheld = units.findLast((unit) => heldBy(unit) !== transfer.metadata.uid)
   if (unheld) return hold(Unit, unheld, transfer)
   if (phase === 'Copying') return report(transfer, { phase: 'Stopping' })
-  // A move needs the final state, but other transfers do not wait for a machine that can no longer change it.
+  // A move needs the final state, but other transfers wait only briefly for a machine that can no longer change it.
   const isMove = transferOperation(transfer) === 'Move'
+  const isOnFailedDisk = units.some(({ status }) => hasFailedDisk(status?.machineName, observed))
+  if (isOnFailedDisk && phaseAgeMs(transfer, observed) < FAILED_DISK_STOP_MS) return WAIT
   const awaited = units.filter((unit) => isMove || !hasFailedDisk(homeOfUnit(unit), observed))
   const running = awaited.find((unit) => isStillInstalled(unit, observed))
   if (running === undefined) return report(transfer, { phase: 'Finishing' })

@@ -35,6 +35,8 @@ interface Deletion {
 
 /** How long the rounds get for each stage. They also run the hooks, and report the exit codes. */
 const ROUNDS_MS = 10_000
+/** A restore starts the successor of a pod on a failed disk 10 s after the grace period, so the kill must come first. */
+const FAILED_DISK_MARGIN_MS = 4_000
 
 /** The returned function advances all deletions by one step. */
 export function createDeletions(options: ReconcilerOptions, signal: AbortSignal): (context: DeletionContext) => void {
@@ -52,7 +54,9 @@ export function createDeletions(options: ReconcilerOptions, signal: AbortSignal)
       log.debug({ err, pod: pod.metadata.name }, 'deletion not confirmed')
     })
   }
+  const killOrphans = createOrphanKiller(options)
   return (context) => {
+    killOrphans(context)
     const before = deletions
     deletions = new Map()
     for (const pod of pods.list()) {
@@ -60,10 +64,39 @@ export function createDeletions(options: ReconcilerOptions, signal: AbortSignal)
       const deletion = before.get(uidOf(pod)) ?? { ageMs: 0 }
       deletions.set(uidOf(pod), deletion)
       deletion.ageMs += context.stepMs
+      const isOverdue = deletion.ageMs >= gracePeriodMs(pod) + FAILED_DISK_MARGIN_MS
+      if (isOverdue && !deletion.isConfirmed && options.diskFailure?.() !== undefined)
+        kill(findRunning(uidOf(pod), context, options).containers, context)
       const isDue = !deletion.isConfirmed && (context.isRuntimeDown || deletion.ageMs >= ROUNDS_MS)
       if (isDue && stopPod(pod, deletion, context, options)) confirm(pod, deletion)
     }
   }
+}
+
+/** A force-deleted pod may already have a successor, so it must not run until Docker or the disk recovers. */
+function createOrphanKiller(options: ReconcilerOptions): (context: DeletionContext) => void {
+  const { pods, diskFailure } = options
+  const stopped = new Set<string>()
+  return (context) => {
+    if (!context.isRuntimeDown && diskFailure?.() === undefined) return stopped.clear()
+    const known = new Set(pods.list().map(uidOf))
+    for (const uid of pods.checkpointedUids()) {
+      if (known.has(uid) || stopped.has(uid)) continue
+      const { containers, sandboxes } = findRunning(uid, context, options)
+      const running = [...containers, ...sandboxes]
+      if (running.length === 0) stopped.add(uid)
+      kill(running, context)
+    }
+  }
+}
+
+function kill(containerIds: readonly string[], { processes }: Pick<DeletionContext, 'processes'>): void {
+  for (const id of containerIds) signalContainer(id, 'SIGKILL', processes())
+}
+
+function gracePeriodMs({ metadata, spec }: Readonly<Pod>): number {
+  const seconds = metadata.deletionGracePeriodSeconds ?? spec.terminationGracePeriodSeconds ?? 30
+  return Math.max(seconds, MIN_GRACE_SECONDS) * 1_000
 }
 
 /** Sends the signals that are due, and returns whether the deletion can be confirmed. */
@@ -84,21 +117,21 @@ function stopPod(
   }
   deletion.stoppedAtMs ??= deletion.ageMs
   if (!context.isRuntimeDown && deletion.ageMs - deletion.stoppedAtMs < faultDelay(ROUNDS_MS)) return false
-  for (const id of sandboxes) signalContainer(id, 'SIGKILL', processes)
+  kill(sandboxes, context)
   return sandboxes.length === 0
 }
 
 function signalOverdue(
-  { metadata, spec }: Readonly<Pod>,
+  pod: Readonly<Pod>,
   containers: readonly string[],
   deletion: Deletion,
   { isRuntimeDown, processes }: DeletionContext,
   { events }: ReconcilerOptions,
 ): void {
+  const { metadata } = pod
   const warn = (message: string): void =>
     events.record({ apiVersion: 'v1', kind: 'Pod', metadata }, { type: 'Warning', reason: 'FailedKillPod', message })
-  const graceSeconds = metadata.deletionGracePeriodSeconds ?? spec.terminationGracePeriodSeconds ?? 30
-  const graceMs = Math.max(graceSeconds, MIN_GRACE_SECONDS) * 1_000
+  const graceMs = gracePeriodMs(pod)
   if (deletion.signaledAtMs === undefined) {
     // Even without Docker, the pod first leaves the endpoints of its Services.
     if (deletion.ageMs < (isRuntimeDown ? Math.min(graceMs, ROUNDS_MS) : graceMs + faultDelay(ROUNDS_MS))) return
@@ -107,7 +140,7 @@ function signalOverdue(
     for (const id of containers) signalContainer(id, 'SIGTERM', processes())
   }
   const overdueMs = deletion.ageMs - deletion.signaledAtMs - graceMs
-  if (overdueMs >= 0) for (const id of containers) signalContainer(id, 'SIGKILL', processes())
+  if (overdueMs >= 0) kill(containers, { processes })
   if (overdueMs < ROUNDS_MS || deletion.isSurvivalReported) return
   deletion.isSurvivalReported = true
   warn('processes of the pod survive SIGKILL; restore the disk or mount that blocks them, or reboot the machine')

@@ -2,8 +2,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { plan as schedule } from '../../../../controllers/scheduler/plan.ts'
 import { Machine, Unit, VolumeTransfer } from '../../../../crds/index.ts'
+import { AGENT_FEATURES } from '../../../../crds/machine/agent-features.ts'
+import { heldBy } from '../../../../crds/machine/volume-directories.ts'
 import { INSTANCE_OF } from '../../../../crds/unit/unit-set.ts'
-import { DAY_MS, Simulation } from './simulation.ts'
+import { type Action, DAY_MS, Simulation } from './simulation.ts'
 
 const test = suite('transfers of Units')
 const MOVE = { unitName: 'db.service', machineName: 'm2' }
@@ -46,6 +48,26 @@ test('a move avoids the machine on which another unit declares the same port', a
   await fleet.run()
   const status = await fleet.transfer('t', { unitName: 'db.service' })
   assert.is(status.machineName, 'm3')
+})
+
+test('a restore gives a unit on a failed disk a limited time to stop', async () => {
+  class UnconfirmedStop extends Simulation {
+    protected override *agentActions(): Iterable<Action> {
+      const isHeld = this.list(Unit).some(heldBy)
+      if (!isHeld) yield* super.agentActions()
+    }
+  }
+  const fleet = new UnconfirmedStop()
+  fleet.put(Machine, 'm2', { status: { agentVersion: '1', agentFeatures: { version: '1', names: AGENT_FEATURES } } })
+  addUnit(fleet, 'db.service', 'db')
+  fleet.addBackup('db.service', 'Unit', { paths: ['/var/lib/db'] })
+  await fleet.run()
+  const failure = { type: 'DiskFailure', status: 'True', reason: 'Hung' }
+  fleet.put(Machine, 'm1', { status: { conditions: [{ type: 'Ready', status: 'True' }, failure] } })
+  const status = await fleet.transfer('t', { ...MOVE, backupName: 'db.service' })
+  assert.is(status.phase, 'Stopping', status.message)
+  await fleet.advance(31_000)
+  assert.match(fleet.status('t').phase ?? '', /Finishing|Switching/)
 })
 
 test('the location of the state outlives the transfer', async () => {
