@@ -25,6 +25,7 @@ import { bySource, describeBackupState } from './backup.ts'
 import { isOfKind, toObjectRef } from './result.ts'
 
 const SUSPECT = 'suspect'
+const MAX_RESCUE_COMMANDS = 10
 
 /** Groups the copies by their owner, and those that may have a problem also as `SUSPECT`. */
 const byOwner: Indexer = (handle, source) => {
@@ -62,6 +63,18 @@ export async function findDataFindings(owner: PartialObject, view: View): Promis
   const history = await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source))
   const backups = completedBackups(history, source)
   return problems.map((problem) => explainCopyProblem(problem, { copies, backups }))
+}
+
+/** The best remedy for each claim or Unit that cannot use its data on the machine. */
+export async function listDataRemedies(machineName: string, view: View): Promise<string[]> {
+  const remedies: string[] = []
+  for (const owner of await listSuspectOwners(view)) {
+    const findings = await findDataFindings(owner, view)
+    const finding = findings.find(({ kind, copy }) => kind === 'Unreachable' && copy.spec.machineName === machineName)
+    if (finding?.remedies[0]) remedies.push(finding.remedies[0])
+    if (remedies.length === MAX_RESCUE_COMMANDS) break
+  }
+  return remedies
 }
 
 function affects({ kind, copy }: CopyProblem, owner: PartialObject): boolean {

@@ -15,16 +15,16 @@ import {
 } from '../../../crds/machine/network-isolation.ts'
 import { RECONCILE_FAILING } from '../../../crds/machine/reconcile-failing.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { ownerKey } from '../../../lib/data-copies/copies.ts'
-import { describeMachineData, findSoleDataCopies } from '../../../lib/data-copies/on-machine.ts'
+import { describeMachineData } from '../../../lib/data-copies/on-machine.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
 import { FIREWALL_BLOCKED } from '../../../lib/ingress/machines.ts'
-import { isMachineReadable, isMachineReady, isMachineWritable } from '../../../lib/workloads/machine-state.ts'
+import { isMachineReady, isMachineWritable } from '../../../lib/workloads/machine-state.ts'
 import { explainMachine } from '../explain/machine.ts'
 import { describePeers } from '../explain/pod-network.ts'
 import { byMachine } from '../indexers.ts'
 import type { PartialObject, View } from '../view.ts'
+import { listDataRemedies } from './data.ts'
 import { checkDrainRequest, DRAIN_GRACE_MS, explainDrain } from './drain.ts'
 import {
   APPLY_GRACE_MS,
@@ -51,7 +51,6 @@ const REQUIRED: Readonly<Record<string, readonly [reason: string, graceMs: numbe
   ManifestsRead: ['InvalidManifest', 0],
   UniqueMachineID: ['DuplicateMachineID', 0],
 }
-const MAX_RESCUE_COMMANDS = 10
 const REBOOT_GRACE_MS = 15 * 60_000
 
 /** Whether the machine holds a reboot lock, and has not been gone for longer than a reboot takes. */
@@ -169,17 +168,9 @@ export async function assessMachine(machine: Readonly<Machine>, view: View): Pro
   // The lease of a machine that is down shows its last report.
   const peers = view.query && isMachineReady(machine) ? describePeers(name, view.list<Subnet>(Subnet)) : []
   const because = [...explanation.because, ...volumes, ...peers]
-  const next = [...(await suggestDataRescue(machine, view)), ...explanation.next]
+  const rescues = view.query && findDiskFailure(machine) ? await listDataRemedies(name, view) : []
+  const next = [...rescues, ...explanation.next]
   return explainDrain(machine, toAssessment(machine, { ...explanation, because, next }, checkMachine(machine, view)))
-}
-
-/** The commands that get data off a failed disk. A move loses nothing, so it is preferred while the disk is readable. */
-async function suggestDataRescue(machine: Readonly<Machine>, view: View): Promise<string[]> {
-  if (!view.query || !findDiskFailure(machine) || !view.canList(DataCopy)) return []
-  const sole = findSoleDataCopies(machine.metadata.name, await view.scan<DataCopy>(DataCopy))
-  const verb = isMachineReadable(machine) ? 'move' : 'restore'
-  const current = sole.filter(({ isCurrent }) => isCurrent).slice(0, MAX_RESCUE_COMMANDS)
-  return current.map(({ copy }) => `flotilla volume ${verb} ${ownerKey(copy)} --to MACHINE`)
 }
 
 /** Names the claims and Units whose only copy is on the machine. Empty in a report about the fleet. */

@@ -215,6 +215,7 @@ function noticeLines(title: string, notices: readonly Notice[], isAll: boolean, 
 }
 
 function formatCounts(of: Readonly<Record<string, number>>): string {
-  const parts = Object.entries(of).flatMap(([what, count]) => (count > 0 ? [`${count} ${what}`] : []))
+  const present = Object.entries(of).filter(([, count]) => count > 0)
+  const parts = present.map(([what, count]) => (what === 'parents' && count === 1 ? '1 parent' : `${count} ${what}`))
   return parts.length > 0 ? `: ${parts.join(', ')}` : ''
 }

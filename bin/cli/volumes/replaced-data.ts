@@ -77,7 +77,7 @@ async function readHints(session: Session, transfers: readonly VolumeTransfer[])
   const replaced = transfers.flatMap(({ metadata }) =>
     copies.filter((copy) => isKept(copy) && copy.status?.replacedBy === metadata.name),
   )
-  const revertible = replaced.find((copy) => findRevertObstacle(copy) === undefined)
+  const revertible = replaced.find((copy) => findRevertObstacle(copy) === undefined && !copy.status?.hasFailedDisk)
   const discards = replaced.flatMap((copy) => suggestDiscard(copy, copiesOf(copies, copy.spec.owner)) ?? [])
   return {
     revert: revertible && suggestRevert(revertible, copiesOf(copies, revertible.spec.owner)),

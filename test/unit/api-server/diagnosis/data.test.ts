@@ -6,7 +6,7 @@ import type { CopyStatus } from '../../../../crds/machine/data-copy.ts'
 import { CONTROL_PLANE, type Problem } from '../../../../lib/diagnosis/report.ts'
 import { completedBackup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
 import { manifest } from '../../../support/workload-objects.ts'
-import { assessFirst, condition, ownedBy, stored } from './fixtures.ts'
+import { assessFirst, condition, machine, ownedBy, READY, stored } from './fixtures.ts'
 
 const test = suite('diagnosis of data copies')
 const OWNER = { kind: 'Unit', namespace: 'kube-system', name: 'db.service' } as const
@@ -64,6 +64,16 @@ test('a tenant is told that its claim is on a failed disk, and to move it while 
   ]
   await assertOneProblem(onDisk('Present'), 'DataOnFailedDisk', /volume move pvc\/default\/data/, HIDDEN_FROM_TENANTS)
   await assertOneProblem(onDisk('Unreachable'), 'DataOnFailedDisk', /has a failed disk$/, HIDDEN_FROM_TENANTS)
+})
+
+test('a machine with a failed disk shows the remedy of its claim, and no restore without a backup', async () => {
+  const failed = machine({ conditions: [READY, condition('DiskFailure', 'True', 60)] })
+  const suggest = async (state: CopyStatus['state']): Promise<string> => {
+    const copy = recordedCopy('new', { state, hasFailedDisk: true }, { volumeName: 'new' })
+    return (await assessFirst([failed, CLAIM, copy])).assessment.next.join()
+  }
+  assert.match(await suggest('Present'), 'volume move pvc/default/data')
+  assert.not.match(await suggest('Unreachable'), 'pvc/default/data')
 })
 
 test('state that was left behind is a problem without a backup, after one, and while the Unit is inactive', async () => {
