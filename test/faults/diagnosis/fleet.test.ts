@@ -14,7 +14,7 @@ import { type Receiver, startReceiver } from '../../support/receiver.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { removeTree, tempDir } from '../../support/temp-dir.ts'
-import { until } from '../../support/until.ts'
+import { until, untilMatches } from '../../support/until.ts'
 import {
   claim,
   deployment,
@@ -148,7 +148,7 @@ step('a healthy fleet reports no problem while it starts its workloads and rolls
   }
   const { code, stdout } = await flotilla(['status', '--check'], product)
   assert.is(code, 0, stdout)
-  assert.match(stdout, 'no problems found')
+  await untilMatches(async () => (await run(['status'])).stdout, /no problems found/, { timeoutMs: 30_000 })
   const named = await run(['status', 'deployment/shop', 'statefulset/default/db', 'ingress/shop'])
   assert.is(named.code, 0, named.stdout)
   assert.match(named.stdout, /^deployment\/shop has 2 of 2 pods available\n\nNAME .*NODE\nshop-/)

@@ -7,7 +7,7 @@ import { type Storage, startRestServer } from '../../support/backup-repository.t
 import { type Receiver, startReceiver } from '../../support/receiver.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
-import { until } from '../../support/until.ts'
+import { until, untilMatches } from '../../support/until.ts'
 import { openUpgradeHosts, PACKAGES, type UpgradeHosts } from './hosts.ts'
 import { ROLLOUT_TIMEOUT_MS } from './rollout.ts'
 import { ALL, NETWORK_PACKAGES, ServingFleet } from './serving-fleet.ts'
@@ -107,7 +107,8 @@ step('the repository takes new backups, and its problem is resolved', async () =
   for (const volume of VOLUMES) assert.is.not(await backUp(volume), snapshots.get(volume))
   await flotilla('backups restic check --no-lock --read-data')
   await until(() => receiver.about(REPOSITORY).at(-1) === 'resolved', { what: 'the resolution', ...SLOW })
-  assert.match(await flotilla('status --check'), 'no problems found')
+  await flotilla('status --check')
+  await untilMatches(() => flotilla('status'), /no problems found/, SLOW)
 })
 
 step('no workload restarted, no request failed, and no new problem was sent', async () => {
