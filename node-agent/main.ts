@@ -155,7 +155,7 @@ async function createUnitsRunnable(
     dataDir,
     log,
     ...others,
-    epoch: await readEpoch(),
+    epoch: readEpoch(),
     ...(serverWaitMs !== undefined && { serverWaitMs }),
     onDriverError: reportTo(manager, 'driverError', register),
     isPodContainer: (container) => manager.pods.some((pod) => hasContainer(pod, container)),

@@ -1,7 +1,7 @@
 /** Applies one file of user data, and validates all of it before changing the machine. */
-import { readFile } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { isBootstrapUrl } from '../../lib/join/bootstrap-url.ts'
+import { readBootID } from '../../lib/os/boot.ts'
 import { syncSystemDirectories } from '../../lib/os/host-flush.ts'
 import { applySteps } from '../../node-agent/cloud-config/apply.ts'
 import { type DaemonSettings, readDaemonSettings } from '../../node-agent/cloud-config/daemon-settings.ts'
@@ -76,7 +76,7 @@ export async function applySource(source: Source, run: Run, context: CommandCont
   const read = await readChecked(source, run, context)
   const config = withMetadata(read, metadata)
   const sha256 = sha256Of(bytes)
-  const bootID = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
+  const bootID = readBootID()
   const before = await readRecord(dataDir)
   const isRepeated = before?.sha256 === sha256 && before.bootID === bootID
   let changes = 0

@@ -11,7 +11,7 @@ import {
 } from 'node:os'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { parseEnclosingRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
-import { readInitStartTicks } from '../../lib/os/boot.ts'
+import { readBootID, readInitStartTicks } from '../../lib/os/boot.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { findExternalAddress } from '../../lib/os/external-address.ts'
 import { isPodNetworkLink } from '../network/names.ts'
@@ -39,7 +39,6 @@ export type Facts = Pick<
 const MAX_UNITS = 500
 /** Reserved for the agent and the system. */
 const RESERVED_MEMORY_KIB = 128 * 1024
-const BOOT_ID = '/proc/sys/kernel/random/boot_id'
 const SYSTEMCTL_DEADLINE_MS = 2_000
 const VERSION_CACHE_MS = 50_000
 const ARCHITECTURES: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386' }
@@ -54,16 +53,15 @@ export async function readFacts(options: {
   readonly hasSystemd: boolean
   readonly address?: string | undefined
 }): Promise<Facts> {
-  const [machineID, bootID, os, swapBytes, systemdVersion] = await Promise.all([
+  const [machineID, os, swapBytes, systemdVersion] = await Promise.all([
     readMachineId(),
-    readTrimmed(BOOT_ID),
     readOsRelease(),
     readSwapBytes(),
     options.hasSystemd ? readSystemdVersion() : undefined,
   ])
   return {
     machineID,
-    bootID,
+    bootID: readBootID(),
     addresses: addresses(hostname(), options.address ?? findExternalAddress(ownInterfaces())),
     networks: networks(ownInterfaces()),
     ...resources(availableParallelism(), totalmem()),
@@ -79,8 +77,8 @@ export async function readFacts(options: {
  * Changes whenever all processes are lost: at boot, and when a container restarts, which keeps the host's boot ID but
  * gets a new init process.
  */
-export async function readEpoch(): Promise<string> {
-  return `${await readTrimmed(BOOT_ID)}/${readInitStartTicks()}`
+export function readEpoch(): string {
+  return `${readBootID()}/${readInitStartTicks()}`
 }
 
 async function readMachineId(): Promise<string> {

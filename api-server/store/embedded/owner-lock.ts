@@ -6,6 +6,7 @@
 
 import { randomUUID } from 'node:crypto'
 import { linkSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { readBootID } from '../../../lib/os/boot.ts'
 
 /** Field 22 of /proc/PID/stat, counted after the command name, which may hold spaces and parentheses. */
 function startTick(pid: string): string | undefined {
@@ -17,13 +18,9 @@ function startTick(pid: string): string | undefined {
   }
 }
 
-function bootId(): string {
-  return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
-}
-
 function isOwnerAlive(owner: string): boolean {
   const [pid = '', tick, boot] = owner.split(' ')
-  return /^\d+$/.test(pid) && boot === bootId() && tick !== undefined && tick === startTick(pid)
+  return /^\d+$/.test(pid) && boot === readBootID() && tick !== undefined && tick === startTick(pid)
 }
 
 function readOwner(path: string): string | undefined {
@@ -64,7 +61,7 @@ function removeStale(path: string, owner: string): void {
 /** Locks that this process holds. Any other lock file with this pid is left over from a failed release. */
 const held = new Set<string>()
 
-const self = () => `${process.pid} ${startTick(String(process.pid))} ${bootId()}`
+const self = () => `${process.pid} ${startTick(String(process.pid))} ${readBootID()}`
 
 /** Throws an error that names the process if one holds the lock at `path`. Writes nothing. */
 export function rejectIfLocked(path: string, owner = readOwner(path)): void {

@@ -6,6 +6,7 @@ import { existsSync } from 'node:fs'
 import { access, constants, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { waitFor } from '../../../lib/async/wait-for.ts'
+import { readBootID } from '../../../lib/os/boot.ts'
 import { installAdvice } from '../../../lib/os/install-advice.ts'
 import type { CommandContext } from '../../cli/client/session.ts'
 import { step } from '../../cli/terminal/progress.ts'
@@ -129,7 +130,7 @@ export async function chooseAccelerator(
   )
   if (!isPermitted) return emulate('you are not in the group that may use /dev/kvm')
   const resultFile = join(directory, 'kvm-probe')
-  const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
+  const bootId = readBootID()
   const [probedBoot, earlier] = (await readFile(resultFile, 'utf8').catch(() => '')).split(' ')
   const works =
     probedBoot === bootId

@@ -1,6 +1,7 @@
 /** Finds images by name, including those that Docker cannot inspect because a layer is damaged. */
 import type { ImageInfo as ImageSummary } from 'dockerode'
 import { isTaggedReference, normalizeReference, shortImageId, splitReference } from '../../../crds/image/reference.ts'
+import { classifyOrigin, type ImageRecord } from '../../../lib/images/origin.ts'
 import { call, type Engine } from '../../pods/engine.ts'
 
 /** Docker's ID for a name or an ID, or undefined if it has no such image. */
@@ -27,19 +28,14 @@ export function listDigests({ RepoDigests }: ImageSummary): string[] {
   return (RepoDigests ?? []).filter((digest) => !digest.startsWith('<none>'))
 }
 
-interface ImageOrigin {
-  readonly Pull?: readonly unknown[]
-  readonly Build?: readonly unknown[]
-}
-
 /** False if Docker shows that the image was built or imported on the machine. */
 export async function isFromRegistry(engine: Engine, localId: string): Promise<boolean> {
   const image = (await listImages(engine)).find(({ Id }) => Id === localId)
-  if (image && listDigests(image).length === 0) return false
-  // The containerd store gives every image a digest, but a recent Docker also records its origin.
-  const details = await call(() => engine.docker.getImage(localId).inspect()).catch(() => ({}))
-  const { Pull = [], Build = [] } = (details as { Identity?: ImageOrigin }).Identity ?? {}
-  return Pull.length > 0 || Build.length === 0
+  if (image === undefined) return true
+  // Docker cannot inspect some damaged images.
+  const inspect = (): Promise<ImageRecord> => engine.docker.getImage(localId).inspect()
+  const details = await call(inspect).catch(() => undefined)
+  return classifyOrigin({ Id: localId, RepoDigests: listDigests(image), Identity: details?.Identity }) !== 'local'
 }
 
 export function describeImage(image: ImageSummary): string {

@@ -4,6 +4,7 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync
 import { homedir, hostname, userInfo } from 'node:os'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
+import { readBootID } from '../../../lib/os/boot.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { usageOfProcesses } from '../../stats/proc.ts'
 import type { UnitDriver } from '../driver.ts'
@@ -59,7 +60,7 @@ function thisHost(): Host {
     hostname: hostname(),
     // Containers often have no machine-id; `%m` is empty there.
     machineId: readTextOrEmpty('/etc/machine-id').trim(),
-    bootId: readTextOrEmpty('/proc/sys/kernel/random/boot_id').trim().replaceAll('-', ''),
+    bootId: readBootID().replaceAll('-', ''),
     runtimeDir: uid === 0 ? '/run' : (process.env.XDG_RUNTIME_DIR ?? `/run/user/${uid}`),
     userName: username,
     uid,

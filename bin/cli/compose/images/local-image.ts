@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto'
 import * as z from 'zod'
 import { BUILD_REGISTRY, splitReference } from '../../../../crds/image/reference.ts'
+import { classifyOrigin } from '../../../../lib/images/origin.ts'
 import { namespaceName, toObjectName } from '../mapping/names.ts'
 
 /** The output of `docker image inspect`. */
@@ -14,7 +15,6 @@ export const LocalImage = z.object({
   RootFS: z.object({ Layers: z.array(z.string()).nullish() }).nullish(),
   /** The manifest or index, in the containerd image store. */
   Descriptor: z.object({ mediaType: z.string(), size: z.number() }).nullish(),
-  /** Reported by recent versions of the containerd image store. `Pull` also lists pushes. */
   Identity: z.object({ Pull: z.array(z.unknown()).nullish(), Build: z.array(z.unknown()).nullish() }).nullish(),
 })
 export type LocalImage = z.output<typeof LocalImage>
@@ -43,12 +43,8 @@ export function isBuildOfProject(image: LocalImage, projectName: string): boolea
 
 /** Whether the image may have been pulled or pushed. Such an image may be private, so only its registry hands it out. */
 export function mayBeFromRegistry(image: LocalImage, projectName: string): boolean {
-  if (image.Identity?.Pull?.length) return true
-  if (image.Identity?.Build?.length) return false
-  const digests = image.RepoDigests ?? []
-  // The containerd image store reports a digest for every image, and uses it as the ID.
-  const isContainerdStore = digests.some((digest) => digest.endsWith(`@${image.Id}`))
-  return isContainerdStore ? !isBuildOfProject(image, projectName) : digests.length > 0
+  const origin = classifyOrigin(image)
+  return origin === 'unknown' ? !isBuildOfProject(image, projectName) : origin === 'registry'
 }
 
 /** The image's name on the fleet, which changes exactly when its files or settings do. `name` is normalized. */
