@@ -16,10 +16,11 @@ import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
+import { readBootID } from '../../lib/os/boot.ts'
 import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { hasValidLease } from './heartbeat.ts'
-import { type MachineFacts, statusChange } from './status.ts'
+import { listValidConditions, type MachineFacts, statusChange } from './status.ts'
 
 /**
  * Two machines with the same name (from a cloned image or a duplicate host name) would run every unit twice and
@@ -134,7 +135,8 @@ export function registration(options: RegistrationOptions): Registration {
     markRenewed()
     if (needsLease(state.known)) wake()
   }
-  const conditions = (): readonly Condition[] => state.known?.status?.conditions ?? []
+  const bootID = readBootID()
+  const conditions = (): readonly Condition[] => listValidConditions(state.known?.status, bootID)
   return { name: 'registration', wake, conditions, onLeaseRenewed, start: (signal) => run(options, state, signal) }
 }
 

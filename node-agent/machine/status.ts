@@ -112,7 +112,7 @@ export function statusChange(
     ...(seen.endpoint === undefined ? {} : { agent: seen.endpoint }),
     ...(isRequested && seen.authorities ? { authorities: [...seen.authorities] } : {}),
     ...(machine.metadata.generation === undefined ? {} : { observedGeneration: machine.metadata.generation }),
-    conditions: conditionsOf(before.conditions, seen, machine.metadata, now),
+    conditions: conditionsOf(listValidConditions(before, seen.facts.bootID), seen, machine.metadata, now),
     ...(seen.network &&
       (seen.network.serviceCIDR ?? before.serviceCIDR) && { serviceCIDR: seen.network.serviceCIDR ?? (null as never) }),
     ...(seen.listens && { listens: seen.listens }),
@@ -129,6 +129,13 @@ export function statusChange(
   return Object.fromEntries(
     changed.map(([field, value]) => [field, field === 'update' ? replacementPatch(before.update, value) : value]),
   )
+}
+
+/** The stored conditions, without a failure of Docker from an earlier boot. */
+export function listValidConditions(status: Status | undefined, bootID: string | undefined): readonly Condition[] {
+  const conditions = status?.conditions ?? []
+  const outdated = status?.bootID === bootID ? undefined : findDockerFailure({ status })
+  return conditions.filter((condition) => condition !== outdated)
 }
 
 /** The field is absent while the list is empty, because older servers do not know it. */

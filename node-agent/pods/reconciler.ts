@@ -1,6 +1,6 @@
 /**
  * The pod reconcile loop. Each round lists Docker's containers, plans, and starts steps, which run in the background.
- * Docker is not contacted until there is a pod or a reported failure, so an idle machine does not activate it.
+ * The rounds do not begin until there is a pod or a failure, so an idle machine does not activate Docker.
  */
 import { setMaxListeners } from 'node:events'
 import { availableParallelism } from 'node:os'
@@ -27,6 +27,7 @@ import type { StepDependencies } from './steps.ts'
 import { createTerminationMessages } from './termination-message.ts'
 import { confirmDeletion } from './watchdog/deletions.ts'
 import { createRuntimeHealth } from './watchdog/health.ts'
+import { checkIdleDocker, type IdleMonitor, startIdleMonitor } from './watchdog/idle-docker.ts'
 import { type RoundState, runWatchdog } from './watchdog/index.ts'
 import type { PodWorkerState } from './worker-state.ts'
 
@@ -46,15 +47,20 @@ const SANDBOX_CONCURRENCY = 2 * availableParallelism()
 
 export async function reconcile(options: ReconcilerOptions, signal: AbortSignal): Promise<void> {
   const { pods, loop, socketPath, onEngine, onPods } = options
+  let monitor: IdleMonitor | undefined
   const sync = async (): Promise<Result> => {
     const idle = idleEngineState(socketPath)
     const conditions = options.conditions?.()
     const isUnverified = !pods.hasPods() && idle.error === undefined
-    const inherited = isUnverified ? findDockerFailure({ status: { conditions } })?.message : undefined
+    const failure = monitor?.problem() ?? findDockerFailure({ status: { conditions } })?.message
+    const inherited = isUnverified ? failure : undefined
     if (pods.hasPods() || inherited !== undefined) {
+      monitor?.stop()
+      monitor = undefined
       await whilePodsExist(options, inherited, signal)
       return AGAIN
     }
+    monitor ??= startIdleMonitor((stop) => checkIdleDocker(stop, socketPath), loop.wake, signal)
     onEngine?.(idle)
     onPods?.([])
     return conditions?.length === 0 ? { requeueAfterMs: CONDITIONS_POLL_MS } : DONE

@@ -35,13 +35,13 @@ const HUNG_MS = 20_000
 const FIRST_ANSWER_MS = 60_000
 const REQUEST_MS = 300_000
 
-const DOCKER_ADVICE = 'check "journalctl -u docker" on the machine'
-const DOCKER_HUNG = `Docker does not answer; ${DOCKER_ADVICE}, and restart it`
+export const DOCKER_ADVICE = 'check "journalctl -u docker" on the machine'
+export const DOCKER_HUNG = `Docker does not answer; ${DOCKER_ADVICE}, and restart it`
 const CONTAINERD_DOWN =
   'Docker cannot reach containerd; check "journalctl -u containerd" on the machine, and restart it'
 const AGENT_ADVICE = 'check "journalctl -u flotilla-agent" on the machine'
 
-/** `inherited` is a problem that was reported before the agent started. */
+/** `inherited` is a problem that was found without pods, or before the agent started. */
 export function createRuntimeHealth(options: Options, inherited?: string): RuntimeHealth {
   const { onEngine, network, log, loop } = options
   const checks = createChecks(options)

@@ -51,7 +51,7 @@ function isAwaitingStart({ inFlight, startFailures }: PodWorkerState): boolean {
   return hasFailed || inFlight.get('')?.do === 'make sandbox'
 }
 
-/** `inherited` is a problem from before the agent's start, which lasts until a test passes. */
+/** `inherited` is a problem from before the first round, which lasts until a test passes. */
 export function createSandboxTester(
   runTest: () => Promise<void>,
   onResult: () => void,

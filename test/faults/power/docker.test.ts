@@ -44,6 +44,18 @@ function waitForDocker(host: string, message: string): Promise<void> {
   })
 }
 
+test('a machine without pods reports a dead Docker, and accepts pods again after it has started', async () => {
+  const acceptsPods = async () => (await fleet.admin.get(Machine, 'host3')).status?.allocatable?.pods !== undefined
+  await fleet.on('host3', 'systemctl stop docker.socket docker.service')
+  try {
+    await waitForDocker('host3', 'journalctl -u docker')
+    assert.not(await acceptsPods())
+  } finally {
+    await fleet.on('host3', 'systemctl start docker.socket docker.service')
+  }
+  await waitFor('host3 accepts pods', acceptsPods)
+})
+
 test('a container that Docker cannot inspect stops only its own pod, which can be deleted', async () => {
   await startPod('other', 'host2')
   await fleet.on('host2', 'tar -C /etc -c machine-id | docker import - power/broken:1')

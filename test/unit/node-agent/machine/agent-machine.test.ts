@@ -95,6 +95,13 @@ test('a restarted agent keeps a failure of Docker until it has contacted Docker'
   assert.ok(conditionsOf({ ...status, ...change }).includes('DockerReady=False Unreachable'))
 })
 
+test("a reboot clears the previous boot's failure of Docker", () => {
+  const status = statusChange(bare, { ...machineFacts, docker: { isUsed: true, error: 'gone' } }, NOW) ?? {}
+  const docker = { isUsed: false, error: undefined }
+  const change = statusChange({ ...bare, status: { ...status, bootID: 'earlier' } }, { ...machineFacts, docker }, NOW)
+  assert.not.match(conditionsOf({ ...status, ...change }).join(), 'DockerReady')
+})
+
 test('the DNS condition appears when a server loops back to the machine', () => {
   const reported = (dns: { isReady: boolean; message: string } | undefined, before = {}) =>
     statusChange({ ...bare, status: before }, { ...machineFacts, dns }, NOW) ?? {}
@@ -156,7 +163,7 @@ test('the properties of this machine can be read', async () => {
   const found = await readFacts({ hasSystemd: false })
   assert.match(found.bootID ?? '', /^[0-9a-f-]{36}$/)
   assert.match(found.kernelVersion ?? '', /^\d+\./)
-  assert.match(await readEpoch(), /^[0-9a-f-]{36}\/\d+$/)
+  assert.match(readEpoch(), /^[0-9a-f-]{36}\/\d+$/)
 })
 
 test.run()
