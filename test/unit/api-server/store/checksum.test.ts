@@ -73,6 +73,21 @@ test('a restored store has a checksum before its first start', async () => {
   await withStore(dataDir)
 })
 
+test('large values, recreated keys and compactions during backups are not damage', async () => {
+  const dataDir = tempDir()
+  await withStore(dataDir, async (store) => {
+    for (const size of [0, 5_000, 70_000, 1_000_000, 1]) {
+      const value = 'x'.repeat(size)
+      const changes = [put('/é😀', value), remove('/é😀'), put('/é😀', value), put('/b', value)]
+      await Promise.all(changes.map((change) => write(store, change)))
+      const [content] = await Promise.all([store.readAll(), store.compact(store.revision)])
+      await store.snapshot(join(tempDir(), 'backup'))
+      await content.release?.()
+    }
+  })
+  await withStore(dataDir)
+})
+
 const CHANGES: Readonly<Record<string, (store: Store) => Promise<unknown>>> = {
   write: (store) => write(store, put('/c')),
   compaction: (store) => store.compact(store.revision),
