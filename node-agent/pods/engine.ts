@@ -11,6 +11,7 @@ import { type Limiter, limiter } from '../../lib/async/limiter.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { createInspector } from './broken-containers.ts'
+import { isLeftoverSocket } from './docker-socket.ts'
 import { type EngineContainer, LABEL, NOT_STARTED } from './engine-container.ts'
 import {
   inspectAndEnforce,
@@ -117,6 +118,8 @@ const CHANGES = JSON.stringify({
 
 /** Does not connect: that would activate Docker on a machine without pods. */
 export function idleEngineState(socketPath: string = DOCKER_SOCKET): EngineState {
+  if (isLeftoverSocket(socketPath))
+    return { isUsed: false, error: 'pods require Docker, but it is not installed; install Docker' }
   const problem = existsSync(socketPath)
     ? undefined
     : `pods require Docker, but ${socketPath} does not exist; install Docker`

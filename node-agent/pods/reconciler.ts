@@ -14,6 +14,7 @@ import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 import { relayApi } from './api-relay.ts'
 import { createPodContents } from './contents.ts'
+import { isDockerInstalled } from './docker-socket.ts'
 import { type Engine, EngineUnavailableError, idleEngineState, openEngine } from './engine.ts'
 import { createPressureAdmission, runEvictions } from './evictions.ts'
 import { createHooks } from './hooks.ts'
@@ -82,6 +83,8 @@ async function whilePodsExist(
   const rounds: RoundState = { health, observed: new Map(), skipped: new Set() }
   const watching = runWatchdog(rounds, options, leaving.signal)
   const sync = async (): Promise<Result> => {
+    // Uninstalling a broken Docker ends its problem, even if the socket file remains.
+    if (!pods.hasPods() && !isDockerInstalled()) await checkIdleDocker(signal, socketPath)
     await withEngine(await openEngine(socketPath), rounds, options, signal)
     return AGAIN
   }

@@ -7,6 +7,7 @@ import { runLoop } from '../../../lib/controller/loop.ts'
 import { httpRequest } from '../../../lib/http/request.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { DeadlineError } from '../../../lib/time/deadline.ts'
+import { isDockerInstalled, setLeftoverSocket } from '../docker-socket.ts'
 import { DOCKER_SOCKET } from '../engine.ts'
 import { faultDelay } from '../fault-delay.ts'
 import { DOCKER_ADVICE, DOCKER_HUNG } from './health.ts'
@@ -42,21 +43,29 @@ export function startIdleMonitor(
   return { problem: () => problem, stop: () => stopping.abort() }
 }
 
-/** Resolves with the problem, if any. It does not use Docker's client library, which an idle agent does not load. */
+/**
+ * Resolves with the problem, if any, and records whether the socket is left over from an uninstalled Docker. It does
+ * not use Docker's client library, which an idle agent does not load.
+ */
 export async function checkIdleDocker(
   signal: AbortSignal,
   socketPath: string = DOCKER_SOCKET,
   timeoutMs: number = faultDelay(PING_MS),
+  isInstalled: () => boolean = isDockerInstalled,
 ): Promise<string | undefined> {
   if (!existsSync(socketPath) || isAwaitingActivation(socketPath)) return undefined
   try {
     const connection = { socketPath, agent: false }
-    return await httpRequest('http://docker/_ping', { connection, timeoutMs, signal }, () => undefined)
+    await httpRequest('http://docker/_ping', { connection, timeoutMs, signal }, () => undefined)
+    setLeftoverSocket(socketPath, false)
+    return undefined
   } catch (error) {
     if (error instanceof DeadlineError) return DOCKER_HUNG
     // Other errors, such as a lack of permission, are not faults of Docker.
     const isRefused = !signal.aborted && (error as NodeJS.ErrnoException).code === 'ECONNREFUSED'
-    return isRefused ? `Docker refuses connections to ${socketPath}; ${DOCKER_ADVICE}` : undefined
+    const isLeftover = isRefused && !isInstalled()
+    setLeftoverSocket(socketPath, isLeftover)
+    return isRefused && !isLeftover ? `Docker refuses connections to ${socketPath}; ${DOCKER_ADVICE}` : undefined
   }
 }
 

@@ -1,9 +1,10 @@
 import { EventEmitter, once } from 'node:events'
-import { linkSync, writeFileSync } from 'node:fs'
+import { linkSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer, type RequestListener } from 'node:http'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { idleEngineState } from '../../../../node-agent/pods/engine.ts'
 import { checkIdleDocker, startIdleMonitor } from '../../../../node-agent/pods/watchdog/idle-docker.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
@@ -36,7 +37,23 @@ test('a hung Docker and a closed socket are faults, but a missing socket is not'
     assert.match((await checkIdleDocker(signal, docker.path, 20)) ?? '', 'does not answer')
     linkSync(docker.path, leftover)
   }
-  assert.match((await checkIdleDocker(signal, leftover)) ?? '', 'refuses connections')
+  assert.match((await checkIdleDocker(signal, leftover, undefined, () => true)) ?? '', 'refuses connections')
+})
+
+test('the socket of an uninstalled Docker counts as missing until it is replaced', async () => {
+  const path = join(tempDir(), 'leftover.sock')
+  const check = (): Promise<string | undefined> => checkIdleDocker(signal, path, undefined, () => false)
+  await using reinstalled = await listen((_, response) => response.end())
+  {
+    await using docker = await listen((_, response) => response.end())
+    linkSync(docker.path, path)
+    assert.equal([await check(), idleEngineState(path).error], [undefined, undefined])
+  }
+  assert.is(await check(), undefined)
+  assert.match(idleEngineState(path).error ?? '', 'not installed')
+  rmSync(path)
+  linkSync(reinstalled.path, path)
+  assert.is(idleEngineState(path).error, undefined)
 })
 
 test('only three failures in a row are reported', async () => {
