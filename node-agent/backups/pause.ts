@@ -79,9 +79,15 @@ async function runPause(job: PausedJob, work: PausedWork): Promise<Pause> {
   const cancel = (): void => stop.abort(job.signal.reason)
   job.signal.addEventListener('abort', cancel)
   let frozen: Frozen | undefined
+  let hasEnded = false
   const begin = async (): Promise<void> => {
     stop.signal.throwIfAborted()
     frozen ??= await freezeWriters(job, (error) => stop.abort(error))
+    if (hasEnded) {
+      // The pause was abandoned during the freeze, so its cleanup has already run.
+      await frozen.thaw()
+      throw stop.signal.reason
+    }
     await delay(TICK_MS) // from now on, a write gets a ctime after `frozenAtMs`
   }
   const runPaused = async (): Promise<Frozen> => {
@@ -96,6 +102,7 @@ async function runPause(job: PausedJob, work: PausedWork): Promise<Pause> {
   try {
     frozen = await withoutAttributeWrites(() => abandonAfterAbort(runPaused(), stop.signal))
   } finally {
+    hasEnded = true
     job.signal.removeEventListener('abort', cancel)
     stop.abort()
     await frozen?.thaw()
