@@ -5,8 +5,8 @@
  */
 import { createHash, createPublicKey, type JsonWebKey, type KeyObject, randomUUID } from 'node:crypto'
 import { AUTHENTICATED_GROUP, type Credential, type Identity } from '../../crds/access/identity.ts'
+import { serviceAccountGroups } from '../../lib/rbac/policy.ts'
 import { InvalidTokenError } from './bearer.ts'
-import { serviceAccountGroups } from './rbac/policy.ts'
 import { TokenCache } from './token-cache.ts'
 
 /** The issuer and the default audience, as in Kubernetes. */

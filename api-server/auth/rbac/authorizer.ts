@@ -1,11 +1,11 @@
 /** Combines the fixed component roles, the machine authorizer and RBAC, in that order. */
 
 import { API_SERVER_USER, type Identity, MASTERS_GROUP } from '../../../crds/access/identity.ts'
+import { compactRules, type PolicyRule, type RoleRef } from '../../../lib/rbac/policy.ts'
 import { type Attributes, type Decision, decideByRole, forbiddenMessage } from '../authorize.ts'
 import { type ResourceRule, rolesOf } from '../fixed-roles.ts'
 import type { MachineSources } from '../machine-sources.ts'
 import type { Grant, Grants } from './grants.ts'
-import { compactRules, type PolicyRule, type RoleRef } from './policy.ts'
 
 export interface UserRules {
   readonly rules: readonly PolicyRule[]

@@ -5,7 +5,6 @@
 
 import type { Identity } from '../../../crds/access/identity.ts'
 import { trimEnd } from '../../../lib/encoding/trim.ts'
-import type { Attributes } from '../authorize.ts'
 import {
   type BindingObject,
   type PolicyRule,
@@ -13,7 +12,8 @@ import {
   type RoleRef,
   type Subject,
   serviceAccountUser,
-} from './policy.ts'
+} from '../../../lib/rbac/policy.ts'
+import type { Attributes } from '../authorize.ts'
 
 /** A role that exists or that a binding references. Bindings can outlive their role. */
 interface RoleEntry {

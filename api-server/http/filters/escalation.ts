@@ -5,7 +5,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Identity } from '../../../crds/access/identity.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { type Authorizer, isSuperuser } from '../../auth/rbac/authorizer.ts'
 import {
   type BindingObject,
   isAggregated,
@@ -15,7 +14,8 @@ import {
   RBAC_GROUP,
   type RoleObject,
   ruleText,
-} from '../../auth/rbac/policy.ts'
+} from '../../../lib/rbac/policy.ts'
+import { type Authorizer, isSuperuser } from '../../auth/rbac/authorizer.ts'
 import { forbidden, notFound, type StatusError } from '../../registry/errors.ts'
 import type { WriteOptions } from '../../registry/writes.ts'
 import type { ResourceRequest } from '../request.ts'

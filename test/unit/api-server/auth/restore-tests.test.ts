@@ -4,11 +4,11 @@ import { isTransitionAllowed, meetsCondition } from '../../../../api-server/auth
 import { MachineSources } from '../../../../api-server/auth/machine-sources.ts'
 import { createAuthorizer } from '../../../../api-server/auth/rbac/authorizer.ts'
 import { Grants } from '../../../../api-server/auth/rbac/grants.ts'
-import { RBAC_GROUP } from '../../../../api-server/auth/rbac/policy.ts'
 import { restoreTestGuard } from '../../../../api-server/auth/restore-tests.ts'
 import { MACHINES_GROUP, machineUser } from '../../../../crds/access/identity.ts'
 import { REPOSITORY_SECRET } from '../../../../crds/backup/backup-repository.ts'
 import type { RestoreTest } from '../../../../crds/index.ts'
+import { RBAC_GROUP } from '../../../../lib/rbac/policy.ts'
 
 const test = suite('authorization of restore tests')
 const machine = (name: string) => ({ user: machineUser(name), groups: [MACHINES_GROUP] })

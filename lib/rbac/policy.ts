@@ -3,9 +3,9 @@
  * empty.
  */
 
-import type { Metadata } from '../../../crds/kind/kind.ts'
-import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
-import { trimEnd } from '../../../lib/encoding/trim.ts'
+import type { Metadata } from '../../crds/kind/kind.ts'
+import { type Selector, selects } from '../../crds/kind/label-selector.ts'
+import { trimEnd } from '../encoding/trim.ts'
 
 export interface PolicyRule {
   readonly verbs: readonly string[]

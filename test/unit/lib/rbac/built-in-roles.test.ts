@@ -1,21 +1,21 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Attributes } from '../../../../../api-server/auth/authorize.ts'
+import type { Attributes } from '../../../../api-server/auth/authorize.ts'
+import { Grants } from '../../../../api-server/auth/rbac/grants.ts'
 import {
   AUTO_UPDATE,
   BUILT_IN_BINDINGS,
   BUILT_IN_ROLES,
   updatedBinding,
   updatedRole,
-} from '../../../../../api-server/auth/rbac/built-in-roles.ts'
-import { Grants } from '../../../../../api-server/auth/rbac/grants.ts'
+} from '../../../../lib/rbac/built-in-roles.ts'
 import {
   aggregatedRules,
   type BindingObject,
   missingRules,
   type PolicyRule,
   type RoleObject,
-} from '../../../../../api-server/auth/rbac/policy.ts'
+} from '../../../../lib/rbac/policy.ts'
 
 const test = suite('built-in roles')
 

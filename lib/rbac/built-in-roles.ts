@@ -10,9 +10,10 @@ import {
   ETCD_V2_USER,
   FLEET_V1_USER,
   MASTERS_GROUP,
-} from '../../../crds/access/identity.ts'
+} from '../../crds/access/identity.ts'
 import {
   type BindingObject,
+  covers,
   isAggregated,
   missingRules,
   type PolicyRule,
@@ -210,6 +211,15 @@ export const BUILT_IN_ROLES: readonly RoleObject[] = [
   contribution('flotilla:aggregate-to-edit', 'edit', FLEET.edit),
   contribution('flotilla:aggregate-to-view', 'view', FLEET.view),
 ]
+
+/** The least privileged of the roles for users that grants `wanted`, a rule with one verb and one resource or path. */
+export function findSmallestRole(wanted: PolicyRule): Level | 'cluster-admin' {
+  for (const level of ['view', 'edit', 'admin'] as const) {
+    const parts = BUILT_IN_ROLES.filter(({ metadata }) => metadata.labels?.[`${AGGREGATE_TO}${level}`] === 'true')
+    if (parts.some(({ rules = [] }) => rules.some((held) => covers(held, wanted)))) return level
+  }
+  return 'cluster-admin'
+}
 
 function bindingTo(name: string, kind: 'Group' | 'User', ...subjects: readonly string[]): BindingObject {
   return {
