@@ -155,9 +155,12 @@ export const PODS = builtIn('', 'Pod', 'pods', 'po')
 export const TRANSFERS = builtIn('flotilla.dev', 'VolumeTransfer', 'volumetransfers')
 export const DATA_COPIES = builtIn('flotilla.dev', 'DataCopy', 'datacopies')
 export const SERVICES = builtIn('', 'Service', 'services', 'svc')
+export const SECRETS = builtIn('', 'Secret', 'secrets')
 export const EVENTS = builtIn('', 'Event', 'events')
 export const ENDPOINT_SLICES = builtIn('discovery.k8s.io', 'EndpointSlice', 'endpointslices')
 export const NETWORK_POLICIES = builtIn('networking.k8s.io', 'NetworkPolicy', 'networkpolicies')
+export const INGRESSES = builtIn('networking.k8s.io', 'Ingress', 'ingresses', 'ing')
+export const INGRESS_CLASSES = clusterScoped(builtIn('networking.k8s.io', 'IngressClass', 'ingressclasses'))
 export const DEPLOYMENTS = builtIn('apps', 'Deployment', 'deployments', 'deploy')
 export const REPLICA_SETS = builtIn('apps', 'ReplicaSet', 'replicasets', 'rs')
 export const STATEFUL_SETS = builtIn('apps', 'StatefulSet', 'statefulsets', 'sts')
@@ -174,7 +177,7 @@ const KNOWN_TYPES: readonly ResourceType[] = [
   PODS,
   ...WORKLOAD_TYPES,
   SERVICES,
-  builtIn('networking.k8s.io', 'Ingress', 'ingresses', 'ing'),
+  INGRESSES,
   CLAIMS,
   VOLUMES,
   UPDATE_POLICIES,

@@ -31,6 +31,7 @@ import { backupRepositoryRoutes } from '../routes/backup-repository.ts'
 import { type ClientConfigSource, clientConfigRoutes } from '../routes/client-config.ts'
 import { type ControlPlane, controlPlaneRoutes } from '../routes/control-plane.ts'
 import { diagnosisRoutes } from '../routes/diagnosis.ts'
+import { fleetInfoRoutes } from '../routes/fleet-info.ts'
 import { issuerRoutes } from '../routes/issuer.ts'
 import { type LegacyApi, legacyRoutes } from '../routes/legacy-routes.ts'
 import {
@@ -123,6 +124,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(healthRoutes, { checks: services.checks })
   app.register(versionRoutes)
   app.register(clientConfigRoutes, { source: services.clientConfig, certificates, access })
+  app.register(fleetInfoRoutes, { registry, access })
   app.register(metricsRoutes, { metrics: services.metrics })
   app.register(discoveryRoutes, { kinds, aggregator })
   app.register(openApiRoutes, { kinds, aggregator })

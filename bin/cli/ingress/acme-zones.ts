@@ -4,13 +4,14 @@ import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
 import { planRequests } from '../../../lib/acme/requests.ts'
 import { checkNamespace, parseServer, readZones, type Zone } from '../../../lib/acme/zones.ts'
+import { INGRESS_CLASSES, INGRESSES } from '../../../lib/client/resources.ts'
 import { ACME_DIRECTORY, ACME_ZONES } from '../../../lib/ingress/acme.ts'
 import { CLASS_NAME, type Ingress, type IngressClass } from '../../../lib/ingress/class.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { annotate, readKeyFile, storeCredential } from './acme.ts'
-import { CLASSES, findObject, INGRESSES, listAll } from './objects.ts'
+import { findObject, listAll } from './objects.ts'
 
 export interface ZoneOptions {
   readonly namespaces?: string[]
@@ -43,7 +44,7 @@ export async function setZone(session: Session, written: string, options: ZoneOp
   if (!metadata.annotations?.[ACME_DIRECTORY]) session.out.note('Run "flotilla acme enable" to order certificates.')
   const requests = planRequests(
     await listAll<Ingress>(session, INGRESSES),
-    await listAll<IngressClass>(session, CLASSES),
+    await listAll<IngressClass>(session, INGRESS_CLASSES),
   )
   for (const [secret, { namespace, hosts }] of requests) {
     const denied = checkNamespace(zones, namespace, hosts)
@@ -62,7 +63,7 @@ export async function removeZone(session: Session, written: string): Promise<voi
 
 export async function listZones(session: Session, { output }: OutputOptions): Promise<void> {
   const { out } = session
-  const builtIn = await findObject<IngressClass>(session, CLASSES, CLASS_NAME)
+  const builtIn = await findObject<IngressClass>(session, INGRESS_CLASSES, CLASS_NAME)
   const zones = readZones(builtIn?.metadata)
   if (output === 'json') return await out.json(zones)
   if (zones.length === 0) return out.note('there are no zones: add one with flotilla acme zone set')
@@ -78,7 +79,7 @@ async function findZoneEntry(session: Session, written: string) {
   if (checkSubdomain(name.replace(/^_acme-challenge\./, '')) !== undefined)
     throw new Error(`${JSON.stringify(written)} is not a DNS zone; specify a name such as shop.example`)
   const { metadata = { name: CLASS_NAME } as IngressClass['metadata'] } =
-    (await findObject<IngressClass>(session, CLASSES, CLASS_NAME)) ?? {}
+    (await findObject<IngressClass>(session, INGRESS_CLASSES, CLASS_NAME)) ?? {}
   const zones = readZones(metadata)
   const old = zones.find((zone) => zone.name === name)
   return { name, old, others: zones.filter((zone) => zone !== old), metadata }

@@ -7,7 +7,7 @@ import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/acme/credentials.
 import { planRequests } from '../../../lib/acme/requests.ts'
 import { checkSettings, readAcmeSettings, type Settings } from '../../../lib/acme/settings.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { collectionPath, objectPath } from '../../../lib/client/resources.ts'
+import { collectionPath, INGRESS_CLASSES, INGRESSES, objectPath, SECRETS } from '../../../lib/client/resources.ts'
 import { describeCertificate, readCachedCertificate } from '../../../lib/diagnosis/certificate.ts'
 import { decodeText } from '../../../lib/encoding/text-encoding.ts'
 import { readResponseBody } from '../../../lib/http/response-body.ts'
@@ -25,7 +25,7 @@ import type { Session } from '../client/session.ts'
 import { describeFileError } from '../terminal/failure.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { printable } from '../terminal/output.ts'
-import { CLASSES, findObject, INGRESSES, listAll, SECRETS } from './objects.ts'
+import { findObject, listAll } from './objects.ts'
 
 export interface EnableOptions {
   readonly directory: string
@@ -110,7 +110,7 @@ export async function annotate(
 ): Promise<void> {
   const call = { contentType: MERGE_PATCH, body: { metadata: { annotations, resourceVersion } }, signal }
   try {
-    await api.request('PATCH', objectPath(CLASSES, CLASS_NAME), call)
+    await api.request('PATCH', objectPath(INGRESS_CLASSES, CLASS_NAME), call)
   } catch (cause) {
     if (!isApiError(cause, 404)) throw cause
     throw new Error(`IngressClass ${CLASS_NAME} does not exist; check that the controllers are running`, { cause })
@@ -119,7 +119,7 @@ export async function annotate(
 
 export async function showAcme(session: Session, { output }: OutputOptions): Promise<void> {
   const { out } = session
-  const classes = await listAll<IngressClass>(session, CLASSES)
+  const classes = await listAll<IngressClass>(session, INGRESS_CLASSES)
   const settings = readAcmeSettings(classes.find(({ metadata }) => metadata.name === CLASS_NAME)?.metadata)
   if (settings === undefined) {
     if (output === 'json') return await out.json({ enabled: false, certificates: [] })

@@ -7,6 +7,7 @@ import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import {
   DEPLOYMENTS,
+  INGRESSES,
   JOBS,
   NETWORK_POLICIES,
   objectPath,
@@ -22,7 +23,7 @@ import type { Session } from '../client/session.ts'
 import { isComposeManaged, workloadName } from '../compose/mapping/names.ts'
 import { asUnit, unitNameOf } from '../units/units.ts'
 import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, type Workload, workloadTarget } from './expose-target.ts'
-import { findObject, INGRESSES, type Routing, readRouting } from './objects.ts'
+import { findObject, type Routing, readRouting } from './objects.ts'
 import {
   buildIngress,
   buildRoutePolicy,

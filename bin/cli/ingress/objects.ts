@@ -1,16 +1,9 @@
 /** Reads the objects behind Ingresses, tolerating the limited permissions of a namespace's users. */
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { NETWORK_POLICIES, type ResourceType, SERVICES } from '../../../lib/client/resources.ts'
+import { INGRESS_CLASSES, INGRESSES, type ResourceType } from '../../../lib/client/resources.ts'
 import type { Ingress, IngressClass } from '../../../lib/ingress/class.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-
-const named = (kind: string, plural: string) => ({ kind, plural, singular: kind.toLowerCase(), shortNames: [] })
-
-export const INGRESSES: ResourceType = { ...NETWORK_POLICIES, ...named('Ingress', 'ingresses') }
-export const CLASSES: ResourceType = { ...INGRESSES, ...named('IngressClass', 'ingressclasses'), namespaced: false }
-export const SECRETS: ResourceType = { ...SERVICES, ...named('Secret', 'secrets') }
-export const DEPLOYMENTS: ResourceType = { ...SERVICES, ...named('Deployment', 'deployments'), group: 'apps' }
 
 export const FORBIDDEN = 'forbidden'
 type Reader = Pick<Session, 'api' | 'signal'>
@@ -51,7 +44,7 @@ export interface Routing {
 export async function readRouting(session: Reader, namespace: string): Promise<Routing> {
   const [all, classes] = await Promise.all([
     unlessForbidden(listAll<Ingress>(session, INGRESSES)),
-    unlessForbidden(listAll<IngressClass>(session, CLASSES)),
+    unlessForbidden(listAll<IngressClass>(session, INGRESS_CLASSES)),
   ])
   return { ingresses: all === FORBIDDEN ? await listAll<Ingress>(session, INGRESSES, namespace) : all, classes }
 }

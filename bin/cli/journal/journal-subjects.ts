@@ -1,11 +1,10 @@
 /** Resolves the arguments of `flotilla journal` to logs, and watches the units and pods behind them. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { MACHINES, objectPath, PODS } from '../../../lib/client/resources.ts'
+import { INGRESSES, MACHINES, objectPath, PODS } from '../../../lib/client/resources.ts'
 import { formatReference, type Reference, resolveReference } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
 import { followChanges } from '../client/watch.ts'
-import { INGRESSES } from '../ingress/objects.ts'
 import { asUnit, holderOf } from '../units/units.ts'
 import {
   type Client,

@@ -5,10 +5,9 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { dnsLabel } from '../../../crds/kubernetes/shared/names.ts'
 import * as receivers from '../../../crds/notification/receiver.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { collectionPath, objectPath, RECEIVERS, type ResourceType } from '../../../lib/client/resources.ts'
+import { collectionPath, objectPath, RECEIVERS, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Session } from '../client/session.ts'
-import { SECRETS } from '../ingress/objects.ts'
 
 type AddOptions = receivers.NotificationReceiver['spec'] & { readonly url?: string; readonly heartbeatUrl?: string }
 

@@ -5,7 +5,7 @@ import { once } from 'node:events'
 import { BackupPolicy, DEFAULT_POLICY } from '../../../crds/backup/backup-policy.ts'
 import { REPOSITORY_NAME, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { BACKUP_POLICIES, BACKUP_REPOSITORIES, collectionPath } from '../../../lib/client/resources.ts'
+import { BACKUP_POLICIES, BACKUP_REPOSITORIES, collectionPath, SECRETS } from '../../../lib/client/resources.ts'
 import {
   KEY_PATH,
   type KeyResponse,
@@ -20,7 +20,6 @@ import {
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { listObjects, patchWithRetry, readObject, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { SECRETS } from '../ingress/objects.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { type RepositoryFlags, readRepositoryFlags } from './credentials.ts'
 

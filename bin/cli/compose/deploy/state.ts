@@ -7,17 +7,18 @@ import {
   CRON_JOBS,
   DAEMON_SETS,
   DEPLOYMENTS,
+  INGRESSES,
   JOBS,
   NAMESPACES,
   NETWORK_POLICIES,
   PODS,
   type ResourceType,
+  SECRETS,
   SERVICES,
   STATEFUL_SETS,
   TRANSFERS,
 } from '../../../../lib/client/resources.ts'
 import { listObjects, readObjectIfExists } from '../../client/objects.ts'
-import { INGRESSES, SECRETS } from '../../ingress/objects.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
 import { ignoreUnavailable } from '../../workloads/instances.ts'
 import type { Client } from '../../workloads/members.ts'

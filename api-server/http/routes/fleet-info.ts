@@ -1,0 +1,52 @@
+/** `/flotilla.dev/fleet-info`: the server's features and the public facts about the fleet, served from the caches. */
+import type { FastifyInstance } from 'fastify'
+import { ANONYMOUS } from '../../../crds/access/identity.ts'
+import { IngressClass } from '../../../crds/kubernetes/network.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import type * as ingress from '../../../lib/ingress/class.ts'
+import {
+  FLEET_INFO_PATH,
+  type FleetInfo,
+  type MachineInfo,
+  SERVER_FEATURES,
+} from '../../../lib/server-api/fleet-info.ts'
+import { toMachineInfo, toPublicClass } from '../../../lib/server-api/public-facts.ts'
+import { type Entry, objectOf } from '../../registry/entry.ts'
+import { unauthorized } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+import { createRelatedLookup } from '../../registry/related-objects.ts'
+import type { Access } from '../filters/access.ts'
+import { sendBytes } from '../reply.ts'
+import { addRoute } from '../server/route.ts'
+
+interface Options {
+  readonly registry: Registry
+  readonly access: Access
+}
+
+/** Machines are large, so each version is parsed only once. */
+const machineInfos = new WeakMap<Entry, MachineInfo>()
+
+function describeMachine(entry: Entry): MachineInfo {
+  const info = machineInfos.get(entry) ?? toMachineInfo(objectOf(entry) as Machine)
+  machineInfos.set(entry, info)
+  return info
+}
+
+export async function fleetInfoRoutes(app: FastifyInstance, { registry, access }: Options): Promise<void> {
+  const objects = createRelatedLookup(registry, undefined)
+  addRoute(app, {
+    url: FLEET_INFO_PATH,
+    authorize: ({ raw }) => {
+      if (access.caller(raw).identity.user === ANONYMOUS.user) throw unauthorized()
+    },
+    serve: (_request, reply) => {
+      const info: FleetInfo = {
+        features: SERVER_FEATURES,
+        machines: [...registry.feed.cache(Machine).entries.from('', '')].map(describeMachine),
+        ingressClasses: (objects.list(IngressClass) as ingress.IngressClass[]).map(toPublicClass),
+      }
+      sendBytes(reply, 200, JSON.stringify(info))
+    },
+  })
+}

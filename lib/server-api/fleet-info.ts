@@ -1,0 +1,32 @@
+/** The facts about the fleet that every user may read, so that a command's result does not depend on the user's role. */
+import type { IngressClass } from '../ingress/class.ts'
+
+/** GET returns a `FleetInfo` to any authenticated user. */
+export const FLEET_INFO_PATH = '/flotilla.dev/fleet-info'
+
+/** The features that clients depend on, and that a server of version 0.4.0 lacks. */
+export const SERVER_FEATURES = [
+  // The kind DataCopy, and the admission rules that are based on it.
+  'DataCopies',
+] as const
+
+export type ServerFeature = (typeof SERVER_FEATURES)[number]
+
+export interface MachineInfo {
+  readonly name: string
+  /** In Docker's spelling. Undefined until the agent has reported it. */
+  readonly architecture?: string | undefined
+  /** False for a machine that runs only units. */
+  readonly hasDocker: boolean
+  /** Whether a new pod without tolerations can be scheduled on it now. */
+  readonly acceptsPods: boolean
+}
+
+export interface FleetInfo {
+  /** A newer server also lists names that this release does not know. */
+  readonly features: readonly string[]
+  /** Sorted by name. */
+  readonly machines: readonly MachineInfo[]
+  /** With only the annotations that mark the default class, and name the ACME directory and the DNS zones. */
+  readonly ingressClasses: readonly IngressClass[]
+}
