@@ -5,6 +5,7 @@ import { buffer } from 'node:stream/consumers'
 import * as z from 'zod'
 import { normalizeReference, shortImageId } from '../../crds/image/reference.ts'
 import { tryParseObject } from '../encoding/json.ts'
+import { type Build, blobPath, listBuilds } from './oci-layout.ts'
 import { END_OF_ARCHIVE, NotTarError, readTar, type TarEntry, tarHeader, tarPadding } from './tar.ts'
 
 export interface ArchivedImage {
@@ -14,6 +15,14 @@ export interface ArchivedImage {
   readonly references: readonly string[]
   readonly architecture: string | undefined
   readonly sizeBytes: number
+}
+
+export interface ArchiveContents {
+  /** The images in manifest.json, where the containerd store lists only the platform of the host that saved them. */
+  readonly listed: readonly ArchivedImage[]
+  /** The images in index.json, which Docker's classic store ignores. */
+  readonly builds: readonly Build[]
+  describe(build: Build): ArchivedImage
 }
 
 const MANIFEST = 'manifest.json'
@@ -27,6 +36,7 @@ const BLOB_NAME = /^(?:blobs\/sha256\/[0-9a-f]{64}|[0-9a-f]{64}(?:\.json|\/layer
 const Manifest = z.array(
   z.object({ Config: z.string(), RepoTags: z.array(z.string()).nullish(), Layers: z.array(z.string()).nullish() }),
 )
+type ManifestEntry = z.infer<typeof Manifest>[number]
 
 interface ArchivedFile {
   readonly size: number
@@ -52,17 +62,35 @@ export async function listArchivedImages(chunks: AsyncIterable<Buffer>): Promise
     if (error instanceof NotTarError) return undefined
     throw error
   }
-  return index.manifest?.map(({ Config, RepoTags, Layers }) => {
-    const config = index.files.get(resolvePath(Config, index))
-    if (config?.digest === undefined) throw new Error(`the archive lacks the image configuration ${Config}`)
-    const layerSizes = (Layers ?? []).map((layer) => index.files.get(resolvePath(layer, index))?.size ?? 0)
-    return {
-      id: config.digest,
-      references: (RepoTags ?? []).map(normalizeReference),
-      architecture: config.architecture,
-      sizeBytes: layerSizes.reduce((sum, size) => sum + size, 0),
-    }
-  })
+  return index.manifest?.map((entry) => describeImage(entry, index))
+}
+
+/** Keeps all JSON files in memory, so it is only for the user's own archives. Throws if the input is damaged. */
+export async function readContents(chunks: AsyncIterable<Buffer>): Promise<ArchiveContents> {
+  const index = createIndex()
+  const documents = new Map<string, unknown>()
+  for await (const entry of readTar(chunks)) {
+    const content = await addToIndex(entry, index)
+    if (content) documents.set(posix.normalize(entry.name), parseDocument(content))
+  }
+  return {
+    listed: (index.manifest ?? []).map((entry) => describeImage(entry, index)),
+    builds: listBuilds({ documents, hasFile: (path) => index.files.has(path) }),
+    describe: (build) => describeImage(toManifestEntry(build), index),
+  }
+}
+
+/** Rewrites an archive in the OCI layout as one in Docker's format that has only these builds. */
+export async function* extractBuilds(chunks: AsyncIterable<Buffer>, builds: readonly Build[]): AsyncGenerator<Buffer> {
+  const paths = new Set(builds.flatMap(({ id, layers }) => [id, ...layers].map(blobPath)))
+  for await (const { name, size, content } of readTar(chunks)) {
+    const path = posix.normalize(name)
+    if (!paths.has(path)) continue
+    yield tarHeader(path, size, FILE_MODE)
+    yield* content
+    yield tarPadding(size)
+  }
+  yield finishArchive(builds.map(toManifestEntry))
 }
 
 /**
@@ -81,15 +109,35 @@ export async function* restrictArchive(chunks: AsyncIterable<Buffer>, id: string
   }
   const image = index.manifest?.find(({ Config }) => index.files.get(resolvePath(Config, index))?.digest === id)
   if (image === undefined) throw new Error(`the archive does not contain the image ${shortImageId(id)}`)
-  const [config, ...layers] = [image.Config, ...(image.Layers ?? [])].map((path) => {
+  const [config = '', ...layers] = [image.Config, ...(image.Layers ?? [])].map((path) => {
     const resolved = resolvePath(path, index)
     if (!BLOB_NAME.test(resolved) || !index.files.has(resolved))
       throw new Error('the archive lacks a file of the image')
     return resolved
   })
-  const manifest = Buffer.from(JSON.stringify([{ Config: config, RepoTags: null, Layers: layers }]))
-  yield Buffer.concat([tarHeader(MANIFEST, manifest.length, FILE_MODE), manifest, tarPadding(manifest.length)])
-  yield END_OF_ARCHIVE
+  yield finishArchive([{ Config: config, RepoTags: null, Layers: layers }])
+}
+
+function finishArchive(entries: readonly ManifestEntry[]): Buffer {
+  const manifest = Buffer.from(JSON.stringify(entries))
+  const header = tarHeader(MANIFEST, manifest.length, FILE_MODE)
+  return Buffer.concat([header, manifest, tarPadding(manifest.length), END_OF_ARCHIVE])
+}
+
+function toManifestEntry({ id, reference, layers }: Build): ManifestEntry {
+  return { Config: blobPath(id), RepoTags: reference ? [reference] : null, Layers: layers.map(blobPath) }
+}
+
+function describeImage({ Config, RepoTags, Layers }: ManifestEntry, index: ArchiveIndex): ArchivedImage {
+  const config = index.files.get(resolvePath(Config, index))
+  if (config?.digest === undefined) throw new Error(`the archive lacks the image configuration ${Config}`)
+  const layerSizes = (Layers ?? []).map((layer) => index.files.get(resolvePath(layer, index))?.size ?? 0)
+  return {
+    id: config.digest,
+    references: (RepoTags ?? []).map(normalizeReference),
+    architecture: config.architecture,
+    sizeBytes: layerSizes.reduce((sum, size) => sum + size, 0),
+  }
 }
 
 function createIndex(): ArchiveIndex {
@@ -123,9 +171,13 @@ function parseManifest(content: Buffer): z.infer<typeof Manifest> {
   }
 }
 
-function readArchitecture(content: Buffer): string | undefined {
+function parseDocument(content: Buffer): object | undefined {
   const isJson = content.toString('latin1', 0, 16).trimStart().startsWith('{')
-  const config: { architecture?: unknown } | undefined = isJson ? tryParseObject(content.toString()) : undefined
+  return isJson ? tryParseObject(content.toString()) : undefined
+}
+
+function readArchitecture(content: Buffer): string | undefined {
+  const config: { architecture?: unknown } | undefined = parseDocument(content)
   const architecture = config?.architecture
   return typeof architecture === 'string' && /^\w{1,32}$/.test(architecture) ? architecture : undefined
 }

@@ -2,9 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { type FileHandle, open, unlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { pipeline, Readable } from 'node:stream'
-import { createGunzip } from 'node:zlib'
-import { type ArchivedImage, listArchivedImages } from '../../../lib/images/archive.ts'
+import type { Readable } from 'node:stream'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import type { Session } from '../client/session.ts'
 
@@ -15,7 +13,6 @@ export interface ArchiveFile extends AsyncDisposable {
 }
 
 const CHUNK_BYTES = 256 * 1024
-const GZIP_MAGIC = 0x1f8b
 /** Unlike /tmp, it is not in memory. */
 const SPOOL_DIRECTORY = '/var/tmp'
 
@@ -65,23 +62,5 @@ function toArchiveFile(handle: FileHandle, sizeBytes: number): ArchiveFile {
       }
     },
     [Symbol.asyncDispose]: () => handle.close(),
-  }
-}
-
-/** Returns undefined for a format that only Docker may be able to read. Throws if the archive is damaged. */
-export async function inspectArchive(file: ArchiveFile, signal: AbortSignal): Promise<ArchivedImage[] | undefined> {
-  if (file.sizeBytes === 0) throw new Error('the archive is empty; check that "docker save" succeeded')
-  const { value: head } = await file.read().next()
-  const isGzip = head.length >= 2 && head.readUInt16BE(0) === GZIP_MAGIC
-  const raw = Readable.from(file.read(), { objectMode: false, signal })
-  const content = isGzip ? pipeline(raw, createGunzip(), () => {}) : raw
-  try {
-    return await listArchivedImages(content)
-  } catch (cause) {
-    signal.throwIfAborted()
-    throw new Error(`${errorMessage(cause)}; create the archive again with "docker save"`, { cause })
-  } finally {
-    content.destroy()
-    raw.destroy()
   }
 }

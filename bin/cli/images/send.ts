@@ -9,8 +9,9 @@ import { canRun, holdsImage, lacksDocker } from '../../../lib/images/holders.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { describeFailure } from '../client/api.ts'
 import type { Session } from '../client/session.ts'
-import { type ArchiveFile, inspectArchive, spoolArchive } from './archive-file.ts'
+import { type ArchiveFile, spoolArchive } from './archive-file.ts'
 import { awaitMachines, listMachines, listRecords, SERVER_TOO_OLD } from './fleet.ts'
+import { inspectArchive } from './inspect-archive.ts'
 import { findRecord, writeRecord } from './record.ts'
 import { type Uploaded, uploadArchive } from './upload.ts'
 
@@ -60,13 +61,15 @@ export async function sendArchive(
 
 /** Changes nothing if the archive is damaged or has an image that no machine can run. */
 export async function sendArchiveFile(session: Session, file: ArchiveFile, options: SendOptions): Promise<SendResult> {
-  const images = await inspectArchive(file, session.signal)
   const fleet = await listMachines(session)
   const chosen = [...new Set(options.machines)]
   const isChosen = chosen.length > 0
   const candidates = fleet.filter(({ metadata }) => !isChosen || chosen.includes(metadata.name))
   if (fleet.length === 0 && !isChosen) throw new Error('there are no machines to load the archive on')
-  for (const image of images ?? []) requireArchitecture(image, candidates)
+  const architectures = new Map(candidates.map(({ metadata, status }) => [metadata.name, status?.architecture]))
+  const archive = await inspectArchive(file, [...architectures.values()], session.signal)
+  const { images } = archive
+  for (const image of images) requireArchitecture(image, candidates)
   const plan = await planRecords(session, images, isChosen ? 1 : DEFAULT_COPIES)
   const isRecorded = plan.obstacle === undefined
   const mayCopyLater = isRecorded && !isChosen
@@ -80,7 +83,9 @@ export async function sendArchiveFile(session: Session, file: ArchiveFile, optio
   const names = isChosen ? chosen : fleet.map(({ metadata }) => metadata.name)
   const machines = names.filter((name) => !excluded.some(({ machine }) => machine === name))
   const uploaded: Uploaded[] = []
-  for (const outcome of await uploadArchive(session, file, { machines, isRecorded, label: options.label })) {
+  const convert = (chunks: AsyncIterable<Buffer>, machine: string): AsyncIterable<Buffer> =>
+    archive.convert(chunks, architectures.get(machine))
+  for (const outcome of await uploadArchive(session, file, { machines, isRecorded, convert, label: options.label })) {
     const { machine } = outcome
     if (!('error' in outcome)) uploaded.push(outcome)
     else if (mayCopyLater && isApiError(outcome.error, 503)) skipped.push({ machine, reason: DOWN })
@@ -108,21 +113,16 @@ function requireArchitecture({ references, id, architecture }: ArchivedImage, ma
   )
 }
 
-function explainUnsuitable(machine: Machine, images: readonly ArchivedImage[] | undefined): string | undefined {
+function explainUnsuitable(machine: Machine, images: readonly ArchivedImage[]): string | undefined {
   if (lacksDocker(machine)) return `its Docker is not available; run "flotilla why machine/${machine.metadata.name}"`
   const own = machine.status?.architecture
-  if (images === undefined || images.some(({ architecture }) => canRun(own, architecture))) return undefined
+  if (images.some(({ architecture }) => canRun(own, architecture))) return undefined
   return `its architecture is ${own}, but the image is for ${images[0]?.architecture}`
 }
 
 /** A dry run finds a missing permission before any machine is changed. */
-async function planRecords(
-  session: Session,
-  images: readonly ArchivedImage[] | undefined,
-  copies: number,
-): Promise<RecordPlan> {
+async function planRecords(session: Session, images: readonly ArchivedImage[], copies: number): Promise<RecordPlan> {
   const unrecorded = (obstacle: string): RecordPlan => ({ specs: [], replaced: [], obstacle })
-  if (images === undefined) return unrecorded('the archive is not a plain or gzipped archive of "docker save"')
   const loadedAt = new Date().toISOString()
   const specs = images.flatMap(({ references, id, architecture, sizeBytes }) =>
     references.map((reference) => ({

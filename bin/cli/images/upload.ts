@@ -21,6 +21,8 @@ interface UploadOptions {
   readonly isRecorded: boolean
   /** Precedes the progress. */
   readonly label: string | undefined
+  /** Turns the file's bytes into the archive for a machine. */
+  convert(chunks: AsyncIterable<Buffer>, machine: string): AsyncIterable<Buffer>
 }
 
 /** Each machine receives the whole archive. */
@@ -35,7 +37,7 @@ export async function uploadArchive(
   file: ArchiveFile,
   options: UploadOptions,
 ): Promise<UploadOutcome[]> {
-  const { machines, isRecorded, label } = options
+  const { machines, isRecorded, label, convert } = options
   const sentBytes = new Map<string, number>()
   const outcomes: UploadOutcome[] = []
   async function* readCounted(machine: string): AsyncGenerator<Buffer> {
@@ -52,7 +54,7 @@ export async function uploadArchive(
   })
   await forEachConcurrently([...machines.entries()], CONCURRENCY, async ([index, machine]) => {
     sentBytes.set(machine, 0)
-    const send = (): Promise<Uploaded> => upload(session, readCounted(machine), machine, isRecorded)
+    const send = (): Promise<Uploaded> => upload(session, convert(readCounted(machine), machine), machine, isRecorded)
     outcomes[index] = await sendUntilIntact(send).catch((error: unknown) => ({ machine, error }))
     sentBytes.delete(machine)
   })

@@ -276,10 +276,11 @@ test('flotilla image load imports the images of an archive', async () => {
   const loaded = await runCommand(['image', 'load', file], { kubeconfig })
   assert.equal(loaded, { code: 0, stdout: 'm1: loaded brought:1\n', stderr: '' })
   assert.ok(await machine.dockerd.engine.image('brought:1'))
-  writeFileSync(file, 'no archive')
   const refused = await runCommand(['image', 'load', file, '--machine', 'm1', 'm2'], { kubeconfig })
   assert.is(refused.code, 1)
-  assert.match(refused.stderr, /^m1: .+\nm2: .*machines.flotilla.dev "m2" not found\n$/)
+  assert.match(refused.stderr, /^m2: .*machines.flotilla.dev "m2" not found\n$/)
+  writeFileSync(file, 'no archive')
+  assert.match((await runCommand(['image', 'load', file], { kubeconfig })).stderr, 'is not a tar archive')
 })
 
 test('flotilla logs shows every container of a pod, or a chosen one', async () => {

@@ -1,5 +1,6 @@
 /** Recognizes an archive by its first bytes, so that the wrong input fails before anything is created. Pure. */
 import { constants, gunzipSync } from 'node:zlib'
+import { detectCompression } from '../../../../lib/archive/compression.ts'
 import { CONSISTENT_RECORD } from '../../../../lib/archive/volume-archive.ts'
 
 export interface Format {
@@ -15,15 +16,12 @@ const BLOCK_BYTES = 512
 const CHECKSUM = { start: 148, end: 156 }
 const TYPE_OFFSET = 156
 const GLOBAL_HEADER_TYPE = 'g'
-const GZIP_MAGIC = '1f8b'
-/** The programs that decompress other formats, by magic number. */
-const DECOMPRESSORS = { '28b52ffd': 'zstd', fd377a585a00: 'xz', '425a68': 'bzip2' }
 
 /** `head` has at least `HEAD_BYTES`, or the whole input. Throws if it is not the start of a tar archive. */
 export function detectFormat(head: Buffer, label: string): Format {
   if (head.length === 0) throw new Error(`${label} is empty; check the command that should have written the archive`)
-  const magic = head.toString('hex', 0, 6)
-  const isGzipped = magic.startsWith(GZIP_MAGIC)
+  const decompressor = detectCompression(head)
+  const isGzipped = decompressor === 'gzip'
   const blocks = isGzipped ? decompress(head.subarray(0, HEAD_BYTES), label) : head
   const header = blocks.subarray(0, BLOCK_BYTES)
   if (hasValidChecksum(header)) {
@@ -32,8 +30,7 @@ export function detectFormat(head: Buffer, label: string): Format {
     return { isGzipped, isConsistentExport: isGlobalHeader && records.includes(CONSISTENT_RECORD) }
   }
   if (header.length === BLOCK_BYTES && header.every((byte) => byte === 0)) throw new Error(`${label} has no files`)
-  const decompressor = Object.entries(DECOMPRESSORS).find(([prefix]) => magic.startsWith(prefix))?.[1]
-  if (decompressor)
+  if (decompressor && !isGzipped)
     throw new Error(`${label} is compressed with ${decompressor}; pipe it through "${decompressor} -dc", with --from -`)
   const problem = header.length < BLOCK_BYTES ? 'is truncated or not a tar archive' : 'is not a tar archive'
   throw new Error(`${label} ${problem}; import a directory, or the output of "tar -C DIRECTORY -c ."`)

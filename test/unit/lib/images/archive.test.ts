@@ -56,6 +56,17 @@ test("GNU tar's formats are read, and a linked layer is resolved", async () => {
   }
 })
 
+test('long names and link targets are read', async () => {
+  const directory = tempDir()
+  const [name, target] = ['n'.repeat(200), 't'.repeat(300)]
+  symlinkSync(target, join(directory, name))
+  for (const format of ['gnu', 'pax']) {
+    const bytes = execFileSync('tar', [`--format=${format}`, '-C', directory, '-c', name])
+    const { value } = await readTar(stream(bytes)).next()
+    assert.equal([value.name, value.linkTarget], [name, target], format)
+  }
+})
+
 test('a size beyond 8 GiB survives the header', async () => {
   const { value } = await readTar(stream(tarHeader('large', 2 ** 34 + 1, 0o644))).next()
   assert.is(value.size, 2 ** 34 + 1)

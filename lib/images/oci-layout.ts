@@ -1,0 +1,70 @@
+/** The images of an archive in the OCI image layout, which can have a build for each of several platforms. */
+import * as z from 'zod'
+import { normalizeReference } from '../../crds/image/reference.ts'
+import { canRun } from './holders.ts'
+
+export interface Build {
+  /** Equal for the builds of one image. */
+  readonly image: string
+  /** Normalized. */
+  readonly reference: string | undefined
+  readonly architecture: string
+  /** The digest of the configuration. */
+  readonly id: string
+  /** Digests. */
+  readonly layers: readonly string[]
+}
+
+export interface Layout {
+  /** The parsed JSON files, by path. */
+  readonly documents: ReadonlyMap<string, unknown>
+  hasFile(path: string): boolean
+}
+
+const Descriptor = z.object({
+  digest: z.string().regex(/^sha256:[0-9a-f]{64}$/),
+  annotations: z.record(z.string(), z.string()).nullish(),
+})
+const Index = z.object({ manifests: z.array(Descriptor) })
+const Manifest = z.object({ config: Descriptor, layers: z.array(Descriptor) })
+/** Excludes attestations, whose platform is unknown/unknown. */
+const LinuxConfig = z.object({ os: z.literal('linux'), architecture: z.string() })
+
+export function blobPath(digest: string): string {
+  return `blobs/${digest.replace(':', '/')}`
+}
+
+/** Returns only complete builds: an index also lists the platforms that were never pulled. */
+export function listBuilds({ documents, hasFile }: Layout): Build[] {
+  const readIndex = (path: string): z.infer<typeof Descriptor>[] =>
+    Index.safeParse(documents.get(path)).data?.manifests ?? []
+  return readIndex('index.json').flatMap((root) => {
+    const reference = readReference(root)
+    const digests = new Set([root.digest])
+    for (const digest of digests) for (const child of readIndex(blobPath(digest))) digests.add(child.digest)
+    return [...digests].flatMap((digest): Build[] => {
+      const manifest = Manifest.safeParse(documents.get(blobPath(digest))).data
+      if (manifest === undefined) return []
+      const id = manifest.config.digest
+      const layers = manifest.layers.map((layer) => layer.digest)
+      const config = LinuxConfig.safeParse(documents.get(blobPath(id))).data
+      if (config === undefined || !layers.map(blobPath).every(hasFile)) return []
+      return [{ image: reference ?? root.digest, reference, architecture: config.architecture, id, layers }]
+    })
+  })
+}
+
+/** For each image, the build that suits a machine best, if the machine can run any. */
+export function selectBuilds(builds: readonly Build[], architecture: string | undefined): Build[] {
+  const native = builds.filter((build) => build.architecture === architecture)
+  const compatible = builds.filter((build) => canRun(architecture, build.architecture))
+  const selected = new Map<string, Build>()
+  for (const build of [...native, ...compatible]) if (!selected.has(build.image)) selected.set(build.image, build)
+  return [...selected.values()]
+}
+
+/** Docker writes only the tag into the standard annotation, and Podman the whole name. */
+function readReference({ annotations }: z.infer<typeof Descriptor>): string | undefined {
+  const name = annotations?.['io.containerd.image.name'] ?? annotations?.['org.opencontainers.image.ref.name'] ?? ''
+  return /[:/]/.test(name) && !name.includes('@') ? normalizeReference(name) : undefined
+}
