@@ -21,6 +21,8 @@ export interface ResourceAttributes {
   readonly namespace?: string | undefined
   /** Absent or '' for collections. */
   readonly name?: string | undefined
+  /** The comma-separated terms of the request's field selector. */
+  readonly selectorTerms?: readonly string[] | undefined
   readonly path?: undefined
 }
 
@@ -179,6 +181,7 @@ function resourceMatches(rule: ResourceRule, requested: ResourceAttributes): boo
     matches(rule.resources, requested.resource) &&
     matches(rule.subresources, requested.subresource ?? '') &&
     matches(rule.namespaces, requested.namespace ?? '') &&
+    (rule.selector === undefined || requested.selectorTerms?.includes(rule.selector) === true) &&
     (rule.names === undefined || rule.names.includes(requested.name ?? '')) // no '*' here: it could be an object's name
   )
 }

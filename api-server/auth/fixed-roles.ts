@@ -1,9 +1,9 @@
 /**
  * The fixed roles of Flotilla's components.
  *
- * A machine can read every flotilla.dev object but write only its own, and can read only the ConfigMaps and Secrets
- * that its workloads reference (machine-sources.ts). It cannot use log, exec and action, which would let one machine
- * control another.
+ * A machine can write only its own objects. Of the ConfigMaps, Secrets and records of data, it can read only those that
+ * its work references (machine-sources.ts). It cannot use log, exec and action, which would let one machine control
+ * another.
  */
 import { BOOTSTRAPPERS_GROUP } from '../../crds/access/bootstrap-token.ts'
 import {
@@ -13,6 +13,7 @@ import {
   MASTERS_GROUP,
   machineOf,
 } from '../../crds/access/identity.ts'
+import { UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { IMAGE_ARCHIVE } from '../../crds/image/loaded-image.ts'
 import { TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
 import { MEMBERS_PATH } from '../../lib/server-api/control-plane.ts'
@@ -41,6 +42,8 @@ export interface ResourceRule {
   readonly subresources: readonly string[]
   readonly namespaces?: readonly string[]
   readonly names?: readonly string[]
+  /** A term that the field selector of a list or watch must have. */
+  readonly selector?: string
   readonly condition?: Condition
 }
 
@@ -150,6 +153,23 @@ function findRoles(identity: Identity): readonly Role[] {
   ]
 }
 
+/** Names each flotilla.dev kind, so that machines cannot read a new one by default. */
+function machineReadRules(name: string): ResourceRule[] {
+  const read = { verbs: READ, groups: [FLOTILLA], subresources: STORED }
+  const list = { ...read, verbs: ['list', 'watch'] }
+  return [
+    { ...read, resources: ['machines', 'units', 'subnets', 'updatepolicies', 'loadedimages'] },
+    {
+      ...list,
+      resources: ['restoretests', 'volumebackups', 'volumetransfers'],
+      selector: `status.machineName=${name}`,
+    },
+    { ...list, resources: ['datacopies'], selector: `spec.machineName=${name}` },
+    // An agent checks whether another machine has, or has received, the state of a Unit.
+    { ...read, resources: ['datacopies', 'volumetransfers'], namespaces: [UNIT_BACKUP_NAMESPACE] },
+  ]
+}
+
 function machineRole(name: string): Role {
   const lease = { groups: ['coordination.k8s.io'], resources: ['leases'], subresources: OBJECT }
   const ownLease = { ...lease, namespaces: [MACHINE_LEASES] }
@@ -158,7 +178,7 @@ function machineRole(name: string): Role {
   const transfer = { groups: [FLOTILLA], resources: ['volumetransfers'], condition: 'receives-transfer' } as const
   return {
     resources: [
-      { verbs: READ, groups: [FLOTILLA], resources: ALL, subresources: STORED },
+      ...machineReadRules(name),
       { verbs: READ, groups: [''], resources: ['namespaces', 'services'], subresources: OBJECT },
       { verbs: READ, groups: ['discovery.k8s.io'], resources: ['endpointslices'], subresources: OBJECT },
       { verbs: READ, groups: ['networking.k8s.io'], resources: ['networkpolicies'], subresources: OBJECT },

@@ -1,21 +1,30 @@
 /**
  * The equivalent of Kubernetes' node authorizer. A machine can read a ConfigMap, Secret or PersistentVolumeClaim only
  * while a Unit or Pod that is assigned to it or runs on it references that object, and can request tokens for its pods'
- * ServiceAccounts. Mirrors grant nothing, because machines create them. An authorized watch is not rechecked.
+ * ServiceAccounts. Its backups, transfers, restore tests and copies grant access in the same way. Mirrors grant nothing,
+ * because machines create them. An authorized watch is not rechecked.
  */
 
 import { type Identity, machineOf } from '../../crds/access/identity.ts'
-import { REPOSITORY_SECRET } from '../../crds/backup/backup-repository.ts'
-import type { RestoreTest } from '../../crds/backup/restore-test.ts'
+import { BackupPolicy } from '../../crds/backup/backup-policy.ts'
+import { BackupRepository, REPOSITORY_NAME, REPOSITORY_SECRET } from '../../crds/backup/backup-repository.ts'
+import { RestoreTest } from '../../crds/backup/restore-test.ts'
 import { isTestFinished } from '../../crds/backup/restore-test-history.ts'
+import { isFinished, VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
 import { podSources } from '../../crds/kubernetes/pod/sources.ts'
+import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
+import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { type Attributes, ownsUnit } from './authorize.ts'
 import { IngressSecrets } from './ingress-secrets.ts'
 import { referencedSecrets, SOURCES_NAMESPACE, type UnitWithSources } from './unit-sources.ts'
 
 const READ = new Set(['get', 'list', 'watch'])
-const REPOSITORY_REFERENCE = `${REPOSITORY_SECRET.namespace}/secrets/${REPOSITORY_SECRET.name}`
+const REPOSITORY_REFERENCES = [
+  `${REPOSITORY_SECRET.namespace}/secrets/${REPOSITORY_SECRET.name}`,
+  referenceTo(BackupRepository, { name: REPOSITORY_NAME }),
+]
 
 export interface PodWithSources {
   readonly metadata: {
@@ -53,19 +62,35 @@ export class MachineSources {
     this.#setReferences(key, inNamespace, { spec: { machineName: spec.nodeName } })
   }
 
-  /** Lets a machine read the repository's Secret while it runs a backup or restore. `key` must include the kind. */
-  putRepositoryUser(key: string, machineName: string | undefined): void {
-    if (machineName === undefined) this.remove(key)
-    else this.#setReferences(key, [REPOSITORY_REFERENCE], { spec: { machineName } })
+  /** Here and below, `key` must include the kind. */
+  putBackup(key: string, backup: Readonly<VolumeBackup>): void {
+    const { metadata, status = {} } = backup
+    const members = status.group?.backupNames ?? [metadata.name]
+    const named = members.map((name) => referenceTo(VolumeBackup, { ...metadata, name }))
+    if (!isFinished(backup)) {
+      named.push(...REPOSITORY_REFERENCES)
+      if (status.policyName) named.push(referenceTo(BackupPolicy, { name: status.policyName }))
+    }
+    this.#assign(key, named, status.machineName)
   }
 
-  /** While a machine runs a test, it can read the repository's Secret and the objects of the test's pod, but gets no token. */
+  putTransfer(key: string, { metadata, spec, status }: Readonly<VolumeTransfer>): void {
+    const named = [referenceTo(VolumeTransfer, metadata)]
+    if (spec.backupName && status?.phase === 'Copying')
+      named.push(...REPOSITORY_REFERENCES, referenceTo(VolumeBackup, { ...metadata, name: spec.backupName }))
+    this.#assign(key, named, status?.machineName)
+  }
+
+  putCopy(key: string, { metadata, spec }: Readonly<DataCopy>): void {
+    this.#assign(key, [referenceTo(DataCopy, metadata)], spec.machineName)
+  }
+
+  /** While a machine runs a test, it can read the repository and the objects of the test's pod, but gets no token. */
   putRestoreTest(key: string, test: Readonly<RestoreTest>): void {
-    this.remove(key)
     const { machineName, pod } = test.status ?? {}
-    if (machineName === undefined || isTestFinished(test)) return
-    const named = namedByPod(pod?.spec).map((one) => `${test.metadata.namespace}/${one}`)
-    this.#setReferences(key, [REPOSITORY_REFERENCE, ...named], { spec: { machineName } })
+    const podInputs = namedByPod(pod?.spec).map((one) => `${test.metadata.namespace}/${one}`)
+    const inputs = isTestFinished(test) ? [] : [...REPOSITORY_REFERENCES, ...podInputs]
+    this.#assign(key, [referenceTo(RestoreTest, test.metadata), ...inputs], machineName)
   }
 
   remove(key: string): void {
@@ -80,12 +105,13 @@ export class MachineSources {
   /** Whether a machine requests a single object that one of its workloads, or its ingress proxy, references. */
   allows(identity: Identity, attributes: Attributes): boolean {
     if (attributes.path !== undefined || machineOf(identity) === undefined) return false
-    const { verb, group, resource, subresource, namespace, name } = attributes
+    const { verb, group, resource, subresource, namespace = '', name } = attributes
     const isToken = resource === 'serviceaccounts' && subresource === 'token' && verb === 'create'
-    if (group !== '' || !name || !(isToken || (READ.has(verb) && !subresource))) return false
-    const consumers = this.#consumers.get(`${namespace}/${resource}/${isToken ? 'token/' : ''}${name}`)
+    if (!name || !(isToken || (READ.has(verb) && !subresource))) return false
+    const qualified = group === '' ? resource : `${resource}.${group}`
+    const consumers = this.#consumers.get(`${namespace}/${qualified}/${isToken ? 'token/' : ''}${name}`)
     if (consumers && [...consumers.values()].some((holders) => ownsUnit(identity, holders))) return true
-    return resource === 'secrets' && this.ingressSecrets.has(namespace, name)
+    return qualified === 'secrets' && this.ingressSecrets.has(namespace, name)
   }
 
   /** Whether any Unit, placed or not, references this ConfigMap or Secret. */
@@ -93,6 +119,11 @@ export class MachineSources {
     for (const { isUnit } of this.#consumers.get(`${SOURCES_NAMESPACE}/${resource}/${name}`)?.values() ?? [])
       if (isUnit) return true
     return false
+  }
+
+  #assign(key: string, named: readonly string[], machineName: string | undefined): void {
+    if (machineName === undefined) this.remove(key)
+    else this.#setReferences(key, named, { spec: { machineName } })
   }
 
   #setReferences(key: string, named: readonly string[], where: WorkloadPlacement): void {
@@ -104,6 +135,13 @@ export class MachineSources {
       this.#consumers.set(source, consumers.set(key, where))
     }
   }
+}
+
+function referenceTo(
+  { plural, group }: Pick<Kind, 'plural' | 'group'>,
+  { namespace = '', name }: { readonly namespace?: string | undefined; readonly name: string },
+): string {
+  return `${namespace}/${plural}.${group}/${name}`
 }
 
 function namedByPod(spec: unknown, podName?: string): string[] {

@@ -5,15 +5,16 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { isFinished, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import {
   ClusterRole,
   ClusterRoleBinding,
+  DataCopy,
   Pod,
   RestoreTest,
   Role,
   RoleBinding,
   Unit,
+  VolumeBackup,
   VolumeTransfer,
 } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
@@ -165,19 +166,16 @@ function liveSources(feed: Feed): MachineSources {
     remove,
   })
   follow(feed.cache(VolumeBackup), {
-    put: (entry) => {
-      const backup = objectOf(entry) as VolumeBackup
-      sources.putRepositoryUser(`backup ${entry.key}`, isFinished(backup) ? undefined : backup.status?.machineName)
-    },
+    put: (entry) => sources.putBackup(`backup ${entry.key}`, objectOf(entry) as VolumeBackup),
     remove: ({ key }) => sources.remove(`backup ${key}`),
   })
   follow(feed.cache(VolumeTransfer), {
-    put: (entry) => {
-      const { spec, status } = objectOf(entry) as VolumeTransfer
-      const isDownloading = spec.backupName && status?.phase === 'Copying'
-      sources.putRepositoryUser(`restore ${entry.key}`, isDownloading ? status.machineName : undefined)
-    },
-    remove: ({ key }) => sources.remove(`restore ${key}`),
+    put: (entry) => sources.putTransfer(`transfer ${entry.key}`, objectOf(entry) as VolumeTransfer),
+    remove: ({ key }) => sources.remove(`transfer ${key}`),
+  })
+  follow(feed.cache(DataCopy), {
+    put: (entry) => sources.putCopy(`copy ${entry.key}`, objectOf(entry) as DataCopy),
+    remove: ({ key }) => sources.remove(`copy ${key}`),
   })
   follow(feed.cache(RestoreTest), {
     put: (entry) => sources.putRestoreTest(`test ${entry.key}`, objectOf(entry) as RestoreTest),

@@ -1,6 +1,7 @@
 /** Machine labels on the command line. */
 import { Option } from 'commander'
 import { checkLabelValue, checkQualifiedName } from '../../crds/kubernetes/shared/names.ts'
+import { isRestrictedNodeLabel } from '../../crds/kubernetes/well-known-keys.ts'
 
 export type Labels = Readonly<Record<string, string>>
 
@@ -16,5 +17,9 @@ export function addLabel(text: string, labels: Labels = {}): Labels {
   const value = text.slice(at + 1)
   const [problem] = [...checkQualifiedName(key), ...checkLabelValue(value)]
   if (problem) throw new Error(`label "${text}": ${problem}`)
+  if (isRestrictedNodeLabel(key))
+    throw new Error(
+      `a machine cannot give itself the label ${key}; after it has joined, run "kubectl label node NAME ${text}"`,
+    )
   return { ...labels, [key]: value }
 }

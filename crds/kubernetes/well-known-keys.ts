@@ -6,3 +6,8 @@ export const SERVICE_NAME_LABEL = 'kubernetes.io/service-name'
 export const LAST_APPLIED = 'kubectl.kubernetes.io/last-applied-configuration'
 
 export const REVISION_HASH = 'controller-revision-hash'
+
+/** Whether a machine is forbidden to change this label of its own. */
+export function isRestrictedNodeLabel(key: string): boolean {
+  return `.${key}`.includes('.node-restriction.kubernetes.io/')
+}

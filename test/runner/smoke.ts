@@ -32,6 +32,8 @@ export const SMOKE_FILES: Readonly<Record<string, readonly string[]>> = {
   runner: ['requirements'],
   services: ['dns'],
   store: ['damaged-log'],
+  // `access` covers its main flows.
+  team: [],
   workloads: ['deployments'],
 }
 

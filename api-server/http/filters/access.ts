@@ -23,6 +23,7 @@ import {
 } from '../../auth/authorize.ts'
 import { drainRequestGuard } from '../../auth/drain-requests.ts'
 import { fleetObjectGuard } from '../../auth/fleet-objects.ts'
+import { machineLabelGuard } from '../../auth/machine-labels.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
 import { restoreTestGuard } from '../../auth/restore-tests.ts'
 import { identifyReturningMachine, isRenewalRequest } from '../../auth/returning-machine.ts'
@@ -100,6 +101,7 @@ export function createAccess(
         unitRestoreGuard(authorizer, identity, attributes, refuse),
         restoreTestGuard(authorizer, identity, attributes, refuse),
         drainRequestGuard(authorizer, identity, attributes, refuse),
+        machineLabelGuard(identity, target.kind, refuse),
         userEventGuard({ registry, authorizer, identity }, verb, target, refuse),
       ].filter((guard) => guard !== undefined)
       if (guards.length === 0) return undefined
@@ -247,7 +249,10 @@ function attributesOf(
   const within = kind.group === '' && kind.plural === 'namespaces' ? name : namespace
   // The path below a proxy subresource is not part of the permission.
   const part = subresource?.split('/', 1)[0]
-  return { verb, group: kind.group, resource: kind.plural, subresource: part, namespace: within, name: selected }
+  // A term that follows an escaped comma makes the selector invalid, so splitting cannot invent one.
+  const selectorTerms = name === undefined ? query?.get('fieldSelector')?.split(',') : undefined
+  const { group, plural: resource } = kind
+  return { verb, group, resource, subresource: part, namespace: within, name: selected, selectorTerms }
 }
 
 /**
