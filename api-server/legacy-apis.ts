@@ -76,7 +76,7 @@ export async function openLegacyApis(
   // The agent does not serve TLS.
   const isServedByAgent = options.hasLocalAgent === true && options.etcdV2?.tls === undefined
   return {
-    apis: [createTlsHandler(etcdV2.api, etcdV2.policy), createFleetTlsHandler(fleetV1.api)],
+    apis: [createTlsHandler(etcdV2.api, etcdV2.policy, running.authorizer), createFleetTlsHandler(fleetV1.api)],
     etcdV2Url: etcdV2.url,
     fleetV1Url: fleetV1.url,
     notices: [...(etcdV2.notice === undefined || isServedByAgent ? [] : [etcdV2.notice]), ...fleetV1.notices],

@@ -120,6 +120,9 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(WRITE, FLOTILLA, 'backuppolicies', ...withStatus('notificationreceivers')),
     rule(['create', 'get'], FLOTILLA, 'machines/exec', 'machines/images', 'machines/log'),
     rule(['patch', 'update'], '', 'nodes'),
+    // Drains, removals and rebalancing depend on where the data is stored.
+    rule(READ, '', 'persistentvolumes'),
+    rule(READ, 'storage.k8s.io', 'storageclasses'),
   ],
 }
 

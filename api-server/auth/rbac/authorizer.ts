@@ -53,6 +53,19 @@ export function isSuperuser({ user, groups }: Identity): boolean {
   return groups.includes(MASTERS_GROUP) || user === API_SERVER_USER
 }
 
+/** Only a wildcard in a rule matches a wildcard in a request. */
+const ALL_PERMISSIONS: readonly Attributes[] = [
+  { verb: '*', group: '*', resource: '*' },
+  { verb: '*', path: '*' },
+]
+
+/** Whether a user has every permission in the whole fleet, as `cluster-admin` and `system:masters` do. */
+export function isAdministrator(authorizer: Authorizer, identity: Identity): boolean {
+  // That certificate identifies a server to the agents, and is not meant for administration.
+  if (identity.user === API_SERVER_USER) return false
+  return ALL_PERMISSIONS.every((permission) => authorizer.decide(identity, permission).allowed)
+}
+
 function reasonOf({ binding, role, subject }: Grant): string {
   return `RBAC: allowed by ${binding} of ${role.kind} "${role.name}" to ${subject}`
 }
@@ -80,12 +93,15 @@ function fixedRules(identity: Identity, namespace: string | undefined): Omit<Use
   const applicable = resources.filter(
     ({ namespaces }) => namespaces === undefined || namespaces.includes(namespace ?? ''),
   )
+  const unconditional = applicable.filter(
+    ({ condition, selector }) => condition === undefined && selector === undefined,
+  )
   return {
     rules: [
-      ...applicable.filter(({ condition }) => condition === undefined).map(resourcePolicy),
+      ...unconditional.map(resourcePolicy),
       ...roles.flatMap((role) => role.paths.map(({ verbs, paths }) => ({ verbs, nonResourceURLs: paths }))),
     ],
-    incomplete: applicable.some(({ condition }) => condition !== undefined),
+    incomplete: unconditional.length < applicable.length,
   }
 }
 

@@ -1,4 +1,4 @@
-/** Configures the backup repository and its key. Every route returns that key, so only `system:masters` may call them. */
+/** Configures the backup repository and its key. Every route returns that key, so only administrators may call them. */
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
 import {
@@ -13,9 +13,9 @@ import type { KeyResult, RepositoryManager } from '../../backups/repository.ts'
 import { badRequest } from '../../registry/errors.ts'
 import { decodeBody } from '../body.ts'
 import type { Access } from '../filters/access.ts'
+import { requireAdministrator } from '../filters/administrators.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
-import { requireMaster } from './control-plane.ts'
 
 type Body = Parameters<typeof decodeBody>[0]
 
@@ -34,8 +34,8 @@ export async function backupRepositoryRoutes(
       method,
       url,
       isAdministrative: true,
-      authorize: ({ path, raw, record }) => {
-        requireMaster(access.caller(raw), path)
+      authorize: ({ raw, record }) => {
+        requireAdministrator(access.authorizer, access.caller(raw), 'manage the backup repository and its key')
         record.isLongRunning = true
       },
       serve: async ({ body }, reply) => {

@@ -1,15 +1,15 @@
 /**
  * `GET /flotilla.dev/backup` streams a snapshot of the store at one revision, in the backup file format
- * (store/snapshot). It contains every Secret, so it is restricted to `system:masters` regardless of RBAC.
+ * (store/snapshot). It contains every Secret, so it is restricted to administrators.
  */
 import type { ServerResponse } from 'node:http'
 import type { FastifyInstance, FastifyReply } from 'fastify'
-import { MASTERS_GROUP } from '../../../crds/access/identity.ts'
 import { drained } from '../../../lib/async/drained.ts'
 import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
-import { forbidden, methodNotAllowed, tooManyRequests, unauthorized } from '../../registry/errors.ts'
+import { methodNotAllowed, tooManyRequests, unauthorized } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'
+import { requireAdministrator } from '../filters/administrators.ts'
 import { addRoute } from '../server/route.ts'
 
 /** Each running backup makes the store retain an old revision. */
@@ -27,8 +27,7 @@ export async function backupRoutes(
     authorize: ({ method, raw, record }) => {
       const { identity } = access.caller(raw)
       if (identity.groups.includes('system:unauthenticated')) throw unauthorized()
-      if (!identity.groups.includes(MASTERS_GROUP))
-        throw forbidden(`User "${identity.user}" cannot take a backup: only the group ${MASTERS_GROUP} may`)
+      requireAdministrator(access.authorizer, { identity }, 'take a backup')
       if (method !== 'GET') throw methodNotAllowed()
       record.isLongRunning = true
     },

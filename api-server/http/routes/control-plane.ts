@@ -4,12 +4,11 @@
  */
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
-import { MASTERS_GROUP } from '../../../crds/access/identity.ts'
 import { CONTROL_PLANE_PATH, type ControlPlaneCredentials } from '../../../lib/server-api/control-plane.ts'
-import { forbidden, methodNotAllowed, StatusError } from '../../registry/errors.ts'
+import { methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import type { Access } from '../filters/access.ts'
+import { requireAdministrator } from '../filters/administrators.ts'
 import { sendBytes } from '../reply.ts'
-import type { Caller } from '../request.ts'
 import { addRoute } from '../server/route.ts'
 import type { HealthCheck } from './non-resource-routes.ts'
 
@@ -44,7 +43,8 @@ export async function controlPlaneRoutes(app: FastifyInstance, { access, control
     access.authorizePath(raw, method, path)
     if (controlPlane === undefined)
       throw new StatusError(404, 'NotFound', 'this server does not run an etcd of its own', {})
-    if (path.slice(PREFIX.length).split('/')[0] === 'credentials') requireMaster(access.caller(raw), path)
+    if (path.slice(PREFIX.length).split('/')[0] === 'credentials')
+      requireAdministrator(access.authorizer, access.caller(raw), 'read the CA key')
     return controlPlane
   }
   const add = (
@@ -80,10 +80,4 @@ export async function controlPlaneRoutes(app: FastifyInstance, { access, control
     },
     serve: () => {},
   })
-}
-
-/** Restricts key material to `system:masters`. Neither RBAC rules nor impersonation can grant access. */
-export function requireMaster({ identity, impersonatedBy }: Caller, path: string): void {
-  if (impersonatedBy === undefined && identity.groups.includes(MASTERS_GROUP)) return
-  throw forbidden(`forbidden: only members of ${MASTERS_GROUP} may get path "${path}"`)
 }

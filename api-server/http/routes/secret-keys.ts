@@ -9,9 +9,9 @@ import { methodNotAllowed, StatusError } from '../../registry/errors.ts'
 import { purgeSecretHistory } from '../../registry/history/retention.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Access } from '../filters/access.ts'
+import { requireAdministrator } from '../filters/administrators.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
-import { requireMaster } from './control-plane.ts'
 
 export interface SecretKeyManager {
   /** The reason why Secrets cannot be encrypted yet, if any. */
@@ -31,8 +31,8 @@ export async function secretKeysRoutes(app: FastifyInstance, { keys, access, reg
     method: 'ALL',
     url: SECRET_KEYS_PATH,
     isAdministrative: true,
-    authorize: ({ method, path, raw }) => {
-      requireMaster(access.caller(raw), path)
+    authorize: ({ method, raw }) => {
+      requireAdministrator(access.authorizer, access.caller(raw), 'manage the encryption keys of Secrets')
       if (method !== 'GET' && method !== 'POST') throw methodNotAllowed()
     },
     serve: async ({ method }, reply) => {

@@ -7,7 +7,7 @@ import type { IncomingHttpHeaders, IncomingMessage, RequestListener, ServerRespo
 import { createServer as createTlsServer, type ServerOptions, type Server as TlsServer } from 'node:https'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
-import { ETCD_V2_USER, type Identity, MASTERS_GROUP, machineOf } from '../../../crds/access/identity.ts'
+import { ETCD_V2_USER, type Identity, machineOf } from '../../../crds/access/identity.ts'
 import { bracketed } from '../../../lib/http/host.ts'
 import {
   LENIENT_PARSER_OPTIONS,
@@ -23,6 +23,7 @@ import {
   withBrowserGuard,
 } from '../../../lib/http/serve.ts'
 import { FORWARDED_API_HEADER, ROOT_CLIENT_HEADER } from '../../../lib/server-api/legacy-forwarding.ts'
+import { type Authorizer, isAdministrator } from '../../auth/rbac/authorizer.ts'
 import { ALLOW_ALL, type ClientPolicy, DENIAL_MESSAGE } from '../client-policy.ts'
 import type { EtcdV2Api } from './api.ts'
 import { isDiscoveryPath } from './discovery.ts'
@@ -135,7 +136,7 @@ const isPassedOn = (headers: IncomingHttpHeaders) => headers[FORWARDED_API_HEADE
 const guard = createBrowserGuard('any')
 
 /** Serves the API on the server's TLS port, where, unlike on the dedicated listener, clients must be authorized. */
-export function createTlsHandler(api: EtcdV2Api, policy: ClientPolicy): TlsHandler {
+export function createTlsHandler(api: EtcdV2Api, policy: ClientPolicy, authorizer: Authorizer): TlsHandler {
   return {
     owns: (path, headers) =>
       path === '/v2' ||
@@ -146,8 +147,9 @@ export function createTlsHandler(api: EtcdV2Api, policy: ClientPolicy): TlsHandl
     handle: (request, response, identity) => {
       const isAnonymousClient = isPassedOn(request.headers) && request.headers[ROOT_CLIENT_HEADER] === undefined
       if (isAnonymousClient && isDenied(request, policy)) return refuseCaller(response, DENIAL_MESSAGE)
-      if (identity === undefined || !mayUse(identity)) return refuse(response)
-      const caller = { from: protocolOf(request), isAdministrator: isAdministrator(identity), identity }
+      if (identity === undefined) return refuse(response)
+      const caller = { from: protocolOf(request), isAdministrator: isAdministrator(authorizer, identity), identity }
+      if (!caller.isAdministrator && !isLegacyClient(identity)) return refuse(response)
       // A browser presents its client certificate even when a foreign page submits a form.
       withBrowserGuard(guard, () => api.handle(request, response, caller), refuseCaller)(request, response)
     },
@@ -160,11 +162,9 @@ function protocolOf({ headers }: IncomingMessage): 'http' | 'https' {
   return isPassedOn(headers) && headers['x-forwarded-proto'] === 'http' ? 'http' : 'https'
 }
 
-const isAdministrator = ({ groups }: Identity) => groups.includes(MASTERS_GROUP)
-
 /** All machines are allowed, because their containers expect etcd on the loopback address, as on CoreOS. */
-function mayUse(identity: Identity): boolean {
-  return identity.user === ETCD_V2_USER || isAdministrator(identity) || machineOf(identity) !== undefined
+function isLegacyClient(identity: Identity): boolean {
+  return identity.user === ETCD_V2_USER || machineOf(identity) !== undefined
 }
 
 function refuse(response: ServerResponse): void {

@@ -37,7 +37,7 @@ const LOST_SERVER_REMEDY =
 const KUBECONFIG_STEPS = [
   'before you finish, update the kubeconfigs:',
   "  the administrator's: copy /var/lib/flotilla/kubeconfig from a server again, and set the server's address with: kubectl config set-cluster flotilla --server https://HOST:6443",
-  '  one with a token: copy pki/ca.crt from that directory, and run: kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs',
+  '  one with a token: run "flotilla version" with it; or copy pki/ca.crt from that directory, and run: kubectl config set-cluster flotilla --certificate-authority ca.crt --embed-certs',
 ].join('\n')
 
 interface WaitOptions {
@@ -58,6 +58,8 @@ export async function rotateCa(session: Session, options: WaitOptions): Promise<
   await typedClient(api).create(Secret, secret, { signal }).catch(ignoreApiError(409))
   const replacement = await waitForRotation(session, isSigningEverywhere, timeoutMs)
   if (typeof replacement === 'string') return reportEnd(session, replacement)
+  // Saves the new CA in a kubeconfig with a token. If this fails, the next command does it.
+  await api.refreshServers().catch(() => undefined)
   await out.line(
     `CA ${replacement.authorities[0]} now signs certificates; the old CA is trusted until "flotilla ca finish"`,
   )

@@ -79,10 +79,14 @@ export function readCaBundle(config: KubeConfig): string | undefined {
   return caFile ? readFileSync(caFile, 'utf8') : undefined
 }
 
+export function isFleetCa({ subject }: X509Certificate): boolean {
+  return subject.startsWith('CN=Flotilla CA')
+}
+
 /** False for other kinds of clusters, and behind a proxy that terminates TLS. */
 export function trustsFleetCa(config: KubeConfig): boolean {
   try {
-    return new X509Certificate(readCaBundle(config) ?? '').subject.startsWith('CN=Flotilla CA')
+    return isFleetCa(new X509Certificate(readCaBundle(config) ?? ''))
   } catch {
     return false // the first request reports an invalid CA
   }

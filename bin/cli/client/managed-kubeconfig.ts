@@ -36,7 +36,9 @@ export function loadManagedKubeconfig(paths: readonly string[], options: LoadOpt
     if (isWrittenByDaemon(kubeconfig, file.path)) return
     // The command works without these updates, and the next one tries again.
     await saveServers(config, connection.url).catch(() => undefined)
+    const { caData } = cluster
     await renewCaBundle(kubeconfig, file, config.caCertificate).catch(() => undefined)
+    if (cluster.caData !== caData) connection.credentials.invalidate()
     const isRenewed =
       config.isRenewalDue && (await renewClientCertificate(kubeconfig, files, connection).catch(() => false))
     if (!isRenewed && config.warning !== undefined) onWarning?.(config.warning)

@@ -1,9 +1,10 @@
 /** Renews the certificates of a kubeconfig, both in its files and in memory. */
+import type { X509Certificate } from 'node:crypto'
 import type { KubeConfig } from '@kubernetes/client-node'
 import type { ServerConnection } from '../../../lib/client/server-connection.ts'
 import { parseCertificates } from '../../../lib/pki/certificates.ts'
 import { RENEWAL_PATH, type RenewedCertificate } from '../../../lib/server-api/client-config.ts'
-import { readCaBundle } from './kubeconfig.ts'
+import { isFleetCa, readCaBundle } from './kubeconfig.ts'
 import { editFile, isEditable, type KubeconfigFile, readKubeconfigFile } from './kubeconfig-files.ts'
 
 const RENEWAL_TIMEOUT_MS = 10_000
@@ -33,22 +34,37 @@ export async function renewClientCertificate(
   return true
 }
 
-/** Takes later certificates of the CAs that the kubeconfig already trusts. It never trusts a new key. */
+/** Takes later certificates of the trusted CAs. Only a kubeconfig that follows rotations trusts a new key. */
 export async function renewCaBundle(kubeconfig: KubeConfig, file: KubeconfigFile, serverBundle: string): Promise<void> {
   const cluster = kubeconfig.getCurrentCluster()
   const offered = parseCertificates(serverBundle)
   const trusted = parseCertificates(readCaBundle(kubeconfig) ?? '')
-  const renewed = trusted.map((own) => {
-    const same = offered.find(({ publicKey }) => publicKey.equals(own.publicKey))
+  const isFollowing = followsRotations(kubeconfig) && trusted.some((own) => findSameKey(offered, own))
+  const wanted = isFollowing
+    ? [...offered, ...trusted.filter((own) => !isFleetCa(own) && !findSameKey(offered, own))]
+    : trusted
+  const renewed = wanted.map((certificate) => {
+    const own = findSameKey(trusted, certificate) ?? certificate
+    const same = findSameKey(offered, certificate)
     return same && Date.parse(same.validTo) > Date.parse(own.validTo) ? same : own
   })
-  if (!cluster || renewed.every((certificate) => trusted.includes(certificate))) return
+  const bundle = renewed.join('')
+  if (!cluster || bundle === trusted.join('')) return
   const path = cluster.caFile || file.path
   if (!(await isEditable(path))) return
-  const bundle = renewed.join('')
   if (cluster.caFile) return editFile(path, () => bundle)
   await replaceEmbedded(path, cluster.caData, bundle)
   Object.assign(cluster, { caData: btoa(bundle) })
+}
+
+/** A rotation revokes client certificates, and other fleets may depend on a separate CA file. */
+function followsRotations(kubeconfig: KubeConfig): boolean {
+  const { certData, certFile } = kubeconfig.getCurrentUser() ?? {}
+  return !certData && !certFile && !kubeconfig.getCurrentCluster()?.caFile
+}
+
+function findSameKey(bundle: readonly X509Certificate[], wanted: X509Certificate): X509Certificate | undefined {
+  return bundle.find(({ publicKey }) => publicKey.equals(wanted.publicKey))
 }
 
 async function replaceEmbedded(path: string, base64: string | undefined, pem: string): Promise<void> {

@@ -101,7 +101,7 @@ function query(
   })
 }
 
-test('only system:masters may download a backup', async () => {
+test('only administrators may download a backup', async () => {
   await using product = await startProduct(['server'])
   const bob = { 'impersonate-user': 'bob' }
   assert.is(await query(product, 'admin'), 200)
