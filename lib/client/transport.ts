@@ -19,8 +19,10 @@ export interface RequestOptions {
   readonly ignoreBody?: boolean
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
+  /** Receives each warning of a successful response. In a command, the default prints it. */
+  readonly onWarning?: ((text: string) => void) | undefined
 }
-export interface StreamOptions extends Pick<RequestOptions, 'query' | 'accept' | 'signal'> {
+export interface StreamOptions extends Pick<RequestOptions, 'query' | 'accept' | 'signal' | 'onWarning'> {
   /** Fails the stream after this long without data; 0 means no limit. */
   readonly silenceMs: number
 }
@@ -103,7 +105,9 @@ export function createTransport(
       if (response.statusCode === 503) credentials.reportTimeout(dispatcher)
       if (response.statusCode >= 300) throw apiErrorOf(response)
       const value = options.ignoreBody ? undefined : parseBody(response.text, json)
-      return { code: response.statusCode, value, warnings: parseWarnings(response.headers.warning) }
+      const warnings = parseWarnings(response.headers.warning)
+      for (const warning of warnings) options.onWarning?.(warning)
+      return { code: response.statusCode, value, warnings }
     } catch (error) {
       if (signal.aborted && !options.signal?.aborted) credentials.reportTimeout(dispatcher)
       throw error
@@ -130,6 +134,7 @@ export function createTransport(
       const { dispatcher } = access
       const response = await send(urlOf(path, options), { ...describe(access, 'GET', options), ...limits, dispatcher })
       if (response.statusCode >= 300) throw await readApiError(response)
+      for (const warning of parseWarnings(response.headers.warning)) options.onWarning?.(warning)
       return response.body
     },
     upgrade: (path, protocol, signal) =>

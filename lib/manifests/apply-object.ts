@@ -37,13 +37,16 @@ export interface Applied {
 /** A conditional write also conflicts with status updates, which are frequent during a rollout. */
 const MAX_ATTEMPTS = 20
 
-/** Idempotent. Rejects with `ApiError`. */
+/** Idempotent. Rejects with `ApiError`. The caller shows the returned warnings, so that it can name the object. */
 export async function applyObject(
-  api: Requests,
+  client: Requests,
   type: ResourceType,
   object: ApiObject,
   options: ApplyOptions,
 ): Promise<Applied> {
+  const received: string[] = []
+  const onWarning = (text: string): void => void received.push(text)
+  const api: Requests = { request: (method, path, call) => client.request(method, path, { ...call, onWarning }) }
   const apply = (): Promise<Applied> =>
     options.serverSide
       ? applyOnServer(api, type, object, options)
@@ -54,7 +57,8 @@ export async function applyObject(
     const isFinal = options.serverSide && (!options.isConditional || isFieldConflict(error))
     return isRace && !isFinal && !isNamespaceMissing(error, object)
   }
-  return await retry(apply, { attempts: MAX_ATTEMPTS, isRetryable })
+  const applied = await retry(apply, { attempts: MAX_ATTEMPTS, isRetryable })
+  return { ...applied, warnings: [...new Set([...applied.warnings, ...received])] }
 }
 
 /** Fills in the namespace, so that it also appears in the last-applied annotation, as with kubectl. */

@@ -41,14 +41,16 @@ export interface Api extends Requests, Sockets, Pick<Transport, 'stream'> {
 }
 
 type Environment = Readonly<Record<string, string | undefined>>
+/** Receives the warnings about the kubeconfig, and those of each request that has no `onWarning` of its own. */
+type WarningHandler = (text: string) => void
 
 const PONG_TIMEOUT_MS = 15_000
 const NO_QUORUM =
   'Unless this computer is cut off, the fleet has no quorum: after a restart, a server answers only once most servers are running.'
 
 /** Reads the kubeconfig, throwing if there is none. The first call connects to any healthy server of its fleet. */
-export function openApi(choice: KubeconfigChoice, env: Environment, onWarning?: (text: string) => void): Api {
-  return createApi(loadManagedKubeconfig(kubeconfigPaths(choice, env), { onWarning }), choice.namespace)
+export function openApi(choice: KubeconfigChoice, env: Environment, onWarning?: WarningHandler): Api {
+  return createApi(loadManagedKubeconfig(kubeconfigPaths(choice, env), { onWarning }), choice.namespace, onWarning)
 }
 
 /** Like `openApi`, but uses only the kubeconfig's server, or `servers` if given, and changes no file. */
@@ -58,7 +60,7 @@ export function openPinnedApi(choice: KubeconfigChoice, env: Environment, server
   return createApi({ kubeconfig, servers: servers ?? ownServerAddresses(kubeconfig, paths[0]) })
 }
 
-function createApi(source: FailoverOptions, chosenNamespace?: string): Api {
+function createApi(source: FailoverOptions, chosenNamespace?: string, onWarning?: WarningHandler): Api {
   const { kubeconfig } = source
   const failover = new Failover(source)
   const { namespace } = kubeconfig.getContextObject(kubeconfig.getCurrentContext()) ?? {}
@@ -76,7 +78,7 @@ function createApi(source: FailoverOptions, chosenNamespace?: string): Api {
         const stop = options.signal ? childController(options.signal) : new AbortController()
         // A write keeps waiting, because only this server can report its outcome.
         const unsubscribe = isRepeatable ? connection.onAbandon(() => stop.abort()) : undefined
-        const request = { ...omitEmptyParameters(options), signal: stop.signal }
+        const request = { onWarning, ...omitEmptyParameters(options), signal: stop.signal }
         return connection.transport.exchange(method, path, request).finally(() => {
           unsubscribe?.()
           stop.abort()
@@ -86,7 +88,7 @@ function createApi(source: FailoverOptions, chosenNamespace?: string): Api {
     },
     stream: (path, options) => {
       const open = async ({ transport, url }: ServerConnection): ReturnType<Api['stream']> =>
-        catchStreamError(await transport.stream(path, omitEmptyParameters(options)), (error) => {
+        catchStreamError(await transport.stream(path, { onWarning, ...omitEmptyParameters(options) }), (error) => {
           throw options.signal?.aborted ? error : new UnreachableError(url, error)
         })
       return callServer(failover, open, { ...options, isRepeatable: true })

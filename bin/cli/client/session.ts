@@ -54,7 +54,7 @@ export async function runClient(io: Io, choice: KubeconfigChoice, work: CommandH
   let api: Api | undefined
   try {
     const { openApi } = await import('./api.ts')
-    api = openApi(choice, io.env, (text) => out.note(`warning: ${text}`))
+    api = openApi(choice, io.env, out.warn)
     const code = await work({ io, out, api, signal: stop.signal })
     io.setExitCode(typeof code === 'number' ? code : 0)
   } catch (error) {

@@ -114,6 +114,7 @@ async function printPlan({ session, planned, options }: Transaction, plan: Proje
   for (const manifest of plan.manifests) {
     const change = planned.get(manifest)
     const outcome = change?.before === undefined ? 'created' : isUnchanged(change) ? 'unchanged' : 'configured'
+    for (const warning of change?.warnings ?? []) session.out.note(warning)
     if (change) await printChange(session, change, `${outcome} (server dry run)`, options)
   }
   const objects = plan.manifests.map(({ object }) => object)

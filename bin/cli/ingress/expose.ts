@@ -77,7 +77,7 @@ export async function expose(session: Session, word: string, options: ExposeOpti
   // A dry run comes first, so that a rejected object leaves nothing half done.
   const checked = await write(session, changedUnit, objects, true)
   const { lines, warnings } = options.dryRun ? checked : await write(session, changedUnit, objects, false)
-  for (const warning of warnings) out.note(`Warning: ${warning}`)
+  for (const warning of new Set(warnings)) out.note(`Warning: ${warning}`)
   if (options.output !== undefined) {
     const all = [...(changedUnit ? [manifestOf(changedUnit)] : []), ...objects.map(([, object]) => object)]
     return await out.write(renderObjects(all, options.output, true))
@@ -199,7 +199,12 @@ async function write(
     const { name, uid, labels } = unit.metadata
     const body = { metadata: { uid, labels }, spec: { ports: unit.spec.ports, template: unit.spec.template } }
     const call = { contentType: 'application/merge-patch+json', query: { dryRun: dryRun ? 'All' : undefined } }
-    await api.request('PATCH', objectPath(UNITS, name), { ...call, body, signal })
+    await api.request('PATCH', objectPath(UNITS, name), {
+      ...call,
+      body,
+      signal,
+      onWarning: (text) => warnings.push(text),
+    })
     lines.push(`${qualifiedName(UNITS, name)} configured`)
   }
   for (const [type, object] of objects) {

@@ -51,7 +51,6 @@ export async function setBackend(session: Session, type: Backend['type'], option
   const fleet = await readFleetNetwork(session)
   const backend = { ...findSettings(fleet.network, type), type, ...(options.port && { port: options.port }) }
   const { value, warnings } = await writeBackend(session, fleet, backend, options)
-  for (const warning of warnings) out.note(printable(`warning: ${warning}`))
 
   if (options.dryRun) {
     const root = value as Subnet

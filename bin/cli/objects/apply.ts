@@ -1,4 +1,5 @@
 /** `flotilla apply`: applies manifests in order, concurrently where order cannot matter. */
+
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
@@ -8,6 +9,7 @@ import type { Manifest, ManifestError } from '../../../lib/manifests/manifest-te
 import { describeFailure } from '../client/api.ts'
 import { isObjectFormat, renderName, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
 
 export interface ApplyCommandOptions {
   readonly filename: readonly string[]
@@ -166,7 +168,7 @@ export async function applyItem(
     const repeated = item.duplicateFields.map(
       (field) => `duplicate field ${field} in ${item.source}; the last value is used`,
     )
-    const notes = [...repeated, ...warnings].map((warning) => `Warning: ${name}: ${warning}`)
+    const notes = [...repeated, ...warnings].map((warning) => printable(`Warning: ${name}: ${warning}`))
     const line = `${name} ${outcome}${dryRun ? ' (server dry run)' : ''}`
     return { line, type, object: now, before, notes, isFailed: false }
   } catch (error) {

@@ -12,6 +12,8 @@ export interface Output {
   json(value: unknown): Promise<void>
   /** Writes a diagnostic line to stderr. */
   note(text: string): void
+  /** Writes a warning to stderr, unless the command has already printed the same one. */
+  warn(text: string): void
   errorBytes(bytes: Uint8Array): Promise<void>
   readonly isBroken: boolean
   /** Stops listening on the streams. */
@@ -43,6 +45,12 @@ export function createOutput(io: Io, onBroken: () => void): Output {
     waits.set(stream, wait)
     await wait
   }
+  const warned = new Set<string>()
+  const warn = (text: string): void => {
+    if (warned.has(text)) return
+    warned.add(text)
+    stderr.write(`warning: ${printable(text)}\n`)
+  }
   return {
     isTerminal: stdout.isTTY === true,
     paint: paintFor(stdout, io.env),
@@ -50,6 +58,7 @@ export function createOutput(io: Io, onBroken: () => void): Output {
     line: (text) => write(stdout, `${text}\n`),
     json: (value) => write(stdout, `${JSON.stringify(value, null, 2)}\n`),
     note: (text) => void stderr.write(`${text}\n`),
+    warn,
     errorBytes: (bytes) => write(stderr, bytes),
     get isBroken() {
       return isBroken

@@ -6,7 +6,6 @@ import { type Copy, copiesOf } from '../../../lib/data-copies/copies.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 import { list, listIfAllowed } from './backups.ts'
 
 export const NO_RECORDS = 'the server is too old to record copies of data; run "flotilla upgrade" first'
@@ -60,11 +59,10 @@ export function getNamedCopy(copies: readonly Copy[], owner: BackupSource, name:
   throw new Error(`${key} has no copy "${name}"; "flotilla volume list ${key}" shows its copies`)
 }
 
-export async function patchCopy({ api, out, signal }: Session, copy: Copy, spec: Partial<Copy['spec']>): Promise<void> {
+export async function patchCopy({ api, signal }: Session, copy: Copy, spec: Partial<Copy['spec']>): Promise<void> {
   const path = objectPath(DATA_COPIES, copy.metadata.name, copy.metadata.namespace)
   const contentType = 'application/merge-patch+json'
-  const { warnings } = await api.request('PATCH', path, { body: { spec }, contentType, signal })
-  for (const warning of warnings) out.note(printable(`warning: ${warning}`))
+  await api.request('PATCH', path, { body: { spec }, contentType, signal })
 }
 
 /** Resolves with the namespace's records once `isDone` accepts them, or as they are at the timeout. */

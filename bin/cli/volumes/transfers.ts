@@ -108,9 +108,8 @@ function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferReque
   return hasSameTarget && hasSameOperation && fields.every((field) => transfer.spec[field] === spec[field])
 }
 
-/** Prints the server's warnings. */
 export async function createTransfer(
-  { api, out, signal }: Session,
+  { api, signal }: Session,
   { target, spec, isDryRun }: TransferRequest,
   group?: Spec['group'],
 ): Promise<VolumeTransfer> {
@@ -121,12 +120,11 @@ export async function createTransfer(
   const body = { apiVersion: 'flotilla.dev/v1', kind: TRANSFERS.kind, metadata, spec: { ...subject, ...spec, group } }
   // An older server would drop the fields that it does not know, and take a revert for a move.
   const query = { fieldValidation: 'Strict', ...(isDryRun && { dryRun: 'All' }) }
-  const { value, warnings } = await api.request('POST', collectionPath(TRANSFERS, target.namespace), {
+  const { value } = await api.request('POST', collectionPath(TRANSFERS, target.namespace), {
     body,
     query,
     signal,
   })
-  for (const warning of warnings) out.note(printable(`warning: ${warning}`))
   return value as VolumeTransfer
 }
 

@@ -10,6 +10,8 @@ export interface Change extends Reference {
   /** Undefined if the write created the object. */
   readonly before: ApiObject | undefined
   readonly after: ApiObject
+  /** The warnings of the write or its dry run, as lines to print. */
+  readonly warnings?: readonly string[]
   /** The response was lost, so `after` is the dry-run result and the write may not have happened. */
   readonly isUncertain?: boolean
   /** The number of `before` in the object's history, if it has one. */

@@ -185,10 +185,10 @@ export async function applyAll(transaction: Transaction, manifests: readonly Man
   return !hasFailed
 }
 
-function changeOf({ type, before, object }: ApplyOutcome): Change | undefined {
+function changeOf({ type, before, object, notes }: ApplyOutcome): Change | undefined {
   if (type === undefined || object === undefined) return undefined
   const { namespace, name } = object.metadata
-  return { type, namespace: type.namespaced ? namespace : undefined, name, before, after: object }
+  return { type, namespace: type.namespaced ? namespace : undefined, name, before, after: object, warnings: notes }
 }
 
 const ACCESS_REVIEWS = '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews'

@@ -1,7 +1,9 @@
 /** The frame around every view: navigation, search, current user and connection status. */
+
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { session, signOut } from '../data/session.ts'
+import { dismissWarnings, unreadWarnings } from '../data/warnings.ts'
 import { disconnectedSince } from '../data/watches.ts'
 import { clockText } from '../format/times.tsx'
 import { currentRoute, hrefOf, navigate } from '../router.ts'
@@ -38,11 +40,28 @@ export function Shell({ children }: { readonly children: ComponentChildren }) {
       </aside>
       <div role="status" class="connection">
         {since !== undefined && <div class="lost">Disconnected since {clockText(since)}. Data may be stale.</div>}
+        <ApiWarnings />
       </div>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a region that scrolls must be reachable by keyboard */}
       <main id="view" key={currentRoute.value.path.join('/')} tabIndex={0}>
         {children}
       </main>
+    </div>
+  )
+}
+
+function ApiWarnings() {
+  if (unreadWarnings.value.length === 0) return null
+  return (
+    <div class="api-warnings">
+      {unreadWarnings.value.map((warning) => (
+        <p class="warning" key={warning}>
+          {warning}
+        </p>
+      ))}
+      <button type="button" onClick={dismissWarnings}>
+        Dismiss
+      </button>
     </div>
   )
 }

@@ -4,6 +4,7 @@ import { ApiError, type Cause } from '../../../../lib/client/api-error.ts'
 import type { Requests } from '../../../../lib/client/transport.ts'
 import { parseJson, toJson } from '../../../../lib/encoding/json.ts'
 import { authorization, readSession } from './session.ts'
+import { recordWarnings } from './warnings.ts'
 
 export interface ApiResult<T> {
   readonly value: T
@@ -55,7 +56,10 @@ async function send(
     if (signal?.aborted) throw error
     throw new RequestError(0, {})
   })
-  if (answer.ok) return answer
+  if (answer.ok) {
+    recordWarnings(method, path, warningsOf(answer.headers.get('warning')))
+    return answer
+  }
   // The session has expired, or the console was restarted.
   if (answer.status === 401) void readSession()
   throw new RequestError(answer.status, await answer.json().catch(() => ({})))

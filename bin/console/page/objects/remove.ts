@@ -1,6 +1,8 @@
+import { h } from 'preact'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { objectPath, type ResourceType } from '../../../../lib/client/resources.ts'
 import type { Action } from '../components/actions.tsx'
+import { DryRunResult } from '../components/dry-run-result.tsx'
 import { call } from '../data/api.ts'
 
 export const DATA_LOSS =
@@ -12,12 +14,18 @@ export const CLAIM_RETENTION =
 export function remove(type: ResourceType, { metadata }: Pick<ApiObject, 'metadata'>, effect: string): Action {
   const { name, namespace, uid } = metadata
   const body = { propagationPolicy: 'Background', preconditions: { uid } }
+  const path = objectPath(type, name, namespace)
+  const dryRun = async (): Promise<readonly string[]> => {
+    // Kubernetes ignores the query of a DELETE that has a body.
+    const { warnings } = await call('DELETE', `${path}?dryRun=All`, { body: { ...body, dryRun: ['All'] } })
+    return warnings
+  }
   return {
     title: 'Delete',
     targetName: name,
-    effect,
+    effect: [effect, h(DryRunResult, { tries: dryRun })],
     permission: { verb: 'delete', group: type.group, resource: type.plural, name, namespace },
     isDangerous: true,
-    run: () => call('DELETE', objectPath(type, name, namespace), { body }),
+    run: () => call('DELETE', path, { body }),
   }
 }
