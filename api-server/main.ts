@@ -14,6 +14,7 @@ import { type Address, addressText, parseListen } from './address.ts'
 import { type AuditLog, type AuditOptions, openAuditLog } from './audit/log.ts'
 import { createAccountTokens } from './auth/account-tokens.ts'
 import { createIdTokens, type IdTokens, type OidcOptions } from './auth/oidc/id-tokens.ts'
+import { createUpgradeBackups } from './backups/before-upgrade.ts'
 import { type BackupSchedule, startBackups } from './backups/index.ts'
 import { RepositoryManager } from './backups/repository.ts'
 import { ClientConfigService } from './client-config.ts'
@@ -147,6 +148,7 @@ async function startComponents(
     ...createServices(options, running, audit, metrics, issuers),
     secretKeys: store.secretKeys,
     repository,
+    upgradeBackups: createUpgradeBackups(backupDeps, options.backups),
     clientConfig,
     certificates: trackUserCertificates(running.registry, pki, log, cleanups),
   }
@@ -181,7 +183,7 @@ async function startComponents(
   const servers = options.servers ?? rotationParticipantsOf(running.registry, advertise, url)
   cleanups.push(startCaRotation({ ...running, pki, servers, oldClients: serving.oldClients.lastSeen, log }))
   const backups = startBackups(options.backups, backupDeps)
-  cleanups.push(backups.stop)
+  cleanups.push(backups.stop, services.upgradeBackups.stop)
   cleanups.push(startInBackground((signal) => repository.run(signal)))
   cleanups.push(startNotifications({ ...running, ...backends, diagnosis: services.diagnosis, name: servers.own, log }))
   metrics.addBackups(backups.samples)
@@ -299,7 +301,7 @@ function createServices(
   audit: AuditLog | undefined,
   metrics: Metrics,
   { idTokens }: TokenIssuers,
-): Omit<Services, 'secretKeys' | 'repository' | 'clientConfig' | 'certificates'> {
+): Omit<Services, 'secretKeys' | 'repository' | 'upgradeBackups' | 'clientConfig' | 'certificates'> {
   const { controlPlane } = options
   const priority = createPriority(registry)
   metrics.addSources(registry, priority)

@@ -5,6 +5,7 @@
  * its work references (machine-sources.ts). It cannot use log, exec and action, which would let one machine control
  * another.
  */
+
 import { BOOTSTRAPPERS_GROUP } from '../../crds/access/bootstrap-token.ts'
 import {
   API_SERVER_USER,
@@ -16,6 +17,7 @@ import {
 import { UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { IMAGE_ARCHIVE } from '../../crds/image/loaded-image.ts'
 import { TRANSFER_STREAM } from '../../crds/machine/volume-transfer.ts'
+import { UPGRADE_BACKUP_PATH } from '../../lib/server-api/backup.ts'
 import { MEMBERS_PATH } from '../../lib/server-api/control-plane.ts'
 
 /** A check that needs the object; see `meetsCondition`. */
@@ -117,6 +119,7 @@ const CONTROLLERS: Role = {
     ...DISCOVERY_PATHS,
     { verbs: ['get'], paths: [MEMBERS_PATH] },
     { verbs: ['delete'], paths: [`${MEMBERS_PATH}/*`] },
+    { verbs: ['post'], paths: [UPGRADE_BACKUP_PATH] },
   ],
 }
 

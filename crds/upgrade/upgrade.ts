@@ -33,6 +33,10 @@ const Spec = z.strictObject({
   soak: z.string().default('15s').describe('How long a host must stay healthy.'),
   healthTimeout: z.string().default('2m').describe('How long a host may take to become healthy.'),
   allowStoreMigration: z.boolean().optional().describe('If true, servers are upgraded even if they cannot roll back.'),
+  skipBackupFor: z
+    .string()
+    .optional()
+    .describe('If equal to version, no server takes a backup first. "flotilla upgrade" sets it after taking its own.'),
   requestedAt: z.string().optional().describe('Time of the request. Any change to the spec retries the failed hosts.'),
   cancel: z.boolean().optional().describe('If true, no further host is upgraded. Hosts that are installing finish.'),
 })
@@ -65,15 +69,22 @@ const Host = z.strictObject({
   deadline: z.string().optional().describe('Time by which an installing host must report its result.'),
 })
 
+const Backup = z.strictObject({
+  server: z.string().describe('Host name of the server that stores the file.'),
+  file: z.string().describe('Path of the backup on that server.'),
+  keyFile: z.string().describe('Path of the key that decrypts it.'),
+})
+
 const Status = z.strictObject({
   phase: z
     .enum(['RollingOut', 'Incomplete', 'Halted', 'Canceled', 'Complete'])
     .describe('An Incomplete upgrade continues when a host becomes available. A Halted one needs a new request.'),
   message: z.string().describe('What the upgrade is doing or waiting for.'),
-  waitingFor: z.string().optional().describe('The reboot, etcd member or hosts that hold the rollout up.'),
+  waitingFor: z.string().optional().describe('The reboot, etcd member, backup or hosts that hold the rollout up.'),
   upgraded: z.int().describe('Number of hosts that run the package.'),
   total: z.int().describe('Number of hosts that are not skipped.'),
   hosts: z.array(Host).describe('The machines that the fleet had when the upgrade was requested.'),
+  backup: Backup.optional().describe('The backup of the store that was taken before the first host installed.'),
   lockID: z.string().optional().describe('Set while reboots are suspended. Copied to each UpdatePolicy.'),
   observedGeneration: z.int().describe('Generation of the spec that this status refers to.'),
 })
@@ -100,6 +111,7 @@ export type Upgrade = ObjectOf<typeof Upgrade>
 export type UpgradeSpec = Readonly<z.infer<typeof Spec>>
 export type UpgradeStatus = Readonly<z.infer<typeof Status>>
 export type UpgradePackage = Readonly<z.infer<typeof Package>>
+export type UpgradeBackup = Readonly<z.infer<typeof Backup>>
 export type HostStatus = Readonly<z.infer<typeof Host>>
 export type HostPhase = HostStatus['phase']
 

@@ -8,6 +8,11 @@ export const FLEET_INFO_PATH = '/flotilla.dev/fleet-info'
 export const SERVER_FEATURES = [
   // The kind DataCopy, and the admission rules that are based on it.
   'DataCopies',
+  // The backup before an upgrade, and `spec.skipBackupFor`.
+  'UpgradeBackup',
+  // The admission of legacy clients' access, and of a restart of a stopped unit.
+  'LegacyAccessAdmission',
+  'UnitRestartAdmission',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

@@ -1,4 +1,5 @@
 /** Assembles the fastify application of one TLS listener from its hooks and route plugins. main.ts starts it. */
+
 import type { Server } from 'node:https'
 import type { FastifyInstance } from 'fastify'
 import type { Logger } from 'pino'
@@ -6,6 +7,7 @@ import { closeOnCertificateExpiry } from '../../../lib/http/serve.ts'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import type { AuditLog } from '../../audit/log.ts'
 import type { Authorizer } from '../../auth/rbac/authorizer.ts'
+import type { UpgradeBackups } from '../../backups/before-upgrade.ts'
 import type { RepositoryManager } from '../../backups/repository.ts'
 import type { DiagnosisService } from '../../diagnosis/diagnosis-service.ts'
 import type { Predictor } from '../../dry-run/predictor.ts'
@@ -46,6 +48,7 @@ import { createResourceMetrics } from '../routes/resource-metrics.ts'
 import { reviewRoutes } from '../routes/reviews.ts'
 import { type SecretKeyManager, secretKeysRoutes } from '../routes/secret-keys.ts'
 import { addSimulation } from '../routes/simulation.ts'
+import { upgradeBackupRoutes } from '../routes/upgrade-backup.ts'
 import { addHooks } from './hooks.ts'
 import type { Metrics } from './metrics.ts'
 import { handleNotFound } from './not-found.ts'
@@ -77,6 +80,7 @@ export interface Services {
   readonly checks: readonly HealthCheck[]
   readonly secretKeys: SecretKeyManager
   readonly repository: RepositoryManager
+  readonly upgradeBackups: UpgradeBackups
   readonly certificates: UserCertificates
   readonly clientConfig: ClientConfigSource
   /** Undefined unless the server manages its own etcd. */
@@ -130,6 +134,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(openApiRoutes, { kinds, aggregator })
   app.register(issuerRoutes, { accounts: issuers.accountTokens })
   app.register(backupRoutes, { backups, access })
+  app.register(upgradeBackupRoutes, { backups: services.upgradeBackups, access })
   app.register(backupRepositoryRoutes, { manager: services.repository, access })
   app.register(secretKeysRoutes, { keys: services.secretKeys, access, registry })
   app.register(controlPlaneRoutes, { controlPlane: services.controlPlane, access, log })

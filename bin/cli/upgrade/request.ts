@@ -1,8 +1,11 @@
 /** Hands an upgrade to the fleet: stores the packages on its hosts, and reads and writes the Upgrade. */
+
 import { UPGRADE_NAME, Upgrade, type UpgradePackage, type UpgradeSpec } from '../../../crds/upgrade/upgrade.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
+import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import type { Permission } from '../client/permissions.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { RECOVERY_MS } from './bootstrap.ts'
@@ -10,6 +13,12 @@ import { type Host, type PackageFile, runsServer, SERVER_REMEDY } from './plan.t
 import { retryFor, type UpgradeSession } from './survey.ts'
 
 const MIN_HOLDERS = 2
+
+export const UPGRADE_PERMISSIONS: readonly Permission[] = [
+  ...['get', 'list', 'create', 'patch'].map((verb) => ({ verb, group: Upgrade.group, resource: Upgrade.plural })),
+  { verb: 'create', group: Upgrade.group, resource: 'machines', subresource: 'exec' },
+  { verb: 'get', path: BACKUP_PATH },
+]
 
 /** Also undefined if the server predates the kind. */
 export function readUpgrade({ api, signal }: Session): Promise<Upgrade | undefined> {

@@ -7,7 +7,7 @@ import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import { Lease, Machine } from '../../../crds/index.ts'
 import type { Kind, ObjectOf } from '../../../crds/kind/kind.ts'
 import { retry } from '../../../lib/async/retry.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import { DATA_DIR } from '../../../lib/os/installation.ts'
 import { hasCommonCa } from '../../../lib/pki/certificates.ts'
@@ -94,9 +94,9 @@ export async function listServers(session: Session): Promise<Server[]> {
   const leases = await list(session, Lease, 'metadata.namespace=kube-system')
   const serverLeases = leases.filter(({ metadata }) => metadata.name.startsWith('flotilla-server-'))
   if (serverLeases.length > 0) return serverLeases.map(toServer)
-  // A server on the embedded store has no Lease.
-  const { serverVersion } = await readFleetReport(session)
-  return [{ address: 'the server', version: serverVersion }]
+  // A server on the embedded store has no Lease, and release 0.2.0 has no report either.
+  const report = await readFleetReport(session).catch(ignoreApiError(404))
+  return [{ address: 'the server', version: report?.serverVersion }]
 }
 
 /** The holder of a server's Lease is `HOST:PORT` or `[IPV6]:PORT`. */

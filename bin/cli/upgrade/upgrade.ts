@@ -3,13 +3,14 @@
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import { isOlder } from '../../../crds/update-policy/release.ts'
 import { isCanceled, isFinished, type Upgrade, upgradePhase } from '../../../crds/upgrade/upgrade.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { readPackage } from '../../../lib/os/debian-package.ts'
 import { STORE_MIGRATION } from '../../../lib/upgrade/eligibility.ts'
 import { createHosts } from '../../../lib/upgrade/hosts.ts'
+import { hasFeature } from '../client/fleet-info.ts'
 import type { KubeconfigChoice } from '../client/kubeconfig.ts'
+import { requirePermissions } from '../client/permissions.ts'
 import type { CommandContext, Session } from '../client/session.ts'
-import { bootstrap, type Timing, waitForBusyHost } from './bootstrap.ts'
+import { bootstrap, RECOVERY_MS, type Timing, waitForBusyHost } from './bootstrap.ts'
 import { followUpgrade, hasSamePackages, INCOMPLETE, reportResult } from './follow.ts'
 import {
   type Host,
@@ -22,8 +23,15 @@ import {
   SERVER_REMEDY,
 } from './plan.ts'
 import { createReporter } from './reporter.ts'
-import { cancelUpgrade, readUpgrade, toUpgradePackage, uploadPackages, writeUpgrade } from './request.ts'
-import { inspectHosts, listServers, readLeaderIdentity, type UpgradeSession } from './survey.ts'
+import {
+  cancelUpgrade,
+  readUpgrade,
+  toUpgradePackage,
+  UPGRADE_PERMISSIONS,
+  uploadPackages,
+  writeUpgrade,
+} from './request.ts'
+import { inspectHosts, listServers, readLeaderIdentity, retryFor, type UpgradeSession } from './survey.ts'
 
 export interface UpgradeOptions extends KubeconfigChoice {
   readonly dryRun?: boolean
@@ -50,7 +58,11 @@ export async function upgrade(base: Session, files: readonly string[], options: 
   if (options.dryRun && (options.cancel || files.length === 0))
     throw new Error('--dry-run requires a package, and cannot be combined with --cancel')
   if (options.cancel) return cancel(session)
-  if (files.length > 0) return start(session, await readRequest(session, files, options))
+  if (files.length > 0) {
+    const request = await readRequest(session, files, options)
+    if (!options.dryRun) await requirePermissions(session, UPGRADE_PERMISSIONS)
+    return start(session, request)
+  }
   const existing = await readUpgrade(session)
   if (existing === undefined)
     throw new Error('there is no upgrade to follow; to start one: flotilla upgrade PACKAGE.deb')
@@ -98,12 +110,11 @@ async function readRequest({ signal }: Session, files: readonly string[], option
 
 async function start(session: UpgradeSession, request: Request): Promise<number> {
   const { version, packages, timing, options } = request
-  // A dry run needs no permission for the Upgrade.
-  const existing = await readUpgrade(session).catch(ignoreApiError(403))
+  const existing = options.dryRun ? undefined : await readUpgrade(session)
   const isRunning = existing !== undefined && upgradePhase(existing) === 'RollingOut'
   const isRepeated = isRunning && hasSamePackages(existing, packages) && !isCanceled(existing)
   // Without a status, the leader may be a server that this command has yet to upgrade.
-  if (isRunning && existing.status && !options.dryRun) {
+  if (isRunning && existing.status) {
     if (isRepeated) return attach(session, existing)
     await supersede(session, existing, version)
   }
@@ -146,9 +157,9 @@ async function check(session: UpgradeSession, hosts: readonly Host[], request: R
     await reporter.line(`${host.name}: ${role}, ${host.installed.version} → ${version}${suffix}`)
   }
   if (targets.some(runsServer) && servers.length < 3)
-    out.note('warning: with fewer than three servers, the API is unavailable while one restarts')
+    out.warn('with fewer than three servers, the API is unavailable while one restarts')
   if (rebuilt.length > 0 && hosts.filter(runsServer).length < servers.length)
-    out.note(`warning: a server cannot be inspected from here, and may run another build; ${SERVER_REMEDY}`)
+    out.warn(`a server cannot be inspected from here, and may run another build; ${SERVER_REMEDY}`)
   if (targets.some(({ migratesStore }) => migratesStore) && !options.allowStoreMigration)
     throw new Error(STORE_MIGRATION)
   return plan
@@ -191,6 +202,8 @@ async function handOver(
 ): Promise<Upgrade> {
   const holders = await uploadPackages(session, plan.holders, packages)
   if (holders.length === 0) throw new Error(`no machine can store the package, so ${INCOMPLETE}`)
+  const hasOwnBackup = plan.targets.length > 0
+  const serverTakesBackup = await retryFor(session, RECOVERY_MS, () => hasFeature(session, 'UpgradeBackup'))
   const requested = await writeUpgrade(session, {
     version,
     packages: packages.map(toUpgradePackage),
@@ -198,6 +211,7 @@ async function handOver(
     soak: options.soak,
     healthTimeout: options.healthTimeout,
     allowStoreMigration: options.allowStoreMigration,
+    ...(hasOwnBackup && serverTakesBackup && { skipBackupFor: version }),
     requestedAt: new Date().toISOString(),
   })
   session.out.note('the fleet has the package, and continues even if this command ends')

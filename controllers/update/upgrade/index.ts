@@ -2,6 +2,7 @@
  * Reconciles the Upgrade. One loop plans the rollout and suspends reboots; workers run the slow calls to the hosts. It
  * owns the Upgrade's status and `status.upgradeLockID` of UpdatePolicies, and all its writes are conditional.
  */
+
 import { hostname } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
@@ -10,20 +11,23 @@ import {
   UPGRADE_FINALIZER,
   UPGRADE_NAME,
   Upgrade,
+  type UpgradeBackup,
   type UpgradeStatus,
 } from '../../../crds/upgrade/upgrade.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
 import { distinctChanges, type Informer } from '../../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
+import { UPGRADE_BACKUP_PATH, UPGRADE_BACKUP_TIMEOUT_MS } from '../../../lib/server-api/backup.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import { findDownMember, readCheckSettings } from '../../../lib/upgrade/checks.ts'
 import { explainUnavailable } from '../../../lib/upgrade/eligibility.ts'
 import { createHosts } from '../../../lib/upgrade/hosts.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
 import type { UpdateOptions } from '../options.ts'
 import { applyHostChange, type HostCalls, type HostChange, type HostTask, hasWork, runHostStep } from './host-step.ts'
 import { CONCURRENT_HOSTS } from './order.ts'
-import { planUpgrade } from './plan.ts'
+import { BACKUP, type Observed, planUpgrade } from './plan.ts'
 
 export interface UpgraderOptions extends UpdateOptions {
   readonly upgrades: Pick<Informer<Upgrade>, 'get' | 'subscribe'>
@@ -36,6 +40,7 @@ const POLL_MS = 2_000
 const SLOW_POLL_MS = 60_000
 /** Longer than the timeouts of the calls in a step. */
 const HOST_STEP_TIMEOUT_MS = 2 * 3_600_000
+const PLAN_TIMEOUT_MS = UPGRADE_BACKUP_TIMEOUT_MS + 60_000
 const WRITE_ATTEMPTS = 10
 const RETRY = { firstMs: 50, maxMs: 5_000 }
 
@@ -47,6 +52,7 @@ export function createUpgrader(options: UpgraderOptions): Runnable {
     ...shared,
     name: 'upgrade',
     reconcile: createPlanner(options, calls),
+    timeoutMs: PLAN_TIMEOUT_MS,
     warnings: { events: options.events, objectOf: upgrades.get },
   })
   const workers = createController({
@@ -97,10 +103,31 @@ function createPlanner(options: UpgraderOptions, calls: HostCalls): Reconcile {
     const isServerNext = !isInstalling && hosts.some(({ server, phase }) => server && phase === 'Staged')
     const downMember = isServerNext ? await calls.findDownMember(signal) : undefined
     const fleet = { policies, machines: machines.list(), servers: listServers(), leaderHostname: hostname() }
-    const status = planUpgrade({ ...fleet, upgrade, downMember, now: clock.now() })
+    const status = await planWithBackup(options, { ...fleet, upgrade, downMember, now: clock.now() }, signal)
     if (!isDeepStrictEqual(status, upgrade.status)) await writeStatus(options, upgrade, status, signal)
     if (status.phase === 'RollingOut') return { requeueAfterMs: POLL_MS }
     return status.phase === 'Incomplete' ? { requeueAfterMs: SLOW_POLL_MS } : DONE
+  }
+}
+
+/** Has a server take the backup if nothing else holds up the first host. */
+async function planWithBackup(
+  { client }: UpgraderOptions,
+  observed: Observed,
+  signal: AbortSignal,
+): Promise<UpgradeStatus> {
+  const status = planUpgrade(observed)
+  if (status.waitingFor !== BACKUP) return status
+  try {
+    const { value } = await client.request('POST', UPGRADE_BACKUP_PATH, {
+      timeoutMs: UPGRADE_BACKUP_TIMEOUT_MS,
+      signal,
+    })
+    // The observation is stale by now, so only the next plan starts a host.
+    return { ...status, phase: 'RollingOut', backup: value as UpgradeBackup }
+  } catch (error) {
+    signal.throwIfAborted()
+    return planUpgrade({ ...observed, backupFailure: errorMessage(error) })
   }
 }
 

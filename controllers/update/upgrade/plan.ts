@@ -28,6 +28,8 @@ export interface Observed extends Fleet {
   readonly servers: ReadonlySet<string>
   /** A member of the managed etcd that does not respond. Needed only while a server is staged. */
   readonly downMember: string | undefined
+  /** Why the backup has just failed. Needed only after a plan that waits for `BACKUP`. */
+  readonly backupFailure?: string
 }
 
 interface Step extends Pick<UpgradeStatus, 'phase' | 'message' | 'waitingFor'> {
@@ -40,6 +42,10 @@ interface Step extends Pick<UpgradeStatus, 'phase' | 'message' | 'waitingFor'> {
 const HOST_WAIT_MS = 20_000
 const PREPARE_WAIT_MS = 30 * 60_000
 const ETCD_WAIT_MS = 60_000
+const BACKUP_WAIT_MS = 60_000
+
+/** The value of `waitingFor` with which a plan requests a backup. */
+export const BACKUP = 'a backup of the store'
 
 export function planUpgrade(observed: Observed): UpgradeStatus {
   const { metadata, status } = observed.upgrade
@@ -53,11 +59,13 @@ export function planUpgrade(observed: Observed): UpgradeStatus {
   const hosts = current.map((host) => (starting?.includes(host) ? beginInstalling(host, observed) : host))
   // Each suspension has its own ID, so a delayed write that ends an earlier one conflicts.
   const lockID = status?.lockID ?? `${metadata.uid}-${metadata.resourceVersion}`
+  const backup = isNewRequest ? undefined : status?.backup
   return {
     ...summary,
     upgraded: hosts.filter(hasPackage).length,
     total: hosts.filter((host) => host.phase !== 'Skipped').length,
     hosts,
+    ...(backup && { backup }),
     ...((needsLock || hosts.some(isInstalling)) && { lockID }),
     observedGeneration,
   }
@@ -136,10 +144,23 @@ function planStart(next: readonly HostStatus[], hosts: readonly HostStatus[], ob
   if (reboot !== undefined) return waitFor(reboot, REBOOT_WAIT_MS)
   if (downMember !== undefined && next.some(({ server }) => server))
     return waitFor(`etcd member ${downMember}, which is down; see "flotilla etcd status"`, ETCD_WAIT_MS)
+  if (needsBackup(hosts, observed)) return waitFor(describeBackupWait(observed), BACKUP_WAIT_MS)
 
   const lockID = upgrade.status?.lockID
   const isLocked = lockID !== undefined && policies.every(({ status }) => status?.upgradeLockID === lockID)
   return { phase: 'RollingOut', message: 'suspending reboots', needsLock: true, starting: isLocked ? next : [] }
+}
+
+function needsBackup(hosts: readonly HostStatus[], { upgrade: { spec, status } }: Observed): boolean {
+  if (status?.backup || spec.skipBackupFor === spec.version) return false
+  // A controller of release 0.4.0 begins without one.
+  return !hosts.some((host) => isInstalling(host) || host.phase === 'Upgraded')
+}
+
+function describeBackupWait({ upgrade, backupFailure }: Observed): string {
+  if (backupFailure === undefined) return BACKUP
+  const override = `to upgrade without it, set spec.skipBackupFor to "${upgrade.spec.version}"`
+  return `${BACKUP}, which has failed (${backupFailure}); ${override}`
 }
 
 function waitStep(phase: Step['phase'], waitingFor: string): Step {

@@ -1,48 +1,20 @@
 // deadline: 60 s
 /** The Upgrade through the real API server, controller and CLI. test/faults/package-upgrade has real hosts. */
+
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createUpdates } from '../../../controllers/update/index.ts'
 import { ClusterRole, Machine, UpdatePolicy, Upgrade } from '../../../crds/index.ts'
 import { REBOOT_REQUEST } from '../../../crds/update-policy/reboot-locks.ts'
-import { createInformer } from '../../../lib/client/informer.ts'
-import { group } from '../../../lib/controller/runnable.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand, startCommand } from '../../support/cli.ts'
-import { firstStatus } from '../../support/fakes/simulated-update.ts'
-import { FakeHosts, UPGRADE_SPEC } from '../../support/fakes/upgrade-hosts.ts'
-import { log } from '../../support/log.ts'
+import { UPGRADE_SPEC } from '../../support/fakes/upgrade-hosts.ts'
 import { bindRole, MERGE } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
+import { startUpgradeFleet } from '../../support/upgrade-fleet.ts'
 
 const test = suite('the Upgrade')
 const UPGRADES = '/apis/flotilla.dev/v1/upgrades'
 const REQUEST = { metadata: { name: 'flotilla' }, spec: UPGRADE_SPEC }
-
-async function startFleet({ admin: client }: TestServer) {
-  for (const name of ['a', 'b']) {
-    const machine = await client.create(Machine, { metadata: { name } })
-    await client.update(
-      Machine,
-      { ...machine, status: { ...firstStatus(name), unitDriver: 'system' } },
-      { subresource: 'status' },
-    )
-  }
-  await client.create(UpdatePolicy, { metadata: { name: 'default' }, spec: { maxUnavailable: 2 } })
-  const hosts = new FakeHosts()
-  const machines = createInformer({ client, kind: Machine, log })
-  const updates = createUpdates({ client, machines, events: { record: () => {} }, log, hostCalls: hosts.calls })
-  const stop = new AbortController()
-  const stopped = group('controllers', [machines, updates]).start(stop.signal)
-  return {
-    hosts,
-    untilInstalling: (name: string) => until(() => hosts.installing.includes(name), { what: name, timeoutMs: 15_000 }),
-    [Symbol.asyncDispose]: async () => {
-      stop.abort()
-      await stopped
-    },
-  }
-}
 
 async function fleetLock({ etcdV2Url }: TestServer, request: string): Promise<string> {
   const body = JSON.stringify({ client_params: { id: 'coreos-1', group: 'default' } })
@@ -53,7 +25,7 @@ async function fleetLock({ etcdV2Url }: TestServer, request: string): Promise<st
 
 test('an upgrade and reboots exclude each other, also while the Upgrade is deleted', async () => {
   await using server = await startTestServer({ legacyListen: '127.0.0.1:0' })
-  await using fleet = await startFleet(server)
+  await using fleet = await startUpgradeFleet(server)
   const { admin } = server
   const listHolders = async () => (await admin.get(UpdatePolicy, 'default')).status?.holders
   assert.is(await fleetLock(server, 'pre-reboot'), '')
@@ -84,7 +56,7 @@ test('an upgrade and reboots exclude each other, also while the Upgrade is delet
 
 test('a halted upgrade fails the command, and is a problem until it is canceled', async () => {
   await using server = await startTestServer()
-  await using fleet = await startFleet(server)
+  await using fleet = await startUpgradeFleet(server)
   assert.match((await runCommand(['upgrade'], server)).stderr, 'no upgrade to follow')
   await server.admin.create(Upgrade, REQUEST)
   await fleet.untilInstalling('a')

@@ -1,6 +1,6 @@
 /** Adds an Upgrade and its hosts to the in-memory fleet of the OS updates. */
 import { applyHostChange, hasWork, runHostStep } from '../../../../../controllers/update/upgrade/host-step.ts'
-import { planUpgrade } from '../../../../../controllers/update/upgrade/plan.ts'
+import { BACKUP, planUpgrade } from '../../../../../controllers/update/upgrade/plan.ts'
 import type { Machine } from '../../../../../crds/machine/machine.ts'
 import type { UpdatePolicy } from '../../../../../crds/update-policy/update-policy.ts'
 import type { Upgrade, UpgradeSpec, UpgradeStatus } from '../../../../../crds/upgrade/upgrade.ts'
@@ -8,6 +8,7 @@ import { FakeHosts, UPGRADE_SPEC } from '../../../../support/fakes/upgrade-hosts
 import { Fleet, machineOf } from '../fleet.ts'
 
 const ROUNDS_TO_SETTLE = 8
+const TAKEN_BACKUP = { server: 's1', file: '/store.backup', keyFile: '/backup.key' }
 
 /** The label `rack` is the first letter of the name. */
 function debianMachine(name: string): Machine {
@@ -56,9 +57,9 @@ export class UpgradeFleet extends Fleet {
 
   planOnce(): void {
     const { upgrade, servers, leaderHostname, now } = this
-    this.#write(
-      planUpgrade({ ...this.look(), upgrade, servers, leaderHostname, now, downMember: this.hosts.downMember }),
-    )
+    const { downMember } = this.hosts
+    const status = planUpgrade({ ...this.look(), upgrade, servers, leaderHostname, now, downMember })
+    this.#write(status.waitingFor === BACKUP ? { ...status, phase: 'RollingOut', backup: TAKEN_BACKUP } : status)
   }
 
   async stepHosts(): Promise<void> {
