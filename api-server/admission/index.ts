@@ -1,4 +1,5 @@
 /** The admission plugins, in the order in which they run. */
+
 import type { Logger } from 'pino'
 import type { WebhookClient } from '../backends/webhook-client.ts'
 import { startMigration } from '../migrations/migration.ts'
@@ -7,6 +8,7 @@ import { discardAdmission } from './discards.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
+import { legacyAccessAdmission } from './legacy-access.ts'
 import { limitRange } from './limit-range.ts'
 import { loadedImageProtection } from './loaded-images.ts'
 import { machineDataWarnings } from './machine-data.ts'
@@ -20,6 +22,7 @@ import { runtimeClass } from './runtime-class.ts'
 import { INACTIVE_POLICIES_MIGRATION, inactivePolicyAdmission } from './stored-policies.ts'
 import { TEMPLATE_DEFAULTS } from './template-defaults.ts'
 import { unitPortWarnings } from './unit-ports.ts'
+import { unitRestartAdmission } from './unit-restart.ts'
 import { UNIT_STATE_ADMISSION } from './unit-state.ts'
 import { mutatingWebhooks } from './webhooks/mutating.ts'
 import { validatingWebhooks } from './webhooks/validating.ts'
@@ -46,6 +49,8 @@ export async function startAdmission(
     limitRange(context),
     runtimeClass(registry),
     ingressAdmission(registry, ingressMarking),
+    legacyAccessAdmission(registry),
+    unitRestartAdmission(registry),
     wireguardAdmission(registry),
     retentionWarnings(context),
     discardAdmission(registry),

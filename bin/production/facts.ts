@@ -58,7 +58,7 @@ export interface Facts extends Lists {
   readonly machineLosses: SimulationReport
   /** The addresses of each Ingress host name, as the workstation resolves it. */
   readonly siteAddresses: ObservedByName<readonly string[]>
-  readonly legacyClients: { readonly isDenied: boolean; readonly olderServers: readonly string[] }
+  readonly legacyClients: { readonly isDenied: boolean }
   readonly joinTokens: readonly StoredToken[]
   /** The names of the receivers' Secrets that have a heartbeat URL. */
   readonly heartbeatSecrets: readonly string[]

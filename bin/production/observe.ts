@@ -6,7 +6,7 @@ import type { Kind, ObjectOf } from '../../crds/kind/kind.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
 import { RECEIVER_SECRET_TYPE } from '../../crds/notification/receiver.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
-import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ListOptions } from '../../lib/client/client.ts'
 import { typedClient } from '../../lib/client/typed-client.ts'
 import { CONTROL_PLANE } from '../../lib/diagnosis/report.ts'
@@ -17,7 +17,7 @@ import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { SIMULATION_PATH, type SimulationReport } from '../../lib/workloads/simulation.ts'
 import { assess } from '../cli/client/diagnosis.ts'
 import type { Session } from '../cli/client/session.ts'
-import { findServersIgnoringDenial, isDenialStored } from '../cli/etcd-v2/legacy-clients.ts'
+import { isDenialStored } from '../cli/etcd-v2/legacy-clients.ts'
 import type { RunScript } from '../install/live-restore/enable.ts'
 import { createRunner } from '../install/machine-scripts.ts'
 import {
@@ -58,10 +58,7 @@ const READERS: Readers = {
     const { value } = await api.request('POST', SIMULATION_PATH, { body: { scenario: 'each' }, signal })
     return value as SimulationReport
   },
-  async legacyClients(session) {
-    const isDenied = await isDenialStored(session)
-    return { isDenied, olderServers: isDenied ? await findServersIgnoringDenial(session) : [] }
-  },
+  legacyClients: async (session) => ({ isDenied: await isDenialStored(session) }),
   async joinTokens(session) {
     const secrets = await listSystemSecrets(session, TOKEN_TYPE)
     return secrets.flatMap((secret) => readTokenSecret(secret) ?? [])
@@ -98,8 +95,7 @@ async function observeEach<Name extends string, T>(
       entries.push([name, { value: await read(name) }])
     } catch (error) {
       signal.throwIfAborted()
-      const hint = isApiError(error, 404) ? '; the server may be too old for this check' : ''
-      entries.push([name, { error: errorMessage(error) + hint }])
+      entries.push([name, { error: errorMessage(error) }])
     }
   })
   return new Map(entries.sort(([a], [b]) => a.localeCompare(b)))

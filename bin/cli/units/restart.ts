@@ -1,5 +1,6 @@
 /** `flotilla restart` of units. For a set, it requests a rolling restart and follows the status. */
 
+import { maxUnavailableOf } from '../../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ACTIVE } from '../../../crds/unit/unit-conditions.ts'
 import {
@@ -16,7 +17,9 @@ import { formatOperation } from '../../../lib/diagnosis/report.ts'
 import { describeRestartProgress, restartOperation } from '../../../lib/diagnosis/restart.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { isBetweenRuns } from '../../../lib/workloads/periodic-units.ts'
+import { findRestartRefusal } from '../../../lib/workloads/unit-restart.ts'
 import { isExitedOrSkipped, isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
+import { hasFeature } from '../client/fleet-info.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -30,17 +33,13 @@ const POLL_MS = 250
 export async function restartUnit(session: Session, name: string, timeoutMs: number): Promise<boolean> {
   const { api, out, signal } = session
   const unit = await readUnit(api, name, signal)
-  const targets = await listTargets(session, unit, 'restart')
+  const targets = await listTargets(session, unit)
   // Agents do not start a unit that is only loaded, such as the service of a socket, so a stamp would not restart it.
   if (!isParent(unit) || unit.spec.desiredState !== 'launched')
-    return await actOnEach(session, targets, 'restart', timeoutMs)
+    return await restartDirectly(session, unit, targets, timeoutMs)
 
   if (isRestartAdvancing(unit)) out.note(`${name} is already restarting: ${describeRestartProgress(unit)}`)
-  const requested = isRestartAdvancing(unit) ? unit : await requestRestart(session, name)
-  if (requested === undefined) {
-    out.note('this server is too old to run the restart; keep this command running')
-    return await actOnEach(session, targets, 'restart', timeoutMs)
-  }
+  const requested = isRestartAdvancing(unit) ? unit : await postAction(session, name, 'restart')
   try {
     return await follow(session, requested, targets, timeoutMs)
   } catch (error) {
@@ -59,14 +58,20 @@ export async function cancelRestart(session: Session, name: string): Promise<voi
   else await out.line(`${name} has no restart in progress`)
 }
 
-/** Undefined if the server, like those up to 0.3.0, accepts no action on a set. */
-async function requestRestart(session: Session, name: string): Promise<Readonly<Unit> | undefined> {
-  try {
-    return await postAction(session, name, 'restart')
-  } catch (error) {
-    if (isApiError(error, 400)) return undefined
-    throw error
+/** The server sees only restarts of single units here, to which the limit of their set does not apply. */
+async function restartDirectly(
+  session: Session,
+  unit: Readonly<Unit>,
+  targets: readonly Readonly<Unit>[],
+  timeoutMs: number,
+): Promise<boolean> {
+  if (isParent(unit) && maxUnavailableOf(unit.spec.maxUnavailable, targets.length) === 0)
+    throw new Error(`${unit.metadata.name} has maxUnavailable 0, which blocks restarts: restart its instances by name`)
+  if (!(await hasFeature(session, 'UnitRestartAdmission'))) {
+    const [refusal] = targets.flatMap((target) => findRestartRefusal(target) ?? [])
+    if (refusal !== undefined) throw new Error(refusal)
   }
+  return await actOnEach(session, targets, 'restart', timeoutMs)
 }
 
 async function postAction({ api, signal }: Session, name: string, action: SetAction): Promise<Readonly<Unit>> {

@@ -1,5 +1,3 @@
-/** Actions that a unit's agent performs on request: `flotilla reload`, `kill`, and `restart` of a single unit. */
-import { maxUnavailableOf } from '../../../crds/unit/max-unavailable.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { READY } from '../../../crds/unit/unit-conditions.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
@@ -13,7 +11,6 @@ import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { deadlineAfter } from '../workloads/wait.ts'
-import { isActive } from './unit-status.ts'
 import { holderOf, instancesOf, readUnit, unitNameOf } from './units.ts'
 
 type Verb = 'restart' | 'reload'
@@ -25,34 +22,21 @@ const POLL_MS = 250
 export async function reload(session: Session, words: readonly string[]): Promise<number> {
   for (const name of words.map(unitNameOf)) {
     const unit = await readUnit(session.api, name, session.signal)
-    const targets = await listTargets(session, unit, 'reload')
+    const targets = await listTargets(session, unit)
     if (!(await actOnEach(session, targets, 'reload'))) return 1
   }
   return 0
 }
 
-/** The unit itself, or the scheduled instances of a set. Throws if the action is not possible. */
-export async function listTargets(
-  { api, out, signal }: Session,
-  unit: Readonly<Unit>,
-  verb: Verb,
-): Promise<Readonly<Unit>[]> {
-  if (!isParent(unit)) return [requireLaunched(unit, verb)]
+/** The unit itself, or the scheduled instances of a set. Throws if there are none. */
+export async function listTargets({ api, out, signal }: Session, unit: Readonly<Unit>): Promise<Readonly<Unit>[]> {
+  if (!isParent(unit)) return [unit]
   const { name } = unit.metadata
   const instances = await instancesOf(api, unit, signal)
   const placed = instances.filter((instance) => holderOf(instance) !== undefined)
   if (placed.length === 0) throw new Error(`no instance of ${name} is on any machine: flotilla why ${name}`)
-  if (verb === 'restart' && maxUnavailableOf(unit.spec.maxUnavailable, instances.length) === 0)
-    throw new Error(`${name} has maxUnavailable 0, which blocks restarts: restart its instances by name`)
   if (placed.length < instances.length) out.note(`${instances.length - placed.length} instances are not scheduled`)
-  return placed.map((instance) => requireLaunched(instance, verb))
-}
-
-/** Refuses to restart a unit that is meant to be stopped. Reloads are validated by the machine. */
-function requireLaunched(unit: Readonly<Unit>, verb: Verb): Readonly<Unit> {
-  const { name } = unit.metadata
-  if (verb === 'reload' || unit.spec.desiredState === 'launched' || isActive(unit)) return unit
-  throw new Error(`${name} is not launched (desiredState ${unit.spec.desiredState}): flotilla start ${name}`)
+  return placed
 }
 
 /** Acts on one unit at a time, and returns false at the first failure. `timeoutMs` limits each wait for readiness. */

@@ -14,7 +14,7 @@ import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { readProgress } from '../../cli/network/progress.ts'
 import { shellWord } from '../../install/remote/scripts.ts'
 import type { Facts } from '../facts.ts'
-import { about, defineItem, type Finding, failed, type Item, UPGRADE, unknown } from '../item.ts'
+import { about, defineItem, type Finding, failed, type Item, unknown } from '../item.ts'
 
 const ADMINISTRATOR_ROLES = ['cluster-admin', 'admin']
 const EVERYONE = [AUTHENTICATED_GROUP, 'system:serviceaccounts', ANONYMOUS.user, ...ANONYMOUS.groups]
@@ -43,15 +43,14 @@ const legacyClients = defineItem({
   id: 'legacy-clients',
   title: 'Clients without credentials are denied',
   needs: ['legacyClients'],
-  judge({ legacyClients: { isDenied, olderServers } }) {
-    if (!isDenied)
-      return [
-        failed(
-          'etcdctl and fleetctl are allowed, so by default any local user of a server can become root on every machine',
-          'flotilla legacy-clients deny',
-        ),
-      ]
-    return olderServers.flatMap((server) => about(server, failed('this release cannot deny them', UPGRADE)))
+  judge({ legacyClients: { isDenied } }) {
+    if (isDenied) return []
+    return [
+      failed(
+        'etcdctl and fleetctl are allowed, so by default any local user of a server can become root on every machine',
+        'flotilla legacy-clients deny',
+      ),
+    ]
   },
 })
 

@@ -124,7 +124,6 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
   ['restore-tests', 'volume check unit/git.service', SCHEDULED],
   ['wireguard', 'network set', {}],
   ['legacy-clients', 'clients deny', { legacyClients: { isDenied: false } }],
-  ['legacy-clients', 'upgrade', { legacyClients: { isDenied: true, olderServers: ['192.0.2.1'] } }],
   [
     'unit-writers',
     "'a; b'",
