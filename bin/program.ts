@@ -5,7 +5,6 @@ import { configureTimeouts } from '../lib/time/timeouts.ts'
 import packageFile from '../package.json' with { type: 'json' }
 import { addCaCommands } from './cli/access/authority-commands.ts'
 import { addAccessCommands } from './cli/access/commands.ts'
-import { setDiagnosisFallback } from './cli/client/diagnosis-fallback.ts'
 import { addReferenceRules } from './cli/client/reference-arguments.ts'
 import { acceptBeforeVerb } from './cli/client/session.ts'
 import { addStoreCommands } from './cli/cluster/commands.ts'
@@ -52,9 +51,6 @@ export function createProgram(io: Io = processIo): Command {
     .enablePositionalOptions()
     .hook('preAction', (_, command) => configureTimeouts(configuredLeaseMs(command.opts(), process.env)))
     .showHelpAfterError('(add --help for usage)')
-  setDiagnosisFallback(async (reader, references) =>
-    (await import('./daemons/oneshot/diagnosis.ts')).openLocalDiagnosis(reader, references),
-  )
   addUpCommands(program)
   addDaemonCommands(program)
   addOneshotCommands(program, io)

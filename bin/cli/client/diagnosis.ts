@@ -18,7 +18,6 @@ import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import { printable } from '../terminal/output.ts'
-import { getDiagnosisFallback } from './diagnosis-fallback.ts'
 import type { Reference } from './reference.ts'
 import type { Session } from './session.ts'
 
@@ -27,19 +26,9 @@ type Reader = Pick<Session, 'api' | 'signal'>
 const EVIDENCE_TIMEOUT_MS = 4_000
 const MAX_EVIDENCE_BYTES = 2 ** 20
 
-/** An older server answers 403 to users who may not get arbitrary paths. */
-const isUnsupported = (error: unknown): boolean => isApiError(error, 403, 404, 405)
-
 export async function readFleetReport({ api, signal }: Reader, isServerReady = true): Promise<FleetReport> {
   const query = isServerReady ? {} : { unready: 'true' }
-  try {
-    return (await api.request('GET', DIAGNOSIS_PATH, { query, signal })).value as FleetReport
-  } catch (error) {
-    const openLocally = getDiagnosisFallback()
-    if (!openLocally || !isUnsupported(error)) throw error
-    const diagnosis = await openLocally({ api, signal }, [])
-    return await diagnosis.fleet()
-  }
+  return (await api.request('GET', DIAGNOSIS_PATH, { query, signal })).value as FleetReport
 }
 
 /** Returns one assessment for each target, in order. An `ObjectRef` names a control plane check. */
@@ -53,35 +42,30 @@ export async function assess(
       ? { kind: target.type.kind, group: target.type.group, namespace: target.namespace, name: target.name }
       : target,
   )
-  try {
-    const assessments: Assessment[] = []
-    for (const batch of batches(objects, MAX_QUERIED_OBJECTS)) {
-      const body = { ...options, objects: batch }
-      const { value } = await api.request('POST', DIAGNOSIS_PATH, { body, signal })
-      assessments.push(...(value as ObjectReport).assessments)
-    }
-    return assessments
-  } catch (error) {
-    const openLocally = getDiagnosisFallback()
-    if (!openLocally || !isUnsupported(error)) throw error
-    const references = targets.filter((target) => 'type' in target)
-    const diagnosis = await openLocally({ api, signal }, references)
-    return [...(await diagnosis.objects({ ...options, objects })).assessments]
+  const assessments: Assessment[] = []
+  for (const batch of batches(objects, MAX_QUERIED_OBJECTS)) {
+    const body = { ...options, objects: batch }
+    const { value } = await api.request('POST', DIAGNOSIS_PATH, { body, signal })
+    assessments.push(...(value as ObjectReport).assessments)
   }
+  return assessments
 }
 
 /** Omits what is forbidden or does not arrive in time. */
-export function readEvidence({ api, signal }: Reader, cause: Cause, lines?: number): Promise<Evidence> {
+export function readEvidence({ api, out, signal }: Session, cause: Cause, lines?: number): Promise<Evidence> {
   const readText = (path: string) =>
     withDeadline(signal, scaledTimeout(EVIDENCE_TIMEOUT_MS), async (signal) => {
       const body = await api.stream(path, { accept: 'application/json, */*', silenceMs: 0, signal })
       return readTruncatedText(body, MAX_EVIDENCE_BYTES)
+    }).catch((error: unknown) => {
+      if (isApiError(error, 403)) out.warn('logs and changes that you may not read are not shown')
+      throw error
     })
   return gatherEvidence(cause, readText, lines)
 }
 
 /** The root cause, the last log lines and the preceding change, as printable lines. */
-export async function describeCause(session: Reader, cause: Cause, lines?: number): Promise<string[]> {
+export async function describeCause(session: Session, cause: Cause, lines?: number): Promise<string[]> {
   return [formatCause(cause), ...formatEvidence(await readEvidence(session, cause, lines))]
 }
 

@@ -1,6 +1,7 @@
 /** `flotilla etcd`: administers the managed etcd through a server. */
 
 import { Machine } from '../../../crds/machine/machine.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import { describeServerOutage } from '../../../lib/diagnosis/server-outage.ts'
 import { CONTROL_PLANE_PATH, type Condition, type MemberReport } from '../../../lib/server-api/control-plane.ts'
@@ -73,7 +74,10 @@ async function addOutageCauses(listed: readonly MemberReport[], session: Session
   if (listed.every(({ answers }) => answers)) return listed
   const machines = await withDeadline(session.signal, MACHINES_TIMEOUT_MS, (signal) =>
     typedClient(session.api).list(Machine, { signal }),
-  ).catch(() => undefined)
+  ).catch((error: unknown) => {
+    if (isApiError(error, 403)) session.out.warn(`the agents' reports are not shown: ${error.message}`)
+    return undefined
+  })
   return listed.map((member) => {
     if (member.problem === undefined) return member
     const hosts = findHostMachines(member, machines?.items ?? [])

@@ -1,6 +1,7 @@
 /** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
+
 import { age } from '../../../crds/kind/age.ts'
-import { ApiError, ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { ApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
 import { objectPath, STATEFUL_SETS } from '../../../lib/client/resources.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
@@ -13,6 +14,7 @@ import {
   UNDO,
   type UndoResult,
 } from '../../../lib/history/api.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import { formatReference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type Paint, printable } from '../terminal/output.ts'
@@ -59,7 +61,7 @@ export async function undo(
   else await out.line(formatUndoResult(subject, result, options.dryRun === true, out.paint))
   const isStatefulSet = reference.type.kind === STATEFUL_SETS.kind && reference.type.group === STATEFUL_SETS.group
   if (isStatefulSet && result.action === 'Updated' && !options.dryRun)
-    await restartStuckPods(session, reference).catch(ignoreApiError(403))
+    await restartStuckPods(session, reference).catch(warnIfForbidden(session, 'no failed pod was restarted'))
 }
 
 function formatUndoResult(subject: string, result: UndoResult, isDryRun: boolean, paint: Paint): string {
@@ -83,12 +85,10 @@ async function locate({ api, signal }: Session, word: string, { namespace = api.
   return { reference, path, subject: formatReference(reference) }
 }
 
-/** Release 0.1.0 and aggregated APIs do not have these subresources. */
+/** Aggregated APIs do not have these subresources. */
 function explainUnsupported(error: unknown): never {
   if (error instanceof ApiError && error.code === 404 && isUnknownPath(error))
-    throw new Error(
-      'the server keeps no history of this kind; history needs a Flotilla server of release 0.2.0 or later',
-    )
+    throw new Error('the server keeps no history of this kind')
   throw error
 }
 

@@ -1,4 +1,5 @@
 /** Adds, tests and removes receivers. No error repeats an argument that may be a URL. */
+
 import { randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
@@ -7,6 +8,7 @@ import * as receivers from '../../../crds/notification/receiver.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, objectPath, RECEIVERS, type ResourceType, SECRETS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
+import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
 type AddOptions = receivers.NotificationReceiver['spec'] & { readonly url?: string; readonly heartbeatUrl?: string }
@@ -27,6 +29,14 @@ function encodeUrl(source: string, text: string): string {
   throw new Error(`set ${source} to one URL that starts with https:// or http://`)
 }
 
+/** For a receiver, and the Secret with its URLs. */
+function listPermissions(verb: string, name: string): Permission[] {
+  return [
+    { verb, group: RECEIVERS.group, resource: RECEIVERS.plural, name },
+    { verb, resource: SECRETS.plural, ...receivers.urlSecretOf(name) },
+  ]
+}
+
 export async function add({ api, io, out, signal }: Session, name: string, options: AddOptions): Promise<void> {
   const write = async (type: ResourceType, path: string, body: ApiObject, patch: object = body) =>
     (await api.request('PATCH', path, { body: patch, contentType, query, signal }).catch(ignoreApiError(404))) ??
@@ -36,7 +46,8 @@ export async function add({ api, io, out, signal }: Session, name: string, optio
   const url = encodeUrl('--url or FLOTILLA_NOTIFY_URL', options.url ?? io.env.FLOTILLA_NOTIFY_URL ?? '')
   const data = { url, heartbeatUrl: heartbeat ? encodeUrl('--heartbeat-url or FLOTILLA_HEARTBEAT_URL', heartbeat) : '' }
   const { apiVersion, kind } = receivers.NotificationReceiver
-  // The receiver comes first, so that a caller who may write only Secrets changes nothing.
+  const path = pathOf(name)
+  await requirePermissions({ api, signal }, [...listPermissions('patch', name), ...listPermissions('create', name)])
   const receiver = {
     apiVersion,
     kind,
@@ -44,7 +55,7 @@ export async function add({ api, io, out, signal }: Session, name: string, optio
     spec: { format, after, includeLogs, fleetName, weeklySummary },
   }
   const patch = { spec: { ...receiver.spec, fleetName: fleetName ?? null, weeklySummary: weeklySummary ?? null } }
-  const { code, value } = await write(RECEIVERS, pathOf(name), receiver, patch)
+  const { code, value } = await write(RECEIVERS, path, receiver, patch)
   const ownerReferences = [{ apiVersion, kind, name, uid: (value as ApiObject).metadata.uid ?? '' }]
   const metadata = { ...receivers.urlSecretOf(name), ownerReferences }
   const secret = { apiVersion: 'v1', kind: 'Secret', metadata, type: receivers.RECEIVER_SECRET_TYPE, data }
@@ -69,7 +80,9 @@ export async function test({ api, out, signal }: Session, name: string): Promise
 
 export async function remove({ api, out, signal }: Session, name: string): Promise<void> {
   const secret = receivers.urlSecretOf(name)
-  await api.request('DELETE', pathOf(name), { signal })
+  const path = pathOf(name)
+  await requirePermissions({ api, signal }, listPermissions('delete', name))
+  await api.request('DELETE', path, { signal })
   await api.request('DELETE', objectPath(SECRETS, secret.name, secret.namespace), { signal }).catch(ignoreApiError(404))
   await out.line(`notificationreceiver/${name} deleted`)
 }

@@ -1,10 +1,12 @@
 /** `flotilla set isolation`. */
+
 import { Namespace, NetworkPolicy, Service } from '../../../crds/index.ts'
 import type { ObjectOf } from '../../../crds/kind/kind.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
+import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
 type PolicySpec = NonNullable<Draft<typeof NetworkPolicy>['spec']>
@@ -15,6 +17,12 @@ const MANAGED_LABEL = 'flotilla.dev/isolation'
 export async function isolateNamespace(session: Session, name: string): Promise<void> {
   const { api, out, signal } = session
   const client = typedClient(api)
+  const policies = { group: NetworkPolicy.group, resource: NetworkPolicy.plural, namespace: name }
+  await requirePermissions(session, [
+    { verb: 'patch', resource: Namespace.plural, name, namespace: name },
+    ...['list', 'create', 'patch', 'delete'].map((verb) => ({ ...policies, verb })),
+    ...[Service, Ingress].map(({ group, plural }) => ({ verb: 'list', group, resource: plural, namespace: name })),
+  ])
   const { metadata } = await client.get(Namespace, name, { signal })
   const level = metadata.labels?.[ENFORCE_LABEL] === 'restricted' ? 'restricted' : 'baseline'
   await client.patch(Namespace, name, {

@@ -19,14 +19,22 @@ export interface InactivePolicy {
   readonly activate: string
 }
 
-/** Omits the kinds that the user may not list, and all while the store is down: `status` must still report that. */
+export interface InactivePolicies {
+  readonly inactive: readonly InactivePolicy[]
+  /** The kinds that the user may not list in every namespace. */
+  readonly notChecked: readonly string[]
+}
+
+/** Finds none while the store is down, because `status` must still report that. */
 export async function findInactivePolicies({
   api,
   signal,
-}: Pick<Session, 'api' | 'signal'>): Promise<InactivePolicy[]> {
+}: Pick<Session, 'api' | 'signal'>): Promise<InactivePolicies> {
+  const forbidden: string[] = []
   const listInactive = async (kind: Kind) => {
     const type = { ...kind, versions: [kind.version], namespaced: kind.scope === 'Namespaced' }
     const { items } = await listObjects(api, type, { signal }).catch((error: unknown) => {
+      if (isApiError(error, 403)) forbidden.push(kind.kind)
       if (isApiError(error, 403, 404, 503, 504)) return { items: [] }
       throw error
     })
@@ -34,7 +42,8 @@ export async function findInactivePolicies({
       .filter(({ metadata }) => isInactive(metadata))
       .flatMap(({ metadata }) => describe(kind, metadata) ?? [])
   }
-  return (await Promise.all([Namespace, ...FORMERLY_STORED_ONLY, Ingress].map(listInactive))).flat()
+  const found = await Promise.all([Namespace, ...FORMERLY_STORED_ONLY, Ingress].map(listInactive))
+  return { inactive: found.flat(), notChecked: forbidden.toSorted() }
 }
 
 function describe(kind: Kind, { name, namespace, labels }: Metadata): InactivePolicy | undefined {

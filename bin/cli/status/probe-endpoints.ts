@@ -29,7 +29,11 @@ export async function probeEndpoints(
   endpoints: readonly ReadyEndpoint[],
 ): Promise<ProbeResult[] | undefined> {
   const answers = await Promise.all(machines.map((name) => probeFromMachine(session, name, endpoints)))
-  return answers.includes(undefined) ? undefined : answers.flatMap((answer) => answer ?? [])
+  if (!answers.includes(undefined)) return answers.flatMap((answer) => answer ?? [])
+  session.out.warn(
+    'connections to the endpoints were not tested, which requires the permission to create machines/exec',
+  )
+  return undefined
 }
 
 async function probeFromMachine(

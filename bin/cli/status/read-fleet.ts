@@ -1,8 +1,9 @@
 /** Reads what `flotilla status` prints. While the store is down, it sends no request that would wait for the store. */
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
+
 import { NAMESPACES, objectPath } from '../../../lib/client/resources.ts'
 import { type FleetReport, isStoreOutage, type Notice, type Problem } from '../../../lib/diagnosis/report.ts'
 import { readFleetReport } from '../client/diagnosis.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import type { Session } from '../client/session.ts'
 import type { InactivePolicy } from './inactive-policies.ts'
 
@@ -31,9 +32,13 @@ export async function readFleet(session: Session, namespace: string | undefined)
   const version = (value as { gitVersion?: string }).gitVersion ?? 'unknown'
   const hasStore = !report.problems.some(isStoreOutage)
   if (namespace && hasStore)
-    await api.request('GET', objectPath(NAMESPACES, namespace), { signal }).catch(ignoreApiError(403))
-  const inactive = policies && hasStore ? await policies.findInactivePolicies(session) : []
-  return { version, report: namespace ? limitToNamespace(report, namespace) : report, inactive }
+    await api
+      .request('GET', objectPath(NAMESPACES, namespace), { signal })
+      .catch(warnIfForbidden(session, 'the namespace may not exist'))
+  if (namespace) return { version, report: limitToNamespace(report, namespace), inactive: [] }
+  const found = hasStore ? await policies?.findInactivePolicies(session) : undefined
+  const notChecked = [...new Set([...report.notChecked, ...(found?.notChecked ?? [])])]
+  return { version, report: { ...report, notChecked }, inactive: found?.inactive ?? [] }
 }
 
 function limitToNamespace(report: FleetReport, namespace: string): ScopedReport {

@@ -1,13 +1,14 @@
 /** `flotilla status`: the fleet's problems, units in the style of `systemctl status`, or the health of other objects. */
+
 import { NONE, selectorText } from '../../../crds/kubernetes/shared/columns.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { renderLine } from '../../../lib/agent-api/log-text.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { objectPath, PODS, UNITS } from '../../../lib/client/resources.ts'
 import type { ObjectRef } from '../../../lib/diagnosis/report.ts'
 import type { Api } from '../client/api.ts'
 import { assess, readEvidence } from '../client/diagnosis.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import { listTable, readObject, type Selection } from '../client/objects.ts'
 import { type Reference, resolveKindWord } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
@@ -102,7 +103,9 @@ async function showObject(
 }
 
 async function printPods({ api, out, signal }: Session, selection: Selection, isAll: boolean): Promise<void> {
-  const table = await listTable(api, PODS, { ...selection, signal }).catch(ignoreApiError(403))
+  const table = await listTable(api, PODS, { ...selection, signal }).catch(
+    warnIfForbidden({ out }, 'the pods are not shown'),
+  )
   if (!table || table.rows.length === 0) return
   const { columnDefinitions, rows } = table
   const columns = columnDefinitions.map((column) => (column.name === 'Node' ? { ...column, priority: 0 } : column))

@@ -1,7 +1,5 @@
 /** `flotilla version`. */
 import { existsSync } from 'node:fs'
-import { isApiError } from '../../../lib/client/api-error.ts'
-import { DIAGNOSIS_PATH, type FleetReport } from '../../../lib/diagnosis/report.ts'
 import { type KubeconfigChoice, locateKubeconfigs } from '../client/kubeconfig.ts'
 import { runClient, runLocalCommand, type Session } from '../client/session.ts'
 import type { Io } from '../terminal/io.ts'
@@ -32,10 +30,7 @@ export async function showVersion(io: Io, clientVersion: string, options: Versio
     const versions = { client: { version: clientVersion }, server: server ?? null }
     await print(options.output === 'json' ? JSON.stringify(versions, null, 2) : formatVersions(clientVersion, server))
     if (!hasFleet && !options.client) note(`no server was queried: there is no kubeconfig at ${wanted.join(', ')}`)
-    if (server?.version === null)
-      note(
-        'the server did not report its release; 0.3.0 requires access to /metrics for that, and earlier releases never do',
-      )
+    if (server?.version === null) note('the server did not report its release, as releases before 0.4.0 do not')
   })
 }
 
@@ -44,17 +39,8 @@ async function readServerVersion(session: Session): Promise<ServerVersion> {
   const { value } = await api.request('GET', '/version', { signal })
   const { gitVersion } = value as { readonly gitVersion: string }
   const config = await api.refreshServers()
-  const version = config?.serverVersion ?? (await readDiagnosedVersion(session))
+  const version = config?.serverVersion ?? null
   return { url: api.server, version, kubernetesVersion: gitVersion }
-}
-
-/** Release 0.3.0 reports its version only in the diagnosis. */
-async function readDiagnosedVersion({ api, signal }: Session): Promise<string | null> {
-  const diagnosis = await api.request('GET', DIAGNOSIS_PATH, { query: { limit: '0' }, signal }).catch((error) => {
-    if (!isApiError(error, 403, 404, 405)) throw error
-  })
-  const report = diagnosis?.value as FleetReport | undefined
-  return report?.serverVersion ?? null
 }
 
 function formatVersions(clientVersion: string, server: ServerVersion | undefined): string {

@@ -4,12 +4,12 @@ import { EVENT_NAMESPACE, USER_ACTION_SOURCE } from '../../../crds/group.ts'
 import { age } from '../../../crds/kind/age.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Event } from '../../../crds/kubernetes/index.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
 import { EVENTS, PODS, SERVICES } from '../../../lib/client/resources.ts'
 import { formatUndoCommand } from '../../../lib/diagnosis/evidence.ts'
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { assess, readEvidence } from '../client/diagnosis.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import { listObjects, readObject } from '../client/objects.ts'
 import type { Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
@@ -101,19 +101,17 @@ function eventLine(event: Readonly<Event>, now: Date): string {
   return `${when.padStart(6)} ago${times}  ${reason}: ${message}`
 }
 
-/** Empty if the user may not list Events. */
-async function listEvents({ api, signal }: Session, object: ApiObject): Promise<Readonly<Event>[]> {
+async function listEvents({ api, out, signal }: Session, object: ApiObject): Promise<Readonly<Event>[]> {
   const { kind, metadata } = object
   const fieldSelector = [
     fieldEquals('involvedObject.kind', kind),
     fieldEquals('involvedObject.name', metadata.name),
   ].join(',')
   const namespace = metadata.namespace ?? EVENT_NAMESPACE
-  const { items } = await listObjects(api, EVENTS, { fieldSelector, namespace, signal }).catch((error: unknown) => {
-    if (isApiError(error, 403)) return { items: [] }
-    throw error
-  })
-  const events = items as unknown as readonly Readonly<Event>[]
+  const list = await listObjects(api, EVENTS, { fieldSelector, namespace, signal }).catch(
+    warnIfForbidden({ out }, 'Events are not shown'),
+  )
+  const events = (list?.items ?? []) as unknown as readonly Readonly<Event>[]
   // Skip Events of an earlier object with the same name.
   const own = events.filter(({ involvedObject: { uid } }) => uid === undefined || uid === metadata.uid)
   return own.toSorted((a, b) => lastSeenMs(a) - lastSeenMs(b))

@@ -2,11 +2,11 @@
 
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isFinished, type Upgrade } from '../../../crds/upgrade/upgrade.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES, UPGRADES } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { summarizeUpdate } from '../../../lib/diagnosis/update.ts'
 import { assignMachines } from '../../../lib/update/reboot-membership.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { type Output, printable, type Tone } from '../terminal/output.ts'
@@ -60,9 +60,10 @@ export async function updateStatus(
   if (output === undefined && words.length === 0) await printUpgrade(session)
 }
 
-/** Prints nothing if the server predates the kind, or the user may not read it. */
 async function printUpgrade({ api, out, signal }: Session): Promise<void> {
-  const list = await listObjects(api, UPGRADES, { signal }).catch(ignoreApiError(403, 404))
+  const list = await listObjects(api, UPGRADES, { signal }).catch(
+    warnIfForbidden({ out }, 'upgrades of Flotilla are not shown'),
+  )
   const upgrade = list?.items[0] as Upgrade | undefined
   if (upgrade?.status === undefined || isFinished(upgrade)) return
   const { phase, message } = upgrade.status

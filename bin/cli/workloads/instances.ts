@@ -2,14 +2,16 @@
 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { CRON_JOBS, JOBS, PODS, UNITS } from '../../../lib/client/resources.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { failure, isExitedOrSkipped, isRunningUnready } from '../../../lib/workloads/unit-state.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
+import type { Session } from '../client/session.ts'
 import { asUnit } from '../units/units.ts'
-import { type Client, readMembers } from './members.ts'
+import { readMembers } from './members.ts'
 
 /** A pod, or a unit that should run. */
 export interface Instance extends Reference {
@@ -30,10 +32,12 @@ export interface Instance extends Reference {
 const AT_ONCE = 8
 
 /** Omits Jobs, whose retries are normal, and objects that are missing or whose pods the caller may not list. */
-export async function readInstances(client: Client, references: readonly Reference[]): Promise<Instance[]> {
+export async function readInstances(session: Session, references: readonly Reference[]): Promise<Instance[]> {
   const read = async (reference: Reference): Promise<Instance[]> => {
-    const members = await readMembers(client, reference).catch(ignoreUnavailable)
-    return members
+    const members = await readMembers(session, reference)
+      .catch(ignoreApiError(404))
+      .catch(warnIfForbidden(session, 'restarts and failures of single instances are not checked'))
+    return (members ?? [])
       .filter(({ metadata }) => !metadata.deletionTimestamp)
       .flatMap((member) => instanceOf(member, formatReference(reference)))
   }

@@ -1,8 +1,9 @@
 /** Detects Deployments that miss their progress deadline, which the diagnosis omits while a pod is the cause. */
+
 import type { Deployment } from '../../../crds/kubernetes/index.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { DEPLOYMENTS } from '../../../lib/client/resources.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
@@ -29,12 +30,17 @@ export function trackProgressDeadlines(
 }
 
 /** By reference, for the Deployments that are past their deadline. */
-async function readMissTimes({ api, signal }: Session, targets: readonly Reference[]): Promise<Map<string, string>> {
+async function readMissTimes(
+  { api, out, signal }: Session,
+  targets: readonly Reference[],
+): Promise<Map<string, string>> {
   const times = new Map<string, string>()
   const deployments = targets.filter(({ type }) => isSameType(type, DEPLOYMENTS))
   await forEachConcurrently(deployments, AT_ONCE, async (target) => {
     const { name, namespace } = target
-    const found = await readObjectIfExists(api, DEPLOYMENTS, name, { namespace, signal }).catch(ignoreApiError(403))
+    const found = await readObjectIfExists(api, DEPLOYMENTS, name, { namespace, signal }).catch(
+      warnIfForbidden({ out }, 'the progress deadline is not checked'),
+    )
     const { conditions = [] } = (found as Deployment | undefined)?.status ?? {}
     const miss = conditions.find(({ reason }) => reason === 'ProgressDeadlineExceeded')
     if (miss) times.set(formatReference(target), miss.lastTransitionTime ?? '')

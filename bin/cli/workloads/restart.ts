@@ -18,6 +18,7 @@ import {
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { isActive, isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import { readObject } from '../client/objects.ts'
+import { type Permission, requirePermissions } from '../client/permissions.ts'
 import { formatReference, parseReference, type Reference, resolveKindWord } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
@@ -53,6 +54,7 @@ export async function restart(session: Session, words: readonly string[], option
   const named = await resolveKindWord(session, words, options)
   const references = named.map((word) => parseRestartable(word, session.api.namespace))
   if (options.cancel) return await cancelRestarts(session, references)
+  if (references.length > 1) await requirePermissions(session, references.map(toRestartPermission))
   for (const reference of references) {
     const isUp =
       reference.type === UNITS
@@ -61,6 +63,17 @@ export async function restart(session: Session, words: readonly string[], option
     if (!isUp) return 1
   }
   return 0
+}
+
+function toRestartPermission({ type, namespace, name }: Reference): Permission {
+  const object = { group: type.group, resource: type.plural, namespace, name }
+  if (type === UNITS) return { ...object, verb: 'create', subresource: 'action' }
+  if (type === PODS || type === REPLICA_SETS) return evictionPermission(namespace)
+  return { ...object, verb: 'patch' }
+}
+
+function evictionPermission(namespace: string | undefined): Permission {
+  return { verb: 'create', resource: PODS.plural, subresource: 'eviction', namespace }
 }
 
 async function cancelRestarts(session: Session, references: readonly Reference[]): Promise<number> {
@@ -103,15 +116,16 @@ async function restartPods(session: Session, reference: Reference, untilMs: numb
 
 async function rollOut(session: Session, workload: Reference, pods: readonly Pod[], untilMs: number): Promise<boolean> {
   const { api, signal } = session
+  // A StatefulSet does not roll out while one of its pods is not ready.
+  const blocking = workload.type === STATEFUL_SETS ? pods.filter((pod) => !isPodAvailable(pod)) : []
+  if (blocking.length > 0) await requirePermissions(session, [evictionPermission(workload.namespace)])
   await api.request('PATCH', objectPath(workload.type, workload.name, workload.namespace), {
     query: { fieldManager: 'kubectl-rollout' },
     contentType: 'application/merge-patch+json',
     body: { spec: { template: { metadata: { annotations: { [RESTARTED_AT]: new Date().toISOString() } } } } },
     signal,
   })
-  // A StatefulSet does not roll out while one of its pods is not ready.
-  if (workload.type === STATEFUL_SETS)
-    for (const pod of pods) if (!isPodAvailable(pod)) await evict(session, pod, untilMs)
+  for (const pod of blocking) await evict(session, pod, untilMs)
   return await waitFor(session, workload, untilMs)
 }
 

@@ -1,6 +1,7 @@
 /** Waits until objects are healthy and stay so, and shows their progress on standard error. */
 
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { isFailedJobVerdict } from '../../../lib/client/message-compat.ts'
 import { knownType, PODS, UNITS } from '../../../lib/client/resources.ts'
 import type { Assessment, Cause } from '../../../lib/diagnosis/report.ts'
@@ -9,11 +10,12 @@ import { withDeadline } from '../../../lib/time/deadline.ts'
 import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import { describeFailure } from '../client/api.ts'
 import { assess, describeCause } from '../client/diagnosis.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
-import { type Instance, ignoreUnavailable, readInstances } from './instances.ts'
+import { type Instance, readInstances } from './instances.ts'
 import { hasPods, isSameType, readMembers } from './members.ts'
 import { trackProgressDeadlines } from './progress-deadlines.ts'
 
@@ -124,7 +126,10 @@ async function withJobResult({ signal }: Session, target: WaitTarget, assessment
 async function withRunningJob(session: Session, checked: Checked): Promise<Checked> {
   const { target, assessment } = checked
   if (!target.mayKeepRunning || assessment.health !== 'progressing') return checked
-  const pods = (await readMembers(session, target).catch(ignoreUnavailable)) as Pod[]
+  const members = await readMembers(session, target)
+    .catch(ignoreApiError(404))
+    .catch(warnIfForbidden(session, 'a running Job counts as healthy only when it completes'))
+  const pods = (members ?? []) as Pod[]
   if (!pods.some(isPodAvailable)) return checked
   return { target, assessment: { ...assessment, verdict: 'is running', health: 'healthy' } }
 }

@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openApi } from '../../../bin/cli/client/api.ts'
-import { openLocalDiagnosis } from '../../../bin/daemons/oneshot/diagnosis.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Event, Lease, Machine, Pod } from '../../../crds/index.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
@@ -154,14 +153,6 @@ test('the metric counts the problems by kind', async () => {
   })
   for (const sample of ['{kind="Deployment"} 2', '{kind="Service"} 1', '{kind="Unit"} 0'])
     assert.match(text, `\nflotilla_problems${sample}\n`)
-})
-
-test('the CLI finds the same problems client-side, as it must with an older server', async () => {
-  const local = await withApi(fleet.kubeconfig, async (api) => {
-    const diagnosis = await openLocalDiagnosis({ api, signal: new AbortController().signal }, [])
-    return diagnosis.fleet()
-  })
-  assert.equal(namesIn(local), namesIn(await report()))
 })
 
 test('deleting a machine names the claims whose only copy it stores, to users who may list copies', async () => {

@@ -1,4 +1,5 @@
 /** `flotilla apply --wait` and `--atomic`: dry-run, apply, wait until healthy, and with `--atomic` revert otherwise. */
+
 import { setMaxListeners } from 'node:events'
 import { parseDurationMs } from '../../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
@@ -6,6 +7,7 @@ import { LAST_APPLIED } from '../../../../crds/kubernetes/well-known-keys.ts'
 import { filterKeys } from '../../../../lib/history/content.ts'
 import type { Manifest, ManifestError } from '../../../../lib/manifests/manifest-text.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import { errorMessage } from '../../../../lib/util/errors.ts'
 import { describeFailure } from '../../client/api.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
@@ -176,7 +178,10 @@ async function reportSuccess({ transaction: { applied, changes }, baseline }: Ru
     return reason ? `the new template of ${formatReference(change)} was not tested, because ${reason}` : []
   })
   // The apply has succeeded even if the hint cannot be given.
-  untested.push(...(await describeOutdatedReaders(session, baseline).catch(() => [])))
+  const outdated = await describeOutdatedReaders(session, baseline).catch((error: unknown) => [
+    `cannot check which workloads still use old values: ${errorMessage(error)}`,
+  ])
+  untested.push(...outdated)
   for (const warning of untested) session.out.note(`Warning: ${warning}`)
   if (changes.length > 0 && baseline.regressions?.isPartial)
     session.out.note('only the objects that you may list were checked')

@@ -1,4 +1,5 @@
 /** Keeps the deletion of a newly created object from taking volumes or other clients' objects with it. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { ApiError, ignoreApiError } from '../../../../lib/client/api-error.ts'
@@ -6,10 +7,13 @@ import { CLAIMS, discover, objectPath, type ResourceType, STATEFUL_SETS } from '
 import { RETENTION, STATEFUL_SET } from '../../../../lib/history/claim-retention.ts'
 import { specOf, typeKeyOf } from '../../../../lib/history/content.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import { warnIfForbidden } from '../../client/forbidden.ts'
 import { listObjects, readObject } from '../../client/objects.ts'
+import { hasPermission } from '../../client/permissions.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
-import { ignoreUnavailable } from '../../workloads/instances.ts'
+import type { Session } from '../../client/session.ts'
 import type { Client } from '../../workloads/members.ts'
+import { isCustomGroup } from './change.ts'
 import { DERIVED_KINDS } from './references.ts'
 
 const MERGE = 'application/merge-patch+json'
@@ -17,7 +21,7 @@ const POLL_MS = 200
 const IN_EVERY_NAMESPACE = new Set(['ServiceAccount default', 'ConfigMap kube-root-ca.crt'])
 
 /** Returns why the deletion would destroy something else, if it would. Call it once its own contents are deleted. */
-export async function findDependents(client: Client, object: ApiObject): Promise<string | undefined> {
+export async function findDependents(client: Session, object: ApiObject): Promise<string | undefined> {
   const { api, signal } = client
   const { name } = object.metadata
   if (typeKeyOf(object) === 'v1 Namespace') {
@@ -35,6 +39,10 @@ export async function findDependents(client: Client, object: ApiObject): Promise
     const found = await findObject(client, types, undefined, () => true)
     return found && `it defines ${found}`
   }
+  // An operator may have given its resource a claim, whose data must not be deleted unseen.
+  const listClaims = { verb: 'list', resource: CLAIMS.plural, namespace: object.metadata.namespace }
+  if (isCustomGroup(object.apiVersion.split('/')[0] ?? '') && !(await hasPermission(client, listClaims)))
+    return `it may own ${CLAIMS.plural}, which you may not list`
   const found = await findOwnedClaim(client, object)
   return found && `deleting it would delete ${found}`
 }
@@ -55,12 +63,14 @@ async function findObject(
 }
 
 /** Finds a claim that the object owns directly or, as operators do, through a StatefulSet. */
-async function findOwnedClaim({ api, signal }: Client, object: ApiObject): Promise<string | undefined> {
+async function findOwnedClaim({ api, out, signal }: Session, object: ApiObject): Promise<string | undefined> {
   // `detachClaims` handles the former. The latter own only ephemeral volumes, which never outlive a pod.
   if (typeKeyOf(object) === STATEFUL_SET || typeKeyOf(object) === 'v1 Pod') return undefined
   const { namespace, uid } = object.metadata
-  const list = (type: ResourceType) =>
-    listObjects(api, type, { namespace, signal }).then(({ items }) => items, ignoreUnavailable)
+  const list = async (type: ResourceType): Promise<readonly ApiObject[]> => {
+    const onError = warnIfForbidden({ out }, 'the revert cannot check whether a new object owns a claim')
+    return (await listObjects(api, type, { namespace, signal }).catch(onError))?.items ?? []
+  }
   const claims = (await list(CLAIMS)).filter(({ metadata }) => metadata.ownerReferences?.length)
   if (claims.length === 0) return undefined
   const sets = (await list(STATEFUL_SETS)).filter((set) => isOwnedBy(set, [uid]))

@@ -1,4 +1,5 @@
 /** Finds the units and workloads that read a ConfigMap or Secret, and so are affected when it changes. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
@@ -7,11 +8,11 @@ import { parentUid } from '../../../../crds/unit/unit-set.ts'
 import { DAEMON_SETS, DEPLOYMENTS, STATEFUL_SETS, UNITS } from '../../../../lib/client/resources.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
 import { UNITS_NAMESPACE } from '../../../../lib/workloads/disruption.ts'
+import { warnIfForbidden } from '../../client/forbidden.ts'
 import { listObjects } from '../../client/objects.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
+import type { Session } from '../../client/session.ts'
 import { asUnit } from '../../units/units.ts'
-import { ignoreUnavailable } from '../../workloads/instances.ts'
-import type { Client } from '../../workloads/members.ts'
 import type { Change } from './change.ts'
 
 export interface Reader extends Reference {
@@ -35,15 +36,17 @@ export function changesValues(change: Change): boolean {
 }
 
 /** Skips kinds that the caller may not list. */
-export async function findReaders({ api, signal }: Client, changes: readonly Change[]): Promise<Reader[]> {
+export async function findReaders({ api, out, signal }: Session, changes: readonly Change[]): Promise<Reader[]> {
   // A workload may have an optional reference to a new object.
   const changed = changes.filter((change) => (change.before ? changesValues(change) : isConfiguration(change)))
   const names = new Set(changed.map(formatReference))
   const readers: Reader[] = []
   for (const namespace of new Set(changed.map((change) => change.namespace))) {
     for (const type of [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, ...(namespace === UNITS_NAMESPACE ? [UNITS] : [])]) {
-      const objects = await listObjects(api, type, { namespace, signal }).then(({ items }) => items, ignoreUnavailable)
-      for (const object of objects) {
+      const list = await listObjects(api, type, { namespace, signal }).catch(
+        warnIfForbidden({ out }, `${type.plural} that read the changed values are not checked`),
+      )
+      for (const object of list?.items ?? []) {
         const read = configurationOf(object).filter((name) => names.has(name))
         if (read.length === 0 || parentUid(object) !== undefined) continue
         const readAtStart = configurationOf(object, 'start').filter((name) => names.has(name))

@@ -1,6 +1,6 @@
 /** Finds the objects outside the manifests that have become unhealthy since the apply began, in any namespace. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { isApiError } from '../../../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../../../../lib/client/api-error.ts'
 import {
   collectionPath,
   discover,
@@ -24,7 +24,6 @@ import { fieldEquals } from '../../../../lib/http/query.ts'
 import { readFleetReport } from '../../client/diagnosis.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Reference } from '../../client/reference.ts'
-import { ignoreUnavailable } from '../../workloads/instances.ts'
 import type { Client } from '../../workloads/members.ts'
 import { type Change, isCustomGroup, isInfrastructure, keyOf } from './change.ts'
 
@@ -91,11 +90,12 @@ export async function trackRegressions(client: Client, changes: readonly Change[
   return { find, isPartial: report.notChecked.some((kind) => kind !== CONTROL_PLANE) }
 }
 
+/** Any list has the store's revision, so this tries the kinds until one is allowed. */
 async function readVersion({ api, signal }: Client): Promise<string | undefined> {
   const selection = { namespace: api.namespace, fieldSelector: fieldEquals('metadata.name', '-'), signal }
   for (const type of [SERVICES, ...WORKLOAD_TYPES, PODS, UNITS]) {
-    const list = await listObjects(api, type, selection).catch(ignoreUnavailable)
-    if ('resourceVersion' in list) return list.resourceVersion
+    const list = await listObjects(api, type, selection).catch(ignoreApiError(403, 404))
+    if (list) return list.resourceVersion
   }
   return undefined
 }

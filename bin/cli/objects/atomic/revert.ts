@@ -1,4 +1,5 @@
 /** Takes back the writes of an apply. Every request is conditional on the version that it was planned against. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../../crds/kind/owners.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
@@ -11,11 +12,11 @@ import { fieldManagerOf } from '../../../../lib/manifests/apply-object.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { UNITS_NAMESPACE } from '../../../../lib/workloads/disruption.ts'
 import { describeFailure } from '../../client/api.ts'
+import { warnIfForbidden } from '../../client/forbidden.ts'
 import { listObjects, readObjectIfExists } from '../../client/objects.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
-import { ignoreUnavailable } from '../../workloads/instances.ts'
 import { hasPods, isSameType } from '../../workloads/members.ts'
 import { detachClaims, findDependents, withRetainedClaims } from './cascade.ts'
 import { type Change, isDefinition, isWorkload, keyOf } from './change.ts'
@@ -289,12 +290,15 @@ async function findAutoscaling(context: Context, change: Change, current: ApiObj
 }
 
 async function listAutoscalers(
-  { session: { api, signal }, autoscalers }: Context,
+  { session, autoscalers }: Context,
   namespace = UNITS_NAMESPACE,
 ): Promise<readonly ApiObject[]> {
-  const found =
-    autoscalers.get(namespace) ??
-    (await listObjects(api, AUTOSCALERS, { namespace, signal }).then(({ items }) => items, ignoreUnavailable))
+  const known = autoscalers.get(namespace)
+  if (known) return known
+  const list = await listObjects(session.api, AUTOSCALERS, { namespace, signal: session.signal }).catch(
+    warnIfForbidden(session, 'the revert ignores autoscalers'),
+  )
+  const found = list?.items ?? []
   autoscalers.set(namespace, found)
   return found
 }

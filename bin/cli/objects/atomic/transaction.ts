@@ -1,4 +1,5 @@
 /** Dry-runs and applies a set of manifests, and records every write so that it can be reverted. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { quantityNumber } from '../../../../crds/kind/quantity.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
@@ -9,6 +10,7 @@ import { IRREVERSIBLE } from '../../../../lib/history/api.ts'
 import { deletesClaims } from '../../../../lib/history/claim-retention.ts'
 import { hasSameContent, specOf, typeKeyOf } from '../../../../lib/history/content.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
+import { hasPermission } from '../../client/permissions.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
 import { isTransientError } from '../../client/watch.ts'
@@ -191,8 +193,6 @@ function changeOf({ type, before, object, notes }: ApplyOutcome): Change | undef
   return { type, namespace: type.namespaced ? namespace : undefined, name, before, after: object, warnings: notes }
 }
 
-const ACCESS_REVIEWS = '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews'
-
 /**
  * Finds changes that the server accepts in both directions, but that a revert could still not take back. `change` is
  * the result of a dry run.
@@ -217,18 +217,6 @@ function sizeOf(claim: ApiObject): number {
 }
 
 /** True if the server does not say. */
-export async function isAllowed(
-  { api, signal }: Client,
-  verb: string,
-  { type, namespace, name }: Reference,
-): Promise<boolean> {
-  const resourceAttributes = { verb, group: type.group, resource: type.plural, namespace, name }
-  const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec: { resourceAttributes } }
-  try {
-    const { value } = await api.request('POST', ACCESS_REVIEWS, { body, signal })
-    return recordAt(value, 'status')?.allowed === true
-  } catch (error) {
-    if (isApiError(error, 403, 404)) return true
-    throw error
-  }
+export function isAllowed(client: Client, verb: string, { type, namespace, name }: Reference): Promise<boolean> {
+  return hasPermission(client, { verb, group: type.group, resource: type.plural, namespace, name })
 }

@@ -2,11 +2,11 @@
 import type { Test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createDiagnoser } from '../../../../api-server/diagnosis/index.ts'
-import { createMemorySource } from '../../../../api-server/diagnosis/memory-source.ts'
 import type { ControlPlaneState } from '../../../../api-server/diagnosis/source.ts'
 import { KINDS } from '../../../../crds/index.ts'
 import { type ApiObject, defineCustomKind, type Kind } from '../../../../crds/kind/kind.ts'
 import { type Manifest, manifest, podSpec } from '../../../support/workload-objects.ts'
+import { createMemorySource } from './memory-source.ts'
 
 export const NOW = new Date('2026-01-01T12:00:00Z')
 export const ago = (seconds: number) => new Date(NOW.getTime() - seconds * 1_000).toISOString()

@@ -2,10 +2,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { readStatus } from '../../../../api-server/diagnosis/diagnosis-service.ts'
-import { createMemorySource } from '../../../../api-server/diagnosis/memory-source.ts'
 import { type Indexer, ObjectIndex } from '../../../../api-server/diagnosis/object-index.ts'
 import { Pod } from '../../../../crds/index.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { createMemorySource } from './memory-source.ts'
 
 const test = suite('diagnosis indexes')
 

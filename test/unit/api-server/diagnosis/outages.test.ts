@@ -2,7 +2,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createDiagnoser } from '../../../../api-server/diagnosis/index.ts'
-import { createMemorySource } from '../../../../api-server/diagnosis/memory-source.ts'
 import { MACHINE_LEASES } from '../../../../crds/group.ts'
 import { KINDS } from '../../../../crds/index.ts'
 import { deployment, manifest, podSpec, workload } from '../../../support/workload-objects.ts'
@@ -20,6 +19,7 @@ import {
   running,
   stored,
 } from './fixtures.ts'
+import { createMemorySource } from './memory-source.ts'
 
 const test = suite('outages')
 

@@ -1,7 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createDiagnoser } from '../../../../api-server/diagnosis/index.ts'
-import { createMemorySource } from '../../../../api-server/diagnosis/memory-source.ts'
 import {
   BackupPolicy,
   BackupRepository,
@@ -12,6 +11,7 @@ import {
 } from '../../../../crds/index.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
 import { concernsOnlyData } from '../../../../lib/diagnosis/report.ts'
+import { createMemorySource } from './memory-source.ts'
 
 const test = suite('diagnosis of restore tests')
 const START = '2026-03-01T05:00:00Z'

@@ -1,7 +1,8 @@
 /** A source over objects that have already been read. */
-import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
-import { toJson } from '../../lib/encoding/json.ts'
-import { type Handle, type ObjectSource, objectKey } from './source.ts'
+
+import { type Handle, type ObjectSource, objectKey } from '../../../../api-server/diagnosis/source.ts'
+import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
+import { toJson } from '../../../../lib/encoding/json.ts'
 
 interface MemoryHandle extends Handle {
   readonly object: ApiObject
