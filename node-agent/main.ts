@@ -1,6 +1,7 @@
 /** The node agent: sends heartbeats, reports the Machine's status, and runs the units and pods scheduled to it. */
 
 import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { AUTHORITIES_ANNOTATION } from '../crds/access/ca-rotation.ts'
 import type { Machine } from '../crds/machine/machine.ts'
@@ -162,6 +163,9 @@ async function createUnitsRunnable(
     onSynced: (listUnits) => {
       manager.listUnits = listUnits
     },
+    onSocketScanner: (requestScan) => {
+      manager.requestSocketScan = requestScan
+    },
     onHostSockets: (others) => {
       manager.listens = others
       register.wake()
@@ -221,14 +225,18 @@ function createServicesRunnable(
 ): MachineServices {
   const hasDnsService = options.driver.kind === 'system' && !options.isTemporary
   const onDnsState = reportTo(manager, 'dns', register)
-  const onPortConflicts = reportTo(manager, 'portConflicts', register)
+  const reportConflicts = reportTo(manager, 'portConflicts', register)
   return servicesRunnable({
     ...options,
     machineName: options.name,
     network,
     hasDnsService,
     onDnsState,
-    onPortConflicts,
+    onPortConflicts: (conflicts) => {
+      // A host service may have started, and its port must be reserved before it stops again.
+      if (!isDeepStrictEqual(conflicts, manager.portConflicts ?? [])) manager.requestSocketScan?.()
+      reportConflicts(conflicts)
+    },
   })
 }
 

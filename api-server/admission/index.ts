@@ -15,7 +15,7 @@ import { machineDataWarnings } from './machine-data.ts'
 import { podResourcesSupport } from './pod-resources.ts'
 import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index.ts'
 import { validatingPolicies } from './policies/index.ts'
-import { PORT_CLAIM_ADMISSION } from './port-claims.ts'
+import { portAdmission } from './ports/index.ts'
 import { resourceQuota } from './quota/index.ts'
 import { restoreWarnings } from './restore-warnings.ts'
 import { runtimeClass } from './runtime-class.ts'
@@ -62,7 +62,7 @@ export async function startAdmission(
     podResourcesSupport(registry),
     podSecurity(registry, namespaceMarking),
     mutatingWebhooks(context, webhooks),
-    PORT_CLAIM_ADMISSION,
+    ...portAdmission(context),
     validatingPolicies(context),
     validatingWebhooks(context, webhooks),
     resourceQuota(context),

@@ -31,6 +31,7 @@ import { awaitsNamespaceDeletion, findTerminating } from './health/deletion.ts'
 import { findSilentMachines } from './health/heartbeats.ts'
 import { findCertificateNotices } from './health/ingress.ts'
 import { findFailingWorkloads } from './health/repeated-failures.ts'
+import { findReservedPortNotices } from './health/reserved-ports.ts'
 import { checkRestoreTests } from './health/restore-test.ts'
 import { checkDeletion, toObjectRef } from './health/result.ts'
 import { findManualReboots } from './health/update.ts'
@@ -73,6 +74,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
       ...[...controlPlane, ...notable].filter(({ tone }) => tone === 'warn').map(toNotice),
       ...findCrashNotices(view),
       ...findNotices(view),
+      ...(await findReservedPortNotices(view)),
       ...findManualReboots(view),
       ...backups.notices,
     ],

@@ -143,7 +143,11 @@ const indexes = new WeakMap<KindCache, Map<object, ClaimIndex>>()
  * Indexes the cached objects of a kind by the allocated values that they use, such as Service IPs. The index is built
  * on first use and then follows the cache. It is keyed by `rule`, which must determine `claimsOf`.
  */
-function claimIndexOf(cache: KindCache, rule: object, claimsOf: (entry: Entry) => readonly string[]): ClaimIndex {
+export function claimIndexOf(
+  cache: KindCache,
+  rule: object,
+  claimsOf: (entry: Entry) => readonly string[],
+): ClaimIndex {
   const known = indexes.get(cache) ?? new Map<object, ClaimIndex>()
   const index = known.get(rule) ?? followClaims(cache, claimsOf)
   indexes.set(cache, known.set(rule, index))

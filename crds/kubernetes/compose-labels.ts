@@ -1,6 +1,7 @@
 /** Marks the objects that were generated from a Compose project. */
 import type { ApiObject } from '../kind/kind.ts'
 
+export const PROJECT_LABEL = 'flotilla.dev/compose-project'
 export const MANAGED_BY_LABEL = 'app.kubernetes.io/managed-by'
 export const MANAGED_BY = 'flotilla-compose'
 

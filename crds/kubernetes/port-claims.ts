@@ -8,6 +8,8 @@ import type { Service } from './service.ts'
 
 /** JSON: the time of each claim. A claim that is not listed dates from the Service's creation. */
 export const PORT_CLAIMS = 'flotilla.dev/port-claims'
+/** The key in that JSON that lists the claims of administrators, which may take reserved ports. */
+const PRIVILEGED = 'privileged'
 
 type Claimant = Readonly<Pick<Service, 'metadata' | 'spec'>>
 
@@ -23,19 +25,32 @@ export function formatClaim({ port, protocol = 'TCP' }: Port, externalIP?: strin
 }
 
 /** Returns the annotation's value, if it needs one. Ignores the annotation of `service`, which a client wrote. */
-export function recordPortClaims(service: Claimant, previous: Claimant | undefined, now: Date): string | undefined {
+export function recordPortClaims(
+  service: Claimant,
+  previous: Claimant | undefined,
+  now: Date,
+  isPrivileged = false,
+): string | undefined {
   const existing = new Set(previous ? listClaims(previous) : [])
-  const recorded = previous ? readRecordedTimes(previous) : {}
+  const recorded = previous ? readRecord(previous) : {}
   const entries = listClaims(service)
     .toSorted()
     .map((claim) => [claim, existing.has(claim) ? recorded[claim] : now.toISOString()])
     .filter(([, time]) => time !== undefined)
+  const inherited = new Set(previous ? readPrivilegedClaims(previous) : [])
+  const privileged = listClaims(service).filter((claim) => (existing.has(claim) ? inherited.has(claim) : isPrivileged))
+  if (privileged.length > 0) entries.push([PRIVILEGED, privileged.toSorted()])
   return entries.length > 0 ? JSON.stringify(Object.fromEntries(entries)) : undefined
+}
+
+export function readPrivilegedClaims(service: Claimant): string[] {
+  const claims = readRecord(service)[PRIVILEGED]
+  return Array.isArray(claims) ? claims : []
 }
 
 /** Returns when the Service made the first of `claims`, or Infinity if it has none of them. */
 export function findClaimTimeMs(service: Claimant, claims: readonly string[]): number {
-  const recorded = readRecordedTimes(service)
+  const recorded = readRecord(service)
   const createdMs = Date.parse(service.metadata.creationTimestamp ?? '') || 0
   const own = [...listClaims(service), ...listNodePorts(service)].filter((claim) => claims.includes(claim))
   return Math.min(...own.map((claim) => Date.parse(String(recorded[claim])) || createdMs))
@@ -67,7 +82,7 @@ function listNodePorts({ spec }: Claimant): string[] {
   )
 }
 
-function readRecordedTimes({ metadata }: Claimant): Record<string, unknown> {
+function readRecord({ metadata }: Claimant): Record<string, unknown> {
   try {
     const times: unknown = JSON.parse(metadata.annotations?.[PORT_CLAIMS] ?? '{}')
     return isRecord(times) ? times : {}

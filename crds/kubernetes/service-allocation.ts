@@ -14,6 +14,7 @@ type Spec = Record<string, unknown>
 const LOW_ADDRESSES = 256
 const LOW_PORTS = 86
 const PORT_PREFIX = 'port/'
+const SOCKET_PREFIX = 'socket/'
 const NETWORK_PREFIX = 'network/'
 
 export const SERVICE_ALLOCATOR: Allocator = {
@@ -26,6 +27,7 @@ export const SERVICE_ALLOCATOR: Allocator = {
   },
   consumers: [
     { kind: Machine as Kind, prefix: NETWORK_PREFIX, jsonMarker: '"networks"', usedValues: networksOfMachine },
+    { kind: Machine as Kind, prefix: SOCKET_PREFIX, jsonMarker: '"listens"', usedValues: socketsOfMachine },
     { kind: Pod as Kind, prefix: PORT_PREFIX, jsonMarker: '"hostPort"', usedValues: portsOfPod },
     {
       kind: Unit as Kind,
@@ -50,12 +52,18 @@ export function hasNodePorts({ type }: Spec): boolean {
 
 const addressClaim = (address: string) => `address/${address}`
 const portClaim = (protocol: unknown, port: unknown) => `${PORT_PREFIX}${protocol}/${port}`
+const socketClaim = (protocol: unknown, port: unknown) => `${SOCKET_PREFIX}${protocol}/${port}`
 const portClaims = ({ protocol, nodePort }: Spec) => (nodePort ? [portClaim(protocol, nodePort)] : [])
 
 const portUsed = ({ protocol, port }: Spec) => portClaim(protocol, port)
 
 function networksOfMachine(machine: ApiObject): string[] {
   return ((machine as Machine).status?.networks ?? []).map((cidr) => NETWORK_PREFIX + cidr)
+}
+
+function socketsOfMachine(machine: ApiObject): string[] {
+  const { listens = [], closedSockets = [] } = (machine as Machine).status ?? {}
+  return [...new Set([...listens, ...closedSockets].map(({ protocol, port }) => socketClaim(protocol, port)))]
 }
 
 /** The host ports that the pod uses. */
@@ -152,10 +160,10 @@ function allocateNodePorts(spec: Spec, state: AllocationState): Violation[] {
       ports.find(({ port: number, nodePort }) => number === port.port && nodePort)?.nodePort,
     )
     const range = { first: FIRST_NODE_PORT, low: FIRST_NODE_PORT + LOW_PORTS, end: LAST_NODE_PORT + 1 }
-    const found =
-      sharedNodePort && isFree(port, sharedNodePort)
-        ? sharedNodePort
-        : findFree(range, (nodePort) => isFree(port, nodePort), state.random)
+    // The port of a host service is given out only on request, which admission checks.
+    const isUnused = (nodePort: number) =>
+      isFree(port, nodePort) && !state.isTaken(socketClaim(port.protocol, nodePort))
+    const found = sharedNodePort && isUnused(sharedNodePort) ? sharedNodePort : findFree(range, isUnused, state.random)
     if (found === undefined)
       return [{ path: ['spec', 'ports', at, 'nodePort'], message: 'failed to allocate a nodePort: range is full' }]
     port.nodePort = found

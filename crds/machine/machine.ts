@@ -4,7 +4,7 @@ import { defineKind, type ObjectOf } from '../kind/kind.ts'
 import { Conditions, Quantity, Taint } from '../kind/metadata.ts'
 import { AgentFeatures } from './agent-features.ts'
 import { checkDrainRequest, DrainRequest, DrainStatus, dropCanceledRequest } from './drain-fields.ts'
-import { MachineSockets } from './listening-sockets.ts'
+import { ClosedSockets, MachineSockets } from './listening-sockets.ts'
 import { type MachineConditions, summarizeFault } from './machine-faults.ts'
 import { PortConflicts } from './port-conflicts.ts'
 
@@ -172,6 +172,9 @@ export const Machine = defineKind({
           .describe('Endpoint at which the API server connects to the agent for logs and exec.'),
         listens: MachineSockets.optional().describe(
           'Listening sockets on the machine that do not belong to a Unit or Pod.',
+        ),
+        closedSockets: ClosedSockets.optional().describe(
+          'Sockets of host services that have stopped listening. Their ports stay reserved. Set by the API server.',
         ),
         portConflicts: PortConflicts.optional().describe(
           'Ports of LoadBalancer Services that a process or pod of the machine already uses.',

@@ -13,6 +13,8 @@ export const SERVER_FEATURES = [
   // The admission of legacy clients' access, and of a restart of a stopped unit.
   'LegacyAccessAdmission',
   'UnitRestartAdmission',
+  // Admission checks the ports that Services and pods open on the machines.
+  'PortAdmission',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

@@ -378,6 +378,36 @@ spec:
                       - port
                       - protocol
                       - address
+                closedSockets:
+                  description: Sockets of host services that have stopped listening. Their ports stay reserved. Set by the API server.
+                  maxItems: 64
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      port:
+                        type: integer
+                        minimum: 1
+                        maximum: 65535
+                        description: Port number.
+                        format: int32
+                      protocol:
+                        type: string
+                        enum:
+                          - TCP
+                          - UDP
+                        description: Transport protocol.
+                      address:
+                        type: string
+                        description: "Local address of the socket. 0.0.0.0 and :: stand for all addresses of the machine."
+                      reservedUntil:
+                        type: string
+                        description: Time at which the reservation expires.
+                    required:
+                      - port
+                      - protocol
+                      - address
+                      - reservedUntil
                 portConflicts:
                   description: Ports of LoadBalancer Services that a process or pod of the machine already uses.
                   maxItems: 256

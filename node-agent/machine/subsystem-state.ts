@@ -36,6 +36,8 @@ export interface SubsystemState {
   update: UpdateState | undefined
   /** Listening sockets outside units and pods; undefined until the first scan. */
   listens: MachineSockets | undefined
+  /** Updates `listens` within seconds. */
+  requestSocketScan?: () => void
 }
 
 export function initialSubsystemState(): SubsystemState {

@@ -2,6 +2,7 @@
 
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
+import type { MachineSockets } from '../../crds/machine/listening-sockets.ts'
 import { addressText, contains, type Ipv4Range, parseAddress, parseRange } from '../../crds/subnet/ipv4-range.ts'
 import { reservedFor, SPECIAL_RANGES } from '../../crds/subnet/service-range.ts'
 import { keyOf } from '../../lib/client/informer.ts'
@@ -47,6 +48,13 @@ export interface HostPort extends Port {
 /** The local address that listens on a port: 0.0.0.0 for all, undefined for none. Of several, `preferred` comes first. */
 export type ListensAt = (protocol: Protocol, port: number, preferred?: string) => string | undefined
 
+export interface ReservedPorts {
+  /** The sockets of the machine's own services, including stopped ones. */
+  readonly sockets: MachineSockets
+  /** The namespaces that may use reserved ports, such as `80/TCP`. */
+  readonly allowed: readonly { readonly namespace: string; readonly ports: readonly string[] }[]
+}
+
 /** The machine's network facts. */
 export interface MachineContext extends Location {
   /** The machine's pod range. */
@@ -61,6 +69,7 @@ export interface MachineContext extends Location {
   readonly tunnelHosts?: TunnelHosts | undefined
   readonly units: readonly LocalUnit[]
   readonly hostPorts?: readonly HostPort[]
+  readonly reserved?: ReservedPorts | undefined
 }
 
 type Slice = Readonly<EndpointSlice>

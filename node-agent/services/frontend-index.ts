@@ -112,9 +112,7 @@ function createWinners(context: MachineContext, servers: readonly Endpoint[]): U
     const found = [...(contenders.get(key) ?? [])].flatMap((service) => offers.get(service) ?? [])
     const candidates = found.flatMap(({ service, frontends }) =>
       frontends
-        .filter(
-          (each) => frontendKey(each) === key && !capturesPort(each, service.metadata.namespace, context, listensAt),
-        )
+        .filter((each) => frontendKey(each) === key && !capturesPort(each, service, context, listensAt))
         .map((frontend) => ({ service, frontend })),
     )
     const [winner] = candidates.toSorted((a, b) =>

@@ -25,6 +25,7 @@ import {
   portOf,
 } from './endpoints.ts'
 import { preferHinted } from './hints.ts'
+import { withReservedPorts } from './reserved-ports.ts'
 
 export interface Frontend extends Port {
   readonly address: string
@@ -105,14 +106,15 @@ export function hostPortFrontends({ hostPorts = [], addresses, gateway }: Machin
  */
 export function capturesPort(
   frontend: Frontend,
-  namespace: string | undefined,
+  service: Readonly<Service>,
   context: MachineContext,
   listensAt: ListensAt,
 ): boolean {
   const { address, endpoints } = frontend
-  if (!context.addresses.includes(address) || !isListening(listensAt, frontend, address)) return false
+  if (!context.addresses.includes(address)) return false
+  if (!isListening(withReservedPorts(listensAt, service, context.reserved), frontend, address)) return false
   const unit = context.units.find((each) => portKey(each) === portKey(frontend))
-  return !(namespace === 'default' && unit !== undefined && endpoints.includes(unit.endpoint))
+  return !(service.metadata.namespace === 'default' && unit !== undefined && endpoints.includes(unit.endpoint))
 }
 
 function clusterIpFrontend(

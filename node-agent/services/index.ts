@@ -191,13 +191,13 @@ function createProxier(
   let checkedAtMs = systemClock.monotonicMs()
   let isAwaitingListener = false
   const apply = async (known: ServiceCache, own: OwnRange): Promise<Result> => {
-    const { slices, unitPorts = [], zone } = known.objects()
+    const { slices, unitPorts = [], zone, reserved } = known.objects()
     const nowMs = systemClock.monotonicMs()
     if (isAwaitingListener || nowMs - checkedAtMs > LISTENERS_MS) {
       listensAt = createListeners()
       checkedAtMs = nowMs
     }
-    const machine = { ...describeMachine(machineName, own, network), zone, hostPorts: hostPorts() }
+    const machine = { ...describeMachine(machineName, own, network), zone, reserved, hostPorts: hostPorts() }
     const { context, frontends } = updateFrontends(known.takeChanges(), { machine, unitPorts, listensAt })
     let before: Elements = new Map()
     const onRejected = (frontend: string, cause: string): void => {

@@ -3,16 +3,27 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import { opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
+import { Namespace } from '../../crds/kubernetes/namespace.ts'
 import { zoneOf } from '../../crds/kubernetes/node-labels.ts'
+import { listReservedSockets } from '../../crds/machine/listening-sockets.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
+import { ALLOWED_PORTS, readAllowedPorts } from '../../lib/ports/allowed-ports.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
 import { type IsInRotation, trackRotation } from './departures.ts'
-import { type Port, portKey, portOf, type ServiceState, serviceKeyOf, statesOf } from './endpoints.ts'
+import {
+  type Port,
+  portKey,
+  portOf,
+  type ReservedPorts,
+  type ServiceState,
+  serviceKeyOf,
+  statesOf,
+} from './endpoints.ts'
 
 export interface Objects {
   readonly services: readonly Readonly<Service>[]
@@ -21,6 +32,8 @@ export interface Objects {
   readonly unitPorts?: readonly Port[]
   /** This machine's zone, or ''. Absent from a copy that version 0.3 wrote. */
   readonly zone?: string
+  /** Absent from a copy that version 0.4 wrote. */
+  readonly reserved?: ReservedPorts
 }
 
 export interface ServiceCache {
@@ -81,8 +94,8 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
     onChange()
   })
   const units = watchUnitPorts(options, onChange)
-  const machine = watchZone(options, onChange)
-  const informers = [services, slices, units.informer, machine.informer]
+  const settings = watchSettings(options, onChange)
+  const informers = [services, slices, units.informer, ...settings.informers]
   const stopped = Promise.all(informers.map((informer) => informer.start(signal)))
   const synced = Promise.all(informers.map(({ ready }) => ready)).then(() => {
     isSynced = true
@@ -98,7 +111,7 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
   }
   const objects = () =>
     isSynced
-      ? { services: services.list(), slices: slices.list(), unitPorts: units.ports(), zone: machine.zone() }
+      ? { services: services.list(), slices: slices.list(), unitPorts: units.ports(), ...settings.read() }
       : copied
   const readState = (key: string): ServiceState => ({
     key,
@@ -163,17 +176,31 @@ function watchUnitPorts({ client, machineName, log }: ServiceCacheOptions, onCha
   return { informer, ports: () => ports }
 }
 
-/** Calls `onChange` only when the zone of this machine changes. */
-function watchZone({ client, machineName, log }: ServiceCacheOptions, onChange: () => void) {
-  let zone = ''
+type MachineSettings = Pick<Objects, 'zone' | 'reserved'>
+
+/** Calls `onChange` only when the zone of this machine or the reservations of its ports change. */
+function watchSettings({ client, machineName, log }: ServiceCacheOptions, onChange: () => void) {
+  let last: MachineSettings | undefined
+  const read = (): MachineSettings => {
+    const machine = machines.get(machineName)
+    const sockets = listReservedSockets(machine?.status, new Date())
+    const allowed = namespaces
+      .inGroup(groupByAllowedPorts, ALLOWED_PORTS)
+      .map((namespace) => ({ namespace: namespace.metadata.name, ports: readAllowedPorts(namespace) }))
+    return { zone: machine ? zoneOf(machine) : '', reserved: { sockets, allowed } }
+  }
   const update = (): void => {
-    const machine = informer.get(machineName)
-    const next = machine ? zoneOf(machine) : ''
-    if (next === zone) return
-    zone = next
+    const next = read()
+    if (isDeepStrictEqual(next, last)) return
+    last = next
     onChange()
   }
   const fieldSelector = fieldEquals('metadata.name', machineName)
-  const informer: Informer<Machine> = createInformer({ client, kind: Machine, fieldSelector, onChange: update, log })
-  return { informer, zone: () => zone }
+  const machines: Informer<Machine> = createInformer({ client, kind: Machine, fieldSelector, onChange: update, log })
+  const namespaces: Informer<Namespace> = createInformer({ client, kind: Namespace, onChange: update, log })
+  return { informers: [machines, namespaces], read }
+}
+
+function groupByAllowedPorts({ metadata }: Readonly<Namespace>): string | undefined {
+  return metadata.annotations?.[ALLOWED_PORTS] ? ALLOWED_PORTS : undefined
 }

@@ -15,6 +15,7 @@ import {
   type ServiceState,
 } from './endpoints.ts'
 import { hostPortFrontends } from './frontends.ts'
+import { withReservedPorts } from './reserved-ports.ts'
 
 export interface MachinePorts {
   /** The local address at which traffic for the machine's advertised address arrives. */
@@ -30,9 +31,11 @@ interface Holder {
 }
 
 export function findPortConflicts({ key, service, slices }: ServiceState, machine: MachinePorts): PortConflict[] {
-  return (service?.spec.ports ?? []).flatMap((servicePort): PortConflict[] => {
+  if (service === undefined) return []
+  const listensAt = withReservedPorts(machine.listensAt, service, machine.context.reserved)
+  return (service.spec.ports ?? []).flatMap((servicePort): PortConflict[] => {
     const port = portOf(servicePort.protocol, servicePort.port)
-    const holder = port && findHolder(port, machine)
+    const holder = port && findHolder(port, { ...machine, listensAt })
     if (port === undefined || holder === undefined) return []
     // Clients still reach the Service if the holder is one of its own backends.
     const backends = listBackends(slices, servicePort.name ?? '')

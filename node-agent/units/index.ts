@@ -27,7 +27,8 @@ import type { UnitEvent } from './status.ts'
 import { createStatusWriter } from './status-writer.ts'
 import { watchTemplates } from './templates.ts'
 
-export interface UnitsOptions extends Pick<ListenerTrackerOptions, 'isPodContainer' | 'onHostSockets'> {
+export interface UnitsOptions
+  extends Pick<ListenerTrackerOptions, 'isPodContainer' | 'onHostSockets' | 'onSocketScanner'> {
   readonly client: ApiClient
   readonly machineName: string
   readonly driver: UnitDriver

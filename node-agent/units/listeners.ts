@@ -29,6 +29,8 @@ export interface ListenerTrackerOptions {
   readonly isPodContainer: (container: string) => boolean
   /** Called when the sockets outside the units change. */
   readonly onHostSockets: (others: MachineSockets) => void
+  /** Receives a function that requests a scan ahead of the schedule. */
+  readonly onSocketScanner?: (requestScan: () => void) => void
   /** Called when the sockets of a unit change. */
   readonly onChange: (uid: string) => void
   readonly signal: AbortSignal
@@ -71,6 +73,12 @@ export function createListenerTracker(options: ListenerTrackerOptions): Listener
       if (last === undefined || !isDeepStrictEqual(now.units.get(name), last.units.get(name))) options.onChange(uid)
     if (!isDeepStrictEqual(now.others, last?.others)) options.onHostSockets(now.others)
   }
+  const requestScan = (): void => {
+    // Until the units are known, their sockets would be attributed to the host.
+    if (running === undefined) return
+    scheduleScan(Math.max(SCAN_DELAYS_MS[0] ?? 0, scannedMs + MIN_SCAN_INTERVAL_MS - performance.now()))
+  }
+  options.onSocketScanner?.(requestScan)
   return {
     sync: (desired) => {
       uids.clear()
@@ -79,7 +87,7 @@ export function createListenerTracker(options: ListenerTrackerOptions): Listener
       running = runningUnitsKey([...uids.keys()], options.state)
       if (running === last) return
       scanCount = 0
-      scheduleScan(Math.max(SCAN_DELAYS_MS[0] ?? 0, scannedMs + MIN_SCAN_INTERVAL_MS - performance.now()))
+      requestScan()
     },
     get: (unitName) => (known ? { listens: known.units.get(unitName) } : {}),
   }

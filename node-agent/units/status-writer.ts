@@ -23,7 +23,8 @@ import { createReadiness, type Readiness } from './readiness.ts'
 import { buildUnitReport, eventForTransition, type UnitEvent, type UnitReport } from './status.ts'
 import { computeTriggerStatus, findActiveTriggers } from './triggers.ts'
 
-interface StatusWriterDeps extends Pick<ListenerTrackerOptions, 'isPodContainer' | 'onHostSockets'> {
+interface StatusWriterDeps
+  extends Pick<ListenerTrackerOptions, 'isPodContainer' | 'onHostSockets' | 'onSocketScanner'> {
   readonly client: Pick<ApiClient, 'patch'>
   readonly driver: Pick<UnitDriver, 'explain' | 'ignored' | 'kind' | 'listening'>
   readonly machineName: string

@@ -2,6 +2,7 @@
 import type { Service } from '../../../crds/kubernetes/index.ts'
 import { findPortsError, PORT_IN_USE } from '../../../crds/kubernetes/load-balancer.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import { ALLOWED_PORTS } from '../../../lib/ports/allowed-ports.ts'
 import type { View } from '../view.ts'
 import { APPLY_GRACE_MS, afterGrace, failed, toAssessment } from './result.ts'
 
@@ -19,6 +20,7 @@ export function withPortConflicts(backends: Assessment, service: Readonly<Servic
     next: [
       `choose another port, or the type ClusterIP behind an Ingress: kubectl edit service ${name} -n ${namespace}`,
       'or free the port; find its user with "kubectl get services -A" or "flotilla exec MACHINE -- ss -lntup"',
+      `a stopped host service keeps its port, unless an administrator lists it in the namespace's ${ALLOWED_PORTS} annotation`,
       ...backends.next,
     ],
   } as const

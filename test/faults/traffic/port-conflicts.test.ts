@@ -1,14 +1,17 @@
-// deadline: 300 s
+// deadline: 420 s
 /** LoadBalancer Services whose port is taken, on three machines. Every address that one lists must lead to it. */
 import * as assert from 'uvu/assert'
-import { Pod, Service } from '../../../crds/index.ts'
+import { Machine, Pod, Service } from '../../../crds/index.ts'
 import { findPortsError } from '../../../crds/kubernetes/load-balancer.ts'
+import { connect } from '../../../lib/client/client.ts'
+import { ALLOWED_PORTS } from '../../../lib/ports/allowed-ports.ts'
 import { send } from '../../support/ingress/objects.ts'
 import { FAULT_REQUIREMENTS, labFaults } from '../../support/lab/lab-faults.ts'
 import type { LabFleet } from '../../support/lab/lab-fleet.ts'
 import { findNodeBinary } from '../../support/pods/host-mounted-pod.ts'
 import { flotilla } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { createUser } from '../../support/team.ts'
 import { removeTree } from '../../support/temp-dir.ts'
 import { until, untilMatches } from '../../support/until.ts'
 import { IN_DEFAULT, type IngressFleet, SLOW, startIngressFleet } from '../ingress/fleet.ts'
@@ -19,9 +22,9 @@ const test = suiteOf('LoadBalancer ports that are taken', {
 let lab: LabFleet
 let fleet: IngressFleet
 
-async function expose(name: string, port: number, app = 'pods'): Promise<void> {
+async function expose(name: string, port: number, app = 'pods', client = lab.product.admin): Promise<void> {
   const spec = { type: 'LoadBalancer', selector: { app }, ports: [{ port, targetPort: 8080 }] }
-  await lab.product.admin.create(Service, { metadata: { name }, spec }, IN_DEFAULT)
+  await client.create(Service, { metadata: { name }, spec }, IN_DEFAULT)
 }
 
 /** Waits until the Service has this error, and its addresses give these answers. */
@@ -142,6 +145,39 @@ test('the Ingress keeps its port and stays healthy, and another Service type cle
   assert.ok(await isHealthy('ingress/site'))
   await lab.kubectl('patch', 'service', 'site', '-p', '{"spec":{"type":"ClusterIP"}}')
   await waitForService('site', [])
+})
+
+test("a tenant's Service never answers for a stopped host service, until an administrator allows it", async () => {
+  const { kubeconfig } = await createUser(lab.product, 'tenant', { role: 'edit', namespace: 'default' })
+  const tenant = connect({ kubeconfigPath: kubeconfig })
+  try {
+    assert.match(String(await expose('takeover', 80, 'pods', tenant).catch(String)), 'reserved for the Ingress proxy')
+    await expose('git', 7_003, 'pods', tenant)
+  } finally {
+    await tenant.close()
+  }
+  await waitForService('git', ['v1', 'v1', 'v1'])
+
+  const error = 'port 7003/TCP is in use by a program on m2'
+  const waitForSocket = (field: 'listens' | 'closedSockets'): Promise<unknown> => {
+    const read = async () => (await lab.product.admin.get(Machine, 'm2')).status?.[field] ?? []
+    return until(async () => (await read()).some(({ port }) => port === 7_003), { what: `status.${field}`, ...SLOW })
+  }
+  await lab.on('m2', `systemd-run --unit=late ${await findNodeBinary(lab)} -e 'net.createServer().listen(7003)'`)
+  await waitForSocket('listens')
+  await waitForService('git', ['v1', 'v1'], error)
+  await lab.on('m2', 'systemctl stop late')
+  await restartAgent('m2')
+  await waitForSocket('closedSockets')
+  // A new Service works on m2 only once its agent has recomputed the rules.
+  await expose('late-marker', 7_004)
+  await waitForService('late-marker', ['v1', 'v1', 'v1'])
+  await waitForService('git', ['v1', 'v1'], error)
+  const request = send(fleet.addresses[1] ?? '', 'http://any.example/', { port: 7_003, agent: false })
+  assert.match(await request.then(({ body }) => body, String), 'ECONNREFUSED')
+
+  await lab.kubectl('annotate', 'namespace', 'default', `${ALLOWED_PORTS}=7003`)
+  await waitForService('git', ['v1', 'v1', 'v1'])
 })
 
 test.run()

@@ -130,7 +130,7 @@ export const CLAIM_EXAMPLES: Readonly<Record<string, Examples>> = {
   'Claim template': { 'metadata.finalizers': [{ ...claim({}), metadata: { finalizers: ['example.com/keep'] } }] },
 }
 
-const service = (fields: Json) => [{ spec: { type: 'LoadBalancer', ports: [{ port: 80 }], ...fields } }]
+const service = (fields: Json) => [{ spec: { type: 'LoadBalancer', ports: [{ port: 8082 }], ...fields } }]
 const volume = (fields: Json) => ({ spec: { capacity: { storage: '1Gi' }, accessModes: ['ReadWriteOnce'], ...fields } })
 const directory = (fields: Json) => volume({ hostPath: { path: '/data' }, ...fields })
 const csi = (fields: Json) => [volume({ csi: { driver: 'disks.example.com', volumeHandle: 'a', ...fields } })]

@@ -216,7 +216,7 @@ const ORDINARY_POD = podSpec({
 })
 
 const SCTP = [{ port: 80, protocol: 'SCTP' }]
-const FILTERED = { type: 'LoadBalancer', ports: [{ port: 80 }], loadBalancerSourceRanges: ['192.0.2.0/24'] }
+const FILTERED = { type: 'LoadBalancer', ports: [{ port: 8081 }], loadBalancerSourceRanges: ['192.0.2.0/24'] }
 const ORDINARY: readonly (readonly [kind: string, spec: Json])[] = [
   [
     'Service',

@@ -72,7 +72,7 @@ test('all problems are named at once, before a build', async () => {
   }
   project.write(services, { volumes: { shared: { external: true } } })
   const messages = [
-    'service web: the port 8080/TCP is in use by service/default/blog',
+    /the port 8080\/TCP is in use by service\/default\/blog.*\n +\(service web\)/,
     'the volume shared is external',
     'flotilla volume import pvc/dir-pg',
     /a_b.*a-b|a-b.*a_b/,

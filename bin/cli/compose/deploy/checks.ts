@@ -22,7 +22,8 @@ export async function checkPlan(client: Client, plan: ProjectPlan): Promise<stri
   const { api, signal } = client
   const listed = await listObjects(api, MACHINES, { signal }).then(({ items }) => items, ignoreUnavailable)
   const machines = listed as Machine[]
-  const [ports, permissions] = await Promise.all([checkPorts(client, plan, machines), checkDeletions(client, plan)])
+  const ports = checkPorts(plan)
+  const permissions = await checkDeletions(client, plan)
   const volumes = plan.services.flatMap((service) => [...checkClaims(service, plan), ...checkWriters(service, plan)])
   return [...checkNamespace(plan), ...checkNames(plan), ...volumes, ...ports, ...checkAgents(machines), ...permissions]
 }

@@ -13,6 +13,7 @@ import { checkPlan } from './checks.ts'
 import { dryRunProject } from './dry-run.ts'
 import { findForeignOwner, findNamesake, PROJECT_DIRECTORY, toServiceLabel } from './ownership.ts'
 import { type ProjectPlan, planProject } from './plan.ts'
+import { isPublishingService, warnOfUncheckedPorts } from './ports.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './state.ts'
 
 export interface Prepared {
@@ -41,15 +42,16 @@ export async function prepareProject(
   const plan = planProject(withNamespace(mapped, project, writesNamespace), state, planOptions)
 
   const foreignOwner = findForeignOwner(state)
-  // The objects of a refused project are incomplete, and those in a foreign namespace are not the project's.
-  const isValid = mapped.refusals.length === 0 && foreignOwner === undefined
+  // The other objects of a refused project are incomplete, and those in a foreign namespace are not the project's.
+  const manifests = plan.manifests.filter((each) => mapped.refusals.length === 0 || isPublishingService(each))
   const [problems, objections] = await Promise.all([
     checkPlan(session, plan),
-    isValid ? dryRunProject(transaction, plan) : [],
+    foreignOwner === undefined ? dryRunProject(transaction, { ...plan, manifests }) : [],
   ])
   const owner = foreignOwner ?? (hasChanges(transaction, plan) ? findNamesake(project, state, options) : undefined)
   const errors = [...(owner ? [owner] : []), ...mapped.refusals, ...problems].map((problem) => `error: ${problem}`)
-  return { plan, warnings: mapped.warnings, errors: [...errors, ...objections] }
+  const warnings = [...mapped.warnings, ...(await warnOfUncheckedPorts(session, plan))]
+  return { plan, warnings, errors: [...errors, ...objections] }
 }
 
 /** The project's directory is recorded only along with another change, so that a second checkout writes nothing. */

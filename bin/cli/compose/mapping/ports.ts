@@ -109,7 +109,6 @@ function mayTakeIngressPort({ extension, project, report }: ServiceContext): boo
   const remedy = `publish other ports, or give the service a host name with "${EXTENSION}: {host: NAME}"`
   if (Object.values(project.services).some((service) => hasExtensionKey(service, 'host')))
     report.refuse('ports', `the project's host names need 80 and 443 for the Ingress proxy; ${remedy}`)
-  else report.warn('ports', `while 80 or 443 is published, no Ingress on the fleet is served; to avoid that, ${remedy}`)
   return true
 }
 

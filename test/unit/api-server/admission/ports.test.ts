@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { PORT_CLAIM_ADMISSION } from '../../../../api-server/admission/port-claims.ts'
+import { portClaimRecords } from '../../../../api-server/admission/ports/claims.ts'
 import { unitPortWarnings } from '../../../../api-server/admission/unit-ports.ts'
 import { objectOf } from '../../../../api-server/registry/entry.ts'
 import type { Registry } from '../../../../api-server/registry/registry.ts'
@@ -33,7 +33,7 @@ function readClaims(registry: Registry): Record<string, string> {
 test('only a new port gets a new claim, and clients cannot change its time', () =>
   withRegistry(async ({ registry }) => {
     await registry.create(WEB.kind, 'default', buildLoadBalancer([80]))
-    registry.plugins = [PORT_CLAIM_ADMISSION]
+    registry.plugins = [portClaimRecords({ decide: () => ({ allowed: false, reason: '' }) })]
     await registry.update(WEB, () => buildLoadBalancer([80, 81]), undefined)
     const claims = readClaims(registry)
     assert.equal(Object.keys(claims), ['81/TCP'])

@@ -1,0 +1,38 @@
+/** Decides who may use reserved ports, and who may allow a namespace to. */
+import { Namespace, Unit } from '../../../crds/index.ts'
+import type { Author } from '../../../crds/kind/kind.ts'
+import { ALLOWED_PORTS, findInvalidItem, readAllowedPorts } from '../../../lib/ports/allowed-ports.ts'
+import { type AdmissionPlugin, rejection } from '../../registry/admission.ts'
+import { invalid, invalidValue } from '../../registry/errors.ts'
+import type { PluginContext } from '../dynamic/context.ts'
+
+const CREATE_UNITS = { verb: 'create', group: Unit.group, resource: Unit.plural }
+
+/** A user who may create Units is root on the machines, and can already open any port. */
+export function isAdministrator(author: Author | undefined, authorizer: PluginContext['authorizer']): boolean {
+  if (author === undefined) return false
+  const decision = authorizer.decide(author, CREATE_UNITS)
+  return decision.allowed && decision.condition === undefined
+}
+
+/** RBAC is not enough, because a RoleBinding can let a user edit the Namespace that contains it. */
+export function allowedPortsProtection(authorizer: PluginContext['authorizer']): AdmissionPlugin {
+  return {
+    handles: (kind, { operation }) => kind.key === Namespace.key && (operation === 'CREATE' || operation === 'UPDATE'),
+    // A status update can change annotations too.
+    seesAllRequests: true,
+    validate: (namespace, { kind, previous, author }) => {
+      const { name, annotations } = namespace.metadata
+      if (annotations?.[ALLOWED_PORTS] === previous?.metadata.annotations?.[ALLOWED_PORTS]) return
+      const invalidItem = findInvalidItem(namespace)
+      if (invalidItem !== undefined) {
+        const expected = 'must list ports and IP addresses, such as 80,53/UDP,192.0.2.9'
+        throw invalid(kind, name, [invalidValue(`metadata.annotations[${ALLOWED_PORTS}]`, invalidItem, expected)])
+      }
+      const existing = new Set(readAllowedPorts(previous))
+      const isExtended = readAllowedPorts(namespace).some((item) => !existing.has(item))
+      if (isExtended && !isAdministrator(author, authorizer))
+        throw rejection(kind, namespace, `only an administrator who may create Units can add to ${ALLOWED_PORTS}`)
+    },
+  }
+}

@@ -1,0 +1,28 @@
+/**
+ * Keeps a Service off the port of a host service that is stopped. Admission cannot do that for a Service that is older
+ * than the host service, or than the machine. Pure.
+ */
+import type { Service } from '../../crds/kubernetes/index.ts'
+import { formatClaim, readPrivilegedClaims } from '../../crds/kubernetes/port-claims.ts'
+import { isWildcard } from '../../lib/ports/bindings.ts'
+import type { ListensAt, ReservedPorts } from './endpoints.ts'
+
+/** Treats a reserved socket as listening, unless an administrator has given its port to the Service. */
+export function withReservedPorts(
+  listensAt: ListensAt,
+  service: Readonly<Service>,
+  reserved: ReservedPorts | undefined,
+): ListensAt {
+  if (reserved === undefined) return listensAt
+  return (protocol, port, address) => {
+    const claim = formatClaim({ protocol, port })
+    const isReserved = reserved.sockets.some(
+      (socket) => formatClaim(socket) === claim && (isWildcard(socket.address) || socket.address === address),
+    )
+    if (!isReserved) return listensAt(protocol, port, address)
+    const ofNamespace = reserved.allowed.find(({ namespace }) => namespace === service.metadata.namespace)
+    const granted = [...(ofNamespace?.ports ?? []), ...readPrivilegedClaims(service)]
+    const isGranted = granted.includes(claim) || granted.includes(formatClaim({ protocol, port }, address))
+    return isGranted ? listensAt(protocol, port, address) : address
+  }
+}
