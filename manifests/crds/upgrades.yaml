@@ -121,6 +121,9 @@ spec:
                 allowStoreMigration:
                   description: If true, servers are upgraded even if they cannot roll back.
                   type: boolean
+                skipBackupFor:
+                  description: If equal to version, no server takes a backup first. "flotilla upgrade" sets it after taking its own.
+                  type: string
                 requestedAt:
                   description: Time of the request. Any change to the spec retries the failed hosts.
                   type: string
@@ -148,7 +151,7 @@ spec:
                   type: string
                   description: What the upgrade is doing or waiting for.
                 waitingFor:
-                  description: The reboot, etcd member or hosts that hold the rollout up.
+                  description: The reboot, etcd member, backup or hosts that hold the rollout up.
                   type: string
                 upgraded:
                   type: integer
@@ -206,6 +209,23 @@ spec:
                       - phaseTime
                       - server
                   description: The machines that the fleet had when the upgrade was requested.
+                backup:
+                  description: The backup of the store that was taken before the first host installed.
+                  type: object
+                  properties:
+                    server:
+                      type: string
+                      description: Host name of the server that stores the file.
+                    file:
+                      type: string
+                      description: Path of the backup on that server.
+                    keyFile:
+                      type: string
+                      description: Path of the key that decrypts it.
+                  required:
+                    - server
+                    - file
+                    - keyFile
                 lockID:
                   description: Set while reboots are suspended. Copied to each UpdatePolicy.
                   type: string
