@@ -8,6 +8,7 @@ import { discardAdmission } from './discards.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
+import { ingressClassWarnings, ingressExclusionWarnings } from './ingress-settings.ts'
 import { legacyAccessAdmission } from './legacy-access.ts'
 import { limitRange } from './limit-range.ts'
 import { loadedImageProtection } from './loaded-images.ts'
@@ -19,6 +20,7 @@ import { portAdmission } from './ports/index.ts'
 import { resourceQuota } from './quota/index.ts'
 import { restoreWarnings } from './restore-warnings.ts'
 import { runtimeClass } from './runtime-class.ts'
+import { SINGLE_WRITER_ADMISSION } from './single-writer.ts'
 import { INACTIVE_POLICIES_MIGRATION, inactivePolicyAdmission } from './stored-policies.ts'
 import { TEMPLATE_DEFAULTS } from './template-defaults.ts'
 import { unitPortWarnings } from './unit-ports.ts'
@@ -51,6 +53,9 @@ export async function startAdmission(
     ingressAdmission(registry, ingressMarking),
     legacyAccessAdmission(registry),
     unitRestartAdmission(registry),
+    ingressClassWarnings(registry),
+    ingressExclusionWarnings(registry),
+    SINGLE_WRITER_ADMISSION,
     wireguardAdmission(registry),
     retentionWarnings(context),
     discardAdmission(registry),

@@ -2,7 +2,7 @@
 import * as z from 'zod'
 
 /** The annotations of crds/kubernetes/docker-annotations.ts, and `hostnameOverride`. */
-export const DOCKER_ANNOTATIONS = 'DockerAnnotations'
+const DOCKER_ANNOTATIONS = 'DockerAnnotations'
 
 /** Follows LoadedImages, and copies them from other machines. */
 export const IMAGE_SHARING = 'ImageSharing'

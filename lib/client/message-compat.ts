@@ -42,6 +42,11 @@ export function isStoreDiskFull({ message }: Failure): boolean {
   return message.includes('the disk of the store is full')
 }
 
+/** A warning that an Ingress is not served, because another namespace has its host or path. */
+export function isForeignRouteConflict(warning: string): boolean {
+  return warning.includes(': an Ingress in another namespace ')
+}
+
 /** Whether the diagnosis of a Job reports that it has given up, rather than that one of its pods is failing. */
 export function isFailedJobVerdict(verdict: string): boolean {
   return verdict.startsWith('has failed')

@@ -1,5 +1,6 @@
 /** Checks permissions in advance, so that a command with several writes is not refused halfway. */
 import { isApiError } from '../../../lib/client/api-error.ts'
+import type { ResourceType } from '../../../lib/client/resources.ts'
 import { findSmallestRole } from '../../../lib/rbac/built-in-roles.ts'
 import type { PolicyRule } from '../../../lib/rbac/policy.ts'
 import type { Session } from './session.ts'
@@ -27,6 +28,14 @@ export type Permission = ResourcePermission | PathPermission
 type Client = Pick<Session, 'api' | 'signal'>
 
 const ACCESS_REVIEWS = '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews'
+
+export function permissionFor(
+  verb: string,
+  { group, plural }: ResourceType,
+  { namespace, name }: Pick<ResourcePermission, 'namespace' | 'name'> = {},
+): ResourcePermission {
+  return { verb, group, resource: plural, namespace, name }
+}
 
 /** Rejects with one error that names each missing permission, and the smallest built-in role that has it. */
 export async function requirePermissions(client: Client, permissions: readonly Permission[]): Promise<void> {

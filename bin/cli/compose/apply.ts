@@ -23,6 +23,7 @@ import { trackRegressions } from '../objects/atomic/regressions.ts'
 import { dryRunAll, hasWritten, isUnchanged, type Transaction } from '../objects/atomic/transaction.ts'
 import { printable } from '../terminal/output.ts'
 import { collectSecrets } from './deploy/collect-secrets.ts'
+import { requireApplyPermissions } from './deploy/permissions.ts'
 import type { ProjectPlan } from './deploy/plan.ts'
 import { hasChanges, type Prepared, prepareProject } from './deploy/prepare.ts'
 import { rollOutProject } from './deploy/roll-out.ts'
@@ -62,6 +63,7 @@ async function deploy(run: Run, project: ComposeProject, options: Options): Prom
   if (!passes(session, prepared)) return undefined
 
   const { plan } = prepared
+  await requireApplyPermissions(transaction, plan)
   for (const warning of [
     ...prepared.warnings,
     ...images.warnings,
@@ -131,7 +133,7 @@ async function execute(run: Run, project: ComposeProject, plan: ProjectPlan): Pr
   const { transaction } = run
   const { session, options, changes } = transaction
   const isWaiting = options.wait || options.atomic
-  const isChanging = hasChanges(transaction, plan)
+  const isChanging = hasChanges(transaction, project, plan)
   if (isWaiting && isChanging) run.baseline = { ...run.baseline, regressions: await trackRegressions(session, changes) }
   // Only for a caller who could not check the objects without creating the namespace.
   if (!(await dryRunAll(transaction, plan.manifests))) return false

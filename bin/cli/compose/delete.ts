@@ -1,12 +1,14 @@
 /** `flotilla delete -f compose.yaml`: deletes a project's objects by their label, and its volumes only on request. */
 import { CLAIMS, NAMESPACES } from '../../../lib/client/resources.ts'
+import { hasPermission, permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { findDependents } from '../objects/atomic/cascade.ts'
 import type { Listed } from '../objects/atomic/references.ts'
 import { type DeleteOptions, deleteTargets } from '../objects/delete.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
-import { readFleetFacts } from './fleet-facts.ts'
+import { describeClaims } from './fleet-facts.ts'
+import { EMPTY_FLEET } from './mapping/input.ts'
 import { PROJECT_LABEL } from './mapping/names.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
 import type { ComposeProject } from './schema.ts'
@@ -28,11 +30,16 @@ export async function deleteProject(session: Session, files: readonly string[], 
 
   const deleteOptions = { ...options, ignoreNotFound: true }
   const claims = state.own.filter(({ type }) => type === CLAIMS)
+  const keptClaims = options.volumes ? await findUndeclaredClaims(project, state, claims) : claims
+  const deleted = state.own.filter((each) => !keptClaims.includes(each))
+  await requirePermissions(
+    session,
+    deleted.map(({ type, namespace, name }) => permissionFor('delete', type, { namespace, name })),
+  )
   // The pods need their names, policies and Secrets until they have stopped.
   for (const workloads of groupInStopOrder(project, state.own.filter(isServiceWorkload)))
     if ((await deleteTargets(session, workloads, deleteOptions, 'Foreground')) !== 0) return 1
-  const keptClaims = options.volumes ? await findUndeclaredClaims(session, project, claims) : claims
-  const rest = state.own.filter((each) => !isServiceWorkload(each) && !keptClaims.includes(each))
+  const rest = deleted.filter((each) => !isServiceWorkload(each))
   if ((await deleteTargets(session, rest, deleteOptions)) !== 0) return 1
 
   if (keptClaims.length > 0) {
@@ -49,11 +56,11 @@ export async function deleteProject(session: Session, files: readonly string[], 
 
 /** As with Compose, `--volumes` does not delete a volume that has left the file. */
 async function findUndeclaredClaims(
-  session: Session,
   project: ComposeProject,
+  state: ProjectState,
   claims: readonly Listed[],
 ): Promise<Listed[]> {
-  const fleet = await readFleetFacts(session, project)
+  const fleet = { ...EMPTY_FLEET, claims: describeClaims(state) }
   const { objects } = await translateProject(project, { images: new Map(), fleet })
   const declared = new Set(objects.filter(({ kind }) => kind === CLAIMS.kind).map(({ metadata }) => metadata.name))
   return claims.filter(({ name }) => !declared.has(name))
@@ -83,7 +90,8 @@ function groupInStopOrder(project: ComposeProject, workloads: readonly Listed[])
 async function deleteNamespaceIfEmpty(session: Session, state: ProjectState, options: Options): Promise<number> {
   const { namespace: name, namespaceObject } = state
   if (namespaceObject === undefined) return 0
-  const reason = await findDependents(session, namespaceObject)
+  const mayDelete = await hasPermission(session, permissionFor('delete', NAMESPACES, { namespace: name, name }))
+  const reason = mayDelete ? await findDependents(session, namespaceObject) : 'you may not delete namespaces'
   if (reason === undefined)
     return await deleteTargets(session, [{ type: NAMESPACES, namespace: undefined, name }], options)
   session.out.note(`kept the namespace ${name}, because ${reason}`)

@@ -1,34 +1,53 @@
-/** Reads the few facts about the fleet on which the mapping of a project depends. */
+/** Reads the few facts about the fleet on which the mapping of a project depends. They are the same for every user. */
 import { hostname } from 'node:os'
 import type { Deployment, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import type { Machine } from '../../../crds/machine/machine.ts'
+import type { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { CLAIMS, DEPLOYMENTS, JOBS, MACHINES, PODS, STATEFUL_SETS, VOLUMES } from '../../../lib/client/resources.ts'
-import { findCondition } from '../../../lib/controller/conditions.ts'
+import {
+  CLAIMS,
+  DATA_COPIES,
+  DEPLOYMENTS,
+  JOBS,
+  PODS,
+  type ResourceType,
+  STATEFUL_SETS,
+  VOLUMES,
+} from '../../../lib/client/resources.ts'
+import { hasFeature, readMachineInfo } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
-import { findObject, listAll, readRouting } from '../ingress/objects.ts'
+import { listAll, readRouting } from '../ingress/objects.ts'
+import type { ProjectState } from './deploy/state.ts'
 import { hasExtensionKey } from './mapping/extension.ts'
 import { EMPTY_FLEET, type FleetFacts, type FleetMachines } from './mapping/input.ts'
 import { isMachineSpecific, listBindSources } from './mapping/mounts.ts'
-import { namespaceName, SERVICE_LABEL, workloadName } from './mapping/names.ts'
+import { SERVICE_LABEL, workloadName } from './mapping/names.ts'
 import { MACHINE_LABEL } from './mapping/placement.ts'
 import type { ComposeProject } from './schema.ts'
 
 type Reader = Pick<Session, 'api' | 'signal'>
 
-export async function readFleetFacts(session: Reader, project: ComposeProject): Promise<FleetFacts> {
-  const namespace = namespaceName(project.name)
+export async function readFleetFacts(
+  session: Reader,
+  project: ComposeProject,
+  state: ProjectState,
+): Promise<FleetFacts> {
   const hasHostName = Object.values(project.services).some((service) => hasExtensionKey(service, 'host'))
-  const [claims, routing] = await Promise.all([
-    listAll<PersistentVolumeClaim>(session, CLAIMS, namespace),
-    hasHostName ? readRouting(session, namespace) : EMPTY_FLEET.routing,
+  // No dry run can check the hosts of a missing namespace, so the user who creates it reads all Ingresses.
+  const routingScope = state.isNamespaceMissing ? undefined : state.namespace
+  const [routing, machines] = await Promise.all([
+    hasHostName ? readRouting(session, routingScope) : EMPTY_FLEET.routing,
+    needsMachine(project) ? readMachines(session, state) : undefined,
   ])
-  return {
-    claims: new Map(claims.map(({ metadata, spec }) => [metadata.name, { isBound: Boolean(spec.volumeName) }])),
-    routing,
-    machines: needsMachine(project) ? await readMachines(session, namespace, claims) : undefined,
-  }
+  return { claims: describeClaims(state), routing, machines }
+}
+
+export function describeClaims(state: ProjectState): FleetFacts['claims'] {
+  const claims = objectsOf<PersistentVolumeClaim>(state, CLAIMS)
+  return new Map(claims.map(({ metadata, spec }) => [metadata.name, { isBound: Boolean(spec.volumeName) }]))
+}
+
+function objectsOf<T>({ own, others }: ProjectState, ...types: readonly ResourceType[]): T[] {
+  return [...own, ...others].filter(({ type }) => types.includes(type)).map(({ object }) => object as T)
 }
 
 function needsMachine(project: ComposeProject): boolean {
@@ -41,52 +60,47 @@ function needsMachine(project: ComposeProject): boolean {
   return hasMachinePath || namesMachine
 }
 
-async function readMachines(
-  session: Reader,
-  namespace: string,
-  claims: readonly PersistentVolumeClaim[],
-): Promise<FleetMachines | undefined> {
-  const machines = await listAll<Machine>(session, MACHINES).catch(ignoreApiError(403))
-  if (machines === undefined) return undefined
-  const candidates = machines.filter(acceptsPods).map(({ metadata }) => metadata.name)
-  // If this host is a machine, it has the paths that the project has used so far.
-  const preferred = candidates.find((name) => name === hostname().toLowerCase()) ?? candidates[0]
-  const [byWorkload, byClaim] = await Promise.all([locateWorkloads(session, namespace), locateClaims(session, claims)])
-  return { names: machines.map(({ metadata }) => metadata.name), preferred, byWorkload, byClaim }
+async function readMachines(session: Reader, state: ProjectState): Promise<FleetMachines> {
+  const machines = await readMachineInfo(session)
+  const candidates = machines.filter(({ acceptsPods }) => acceptsPods).map(({ name }) => name)
+  return {
+    names: machines.map(({ name }) => name),
+    preferred: candidates[0],
+    local: candidates.find((name) => name === hostname().toLowerCase()),
+    byWorkload: locateWorkloads(state),
+    byClaim: await locateClaims(session, state),
+  }
 }
 
-async function locateWorkloads(session: Reader, namespace: string): Promise<Map<string, string>> {
-  const [pods, ...workloads] = await Promise.all([
-    listAll<Pod>(session, PODS, namespace),
-    listAll<Deployment>(session, DEPLOYMENTS, namespace),
-    listAll<Deployment>(session, STATEFUL_SETS, namespace),
-    listAll<Deployment>(session, JOBS, namespace),
-  ])
+function locateWorkloads(state: ProjectState): Map<string, string> {
   const byWorkload = new Map<string, string>()
-  for (const { metadata, spec } of pods) {
+  for (const { metadata, spec } of objectsOf<Pod>(state, PODS)) {
     const service = metadata.labels?.[SERVICE_LABEL]
     if (service !== undefined && spec.nodeName) byWorkload.set(workloadName(service), spec.nodeName)
   }
-  for (const { metadata, spec } of workloads.flat()) {
+  for (const { metadata, spec } of objectsOf<Deployment>(state, DEPLOYMENTS, STATEFUL_SETS, JOBS)) {
     const machine = spec.template.spec?.nodeSelector?.[MACHINE_LABEL]
     if (machine !== undefined) byWorkload.set(metadata.name, machine)
   }
   return byWorkload
 }
 
-async function locateClaims(session: Reader, claims: readonly PersistentVolumeClaim[]): Promise<Map<string, string>> {
+async function locateClaims(session: Reader, state: ProjectState): Promise<Map<string, string>> {
+  const byVolume = await locateVolumes(session, state.namespace)
   const byClaim = new Map<string, string>()
-  for (const { metadata, spec } of claims) {
-    if (!spec.volumeName) continue
-    const volume = await findObject<PersistentVolume>(session, VOLUMES, spec.volumeName).catch(ignoreApiError(403))
-    const machine = volume && directoryMachine(volume)
-    if (machine !== undefined) byClaim.set(metadata.name, machine)
+  for (const { metadata, spec } of objectsOf<PersistentVolumeClaim>(state, CLAIMS)) {
+    const machine = spec.volumeName && byVolume.get(spec.volumeName)
+    if (machine) byClaim.set(metadata.name, machine)
   }
   return byClaim
 }
 
-function acceptsPods({ spec, status }: Readonly<Machine>): boolean {
-  const isReady = findCondition(status?.conditions, 'Ready')?.status === 'True'
-  const isRestricted = spec?.unschedulable === true || (spec?.taints ?? []).length > 0
-  return isReady && !isRestricted && status?.allocatable?.pods !== undefined
+/** Unlike PersistentVolumes, DataCopies are readable by the namespace's users. */
+async function locateVolumes(session: Reader, namespace: string): Promise<Map<string, string | undefined>> {
+  if (await hasFeature(session, 'DataCopies')) {
+    const copies = await listAll<DataCopy>(session, DATA_COPIES, namespace)
+    return new Map(copies.flatMap(({ spec }) => (spec.volumeName ? [[spec.volumeName, spec.machineName]] : [])))
+  }
+  const volumes = await listAll<PersistentVolume>(session, VOLUMES)
+  return new Map(volumes.map((volume) => [volume.metadata.name, directoryMachine(volume)]))
 }

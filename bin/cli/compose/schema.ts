@@ -182,6 +182,7 @@ export type ComposeService = z.output<typeof Service>
 export type ComposeMount = z.output<typeof Mount>
 export type ComposePort = z.output<typeof Port>
 export type ComposeHook = z.output<typeof Hook>
+export type ComposeNetwork = z.output<typeof Network>
 export type ComposeVolume = z.output<typeof Volume>
 export type ComposeFileReference = z.output<typeof FileReference>
 export type DependencyCondition = z.output<typeof Dependency>['condition']

@@ -2,16 +2,15 @@
 import { domainToASCII } from 'node:url'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
 import { parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
-import { planRequests } from '../../../lib/acme/requests.ts'
-import { checkNamespace, parseServer, readZones, type Zone } from '../../../lib/acme/zones.ts'
-import { INGRESS_CLASSES, INGRESSES } from '../../../lib/client/resources.ts'
+import { parseServer, readZones, type Zone } from '../../../lib/acme/zones.ts'
+import { INGRESS_CLASSES } from '../../../lib/client/resources.ts'
 import { ACME_DIRECTORY, ACME_ZONES } from '../../../lib/ingress/acme.ts'
-import { CLASS_NAME, type Ingress, type IngressClass } from '../../../lib/ingress/class.ts'
+import { CLASS_NAME, type IngressClass } from '../../../lib/ingress/class.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
-import { annotate, readKeyFile, storeCredential } from './acme.ts'
-import { findObject, listAll } from './objects.ts'
+import { annotate, readKeyFile, requireCredentialPermissions, storeCredential } from './acme.ts'
+import { findObject } from './objects.ts'
 
 export interface ZoneOptions {
   readonly namespaces?: string[]
@@ -37,25 +36,20 @@ export async function setZone(session: Session, written: string, options: ZoneOp
   if (keyFile === undefined && provider !== 'delegated' && provider !== old?.provider)
     throw new Error('specify the file with the TSIG key or API token with --key-file')
   const key = keyFile && (await readKeyFile(session, keyFile, provider === 'rfc2136' ? parseTsigKey : parseToken))
-  const version = key || provider === 'delegated' ? await storeCredential(session, name, key) : {}
+  const changesKey = Boolean(key) || provider === 'delegated'
+  if (changesKey) await requireCredentialPermissions(session)
+  const version = changesKey ? await storeCredential(session, name, key) : {}
   const zones = [...others, { name, namespaces, provider, server, ...(nameservers.length > 0 && { nameservers }) }]
   await annotate(session, { ...version, [ACME_ZONES]: JSON.stringify(zones) }, metadata.resourceVersion)
   await session.out.line(`Hosts in ${name} are validated with DNS-01, for the namespaces ${namespaces.join(', ')}.`)
   if (!metadata.annotations?.[ACME_DIRECTORY]) session.out.note('Run "flotilla acme enable" to order certificates.')
-  const requests = planRequests(
-    await listAll<Ingress>(session, INGRESSES),
-    await listAll<IngressClass>(session, INGRESS_CLASSES),
-  )
-  for (const [secret, { namespace, hosts }] of requests) {
-    const denied = checkNamespace(zones, namespace, hosts)
-    if (denied !== undefined) session.out.note(`warning: Flotilla cannot order or renew Secret ${secret}: ${denied}`)
-  }
 }
 
 export async function removeZone(session: Session, written: string): Promise<void> {
   const { name, old, others, metadata } = await findZoneEntry(session, written)
   if (old === undefined)
     throw new Error(`the zone ${name} is not configured; run "flotilla acme zone list" to list them`)
+  await requireCredentialPermissions(session)
   await annotate(session, { [ACME_ZONES]: others.length > 0 ? JSON.stringify(others) : null }, metadata.resourceVersion)
   await storeCredential(session, name, undefined)
   await session.out.line(`Removed the zone ${name}. Its hosts are validated with HTTP-01, which excludes wildcards.`)

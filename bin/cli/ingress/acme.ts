@@ -1,14 +1,11 @@
-/** `flotilla acme`: edits and shows the settings for automatic certificates. */
+/** `flotilla acme`: edits the settings for automatic certificates. */
 import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import type { Secret } from '../../../crds/kubernetes/index.ts'
-import { lastAttempt } from '../../../lib/acme/attempts.ts'
 import { CREDENTIALS, EAB_KEY, parseToken } from '../../../lib/acme/credentials.ts'
-import { planRequests } from '../../../lib/acme/requests.ts'
-import { checkSettings, readAcmeSettings, type Settings } from '../../../lib/acme/settings.ts'
+import { checkSettings } from '../../../lib/acme/settings.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { collectionPath, INGRESS_CLASSES, INGRESSES, objectPath, SECRETS } from '../../../lib/client/resources.ts'
-import { describeCertificate, readCachedCertificate } from '../../../lib/diagnosis/certificate.ts'
+import { collectionPath, INGRESS_CLASSES, objectPath, SECRETS } from '../../../lib/client/resources.ts'
 import { decodeText } from '../../../lib/encoding/text-encoding.ts'
 import { readResponseBody } from '../../../lib/http/response-body.ts'
 import {
@@ -19,13 +16,12 @@ import {
   ACME_EMAIL,
   ACME_THUMBPRINT,
 } from '../../../lib/ingress/acme.ts'
-import { CLASS_NAME, type Ingress, type IngressClass } from '../../../lib/ingress/class.ts'
+import { CLASS_NAME } from '../../../lib/ingress/class.ts'
 import { splitPemCertificates } from '../../../lib/pki/certificates.ts'
+import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { describeFileError } from '../terminal/failure.ts'
-import type { OutputOptions } from '../terminal/options.ts'
-import { printable } from '../terminal/output.ts'
-import { findObject, listAll } from './objects.ts'
+import { findObject } from './objects.ts'
 
 export interface EnableOptions {
   readonly directory: string
@@ -45,6 +41,7 @@ export async function enableAcme(session: Session, options: EnableOptions): Prom
   const invalid = checkSettings({ directory, email, caBundle })
   if (invalid !== undefined) throw new Error(invalid)
   const eabKey = eabKeyFile && (await readKeyFile(session, eabKeyFile, parseToken))
+  if (eabKey) await requireCredentialPermissions(session)
   const version = eabKey ? await storeCredential(session, EAB_KEY, eabKey.trim()) : {}
   await annotate(session, {
     ...version,
@@ -81,6 +78,14 @@ export async function readKeyFile({ io }: Session, file: string, parse: (text: s
   }
 }
 
+/** A key is stored in a Secret, and the settings that use it on the IngressClass. */
+export async function requireCredentialPermissions(session: Session): Promise<void> {
+  await requirePermissions(session, [
+    permissionFor('patch', INGRESS_CLASSES, { name: CLASS_NAME }),
+    ...['get', 'create', 'patch'].map((verb) => permissionFor(verb, SECRETS, CREDENTIALS)),
+  ])
+}
+
 /** Sets or removes an entry. Returns the annotation that makes the controller notice the change. */
 export async function storeCredential(
   session: Session,
@@ -115,57 +120,4 @@ export async function annotate(
     if (!isApiError(cause, 404)) throw cause
     throw new Error(`IngressClass ${CLASS_NAME} does not exist; check that the controllers are running`, { cause })
   }
-}
-
-export async function showAcme(session: Session, { output }: OutputOptions): Promise<void> {
-  const { out } = session
-  const classes = await listAll<IngressClass>(session, INGRESS_CLASSES)
-  const settings = readAcmeSettings(classes.find(({ metadata }) => metadata.name === CLASS_NAME)?.metadata)
-  if (settings === undefined) {
-    if (output === 'json') return await out.json({ enabled: false, certificates: [] })
-    return await out.line('Automatic certificates are disabled. Run "flotilla acme enable".')
-  }
-  const { directory, email, caBundle, eabKeyId, zones } = settings
-  if (output === 'json') {
-    const certificates = await readCertificates(session, classes, settings)
-    return await out.json({ enabled: true, directory, email, caBundle, eabKeyId, zones, certificates })
-  }
-  await out.line(printable(`Directory:  ${directory}`))
-  await out.line(printable(`Email:      ${email ?? '<none>'}`))
-  await out.line(`Trusts:     ${caBundle === undefined ? 'the public root CAs' : 'the configured CA bundle'}`)
-  if (eabKeyId) await out.line(printable(`EAB key ID: ${eabKeyId}`))
-  for (const { name, provider, server, namespaces } of zones)
-    await out.line(printable(`DNS zone:   ${name} (${`${provider} ${server}`.trim()}) for ${namespaces.join(', ')}`))
-  for (const { namespace, secret, hosts, tone, description } of await readCertificates(session, classes, settings))
-    await out.line(`\n${namespace}/${secret} (${hosts.join(', ')})\n  ${out.paint(tone, printable(description))}`)
-}
-
-interface CertificateState extends Pick<ReturnType<typeof describeCertificate>, 'tone' | 'description'> {
-  readonly namespace: string
-  readonly secret: string
-  readonly hosts: readonly string[]
-  /** Null until the Secret holds a certificate. */
-  readonly expiresAt: Date | null
-}
-
-async function readCertificates(
-  session: Session,
-  classes: readonly IngressClass[],
-  settings: Settings,
-): Promise<CertificateState[]> {
-  const ingresses = await listAll<Ingress>(session, INGRESSES)
-  const certificates: CertificateState[] = []
-  for (const { namespace, name, hosts } of planRequests(ingresses, classes).values()) {
-    const secret = await findObject<Secret>(session, SECRETS, name, namespace)
-    const neighbors = ingresses.filter(({ metadata }) => metadata.namespace === namespace)
-    const attempt = lastAttempt(neighbors, name)
-    const { tone, description } = describeCertificate({ hosts, secret, settings, attempt, now: new Date() })
-    certificates.push({ namespace, secret: name, hosts, expiresAt: readExpiry(secret), tone, description })
-  }
-  return certificates
-}
-
-function readExpiry(secret: Secret | undefined): Date | null {
-  const read = secret && readCachedCertificate(secret)
-  return read && 'leaf' in read ? new Date(read.leaf.validTo) : null
 }

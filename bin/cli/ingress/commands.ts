@@ -108,9 +108,10 @@ function addAcme(program: Command, io: Io): void {
     (options) => runClient(io, options, async (session) => (await import('./acme.ts')).disableAcme(session)),
   )
   withKubeconfig(acme.command('status').description('show the settings and the state of each certificate'))
+    .option('-n, --namespace <name>', 'show only the certificates of this namespace')
     .addOption(jsonOutputOption())
     .action((options) =>
-      runClient(io, options, async (session) => (await import('./acme.ts')).showAcme(session, options)),
+      runClient(io, options, async (session) => (await import('./acme-status.ts')).showAcme(session, options)),
     )
 }
 

@@ -5,6 +5,7 @@ import { selects } from '../../../crds/kind/label-selector.ts'
 import type { Service } from '../../../crds/kubernetes/index.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { isForeignRouteConflict } from '../../../lib/client/message-compat.ts'
 import {
   DEPLOYMENTS,
   INGRESSES,
@@ -76,6 +77,8 @@ export async function expose(session: Session, word: string, options: ExposeOpti
 
   // A dry run comes first, so that a rejected object leaves nothing half done.
   const checked = await write(session, changedUnit, objects, true)
+  const conflict = checked.warnings.find(isForeignRouteConflict)
+  if (conflict !== undefined) throw new Error(`cannot expose ${reference}: ${conflict}`)
   const { lines, warnings } = options.dryRun ? checked : await write(session, changedUnit, objects, false)
   for (const warning of new Set(warnings)) out.note(`Warning: ${warning}`)
   if (options.output !== undefined) {

@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { MACHINES } from '../../../lib/client/resources.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { INGRESS_READY } from '../../../lib/ingress/class.ts'
@@ -10,15 +11,15 @@ import {
   FIREWALL_BLOCKED,
   IGNORE_FIREWALL_ANNOTATION,
   INGRESS_EXCLUDED,
-  isExcluded,
   TAKE_PORTS_ANNOTATION,
 } from '../../../lib/ingress/machines.ts'
 import { isHandledByBuiltInController, planIngresses } from '../../../lib/ingress/plan.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { FORBIDDEN, readRouting } from './objects.ts'
+import { readRouting } from './objects.ts'
 
 export interface MachineOptions {
   readonly timeout: string
@@ -40,7 +41,7 @@ export async function excludeMachines(
   names: readonly string[],
   options: MachineOptions,
 ): Promise<number> {
-  const code = await applyChange(session, names, options, {
+  return await applyChange(session, names, options, {
     metadata: { labels: { [EXCLUDE_LABEL]: 'true' } },
     findProblem: ({ status }) =>
       findCondition(status?.conditions, INGRESS_EXCLUDED)
@@ -48,9 +49,6 @@ export async function excludeMachines(
         : 'its agent has not confirmed the exclusion; an agent of version 0.3.0 or older needs "flotilla upgrade"',
     result: 'is excluded from the Ingress; remove its address from the DNS records of your sites',
   })
-  const { items } = await typedClient(session.api).list(Machine, { signal: session.signal })
-  if (items.every(isExcluded)) session.out.note('warning: every machine is excluded, so no Ingress is served')
-  return code
 }
 
 export async function includeMachines(
@@ -70,8 +68,7 @@ export async function includeMachines(
 }
 
 async function hasIngress(session: Session): Promise<boolean> {
-  const { ingresses, classes } = await readRouting(session, session.api.namespace)
-  if (classes === FORBIDDEN) return ingresses.length > 0
+  const { ingresses, classes } = await readRouting(session)
   return [...planIngresses(ingresses, classes).verdicts.values()].some(isHandledByBuiltInController)
 }
 
@@ -91,6 +88,10 @@ async function applyChange(
   const { api, out, signal } = session
   const client = typedClient(api)
   const untilMs = performance.now() + parseTimeoutMs(timeout)
+  await requirePermissions(
+    session,
+    names.map((name) => permissionFor('patch', MACHINES, { name })),
+  )
   // A misspelled name changes nothing.
   for (const name of names) await client.get(Machine, name, { signal })
   for (const name of names)

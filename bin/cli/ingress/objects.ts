@@ -1,11 +1,10 @@
-/** Reads the objects behind Ingresses, tolerating the limited permissions of a namespace's users. */
-import { isApiError } from '../../../lib/client/api-error.ts'
-import { INGRESS_CLASSES, INGRESSES, type ResourceType } from '../../../lib/client/resources.ts'
+/** Reads the objects behind Ingresses. */
+import { INGRESSES, type ResourceType } from '../../../lib/client/resources.ts'
 import type { Ingress, IngressClass } from '../../../lib/ingress/class.ts'
+import { readIngressClasses } from '../client/fleet-info.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 
-export const FORBIDDEN = 'forbidden'
 type Reader = Pick<Session, 'api' | 'signal'>
 
 /** Undefined if the object does not exist. */
@@ -18,15 +17,6 @@ export async function findObject<T>(
   return (await readObjectIfExists(api, type, name, { namespace, signal })) as unknown as Readonly<T> | undefined
 }
 
-async function unlessForbidden<T>(request: Promise<T>): Promise<T | typeof FORBIDDEN> {
-  try {
-    return await request
-  } catch (error) {
-    if (isApiError(error, 403)) return FORBIDDEN
-    throw error
-  }
-}
-
 export async function listAll<T>(
   { api, signal }: Reader,
   type: ResourceType,
@@ -36,15 +26,16 @@ export async function listAll<T>(
 }
 
 export interface Routing {
-  /** Of all namespaces if the user may list them. */
-  readonly ingresses: readonly Readonly<Ingress>[]
-  readonly classes: readonly Readonly<IngressClass>[] | typeof FORBIDDEN
+  readonly ingresses: readonly Ingress[]
+  /** As the server publishes them to every user. */
+  readonly classes: readonly IngressClass[]
 }
 
-export async function readRouting(session: Reader, namespace: string): Promise<Routing> {
-  const [all, classes] = await Promise.all([
-    unlessForbidden(listAll<Ingress>(session, INGRESSES)),
-    unlessForbidden(listAll<IngressClass>(session, INGRESS_CLASSES)),
+/** Without a namespace, reads the Ingresses of the whole fleet. */
+export async function readRouting(session: Reader, namespace?: string): Promise<Routing> {
+  const [ingresses, classes] = await Promise.all([
+    listAll<Ingress>(session, INGRESSES, namespace),
+    readIngressClasses(session),
   ])
-  return { ingresses: all === FORBIDDEN ? await listAll<Ingress>(session, INGRESSES, namespace) : all, classes }
+  return { ingresses, classes }
 }

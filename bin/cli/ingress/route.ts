@@ -7,7 +7,7 @@ import { isOrderable, readZones } from '../../../lib/acme/zones.ts'
 import { HTTPS_REDIRECT } from '../../../lib/ingress/annotations.ts'
 import { CLASS_NAME, type Ingress } from '../../../lib/ingress/class.ts'
 import { planIngresses } from '../../../lib/ingress/plan.ts'
-import { FORBIDDEN, type Routing } from './objects.ts'
+import type { Routing } from './objects.ts'
 
 type Labels = Readonly<Record<string, string>>
 
@@ -17,7 +17,7 @@ export interface Route {
   readonly name: string
   readonly hosts: readonly string[]
   readonly path: string
-  /** `isExpected` is false if it is unknown whether the certificate will exist. */
+  /** `isExpected` is false for another Ingress's certificate that nothing may provide. */
   readonly tls: { readonly secretName: string; readonly isExpected: boolean } | undefined
   readonly selector: Labels
   /** On which the pods or units listen. */
@@ -47,26 +47,24 @@ export function chooseTls(
 ): Route['tls'] {
   if (options.secretName !== undefined) return { secretName: options.secretName, isExpected: true }
   if (!options.isWanted) return undefined
-  const builtIn = classes === FORBIDDEN ? undefined : classes.find(({ metadata }) => metadata.name === CLASS_NAME)
+  const builtIn = classes.find(({ metadata }) => metadata.name === CLASS_NAME)
   const isEnabled = readAcmeSettings(builtIn?.metadata) !== undefined
   for (const { metadata, spec } of ingresses) {
     const secretName = spec?.tls?.find((entry) => hosts.every((host) => entry.hosts?.includes(host)))?.secretName
     if (secretName && metadata.namespace === namespace)
       return { secretName, isExpected: isEnabled || metadata.annotations?.[HTTPS_REDIRECT] === 'true' }
   }
-  const isPossible =
-    (isEnabled || classes === FORBIDDEN) && hosts.every((host) => isOrderable(readZones(builtIn?.metadata), host))
-  return isPossible ? { secretName: `${name}-tls`, isExpected: isEnabled } : undefined
+  const isPossible = isEnabled && hosts.every((host) => isOrderable(readZones(builtIn?.metadata), host))
+  return isPossible ? { secretName: `${name}-tls`, isExpected: true } : undefined
 }
 
 export function findIngress({ ingresses }: Routing, namespace: string, name: string): Readonly<Ingress> | undefined {
   return ingresses.find(({ metadata }) => metadata.name === name && metadata.namespace === namespace)
 }
 
-/** Throws if the proxy would not serve the Ingress, for example because another namespace has its host. */
+/** Throws if the proxy would not serve the Ingress beside those of `routing`. A dry run reports other conflicts. */
 export function checkRouteIsServed(wanted: ApiObject, routing: Routing, subject: string): void {
   const { ingresses, classes } = routing
-  if (classes === FORBIDDEN) return
   const { namespace = '', name } = wanted.metadata
   const existing = findIngress(routing, namespace, name)
   // Ties go to the older Ingress, and timestamps have a resolution of one second.

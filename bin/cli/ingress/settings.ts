@@ -59,8 +59,6 @@ export async function trustProxies(session: Session, options: TrustOptions): Pro
     await out.line(`X-Forwarded-* headers:  ${current.trusted?.join(', ') ?? 'none'}`)
     await out.line(`PROXY protocol:         ${current.proxyProtocol?.join(', ') ?? 'none'}`)
   }
-  if ([current.trusted, current.proxyProtocol].flat().some((range) => range?.endsWith('/0')))
-    out.note('warning: a range covers all addresses, so any client that reaches a machine can forge its address')
 }
 
 /** In a merge patch, undefined keeps the annotation and null removes it. */

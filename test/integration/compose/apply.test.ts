@@ -16,6 +16,7 @@ import {
   ALL_KINDS,
   BROKEN_IMAGE,
   createProject,
+  createTenantProject,
   type DeployedProject,
   hasBrokenImage,
   isPodOf,
@@ -62,7 +63,7 @@ test('a dry run prints objects that apply as manifests, and creates no namespace
 })
 
 test('an unchanged project writes nothing, and only changed services and their dependents restart', async () => {
-  const project = createProject(fleet, 'my_shop', { 'large.conf': 'x'.repeat(600_000) })
+  const project = await createTenantProject(fleet, 'my_shop', { 'large.conf': 'x'.repeat(600_000) })
   const services = (mode: string) => ({
     db: { ...WITH_DATA, environment: { MODE: mode } },
     web: { ports: ['7002:80', '81'], depends_on: ['db'], volumes: ['./large.conf:/etc/large.conf:ro'] },
@@ -83,7 +84,7 @@ test('an unchanged project writes nothing, and only changed services and their d
 })
 
 test('services start in dependency order, and an interrupted apply continues', async () => {
-  const project = createProject(fleet, 'ordered')
+  const project = await createTenantProject(fleet, 'ordered')
   project.write({
     db: {},
     cache: {},
@@ -140,7 +141,7 @@ test('a volume outlasts a failed first --atomic and a delete, and only --volumes
 test('environment values are not shown, even if a command contains them', async () => {
   // The server stops recording single edits after a burst of them, such as those of the other tests.
   await using fleet = await startControlPlane({ controllers: false })
-  const project = createProject(fleet, 'values')
+  const project = await createTenantProject(fleet, 'values')
   const applyValue = async (value: string, flags: string): Promise<string> => {
     writeFiles(project.directory, { '.env': `WORD=${value}\n` })
     const { stdout, stderr } = await project.apply(0, flags)

@@ -10,7 +10,7 @@ import type { Json } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { config, core, workload } from '../cli/atomic-manifests.ts'
-import { createProject, type DeployedProject } from './deployed-project.ts'
+import { createProject, createTenantProject, type DeployedProject } from './deployed-project.ts'
 
 const test = suiteOf('bad input to apply -f compose.yaml', { needs: ['compose'] })
 let fleet: ControlPlane
@@ -48,7 +48,7 @@ async function withMachine(status: object, work: () => Promise<void>): Promise<v
 }
 
 test('a missing Compose, variable or file is named', async () => {
-  const project = createProject(fleet, 'missing')
+  const project = await createTenantProject(fleet, 'missing')
   // biome-ignore lint/suspicious/noTemplateCurlyInString: Compose's syntax
   project.write({ web: { environment: { A: '${NOT_SET:?}' } } })
   await assertRefused(project, ['NOT_SET'])
@@ -102,12 +102,11 @@ test("the server's objection comes before the namespace is created", async () =>
   await assertRefused(project, ['that name is reserved', 'service forbidden'], '--atomic')
 })
 
-test('a port of a program or of the Ingress proxy is taken, and an old agent is named', async () => {
+test('a port of a program or of the Ingress proxy is taken', async () => {
   const project = createProject(fleet, 'ports')
   project.write({ web: { ports: ['443:443', '2222:22', '5432:5432', '53:53'] } })
   const lastTransitionTime = new Date().toISOString()
   const status = {
-    agentVersion: '0.2.0',
     conditions: [{ type: 'IngressReady', status: 'True', reason: 'Ready', message: '', lastTransitionTime }],
     listens: [
       { port: 2222, protocol: 'TCP', address: '0.0.0.0', unit: 'ssh.service' },
@@ -116,7 +115,7 @@ test('a port of a program or of the Ingress proxy is taken, and an old agent is 
     ],
   }
   await withMachine(status, async () => {
-    const messages = ['443/TCP is in use by the Ingress proxy', 'in use by ssh.service on m1', 'agent of m1 is too old']
+    const messages = ['443/TCP is in use by the Ingress proxy', 'in use by ssh.service on m1']
     assert.not.match(await assertRefused(project, messages), /5432|53\/TCP/)
   })
 })
@@ -156,8 +155,8 @@ test('another project with the same directory name is refused, but not a copy', 
 
 test('a project is not applied while one of its volumes receives data', async () => {
   const transfer = core('VolumeTransfer', 'restore', { spec: { claimName: 'data', backupName: 'nightly' } }, 'busy')
-  await create(core('Namespace', 'busy'), { ...transfer, apiVersion: 'flotilla.dev/v1' })
-  const project = createProject(fleet, 'busy')
+  const project = await createTenantProject(fleet, 'busy')
+  await create({ ...transfer, apiVersion: 'flotilla.dev/v1' })
   project.write({ db: { volumes: ['data:/data'] } }, { volumes: { data: {} } })
   await assertRefused(project, ['pvc/data is receiving data from volumetransfer/restore'])
 })

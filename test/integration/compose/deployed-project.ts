@@ -6,6 +6,7 @@ import { type CommandResult, type RunningCommand, runCommand, startCommand } fro
 import { type ProjectFiles, writeFiles, writeProject } from '../../support/compose.ts'
 import type { ControlPlane } from '../../support/control-plane.ts'
 import type { Json } from '../../support/raw-api.ts'
+import { createTenant } from '../../support/team.ts'
 
 /** By service, its keys other than the image. */
 export type Services = Readonly<Record<string, object>>
@@ -33,10 +34,23 @@ export const ALL_KINDS = 'deployments,statefulsets,jobs,services,networkpolicies
 
 const words = (line: string): string[] => line.split(' ').filter((word) => word !== '')
 
+const namespaceOf = (name: string): string => name.replaceAll('_', '-')
+
+/** Its commands run as a tenant of its namespace. Prefer it, unless the test is about the Namespace itself. */
+export async function createTenantProject(
+  fleet: ControlPlane,
+  name: string,
+  files: ProjectFiles = {},
+): Promise<DeployedProject> {
+  const { kubeconfig } = await createTenant(fleet, namespaceOf(name))
+  return createProject({ ...fleet, kubeconfig }, name, files)
+}
+
+/** Its commands run with the fleet's kubeconfig, so an apply creates the namespace. */
 export function createProject(fleet: ControlPlane, name: string, files: ProjectFiles = {}): DeployedProject {
   const directory = writeProject(name, files)
   const file = join(directory, 'compose.yaml')
-  const namespace = name.replaceAll('_', '-')
+  const namespace = namespaceOf(name)
   const start = (verb: string, flags = ''): RunningCommand =>
     startCommand([verb, '-f', file, '--timeout', '30s', ...words(flags)], fleet)
   const expect = async (code: number, command: RunningCommand): Promise<CommandResult> => {

@@ -13,6 +13,7 @@ import {
   ALL_KINDS,
   BROKEN_IMAGE,
   createProject,
+  createTenantProject,
   type DeployedProject,
   hasBrokenImage,
   isPodOf,
@@ -38,7 +39,7 @@ test.after(async () => {
 })
 
 test('a running dependency that is not healthy stops its dependent, unless it is optional', async () => {
-  const project = createProject(fleet, 'unhealthy')
+  const project = await createTenantProject(fleet, 'unhealthy')
   const db = { healthcheck: { test: 'false' } }
   const dependent = (condition: string, required = true) => ({ depends_on: { db: { condition, required } } })
   pods.hold(isPodOf('unhealthy', 'db'))
@@ -63,7 +64,7 @@ test('a running dependency that is not healthy stops its dependent, unless it is
 })
 
 test('--wait accepts a running task and fails for a failed one, which runs again like a changed one', async () => {
-  const project = createProject(fleet, 'tasks')
+  const project = await createTenantProject(fleet, 'tasks')
   const jobUid = async () => (await project.list('jobs'))[0]?.metadata.uid
   project.write({ task: { restart: 'no', command: 'one' } })
   await project.apply(0, '--wait')
@@ -84,7 +85,7 @@ test('--wait accepts a running task and fails for a failed one, which runs again
 })
 
 test('--atomic reverts a failed migration, and neither it nor the next apply repeats the previous one', async () => {
-  const project = createProject(fleet, 'migration')
+  const project = await createTenantProject(fleet, 'migration')
   const write = (command: string) =>
     project.write({ task: { command }, web: { depends_on: { task: { condition: 'service_completed_successfully' } } } })
   const successfulRuns = new Set<string | undefined>()
@@ -107,7 +108,7 @@ test('--atomic reverts a failed migration, and neither it nor the next apply rep
 })
 
 test('a renamed volume is reported, and --volumes keeps the one that has left the file', async () => {
-  const project = createProject(fleet, 'renamed')
+  const project = await createTenantProject(fleet, 'renamed')
   project.write({ db: { volumes: ['old:/data'] } }, { volumes: { old: {} } })
   await project.apply(0)
   project.write({ db: { volumes: ['new:/data'] } }, { volumes: { new: {} } })
@@ -121,7 +122,7 @@ test('a renamed volume is reported, and --volumes keeps the one that has left th
 })
 
 test('the stuck pod of a StatefulSet is replaced by an apply and by an undo', async () => {
-  const project = createProject(fleet, 'stuck')
+  const project = await createTenantProject(fleet, 'stuck')
   const hasPod = (isBroken: boolean) =>
     until(async () => (await project.pods('db')).some((pod) => hasBrokenImage(pod) === isBroken), { what: 'the pod' })
   project.write({ db: { ...WITH_DATA, image: BROKEN_IMAGE } }, VOLUMES)
@@ -136,7 +137,7 @@ test('the stuck pod of a StatefulSet is replaced by an apply and by an undo', as
 })
 
 test('a service that changes its kind starts only after its previous pod has stopped', async () => {
-  const project = createProject(fleet, 'kinds')
+  const project = await createTenantProject(fleet, 'kinds')
   project.write({ app: WITH_DATA }, VOLUMES)
   await project.apply(0, '--wait')
   const setFinalizers = (finalizers: string[]) =>
@@ -153,7 +154,7 @@ test('a service that changes its kind starts only after its previous pod has sto
 })
 
 test('a removed port disappears, orphans are reported or removed, and inactive profiles are left alone', async () => {
-  const project = createProject(fleet, 'leftovers')
+  const project = await createTenantProject(fleet, 'leftovers')
   const debug = { profiles: ['debug'] }
   project.write({ web: { ports: ['7003:80'] }, old: WITH_DATA, debug }, VOLUMES)
   await project.apply(0, '--profile debug')
@@ -172,7 +173,7 @@ test('a removed port disappears, orphans are reported or removed, and inactive p
 })
 
 test('a superseded Secret is kept while a rollback or an undo needs it', async () => {
-  const project = createProject(fleet, 'secrets')
+  const project = await createTenantProject(fleet, 'secrets')
   const applyMode = (mode: string) => {
     project.write({ web: { environment: { MODE: mode } }, db: { ...WITH_DATA, environment: { MODE: mode } } }, VOLUMES)
     return project.apply(0, '--wait')
@@ -191,7 +192,7 @@ test('a superseded Secret is kept while a rollback or an undo needs it', async (
 })
 
 test('--atomic restores an updated, a replaced and a removed service', async () => {
-  const project = createProject(fleet, 'atomic')
+  const project = await createTenantProject(fleet, 'atomic')
   project.write({ db: WITH_DATA, app: {}, web: { ports: ['7004:80'] }, old: {} }, VOLUMES)
   await project.apply(0, '--atomic --min-ready 0')
   const before = await project.names(ALL_KINDS)
@@ -216,14 +217,14 @@ async function reportUnready(project: DeployedProject, service: string, restartC
 }
 
 test('a wait ends before its timeout if the health check runs out of retries, or the service crashes', async () => {
-  const project = createProject(fleet, 'giving-up')
+  const project = await createTenantProject(fleet, 'giving-up')
   pods.hold(() => true)
   project.write({ db: { healthcheck: { test: 'false', interval: '100ms', retries: 1 } } })
   const unhealthy = project.startApply('--wait')
   await reportUnready(project, 'db', 0)
   assert.match((await unhealthy.ended).stderr, 'error: service db is unhealthy')
 
-  const crashing = createProject(fleet, 'crashing')
+  const crashing = await createTenantProject(fleet, 'crashing')
   crashing.write({ web: {} })
   const command = await crashing.startBlockedApply('web', '--wait')
   await reportUnready(crashing, 'web', 2)
@@ -231,7 +232,7 @@ test('a wait ends before its timeout if the health check runs out of retries, or
 })
 
 test('a new workload waits for the pod of one that was deleted in the background', async () => {
-  const project = createProject(fleet, 'background')
+  const project = await createTenantProject(fleet, 'background')
   project.write({ app: {} })
   await project.apply(0, '--wait')
   const name = (await project.pods('app'))[0]?.metadata.name ?? ''

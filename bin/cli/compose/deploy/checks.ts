@@ -1,31 +1,16 @@
-/** Checks a plan against the fleet without writing anything. Each problem is a message with a remedy. */
-import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
+/** Checks a plan against the state of its namespace. Each problem is a message with a remedy. Pure. */
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
-import { DOCKER_ANNOTATIONS, hasAgentFeature } from '../../../../crds/machine/agent-features.ts'
-import type { Machine } from '../../../../crds/machine/machine.ts'
 import { isFinished, type VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
-import { CLAIMS, MACHINES, TRANSFERS } from '../../../../lib/client/resources.ts'
-import { abbreviateList } from '../../../../lib/util/text.ts'
-import { listObjects } from '../../client/objects.ts'
+import { CLAIMS, TRANSFERS } from '../../../../lib/client/resources.ts'
+import { listWritableClaims } from '../../../../lib/workloads/writable-claims.ts'
 import { formatReference } from '../../client/reference.ts'
-import { isAllowed } from '../../objects/atomic/transaction.ts'
-import { ignoreUnavailable } from '../../workloads/instances.ts'
-import type { Client } from '../../workloads/members.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
 import { checkPorts } from './ports.ts'
 import { objectKey, podTemplate, serviceName } from './state.ts'
 
-const MAX_NAMED = 5
-
-export async function checkPlan(client: Client, plan: ProjectPlan): Promise<string[]> {
-  const { api, signal } = client
-  const listed = await listObjects(api, MACHINES, { signal }).then(({ items }) => items, ignoreUnavailable)
-  const machines = listed as Machine[]
-  const ports = checkPorts(plan)
-  const permissions = await checkDeletions(client, plan)
+export function checkPlan(plan: ProjectPlan): string[] {
   const volumes = plan.services.flatMap((service) => [...checkClaims(service, plan), ...checkWriters(service, plan)])
-  return [...checkNamespace(plan), ...checkNames(plan), ...volumes, ...ports, ...checkAgents(machines), ...permissions]
+  return [...checkNamespace(plan), ...checkNames(plan), ...volumes, ...checkPorts(plan)]
 }
 
 function checkNamespace({ state }: ProjectPlan): string[] {
@@ -69,30 +54,4 @@ function checkWriters({ name, workload }: ServicePlan, { state, orphans }: Proje
     if (claim === undefined) return []
     return `service ${name}: ${serviceName(object)} has left the file, but still writes to the volume pvc/${claim}; use --remove-orphans`
   })
-}
-
-function listWritableClaims(workload: ApiObject): string[] {
-  const { spec } = podTemplate(workload)
-  const mounts = recordsAt(spec, 'containers').flatMap((container) => recordsAt(container, 'volumeMounts'))
-  return recordsAt(spec, 'volumes')
-    .filter((volume) => mounts.some(({ name, readOnly }) => name === volume.name && !readOnly))
-    .flatMap((volume) => (recordAt(volume, 'persistentVolumeClaim')?.claimName as string | undefined) ?? [])
-}
-
-/** Any machine may run a pod after a failover, and each resolves the names for its own pods. */
-function checkAgents(machines: readonly Machine[]): string[] {
-  const outdated = machines
-    .filter((machine) => machine.status?.agentVersion !== undefined && !hasAgentFeature(machine, DOCKER_ANNOTATIONS))
-    .map(({ metadata }) => metadata.name)
-  if (outdated.length === 0) return []
-  const names = abbreviateList(outdated, MAX_NAMED)
-  return [`the agent of ${names} is too old for Compose's users, volumes and names; run "flotilla upgrade"`]
-}
-
-async function checkDeletions(client: Client, { services, obsolete }: ProjectPlan): Promise<string[]> {
-  const problems: string[] = []
-  for (const target of [...obsolete, ...services.flatMap(({ replaced }) => replaced)])
-    if (!(await isAllowed(client, 'delete', target)))
-      problems.push(`${formatReference(target)} must be deleted, which you may not do; ask for that permission`)
-  return problems
 }

@@ -1,6 +1,6 @@
 /** Validates a project on the server, including the objects that cannot be written yet. */
 import { isApiError } from '../../../../lib/client/api-error.ts'
-import { isPermissionDenied } from '../../../../lib/client/message-compat.ts'
+import { isForeignRouteConflict, isPermissionDenied } from '../../../../lib/client/message-compat.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import { dryRun, type Transaction } from '../../objects/atomic/transaction.ts'
 import type { ProjectPlan } from './plan.ts'
@@ -26,9 +26,17 @@ export async function dryRunProject(transaction: Transaction, plan: ProjectPlan)
       if (!isUnchecked) objections.push(notes.join('\n'))
       continue
     }
+    const { warnings = [] } = change
+    // A host may be shared with the real namespace, but not with its stand-in.
+    const conflicts = warnings.filter(isForeignRouteConflict)
+    if (standIn === manifest) objections.push(...conflicts.map((warning) => warning.replace(/^Warning:/, 'error:')))
     const { name, namespace } = manifest.object.metadata
     const after = { ...change.after, metadata: { ...change.after.metadata, name, ...(namespace && { namespace }) } }
-    transaction.planned.set(manifest, standIn === manifest ? change : { ...change, name, namespace, after })
+    const others = warnings.filter((warning) => !conflicts.includes(warning))
+    transaction.planned.set(
+      manifest,
+      standIn === manifest ? change : { ...change, name, namespace, after, warnings: others },
+    )
   }
   return objections
 }

@@ -2,9 +2,12 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { NAMESPACES } from '../../../../lib/client/resources.ts'
 import { run } from '../../../../lib/os/command.ts'
+import { hasPermission, permissionFor } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
-import { isAllowed, isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
+import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
+import { isComposeManaged } from '../mapping/names.ts'
+import { describeClosedNetwork, listFleetWideNetworks } from '../mapping/networks.ts'
 import type { MappedProject } from '../mapping/result.ts'
 import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject } from '../schema.ts'
@@ -33,30 +36,43 @@ export async function prepareProject(
   options: ComposeOptions,
 ): Promise<Prepared> {
   const session = { ...transaction.session, signal: transaction.interrupted }
-  const [state, fleet] = await Promise.all([readProjectState(session, project.name), readFleetFacts(session, project)])
+  const state = await readProjectState(session, project.name)
+  const fleet = await readFleetFacts(session, project, state)
   const mapped = await translateProject(project, { images, fleet })
   const declaredServices = await listDeclaredServices(session, project, state)
   const planOptions = { declaredServices, removeOrphans: options.removeOrphans === true }
-  const namespace = { type: NAMESPACES, namespace: undefined, name: state.namespace }
-  const writesNamespace = state.isNamespaceMissing || (await isAllowed(session, 'patch', namespace))
+  const patchNamespace = permissionFor('patch', NAMESPACES, { name: state.namespace })
+  const writesNamespace = state.isNamespaceMissing || (await hasPermission(session, patchNamespace))
   const plan = planProject(withNamespace(mapped, project, writesNamespace), state, planOptions)
 
   const foreignOwner = findForeignOwner(state)
   // The other objects of a refused project are incomplete, and those in a foreign namespace are not the project's.
   const manifests = plan.manifests.filter((each) => mapped.refusals.length === 0 || isPublishingService(each))
-  const [problems, objections] = await Promise.all([
-    checkPlan(session, plan),
-    foreignOwner === undefined ? dryRunProject(transaction, { ...plan, manifests }) : [],
-  ])
-  const owner = foreignOwner ?? (hasChanges(transaction, plan) ? findNamesake(project, state, options) : undefined)
+  const problems = checkPlan(plan)
+  const objections = foreignOwner === undefined ? await dryRunProject(transaction, { ...plan, manifests }) : []
+  const owner =
+    foreignOwner ?? (hasChanges(transaction, project, plan) ? findNamesake(project, state, options) : undefined)
   const errors = [...(owner ? [owner] : []), ...mapped.refusals, ...problems].map((problem) => `error: ${problem}`)
-  const warnings = [...mapped.warnings, ...(await warnOfUncheckedPorts(session, plan))]
+  const closedNetworks = writesNamespace ? [] : listClosedNetworks(project, state)
+  const warnings = [
+    ...mapped.warnings,
+    ...(await warnOfUncheckedPorts(session, plan)),
+    ...closedNetworks.map((key) => describeClosedNetwork(key, state.namespace)),
+  ]
   return { plan, warnings, errors: [...errors, ...objections] }
 }
 
+/** The external networks that the project cannot join until its namespace is labeled. */
+function listClosedNetworks(project: ComposeProject, { namespaceObject }: ProjectState): string[] {
+  return isComposeManaged(namespaceObject?.metadata.labels) ? [] : listFleetWideNetworks(project)
+}
+
 /** The project's directory is recorded only along with another change, so that a second checkout writes nothing. */
-export function hasChanges({ planned }: Transaction, { manifests, obsolete, services }: ProjectPlan): boolean {
-  const isWritten = manifests.some((each) => each.object.kind !== 'Namespace' && !isUnchanged(planned.get(each)))
+export function hasChanges({ planned }: Transaction, project: ComposeProject, plan: ProjectPlan): boolean {
+  const { state, manifests, obsolete, services } = plan
+  const needsLabel = listClosedNetworks(project, state).length > 0
+  const relevant = manifests.filter(({ object }) => object.kind !== 'Namespace' || needsLabel)
+  const isWritten = relevant.some((each) => !isUnchanged(planned.get(each)))
   return isWritten || obsolete.length > 0 || services.some(({ replaced }) => replaced.length > 0)
 }
 

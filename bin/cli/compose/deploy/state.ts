@@ -1,7 +1,6 @@
 /** Reads what the fleet has in a project's namespace. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
-import { ignoreApiError, isApiError } from '../../../../lib/client/api-error.ts'
 import {
   CLAIMS,
   CRON_JOBS,
@@ -20,13 +19,12 @@ import {
 } from '../../../../lib/client/resources.ts'
 import { listObjects, readObjectIfExists } from '../../client/objects.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
-import { ignoreUnavailable } from '../../workloads/instances.ts'
 import type { Client } from '../../workloads/members.ts'
 import { type Labels, namespaceName, PROJECT_LABEL, projectLabels, SERVICE_LABEL } from '../mapping/names.ts'
 
 export interface ProjectState {
   readonly namespace: string
-  /** Undefined if the namespace is missing, or if the caller may not read it. */
+  /** Undefined if the namespace is missing. */
   readonly namespaceObject: ApiObject | undefined
   readonly isNamespaceMissing: boolean
   /** The value of the project's label. */
@@ -38,19 +36,15 @@ export interface ProjectState {
 }
 
 const PROJECT_TYPES = [DEPLOYMENTS, STATEFUL_SETS, JOBS, SERVICES, NETWORK_POLICIES, INGRESSES, CLAIMS, SECRETS]
-/** These only serve the checks, which skip what the caller may not list. */
+/** These only serve the checks. */
 const CHECKED_TYPES = [PODS, DAEMON_SETS, CRON_JOBS, TRANSFERS]
 const WORKLOAD_KINDS = new Set([DEPLOYMENTS.kind, STATEFUL_SETS.kind, JOBS.kind])
 
 export async function readProjectState({ api, signal }: Client, projectName: string): Promise<ProjectState> {
   const namespace = namespaceName(projectName)
   const label = projectLabels(projectName)[PROJECT_LABEL] ?? ''
-  let isHidden = false
-  const namespaceObject = await readObjectIfExists(api, NAMESPACES, namespace, { signal }).catch((error: unknown) => {
-    isHidden = isApiError(error, 403)
-    return ignoreApiError(403)(error)
-  })
-  const isNamespaceMissing = namespaceObject === undefined && !isHidden
+  const namespaceObject = await readObjectIfExists(api, NAMESPACES, namespace, { signal })
+  const isNamespaceMissing = namespaceObject === undefined
   const state = { namespace, namespaceObject, isNamespaceMissing, label }
   if (isNamespaceMissing) return { ...state, own: [], others: [] }
 
@@ -59,10 +53,7 @@ export async function readProjectState({ api, signal }: Client, projectName: str
     const { items } = await listObjects(api, type, { namespace, labelSelector, signal })
     return items.map((object) => ({ type, namespace, name: object.metadata.name, object }))
   }
-  const lists = await Promise.all([
-    ...PROJECT_TYPES.map(list),
-    ...CHECKED_TYPES.map((type) => list(type).catch(ignoreUnavailable)),
-  ])
+  const lists = await Promise.all([...PROJECT_TYPES, ...CHECKED_TYPES].map(list))
   const isOwn = ({ type, object }: Listed): boolean =>
     PROJECT_TYPES.includes(type) && object.metadata.labels?.[PROJECT_LABEL] === label
   const all = lists.flat()

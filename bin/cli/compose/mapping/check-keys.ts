@@ -7,7 +7,7 @@ import { KEY_RULES, type KeyRule } from './keys.ts'
 
 /** Their own keys are names that the user chose. */
 const NAMED_ENTRIES = ['depends_on', 'networks']
-const EXTENSIBLE_KINDS: readonly SubjectKind[] = ['service', 'volume']
+const EXTENSIBLE_KINDS: readonly SubjectKind[] = ['service', 'volume', 'network']
 
 type RuleIndex = ReadonlyMap<string, KeyRule>
 
@@ -26,7 +26,7 @@ export function checkKeys(project: ComposeProject, findings: Findings): void {
       const report = findings.about(kind, name)
       checkObject(subject, '', rules, report)
       if (isRecord(subject) && EXTENSION in subject && !EXTENSIBLE_KINDS.includes(kind))
-        report.refuse(EXTENSION, 'it belongs in a service or a volume; move it there')
+        report.refuse(EXTENSION, 'it belongs in a service, a volume or a network; move it there')
     }
   }
 }

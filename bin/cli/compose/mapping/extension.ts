@@ -1,7 +1,7 @@
-/** The key `x-flotilla` of a service or volume, which Compose ignores. Pure. */
+/** The key `x-flotilla` of a service, volume or network, which Compose ignores. Pure. */
 import * as z from 'zod'
 import { recordAt } from '../../../../crds/kind/record.ts'
-import type { ComposeService, ComposeVolume } from '../schema.ts'
+import type { ComposeNetwork, ComposeService, ComposeVolume } from '../schema.ts'
 import type { Reporter } from './findings.ts'
 
 export const EXTENSION = 'x-flotilla'
@@ -27,6 +27,21 @@ const VolumeExtension = z.strictObject({
     .optional(),
 })
 export type VolumeExtension = z.output<typeof VolumeExtension>
+
+const PROJECTS_RULE = 'must be a list of project names'
+const NetworkExtension = z.strictObject({
+  projects: z.array(z.string(PROJECTS_RULE).regex(/^[a-z\d][\w-]*$/i, PROJECTS_RULE), PROJECTS_RULE).optional(),
+})
+export type NetworkExtension = z.output<typeof NetworkExtension>
+
+export function readNetworkExtension(network: ComposeNetwork, report: Reporter): NetworkExtension {
+  return readExtension(NetworkExtension, network[EXTENSION], report) ?? {}
+}
+
+/** Undefined also for an invalid list, which `readNetworkExtension` refuses. */
+export function listNetworkProjects(network: ComposeNetwork): readonly string[] | undefined {
+  return NetworkExtension.safeParse(network[EXTENSION]).data?.projects
+}
 
 export function readServiceExtension(service: ComposeService, report: Reporter): ServiceExtension {
   return readExtension(ServiceExtension, service[EXTENSION], report) ?? {}

@@ -27,7 +27,7 @@ export interface FleetFacts {
   readonly claims: ReadonlyMap<string, { readonly isBound: boolean }>
   /** Read only if a service has a host name. */
   readonly routing: Routing
-  /** Read only if a service mounts a path of its machine. Undefined if the user may not list machines. */
+  /** Read only if a service mounts a path of its machine. */
   readonly machines: FleetMachines | undefined
 }
 
@@ -35,6 +35,8 @@ export interface FleetMachines {
   readonly names: readonly string[]
   /** The machine for a service that has not run yet. */
   readonly preferred: string | undefined
+  /** The machine on which the command runs. It never changes the objects. */
+  readonly local?: string | undefined
   /** The machine that each workload is kept on, or runs on, by workload name. */
   readonly byWorkload: ReadonlyMap<string, string>
   /** The machine that stores each claim's data, by claim name. */

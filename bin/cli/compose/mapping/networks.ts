@@ -1,12 +1,14 @@
 /** Isolates a project's networks with a pod label and a NetworkPolicy for each. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
-import type { ComposeProject, ComposeService } from '../schema.ts'
+import type { ComposeNetwork, ComposeProject, ComposeService } from '../schema.ts'
 import { objectMetadata, type ServiceContext, type ServicePart, sortedEntries } from './context.ts'
+import { EXTENSION, listNetworkProjects, readNetworkExtension } from './extension.ts'
 import type { Findings } from './findings.ts'
 import { type Labels, namespaceName, projectLabels, toObjectName } from './names.ts'
 
 const DRIVERS = ['bridge', 'overlay', 'default']
+const PROJECTS_KEY = `${EXTENSION}.projects`
 const MODES = ['host', 'none', 'bridge', 'default']
 
 /** Policies add up: the first one closes all pods of the project, and each network opens its members to each other. */
@@ -15,7 +17,8 @@ export function mapNetworks(project: ComposeProject, findings: Findings): ApiObj
   const metadata = (name: string) => ({ name, namespace: namespaceName(project.name), labels: { ...labels } })
   const closed = buildPolicy(metadata('compose.isolation'), { podSelector: { matchLabels: labels } }, 'Ingress')
   const keysByName = new Map<string, string>()
-  const opened = sortedEntries(project.networks).map(([key, { driver = 'bridge', external }]) => {
+  const opened = sortedEntries(project.networks).map(([key, network]) => {
+    const { driver = 'bridge', external } = network
     const report = findings.about('network', key)
     const rival = keysByName.get(toObjectName(key))
     if (rival !== undefined)
@@ -23,13 +26,15 @@ export function mapNetworks(project: ComposeProject, findings: Findings): ApiObj
     keysByName.set(toObjectName(key), key)
     if (!DRIVERS.includes(driver))
       report.refuse('driver', `${driver} is not supported; publish ports, or use "network_mode: host"`)
-    if (external)
+    const { projects } = readNetworkExtension(network, report)
+    if (projects !== undefined && !external) report.refuse(PROJECTS_KEY, 'needs "external: true"; add it')
+    if (projects === undefined && external)
       report.warn(
         'external',
-        'open to every Compose project on the fleet that declares it as external; their services are named SERVICE.PROJECT',
+        `open to every Compose project that declares it as external and has a labeled namespace; to choose the projects, set "${PROJECTS_KEY}". Their services are named SERVICE.PROJECT`,
       )
     const members = { matchLabels: { ...labels, ...membershipLabel(project, key) } }
-    const spec = { podSelector: members, ingress: [{ from: [selectMembers(project, key)] }] }
+    const spec = { podSelector: members, ingress: [{ from: selectMembers(project, key) }] }
     return buildPolicy(metadata(`network.${toObjectName(key)}`), spec, 'Ingress')
   })
   return [closed, ...opened]
@@ -50,7 +55,7 @@ export function mapMembership(context: ServiceContext): ServicePart {
   const networks = Object.keys(service.networks ?? {}).toSorted()
   const podLabels: Labels = Object.assign({}, ...networks.map((key) => membershipLabel(project, key)))
   if (!isCutOff(project, service)) return { podLabels }
-  const peers = networks.map((key) => selectMembers(project, key))
+  const peers = networks.flatMap((key) => selectMembers(project, key))
   const spec = { podSelector: { matchLabels: context.labels }, ...(peers.length > 0 && { egress: [{ to: peers }] }) }
   return { podLabels, objects: [buildPolicy(objectMetadata(context, `${context.objectName}-egress`), spec, 'Egress')] }
 }
@@ -70,10 +75,33 @@ function membershipLabel(project: ComposeProject, key: string): Labels {
   return { [label]: 'true' }
 }
 
-function selectMembers(project: ComposeProject, key: string): object {
+function selectMembers(project: ComposeProject, key: string): object[] {
   const podSelector = { matchLabels: membershipLabel(project, key) }
-  if (!project.networks[key]?.external) return { podSelector }
-  return { namespaceSelector: { matchLabels: { [MANAGED_BY_LABEL]: MANAGED_BY } }, podSelector }
+  const network = project.networks[key]
+  if (!network?.external) return [{ podSelector }]
+  // The project's own services reach each other even if their namespace is not selected.
+  return [{ podSelector }, { namespaceSelector: selectNamespaces(project, network), podSelector }]
+}
+
+/** Any user can label a pod, but cannot choose the name or the labels of its namespace. */
+function selectNamespaces(project: ComposeProject, network: ComposeNetwork): object {
+  const projects = listNetworkProjects(network)
+  if (projects === undefined) return { matchLabels: { [MANAGED_BY_LABEL]: MANAGED_BY } }
+  const values = [...new Set([project.name, ...projects].map(namespaceName))].toSorted()
+  return { matchExpressions: [{ key: 'kubernetes.io/metadata.name', operator: 'In', values }] }
+}
+
+/** The keys of the external networks that name no projects, and therefore admit the labeled namespaces. */
+export function listFleetWideNetworks({ networks }: ComposeProject): string[] {
+  return sortedEntries(networks)
+    .filter(([, network]) => network.external && listNetworkProjects(network) === undefined)
+    .map(([key]) => key)
+}
+
+export function describeClosedNetwork(key: string, namespace: string): string {
+  const problem = `network ${key}: this project's services cannot connect to other projects, because its namespace is not labeled`
+  const command = `kubectl label namespace ${namespace} ${MANAGED_BY_LABEL}=${MANAGED_BY}`
+  return `${problem}; list the projects in "${PROJECTS_KEY}" of the network in each file, or ask an administrator to run: ${command}`
 }
 
 function buildPolicy(metadata: ApiObject['metadata'], spec: object, type: 'Ingress' | 'Egress'): ApiObject {

@@ -217,6 +217,6 @@ function sizeOf(claim: ApiObject): number {
 }
 
 /** True if the server does not say. */
-export function isAllowed(client: Client, verb: string, { type, namespace, name }: Reference): Promise<boolean> {
+function isAllowed(client: Client, verb: string, { type, namespace, name }: Reference): Promise<boolean> {
   return hasPermission(client, { verb, group: type.group, resource: type.plural, namespace, name })
 }

@@ -1,0 +1,103 @@
+// deadline: 90 s
+/** The facts that every user may read, the commands that depend on them, and the server's rules for sites and Compose. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { StatefulSet } from '../../../crds/kubernetes/index.ts'
+import { IngressClass } from '../../../crds/kubernetes/network.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { ACME_ZONES } from '../../../lib/ingress/acme.ts'
+import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
+import { EXCLUDE_LABEL } from '../../../lib/ingress/machines.ts'
+import { TRUSTED_PROXIES } from '../../../lib/ingress/proxies.ts'
+import { FLEET_INFO_PATH, SERVER_FEATURES } from '../../../lib/server-api/fleet-info.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { runCommand } from '../../support/cli.ts'
+import { type Kubectl, type KubectlOptions, type KubectlResult, kubectls } from '../../support/kubectl.ts'
+import { createTenant, type TestUser } from '../../support/team.ts'
+
+const test = suite("the fleet's facts")
+let server: TestServer
+let tenant: TestUser
+let program: Kubectl
+
+test.before(async () => {
+  server = await startTestServer()
+  program = (await kubectls()).at(-1) as Kubectl
+  tenant = await createTenant(server, 'shop')
+  await server.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
+  await server.admin.create(Machine, { metadata: { name: 'm1' } })
+  await succeed(server, 'acme enable --directory https://ca.example/directory --email private@shop.example')
+  await succeed(server, 'acme zone set shop.example --namespaces shop,private --delegated')
+  for (const namespace of ['shop', 'default']) await createWriter(namespace, 'web', {})
+  await succeed(server, 'expose statefulset/web --host held.example --port 80')
+})
+test.after(() => server?.[Symbol.asyncDispose]())
+
+async function succeed(user: KubectlOptions, line: string): Promise<string> {
+  const { code, stdout, stderr } = await runCommand(line.split(' '), user)
+  assert.is(code, 0, `${line}: ${stderr}`)
+  return stdout
+}
+
+async function kubectl({ kubeconfig }: KubectlOptions, line: string, code = 0): Promise<KubectlResult> {
+  const result = await program.run(line.split(' '), { kubeconfig })
+  assert.is(result.code, code, `${line}: ${result.stderr}`)
+  return result
+}
+
+async function createWriter(namespace: string, name: string, labels: Record<string, string>): Promise<void> {
+  const containers = [{ name, image: 'busybox:1', volumeMounts: [{ name: 'data', mountPath: '/data' }] }]
+  const volumes = [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }]
+  const template = { metadata: { labels: { name } }, spec: { containers, volumes } }
+  const spec = { serviceName: name, selector: { matchLabels: { name } }, template }
+  await server.admin.create(StatefulSet, { metadata: { name, namespace, labels }, spec })
+}
+
+test('every authenticated user reads the same facts, without the account or the namespaces of a zone', async () => {
+  const { stdout } = await kubectl(tenant, `get --raw ${FLEET_INFO_PATH}`)
+  assert.is((await kubectl(server, `get --raw ${FLEET_INFO_PATH}`)).stdout, stdout)
+  const { features, machines } = JSON.parse(stdout)
+  assert.equal([features, machines[0].name, machines[0].acceptsPods], [SERVER_FEATURES, 'm1', false])
+  assert.not.match(stdout, 'private')
+  assert.is((await server.open(FLEET_INFO_PATH, { as: server.anonymous })).resume().statusCode, 401)
+})
+
+test('expose and acme status have the same result for a tenant', async () => {
+  const expose = 'expose statefulset/web -n shop --port 80 --host'
+  const { code, stderr } = await runCommand(`${expose} held.example`.split(' '), tenant)
+  assert.is(code, 1)
+  assert.match(stderr, /cannot expose .* another namespace claimed it first/)
+
+  const plan = `${expose} *.shop.example --dry-run -o json`
+  assert.is(await succeed(tenant, plan), await succeed(server, plan))
+  assert.match(await succeed(tenant, `${expose} *.shop.example`), /service\/web-http created[\s\S]*https:/)
+
+  const { certificates } = JSON.parse(await succeed(tenant, 'acme status -o json'))
+  assert.is(certificates.length, 1)
+  assert.equal(certificates, JSON.parse(await succeed(server, 'acme status -n shop -o json')).certificates)
+})
+
+test('a Compose service gets a second writer only with the annotation, and can always scale down', async () => {
+  await createWriter('shop', 'db', { [MANAGED_BY_LABEL]: MANAGED_BY })
+  const { stderr } = await kubectl(tenant, 'scale statefulset/db --replicas 2', 1)
+  assert.match(stderr, '2 replicas would write to the volume pvc/data')
+  assert.match((await runCommand(['set', 'replicas', 'statefulset/db', '2'], tenant)).stderr, 'would write')
+
+  await kubectl(tenant, /run: kubectl (.*)/.exec(stderr)?.[1] ?? '')
+  await kubectl(tenant, 'scale statefulset/db --replicas 3')
+  await kubectl(tenant, 'annotate statefulset/db flotilla.dev/allow-multiple-writers-')
+  await kubectl(tenant, 'scale statefulset/db --replicas 2')
+  await kubectl(tenant, 'scale statefulset/web --replicas 2')
+})
+
+test('kubectl shows the warnings about the ingress settings', async () => {
+  const zones = JSON.stringify([{ name: 'held.example', provider: 'delegated', namespaces: ['shop'] }])
+  const annotations = `${TRUSTED_PROXIES}=0.0.0.0/0 ${ACME_ZONES}=${zones}`
+  const { stderr } = await kubectl(server, `annotate --overwrite ingressclass/${CLASS_NAME} ${annotations}`)
+  assert.match(stderr, 'any client can forge its address')
+  assert.match(stderr, 'cannot order or renew Secret default/web-http-tls')
+  assert.match((await kubectl(server, `label node/m1 ${EXCLUDE_LABEL}=true`)).stderr, 'every machine is excluded')
+})
+
+test.run()
