@@ -12,7 +12,7 @@ export interface VersionOptions extends KubeconfigChoice, OutputOptions {
 
 interface ServerVersion {
   readonly url: string
-  /** Null if the server does not report it to this user. */
+  /** Null if the server does not report it. */
   readonly version: string | null
   readonly kubernetesVersion: string
 }
@@ -30,7 +30,7 @@ export async function showVersion(io: Io, clientVersion: string, options: Versio
     const versions = { client: { version: clientVersion }, server: server ?? null }
     await print(options.output === 'json' ? JSON.stringify(versions, null, 2) : formatVersions(clientVersion, server))
     if (!hasFleet && !options.client) note(`no server was queried: there is no kubeconfig at ${wanted.join(', ')}`)
-    if (server?.version === null) note('the server did not report its release, as releases before 0.4.0 do not')
+    if (server?.version === null) note('the server did not report its release, so it is older than 0.4.0')
   })
 }
 
