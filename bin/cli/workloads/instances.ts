@@ -2,7 +2,7 @@
 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { CRON_JOBS, JOBS, PODS, UNITS } from '../../../lib/client/resources.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
@@ -45,12 +45,6 @@ export async function readInstances(session: Session, references: readonly Refer
   const instances: Instance[] = []
   for (const batch of batches(lasting, AT_ONCE)) instances.push(...(await Promise.all(batch.map(read))).flat())
   return instances
-}
-
-/** Treats a list that is missing or forbidden as empty. */
-export function ignoreUnavailable(error: unknown): never[] {
-  if (isApiError(error, 403, 404)) return []
-  throw error
 }
 
 function instanceOf(member: ApiObject, owner: string): Instance[] {
