@@ -6,6 +6,7 @@ import { SECURE_SETTINGS } from '../crds/access/fleet-settings.ts'
 import { isComponentUser } from '../crds/access/identity.ts'
 import { KINDS } from '../crds/index.ts'
 import { startAdmission } from './admission/index.ts'
+import type { MemberSource } from './admission/server-machines.ts'
 import { createWebhookConverter } from './apiextensions/conversion-webhook.ts'
 import { createCustomKinds, withDefinitions } from './apiextensions/index.ts'
 import type { Authorizer } from './auth/rbac/authorizer.ts'
@@ -38,6 +39,7 @@ export interface NewFleetOptions extends ServiceRangeOptions {
 }
 
 interface RegistryOptions extends NewFleetOptions {
+  readonly controlPlane?: MemberSource | undefined
   readonly etcd?: { readonly quotaBytes?: number | undefined } | undefined
 }
 
@@ -96,7 +98,8 @@ export async function startRegistry(
   loops.push((await startMigration(registry, PAUSE_POLICIES_MIGRATION, log, stop.signal)).ended)
   loops.push((await startMigration(registry, grantAnnouncedNames(registry), log, stop.signal)).ended)
   const rbac = await startRbac(registry, log, stop.signal)
-  loops.push((await startAdmission({ registry, authorizer: rbac.authorizer, webhooks }, log, stop.signal)).ended)
+  const admissionDeps = { registry, authorizer: rbac.authorizer, webhooks, etcd: options.controlPlane }
+  loops.push((await startAdmission(admissionDeps, log, stop.signal)).ended)
   loops.push(rbac.ended, custom.run(stop.signal), runEventExpiry(registry, log, stop.signal))
   loops.push(runNamespaceController(registry, log, stop.signal), runQuotaStatus(registry, log, stop.signal))
   loops.push(runLoadedImages(registry, log, stop.signal), runServiceCidrPublisher(registry, log, stop.signal))

@@ -1,10 +1,11 @@
 /** Warns when a write shortens the retention of existing backups, and names those that will be deleted. */
+
 import { isDeepStrictEqual } from 'node:util'
 import { BackupPolicy, serverRetention, volumeRetention } from '../../crds/backup/backup-policy.ts'
 import { isShorter, type Retention } from '../../crds/backup/retention.ts'
 import { backupSourceKey, parseSourceKey, sourceFor, sourceKey, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { BackupRepository, DataCopy, PersistentVolumeClaim, Unit } from '../../crds/index.ts'
-import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
+import type { ApiObject, Metadata } from '../../crds/kind/kind.ts'
 import { explainRetention, selectExpired } from '../../lib/restic/expiry.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
@@ -13,6 +14,7 @@ import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
 import type { PluginContext } from './dynamic/context.ts'
+import { listStored } from './visible-objects.ts'
 
 /** The retention of each source before and after a write, and the backups that it may affect. */
 interface RetentionChange {
@@ -43,13 +45,13 @@ export function retentionWarnings(context: PluginContext): AdmissionPlugin {
 function checkPolicy(policy: BackupPolicy | undefined, request: AdmissionRequest, context: PluginContext): void {
   const { registry } = context
   if (isDeepStrictEqual(policy?.spec, request.previous?.spec)) return
-  const current = listAll<BackupPolicy>(registry, BackupPolicy)
+  const current = listStored<BackupPolicy>(registry, BackupPolicy)
   const others = current.filter(({ metadata }) => metadata.name !== request.previous?.metadata.name)
   const next = policy ? [...others, policy] : others
   if (isShorter(serverRetention(next), serverRetention(current)))
     request.warn("the shorter retention also applies to the servers' backups, and takes effect in 24 hours")
   const change: RetentionChange = {
-    backups: listAll<VolumeBackup>(registry, VolumeBackup),
+    backups: listStored<VolumeBackup>(registry, VolumeBackup),
     before: (source) => volumeRetention(current, findSubject(registry, source)),
     after: (source) => volumeRetention(next, findSubject(registry, source)),
   }
@@ -61,7 +63,7 @@ function checkSubject({ metadata }: ApiObject, request: AdmissionRequest, contex
   const { registry } = context
   const previous = request.previous?.metadata
   if (request.author === undefined || (previous && isDeepStrictEqual(previous.labels, metadata.labels))) return
-  const policies = listAll<BackupPolicy>(registry, BackupPolicy)
+  const policies = listStored<BackupPolicy>(registry, BackupPolicy)
   const retention = volumeRetention(policies, metadata)
   if (!isShorter(retention, volumeRetention(policies, previous))) return
   const own = sourceFor(metadata)
@@ -81,7 +83,7 @@ function warnOfDeletions(
 ): void {
   const completed = backups.filter(({ status }) => status?.phase === 'Completed')
   if (completed.length === 0) return
-  const copies = listAll<DataCopy>(registry, DataCopy)
+  const copies = listStored<DataCopy>(registry, DataCopy)
   const findExpired = (findRetention: RetentionChange['before']): Readonly<VolumeBackup>[] =>
     selectExpired(explainRetention(completed, { findRetention, copies }))
   const alreadyExpired = new Set(findExpired(before))
@@ -113,8 +115,4 @@ function findSubject(registry: Registry, key: string): Metadata | undefined {
   if (source === undefined) return undefined
   const kind = source.kind === 'Unit' ? Unit : PersistentVolumeClaim
   return createRelatedLookup(registry, source.namespace).find(kind, source.name)?.metadata
-}
-
-function listAll<T>(registry: Registry, kind: Kind): T[] {
-  return [...registry.feed.cache(kind).entries.from('')].map((entry) => objectOf(entry) as T)
 }

@@ -4,6 +4,7 @@ import type { Logger } from 'pino'
 import type { WebhookClient } from '../backends/webhook-client.ts'
 import { startMigration } from '../migrations/migration.ts'
 import { retentionWarnings } from './backup-retention.ts'
+import { scheduleWarnings } from './backup-schedule.ts'
 import { discardAdmission } from './discards.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
@@ -18,11 +19,12 @@ import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index
 import { validatingPolicies } from './policies/index.ts'
 import { portAdmission } from './ports/index.ts'
 import { resourceQuota } from './quota/index.ts'
-import { restoreWarnings } from './restore-warnings.ts'
 import { runtimeClass } from './runtime-class.ts'
+import { type MemberSource, serverMachineAdmission } from './server-machines.ts'
 import { SINGLE_WRITER_ADMISSION } from './single-writer.ts'
 import { INACTIVE_POLICIES_MIGRATION, inactivePolicyAdmission } from './stored-policies.ts'
 import { TEMPLATE_DEFAULTS } from './template-defaults.ts'
+import { transferWarnings } from './transfer-warnings.ts'
 import { unitPortWarnings } from './unit-ports.ts'
 import { unitRestartAdmission } from './unit-restart.ts'
 import { UNIT_STATE_ADMISSION } from './unit-state.ts'
@@ -32,11 +34,12 @@ import { wireguardAdmission } from './wireguard.ts'
 
 interface AdmissionDeps extends Omit<PluginContext, 'inactiveMigration'> {
   readonly webhooks: WebhookClient
+  readonly etcd?: MemberSource | undefined
 }
 
 /** Installs the plugins. `ended` resolves when their migrations are complete or `signal` has aborted. */
 export async function startAdmission(
-  { registry, authorizer, webhooks }: AdmissionDeps,
+  { registry, authorizer, webhooks, etcd }: AdmissionDeps,
   log: Logger,
   signal: AbortSignal,
 ): Promise<{ readonly ended: Promise<unknown> }> {
@@ -58,10 +61,12 @@ export async function startAdmission(
     SINGLE_WRITER_ADMISSION,
     wireguardAdmission(registry),
     retentionWarnings(context),
+    scheduleWarnings(registry),
     discardAdmission(registry),
     unitPortWarnings(registry),
-    restoreWarnings(context),
+    transferWarnings(context),
     UNIT_STATE_ADMISSION,
+    serverMachineAdmission(registry, etcd),
     machineDataWarnings(context),
     loadedImageProtection(registry),
     podResourcesSupport(registry),

@@ -1,67 +1,133 @@
 /** Warns every client of the data that a drain, a removal or a deletion leaves on a machine. */
-import { DataCopy, Machine, Unit } from '../../crds/index.ts'
+import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
+import { completedBackups } from '../../crds/backup/volume-backup.ts'
+import { LoadedImage } from '../../crds/image/loaded-image.ts'
+import { DataCopy, Machine, PersistentVolume, Unit, VolumeBackup } from '../../crds/index.ts'
 import { isDraining } from '../../crds/machine/drain.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
-import { copiesOf } from '../../lib/data-copies/copies.ts'
-import { describeMachineData, describePinnedData } from '../../lib/data-copies/on-machine.ts'
+import { offerNewerCopy } from '../../lib/backups/restore-risks.ts'
+import { copiesOf, isKept } from '../../lib/data-copies/copies.ts'
+import { findMovableData, type MovableData } from '../../lib/data-copies/movable.ts'
+import { describeMachineData, describePinnedData, describeSoleCopies } from '../../lib/data-copies/on-machine.ts'
+import { describeStayingState, findStayingCopies, findStayingState } from '../../lib/data-copies/staying.ts'
+import { findSoleCopies } from '../../lib/images/holders.ts'
+import { abbreviateList } from '../../lib/util/text.ts'
 import { mayLeaveState } from '../../lib/workloads/unit-failover.ts'
-import type { AdmissionPlugin, AdmissionRequest } from '../registry/admission.ts'
+import type { AdmissionPlugin } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
+import type { Registry } from '../registry/registry.ts'
 import type { PluginContext } from './dynamic/context.ts'
+import { type ListVisible, listStored, visibleTo } from './visible-objects.ts'
 
-const LIST_COPIES = { verb: 'list', group: DataCopy.group, resource: DataCopy.plural }
+const MAX_NAMED_IMAGES = 10
 
 export function machineDataWarnings(context: PluginContext): AdmissionPlugin {
+  const { registry } = context
   return {
-    handles: (kind) => kind.key === Machine.key,
+    handles: (kind, { options }) => kind.key === Machine.key && options.author?.user !== CONTROLLERS_USER,
     validate: (object, request) => {
+      const machine = object as Machine
       const previous = request.previous as Machine | undefined
       if (previous === undefined) return
-      const { name } = object.metadata
-      const warnings = describeChange(object as Machine, previous, request, context)
-      for (const warning of warnings) request.warn(warning)
-      if (warnings.length > 0)
-        request.warn(`to move volumes and unit state with their workloads, use "flotilla drain ${name} --move-volumes"`)
+      const listVisible = visibleTo(request, context)
+      if (startsLeavingData(machine, previous)) describeDrain(machine, listVisible, registry).forEach(request.warn)
+      else if (machine.spec?.unschedulable && !previous.spec?.unschedulable)
+        describeCordon(machine.metadata.name, listVisible, registry).forEach(request.warn)
     },
-    validateDelete: ({ metadata }, request) => {
-      for (const warning of describeMachineData(metadata.name, listCopies(request, context))) request.warn(warning)
-    },
+    validateDelete: (object, request) =>
+      describeDeletion(object as Machine, visibleTo(request, context), registry).forEach(request.warn),
   }
 }
 
-function describeChange(
-  machine: Readonly<Machine>,
-  previous: Readonly<Machine>,
-  request: AdmissionRequest,
-  context: PluginContext,
-): string[] {
-  const { name } = machine.metadata
-  if (activeRequest(machine)?.moveVolumes) return []
-  if (startsLeavingData(machine, previous)) return describeMachineData(name, listCopies(request, context))
-  if (!machine.spec?.unschedulable || previous.spec?.unschedulable) return []
-  // "kubectl drain" begins with a plain cordon.
-  const copies = listCopies(request, context) ?? []
-  const atRisk = copies.filter((copy) => copy.spec.machineName === name && mayBeLeftBehind(copy, context))
-  const ofSameUnits = atRisk.flatMap(({ spec }) => copiesOf(copies, spec.owner))
-  const others = copies.filter((copy) => !ofSameUnits.includes(copy))
-  return [...describeMachineData(name, ofSameUnits), ...describePinnedData(name, others)]
+function startsLeavingData(machine: Readonly<Machine>, previous: Readonly<Machine>): boolean {
+  const request = activeRequest(machine)
+  const before = activeRequest(previous)
+  const startsRequest = request !== undefined && request.id !== before?.id
+  const startsRemoval = request?.remove === true && !before?.remove
+  return startsRequest || startsRemoval || (isDraining(machine) && !isDraining(previous))
 }
 
-function mayBeLeftBehind({ spec, status }: DataCopy, { registry }: PluginContext): boolean {
+function describeDrain(machine: Readonly<Machine>, listVisible: ListVisible, registry: Registry): string[] {
+  const { name } = machine.metadata
+  const { moveVolumes, remove = false } = activeRequest(machine) ?? {}
+  const moving = moveVolumes
+    ? findMovableData(name, listStored(registry, PersistentVolume), listStored(registry, Unit), remove)
+    : undefined
+  const data = describeStayingData(name, listVisible, moving)
+  if (data.length > 0 && !moveVolumes) data.push(suggestMove(name))
+  const images = describeSoleImages(machine, listVisible, registry)
+  if (images === undefined) return data
+  return [...data, `${images}; other machines copy them while it is drained and running, see "flotilla image list"`]
+}
+
+function describeDeletion(machine: Readonly<Machine>, listVisible: ListVisible, registry: Registry): string[] {
+  const { name } = machine.metadata
+  const data = describeStayingData(name, listVisible)
+  if (data.length > 0)
+    data.push(`the fleet loses that data with ${name}; to use its backups, run "flotilla volume restore --all"`)
+  const images = describeSoleImages(machine, listVisible, registry)
+  if (images) data.push(`${images}; load them again`)
+  return [...data, ...offerRemainingCopies(name, listVisible)]
+}
+
+/** "kubectl drain" begins with a plain cordon. */
+function describeCordon(name: string, listVisible: ListVisible, registry: Registry): string[] {
+  const copies = listVisible<DataCopy>(DataCopy) ?? []
+  const atRisk = copies.filter((copy) => copy.spec.machineName === name && mayBeLeftBehind(copy, registry))
+  const ofSameUnits = atRisk.flatMap(({ spec }) => copiesOf(copies, spec.owner))
+  const others = copies.filter((copy) => !ofSameUnits.includes(copy))
+  const warnings = [...describeMachineData(name, ofSameUnits), ...describePinnedData(name, others)]
+  return warnings.length > 0 ? [...warnings, suggestMove(name)] : []
+}
+
+function mayBeLeftBehind({ spec, status }: DataCopy, registry: Registry): boolean {
   if (spec.owner.kind !== 'Unit' || status?.role !== 'Current') return false
   const entry = registry.find({ kind: Unit, namespace: undefined, name: spec.owner.name })
   return entry !== undefined && mayLeaveState(objectOf(entry) as Unit)
 }
 
-function startsLeavingData(machine: Readonly<Machine>, previous: Readonly<Machine>): boolean {
-  const request = activeRequest(machine)
-  const startsRemoval = request?.remove === true && !activeRequest(previous)?.remove
-  return startsRemoval || (isDraining(machine) && !isDraining(previous))
+function suggestMove(name: string): string {
+  return `to move volumes and unit state with their workloads, use "flotilla drain ${name} --move-volumes"`
 }
 
-/** Undefined if the author may not list them all. */
-function listCopies({ author }: AdmissionRequest, { registry, authorizer }: PluginContext): DataCopy[] | undefined {
-  const decision = author && authorizer.decide(author, LIST_COPIES)
-  if (!decision?.allowed || decision.condition !== undefined) return undefined
-  return [...registry.feed.cache(DataCopy).entries.from('')].map((entry) => objectOf(entry) as DataCopy)
+function describeStayingData(name: string, listVisible: ListVisible, moving?: MovableData): string[] {
+  const copies = listVisible<DataCopy>(DataCopy)
+  const ofCopies = copies
+    ? describeSoleCopies(name, findStayingCopies(name, copies, moving))
+    : describeMachineData(name, undefined)
+  const units = findStayingState(name, listVisible<Unit>(Unit) ?? [], moving)
+  const warnings = [...ofCopies, ...describeStayingState(name, units)]
+  const advice = `copy that data before you erase ${name} or run "apt purge flotilla" on it; "flotilla volume list" shows all of it`
+  return warnings.length > 0 ? [...warnings, advice] : []
+}
+
+function describeSoleImages(
+  machine: Readonly<Machine>,
+  listVisible: ListVisible,
+  registry: Registry,
+): string | undefined {
+  if (machine.status?.loadedImages === undefined) return undefined
+  const visible = listVisible<LoadedImage>(LoadedImage)
+  const sole = findSoleCopies(machine, visible ?? listStored(registry, LoadedImage), listStored(registry, Machine))
+  if (sole.length === 0) return undefined
+  const references = sole.map(({ spec }) => spec.reference)
+  const images = visible
+    ? `these loaded images: ${abbreviateList(references, MAX_NAMED_IMAGES)}`
+    : 'loaded images that you may not list'
+  return `${machine.metadata.name} stores the only available copy of ${images}`
+}
+
+/** For the claims and Units that lose their data, names the copies elsewhere that are newer than the backup. */
+function offerRemainingCopies(name: string, listVisible: ListVisible): string[] {
+  const copies = listVisible<DataCopy>(DataCopy) ?? []
+  const remaining = copies.filter(({ spec }) => spec.machineName !== name)
+  const lost = copies
+    .filter(({ spec }) => spec.machineName === name)
+    .filter(({ status }) => status?.role === 'Current' || status?.reason === 'LeftBehind')
+  return lost.flatMap(({ spec: { owner } }) => {
+    const own = copiesOf(remaining, owner)
+    if (!own.some(isKept)) return []
+    const backups = listVisible<VolumeBackup>(VolumeBackup, owner.namespace) ?? []
+    return offerNewerCopy(completedBackups(backups, owner), own) ?? []
+  })
 }

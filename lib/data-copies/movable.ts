@@ -1,11 +1,32 @@
 /** Finds the claims and Units whose data can be moved off a machine. Pure. */
 import { hasDurableState } from '../../crds/backup/state-directories.ts'
-import { type BackupSource, sourceFor } from '../../crds/backup/volume-backup.ts'
+import { type BackupSource, sourceFor, sourceKey } from '../../crds/backup/volume-backup.ts'
 import type { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { findDrainGroups } from '../../crds/machine/drain.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isPinnedToMachine } from '../workloads/unit-failover.ts'
+
+export interface MovableData {
+  /** The subjects of the transfers, by `sourceKey`. */
+  readonly volumes: readonly string[]
+  /** The names of the units that move, including those that `MachineOf` ties to a subject. */
+  readonly units: readonly string[]
+}
+
+/** The data that `--move-volumes` takes off the machine. */
+export function findMovableData(
+  machine: string,
+  volumes: readonly PersistentVolume[],
+  units: readonly Unit[],
+  isRemoval: boolean,
+): MovableData {
+  const groups = findStatefulGroups(machine, units, isRemoval)
+  return {
+    volumes: [...claimsOn(machine, volumes), ...groups.map(({ subject }) => subject)].map(sourceKey),
+    units: groups.flatMap(({ unitNames }) => unitNames),
+  }
+}
 
 /** The claims that are bound to a provisioned directory on the machine. */
 export function claimsOn(machine: string, volumes: readonly PersistentVolume[] = []): BackupSource[] {

@@ -55,7 +55,7 @@ function hasUniqueData(copy: Copy, siblings: readonly Copy[], request: DeletionR
   return !mayDelete(unprotected, siblings, request).isAllowed
 }
 
-export function describeOnlyCopy(copies: readonly SoleCopy[]): string {
+function describeOnlyCopy(copies: readonly SoleCopy[]): string {
   return copies.some(({ hasOlderCopy }) => hasOlderCopy) ? 'the only current copy' : 'the only copy'
 }
 
@@ -63,7 +63,10 @@ export function describeOnlyCopy(copies: readonly SoleCopy[]): string {
 export function describeMachineData(machine: string, copies: readonly Copy[] | undefined): string[] {
   if (copies === undefined)
     return [`${machine} may store the only copy of volumes and unit state, which you may not list`]
-  const sole = findSoleDataCopies(machine, copies)
+  return describeSoleCopies(machine, findSoleDataCopies(machine, copies))
+}
+
+export function describeSoleCopies(machine: string, sole: readonly SoleCopy[]): string[] {
   const current = sole.filter(({ isCurrent }) => isCurrent)
   const kept = sole.filter(({ isCurrent }) => !isCurrent)
   const sentences: string[] = []

@@ -15,6 +15,8 @@ export const SERVER_FEATURES = [
   'UnitRestartAdmission',
   // Admission checks the ports that Services and pods open on the machines.
   'PortAdmission',
+  // Admission warns of the risks of a drain, a removal, a transfer and a backup schedule.
+  'DataWarnings',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

@@ -51,6 +51,18 @@ export function checkServerRemoval(
   return `after the removal of ${leaving.map(displayName).join(', ')}, which is in progress, ${refusal}`
 }
 
+/** Undefined if the quorum tolerates as many failures without `target`, or if its removal would be refused. */
+export function describeLostTolerance(members: readonly MemberHealth[], target: MemberHealth): string | undefined {
+  const remaining = members.filter((member) => member.id !== target.id && isVoter(member))
+  const tolerated = countTolerableFailures(remaining)
+  const isAsTolerant = tolerated > 0 && tolerated >= countTolerableFailures(members)
+  if (tolerated < 0 || isAsTolerant) return undefined
+  const size = remaining.length === 1 ? '1 member' : `${remaining.length} members`
+  const effect =
+    tolerated === 0 ? 'one more failure loses its quorum' : `its quorum tolerates the loss of only ${tolerated}`
+  return `etcd will have ${size}, and ${effect}; to add a server: flotilla machine add --server HOST`
+}
+
 /** The addresses or DNS names in a member's URLs. */
 export function listMemberHosts({ peerUrls, clientUrls }: MemberReport): string[] {
   return [...peerUrls, ...clientUrls].map((url) => new URL(url).hostname.replace(/^\[|\]$/g, ''))

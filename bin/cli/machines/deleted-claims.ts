@@ -1,25 +1,17 @@
 /** Protects Terminating claims from a drain on a server of release 0.4.0, which erases them when their pods stop. */
+
 import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
 import { CLAIMS, PODS, VOLUMES } from '../../../lib/client/resources.ts'
 import { isActive } from '../../../lib/workloads/pod-state.ts'
+import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import { list } from '../volumes/backups.ts'
-import { isLegacyServer } from '../volumes/copies.ts'
 
 /** Throws if draining the machine would erase the data of a claim. */
 export async function checkDeletedClaims(session: Session, machine: string): Promise<void> {
-  try {
-    if (await isLegacyServer(session)) await rejectErasure(session, machine)
-  } catch (error) {
-    if (!isApiError(error, 403)) throw error
-    session.out.note('warning: you may not list claims, pods or volumes; a deleted claim loses its data with its pod')
-  }
-}
-
-async function rejectErasure(session: Session, machine: string): Promise<void> {
+  if (await hasFeature(session, 'DataCopies')) return
   const claims = await list<PersistentVolumeClaim>(session, CLAIMS)
   const deleted = claims.filter(({ metadata }) => metadata.deletionTimestamp)
   if (deleted.length === 0) return

@@ -1,15 +1,17 @@
 /** Prints the units that leave a draining machine, and the transfers that move its data. */
+
 import { parseSourceKey, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { REQUESTED_BY, requestKey, requestStatus } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { TRANSFERS, UNITS } from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { type Replica, toUnitReplica } from '../../../lib/workloads/volume-replicas.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { list, listIfAllowed } from '../volumes/backups.ts'
+import { list } from '../volumes/backups.ts'
 import { createTransferPrinter, type Print, type TransferPrinter } from '../volumes/transfers.ts'
 import { awaitReplicas, noteUnavailable } from '../workloads/await-replicas.ts'
 
@@ -88,14 +90,20 @@ export type MoveProgress = (machine: Readonly<Machine>) => Promise<Moves>
 export function trackMoves(session: Session): MoveProgress {
   // The user may be allowed to list the transfers of only these namespaces.
   const namespaces = new Set<string | undefined>()
+  const hidden = new Set<string | undefined>()
   const printers = new Map<string, TransferPrinter>()
   return async (machine) => {
     const { remaining = [], move } = requestStatus(machine) ?? {}
     const unmoved = new Set([...remaining, ...(move?.volumes ?? [])])
     for (const volume of unmoved) namespaces.add(parseSourceKey(volume)?.namespace)
     const transfers: VolumeTransfer[] = []
-    for (const namespace of namespaces)
-      transfers.push(...(await listIfAllowed<VolumeTransfer>(session, TRANSFERS, namespace)))
+    for (const namespace of [...namespaces].filter((each) => !hidden.has(each))) {
+      const listed = await list<VolumeTransfer>(session, TRANSFERS, namespace).catch(ignoreApiError(403))
+      transfers.push(...(listed ?? []))
+      if (listed) continue
+      hidden.add(namespace)
+      session.out.note(`warning: you may not list volumetransfers in ${namespace}, so their progress is not shown`)
+    }
     const requested = transfers.filter(({ metadata }) => metadata.annotations?.[REQUESTED_BY] === requestKey(machine))
     for (const transfer of requested) {
       const volume = sourceKey(transferTarget(transfer))

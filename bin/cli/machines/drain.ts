@@ -1,4 +1,5 @@
 /** `flotilla drain`, `cordon`, `uncordon` and `machine remove`: update the Machine, and follow the controllers. */
+
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { drainTaint, isDraining, withoutDrain } from '../../../crds/machine/drain.ts'
@@ -8,15 +9,15 @@ import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
 import { drainOperation } from '../../../lib/diagnosis/drain.ts'
 import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
-import { errorMessage } from '../../../lib/util/errors.ts'
 import { readObject } from '../client/objects.ts'
+import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { warnOfCopiesAfterRemoval } from '../volumes/kept-copies.ts'
+import { warnIfUnchecked } from '../volumes/unchecked.ts'
 import { checkDeletedClaims } from './deleted-claims.ts'
 import { trackUnits, warnOfUnavailableUnits } from './drain-progress.ts'
 import { followDrain } from './follow-drain.ts'
-import { findMovableData, type MovableData, warnOfLocalData } from './local-data.ts'
+import { readLocalData, readMovableData } from './local-data.ts'
 import { changeSpec, requestDrain } from './request-drain.ts'
 import { chooseMember, removeMember, reportMember, retryWhileSettling } from './server-removal.ts'
 
@@ -49,11 +50,8 @@ export async function removeMachine(session: Session, word: string, options: Opt
   if (options.keepServer) await rejectRequestedMemberRemoval(session, name)
   const member = options.keepServer ? undefined : await chooseMember(session, name, force)
   if (force) {
-    await warnOfLocalData(session, name)
+    await warnIfDataIsUnchecked(session, name)
     await removeDirectly(session, name, member)
-    await warnOfCopiesAfterRemoval(session, name).catch((error: unknown) =>
-      session.out.note(`warning: cannot check for kept copies of its volumes: ${errorMessage(error)}`),
-    )
   } else if ((await requestAndFollow(session, name, options, { member })) !== 0) {
     if (!moveVolumes)
       session.out.note(`to remove it anyway, with its workloads: flotilla machine remove ${name} --force`)
@@ -85,16 +83,15 @@ async function requestAndFollow(session: Session, name: string, options: Options
   await checkDeletedClaims(session, name)
   const units = await trackUnits(session, name)
   const joined = activeRequest((await readObject(api, MACHINES, name, { signal })) as Machine)
-  const findMovable = (): Promise<MovableData> => findMovableData(session, name, remove || joined?.remove === true)
-  const movable = moveVolumes ? await findMovable() : undefined
-  // Following the moves of another user needs no permission to list volumes.
-  const moving = !movable && joined?.moveVolumes ? await findMovable().catch(ignoreApiError(403)) : movable
-  const localData = await warnOfLocalData(session, name, moving)
+  const needsMovable = moveVolumes || (isJson && joined?.moveVolumes)
+  const movable = needsMovable ? await readMovableData(session, name, remove || joined?.remove === true) : undefined
+  const localData = isJson ? await readLocalData(session, name, movable) : undefined
+  await warnIfDataIsUnchecked(session, name)
   const machine = await requestDrain(session, name, {
     remove,
     etcdMember: member?.id,
     parallel,
-    volumes: movable?.volumes,
+    volumes: moveVolumes ? movable?.volumes : undefined,
   })
   const request = activeRequest(machine)
   if (request?.remove && !remove)
@@ -118,12 +115,13 @@ async function requestAndFollow(session: Session, name: string, options: Options
       printable(`error: ${name} is not ${outcome === 'removing' ? 'removed' : 'drained'} after ${timeout}: ${message}`),
     )
     noteContinuation(session, machine)
-  } else if (remove && request === undefined) {
-    // A server of release 0.3.0 or older has recorded only the drain.
-    await removeDirectly(session, name, member)
   }
   if (drained) await warnOfUnavailableUnits(session, units)
   return drained ? 0 : 1
+}
+
+function warnIfDataIsUnchecked(session: Session, name: string): Promise<void> {
+  return warnIfUnchecked(session, `whether ${name} stores the only copy of a volume, a unit's state or a loaded image`)
 }
 
 function noteContinuation({ out }: Session, machine: Readonly<Machine>): void {
@@ -135,9 +133,15 @@ function noteContinuation({ out }: Session, machine: Readonly<Machine>): void {
 
 /** Needs no controller. The member goes first, because a repeated command finds it through the Machine. */
 async function removeDirectly(session: Session, name: string, member: MemberReport | undefined): Promise<void> {
+  await requirePermissions(session, [
+    { verb: 'delete', group: MACHINES.group, resource: MACHINES.plural, name },
+    { verb: 'delete', group: 'coordination.k8s.io', resource: 'leases', namespace: MACHINE_LEASES, name },
+  ])
   if (member === undefined) return await deleteMachine(session, name)
   // A deletion that the server would refuse must not cost the member.
-  await session.api.request('DELETE', objectPath(MACHINES, name), { query: { dryRun: 'All' }, signal: session.signal })
+  // Its warnings are ignored, because they assume that the member stays.
+  const dryRun = { query: { dryRun: 'All' }, onWarning: () => {}, signal: session.signal }
+  await session.api.request('DELETE', objectPath(MACHINES, name), dryRun)
   await removeMember(session, member)
   await retryWhileSettling(session, () => deleteMachine(session, name).catch(ignoreApiError(404)))
 }

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto'
 import { drainTaint, isDraining, withDrain } from '../../../crds/machine/drain.ts'
 import { activeRequest, hasFailedRequest } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
 import { patchWithRetry } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
@@ -36,17 +36,8 @@ export async function changeSpec(
   return { machine: stored as Machine, isChanged: patch !== undefined }
 }
 
-/** Resolves with the stored Machine. Its request lacks the member if the user may not remove that. */
+/** Resolves with the stored Machine. */
 export async function requestDrain(session: Session, name: string, intent: Intent): Promise<Readonly<Machine>> {
-  if (intent.etcdMember !== undefined) {
-    const machine = await writeRequest(session, name, intent).catch(ignoreApiError(403))
-    // A server of release 0.3.0 or older drops the request, and needs the taint instead.
-    if (machine?.spec?.drain) return machine
-  }
-  return await writeRequest(session, name, { ...intent, etcdMember: undefined })
-}
-
-async function writeRequest(session: Session, name: string, intent: Intent): Promise<Readonly<Machine>> {
   const write = (allowedVolumes: readonly string[] | null): Promise<Changed> =>
     changeSpec(session, name, (current) => buildDrainPatch(current, intent, allowedVolumes))
   const { machine } = await write(null).catch((error: unknown) => {
@@ -54,10 +45,6 @@ async function writeRequest(session: Session, name: string, intent: Intent): Pro
     if (intent.volumes && isApiError(error, 403)) return write(intent.volumes)
     throw error
   })
-  if (intent.volumes && machine.spec?.drain === undefined)
-    throw new Error(
-      `the server is too old for --move-volumes, so ${name} is only cordoned; run "flotilla upgrade", or use the flotilla command on the server`,
-    )
   return machine
 }
 

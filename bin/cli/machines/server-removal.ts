@@ -1,26 +1,30 @@
 /** The part of `flotilla machine remove` that concerns a machine that is also a server. */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { activeRequest } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { retry } from '../../../lib/async/retry.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
-import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
+import { MEMBERS_PATH, type MemberReport } from '../../../lib/server-api/control-plane.ts'
 import { deleteMember, readMembers } from '../../../lib/server-api/member-requests.ts'
 import {
-  checkServerRemoval,
   countTolerableFailures,
+  describeLostTolerance,
   displayName,
   findHostedMembers,
   findHostMachines,
   isVoter,
 } from '../../../lib/server-api/membership.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { hasFeature } from '../client/fleet-info.ts'
+import { requirePermissions } from '../client/permissions.ts'
 import { leaveRemovedServer } from '../client/removed-server.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { list } from '../volumes/backups.ts'
+import { warnIfUnchecked } from '../volumes/unchecked.ts'
 
 interface Fleet {
   readonly members: readonly MemberReport[]
@@ -40,7 +44,7 @@ const RECHECK_DELAY_MS = 2_000
 
 class QuorumError extends Error {}
 
-/** Resolves with the member to remove along with the machine. Rejects if its removal would lose the quorum. */
+/** Resolves with the member to remove along with the machine. The server decides whether the quorum allows that. */
 export async function chooseMember(
   session: Session,
   name: string,
@@ -50,7 +54,11 @@ export async function chooseMember(
     const fleet = await readFleet(session).catch(ignoreApiError(403))
     if (fleet === undefined)
       return { warning: `you may not list the servers; if ${name} is one, it stays an etcd member` }
-    return planServerRemoval(name, fleet, isForced)
+    const removal = planServerRemoval(name, fleet, isForced)
+    // --force stores no request, which the server could have warned about.
+    const isWarned = !isForced && (await hasFeature(session, 'DataWarnings'))
+    if (removal.member === undefined || isWarned) return removal
+    return { ...removal, warning: describeLostTolerance(fleet.members, removal.member) }
   }
   const isRetryable = (error: unknown): boolean => error instanceof QuorumError
   const { member, warning } = await retry(decide, {
@@ -59,8 +67,17 @@ export async function chooseMember(
     isRetryable,
     signal: session.signal,
   })
+  if (member) await requireMemberPermission(session, name, member)
+  else if (!warning) await warnIfUnchecked(session, `whether ${name} is the only server, which must not be erased`)
   if (warning) session.out.note(printable(`warning: ${warning}`))
   return member
+}
+
+async function requireMemberPermission(session: Session, name: string, { id }: MemberReport): Promise<void> {
+  await requirePermissions(session, [{ verb: 'delete', path: `${MEMBERS_PATH}/${id}` }]).catch((error: unknown) => {
+    session.out.note(`${name} is a server; to remove only its Machine, add --keep-server`)
+    throw error
+  })
 }
 
 async function readFleet(session: Session): Promise<Fleet> {
@@ -73,15 +90,14 @@ async function readFleet(session: Session): Promise<Fleet> {
   return { members, machines: await list<Machine>(session, MACHINES) }
 }
 
-/** Pure. Throws if the removal is refused. */
+/** Pure. The fleet's only server stays. */
 export function planServerRemoval(name: string, { members, machines }: Fleet, isForced: boolean): ServerRemoval {
   const machine = machines.find(({ metadata }) => metadata.name === name)
   const candidates = machine ? findHostedMembers(machine, members, machines) : []
   const [member] = candidates
   if (member === undefined) return {}
   const remaining = members.filter((other) => other !== member && isVoter(other))
-  if (remaining.length === 0)
-    return { warning: `the fleet's only server keeps running on the host of ${name}; erasing it destroys the fleet` }
+  if (remaining.length === 0) return {}
 
   // Following a removal that was requested with --keep-server must not widen it.
   const request = machine && activeRequest(machine)
@@ -98,18 +114,7 @@ export function planServerRemoval(name: string, { members, machines }: Fleet, is
     }
   }
 
-  const refusal = checkServerRemoval(members, member, machines)
-  if (refusal !== undefined) throw new QuorumError(`${name} is a server, and was not removed: ${refusal}`)
-  return { member, warning: describeLostTolerance(members, remaining) }
-}
-
-function describeLostTolerance(before: readonly MemberReport[], after: readonly MemberReport[]): string | undefined {
-  const tolerated = countTolerableFailures(after)
-  if (tolerated > 0 && tolerated >= countTolerableFailures(before)) return undefined
-  const size = after.length === 1 ? '1 member' : `${after.length} members`
-  const effect =
-    tolerated === 0 ? 'one more failure loses its quorum' : `its quorum tolerates the loss of only ${tolerated}`
-  return `etcd will have ${size}, and ${effect}; to add a server: flotilla machine add --server HOST`
+  return { member }
 }
 
 /** Repeats a request while the servers adjust to a change of the members. */
@@ -117,14 +122,9 @@ export function retryWhileSettling<T>({ signal }: Session, request: () => Promis
   return retryTransient(signal, request, { untilMs: performance.now() + SETTLE_TIMEOUT_MS })
 }
 
-/** For `--force`, and for servers whose controllers do not remove members. */
+/** For `--force`, which needs no controller. */
 export async function removeMember(session: Session, { id }: MemberReport): Promise<void> {
-  try {
-    await retryWhileSettling(session, () => deleteMember(session.api, id, session.signal))
-  } catch (error) {
-    // Removing a Machine does not require this permission. `reportMember` warns that the member stays.
-    if (!isApiError(error, 403)) throw error
-  }
+  await retryWhileSettling(session, () => deleteMember(session.api, id, session.signal))
 }
 
 /** Reports whether the member is gone, as etcd sees it. */

@@ -4,7 +4,7 @@ import * as simulation from '../../../lib/workloads/simulation.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { machineNameOf } from './drain.ts'
-import { findMovableData } from './local-data.ts'
+import { readMovableData } from './local-data.ts'
 
 type Options = Readonly<{ zone?: string; each?: boolean; moveVolumes?: boolean; output?: string }>
 const VERBS = { failure: 'Losing', drain: 'Draining', update: 'Updating' } as const
@@ -33,7 +33,7 @@ export async function simulate(session: Session, what: keyof typeof VERBS, words
 }
 
 async function noteLocalData(session: Session, machine: string): Promise<void> {
-  const movable = await findMovableData(session, machine, false).catch(ignoreApiError(403))
+  const movable = await readMovableData(session, machine, false).catch(ignoreApiError(403))
   if (movable === undefined)
     return session.out.note(
       printable(`warning: you may not list volumes or units; a drain may leave data on ${machine}`),

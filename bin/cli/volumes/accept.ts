@@ -1,11 +1,11 @@
 /** `flotilla volume accept`: continues with a current copy whose disk was rolled back. */
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { findCopyProblems, findCurrent, isRolledBack } from '../../../lib/data-copies/copies.ts'
+import { describeProblem } from '../../../lib/data-copies/messages.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { parseSource } from './backups.ts'
 import { patchCopy, requireCopies } from './copies.ts'
-import { describeProblem } from './copy-messages.ts'
 
 export async function accept(session: Session, word: string, options: { readonly namespace?: string }): Promise<void> {
   const { api, out } = session

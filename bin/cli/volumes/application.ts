@@ -1,6 +1,5 @@
 /** Reports how a transfer affects the application that uses the data. */
-import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import {
   type Availability,
   findAvailability,
@@ -9,12 +8,8 @@ import {
   type VolumeTransfer,
   wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
-import type { Unit } from '../../../crds/unit/unit.ts'
-import { PODS, UNITS } from '../../../lib/client/resources.ts'
-import { listClaimReplicas, listUnitReplicas, type Replica } from '../../../lib/workloads/volume-replicas.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { listIfAllowed } from './backups.ts'
 import { pollTransfer } from './transfers.ts'
 
 /** An application that was down may have a fault that no data repairs, so it does not get the whole timeout. */
@@ -68,22 +63,4 @@ async function pollAvailability(
     const graceMs = availability?.status === 'False' ? 0 : VERDICT_GRACE_MS
     if (isDecided || performance.now() >= deadlineMs + graceMs) return availability
   }
-}
-
-/** `application` is a Unit, or claims of one namespace. */
-export async function warnOfStop(session: Session, application: readonly BackupSource[]): Promise<void> {
-  for (const { name, isAvailable } of await readReplicas(session, application))
-    if (isAvailable) session.out.note(`warning: ${name} will be stopped, even if no other replica is available`)
-}
-
-/** Empty if the user may not list them. */
-async function readReplicas(session: Session, application: readonly BackupSource[]): Promise<Replica[]> {
-  const [first] = application
-  if (first?.kind === 'Unit') {
-    const units = await listIfAllowed<Unit>(session, UNITS, undefined)
-    const unit = units.find(({ metadata }) => metadata.name === first.name)
-    return listUnitReplicas(unit, units)
-  }
-  const claimNames = application.map(({ name }) => name)
-  return listClaimReplicas(claimNames, await listIfAllowed<Pod>(session, PODS, first?.namespace))
 }

@@ -45,19 +45,16 @@ export async function list<T>({ api, signal }: Session, type: ResourceType, name
   return (await listObjects(api, type, { namespace, signal })).items as T[]
 }
 
-export async function listIfAllowed<T>(
-  session: Session,
-  type: ResourceType,
-  namespace: string | undefined,
-): Promise<T[]> {
-  return (await list<T>(session, type, namespace).catch(ignoreApiError(403, 404))) ?? []
+/** Includes the records of deleted namespaces. Those belong to the administrators, so a tenant has none. */
+export async function listRelocated<T>(session: Session, type: ResourceType): Promise<T[]> {
+  return (await list<T>(session, type, UNIT_BACKUP_NAMESPACE).catch(ignoreApiError(403))) ?? []
 }
 
 /** Also finds the backups of a deleted namespace, if the caller may read them. */
 export async function listBackups(session: Session, namespace: string | undefined): Promise<VolumeBackup[]> {
   const own = await list<VolumeBackup>(session, VOLUME_BACKUPS, namespace)
   if (namespace === undefined || own.length > 0) return own
-  const mirrored = await listIfAllowed<VolumeBackup>(session, VOLUME_BACKUPS, UNIT_BACKUP_NAMESPACE)
+  const mirrored = await listRelocated<VolumeBackup>(session, VOLUME_BACKUPS)
   return mirrored.filter((backup) => sourceOf(backup).namespace === namespace)
 }
 

@@ -6,7 +6,7 @@ import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { DATA_COPIES, objectPath } from '../../../lib/client/resources.ts'
 import { type Copy, isAvailable, isAwaitingCheck, ownerKey } from '../../../lib/data-copies/copies.ts'
 import type { Session } from '../client/session.ts'
-import { listCopies, NO_RECORDS, pollCopies } from './copies.ts'
+import { listRecords, pollCopies } from './copies.ts'
 
 export interface CheckedCopies {
   readonly copies: readonly Copy[]
@@ -23,8 +23,7 @@ export async function checkCopies(
   namespace: string | undefined,
   machines: readonly Machine[],
 ): Promise<CheckedCopies> {
-  const before = await listCopies(session, namespace)
-  if (before === undefined) throw new Error(`${NO_RECORDS}, or restore each volume by name`)
+  const before = await listRecords(session, namespace)
   try {
     await forEachConcurrently(before.filter(canBeChecked), AT_ONCE, (copy) => requestCheck(session, copy))
   } catch (error) {

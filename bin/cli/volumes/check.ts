@@ -1,11 +1,13 @@
 /** `flotilla volume check`: creates a RestoreTest and follows its status. The test continues after Ctrl-C. */
+
 import { setTimeout as delay } from 'node:timers/promises'
 import { RestoreTest, type RestoreTestSettings } from '../../../crds/backup/restore-test.ts'
 import { isTestFinished, requestedSource, testedSources } from '../../../crds/backup/restore-test-history.ts'
 import { backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { durationOr } from '../../../crds/kind/duration.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { collectionPath, MACHINES, RESTORE_TESTS } from '../../../lib/client/resources.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { collectionPath, RESTORE_TESTS } from '../../../lib/client/resources.ts'
+import { readMachineInfo } from '../client/fleet-info.ts'
 import { readObject } from '../client/objects.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
@@ -39,7 +41,7 @@ export async function checkVolume(
     metadata: { generateName: backupNamePrefix(source) },
     spec: { source: { kind: source.kind, name: source.name }, ...parseSettings(command, options) },
   }
-  if (options.machine) await readObject(api, MACHINES, options.machine, { signal }).catch(ignoreApiError(403))
+  if (options.machine) await requireMachine(session, options.machine)
   const created = await api.request('POST', collectionPath(RESTORE_TESTS, source.namespace), { body, signal })
   const test = await follow(session, created.value as RestoreTest)
 
@@ -55,6 +57,11 @@ export async function checkVolume(
   if (!options.output)
     await out.line(`${volumes} passed the restore test: the backup of ${snapshotTime} was restored, and ${checked}`)
   return 0
+}
+
+async function requireMachine(session: Session, wanted: string): Promise<void> {
+  const machines = await readMachineInfo(session)
+  if (!machines.some(({ name }) => name === wanted)) throw new Error(`machine "${wanted}" not found`)
 }
 
 function parseSettings(

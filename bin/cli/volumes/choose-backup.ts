@@ -9,8 +9,8 @@ import {
   sourceOf,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
+import { type Choice, chooseDefault } from '../../../lib/backups/default-backup.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
-import { type Choice, chooseDefault } from './default-backup.ts'
 
 type Backup = Readonly<VolumeBackup>
 

@@ -6,7 +6,6 @@ import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import { EXPORT_SUBRESOURCE, MAX_EXPORT_PAUSE_SECONDS } from '../../../lib/agent-api/volume-streams.ts'
 import { childController } from '../../../lib/async/abort.ts'
 import { drained } from '../../../lib/async/drained.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
 import { attach } from '../../../lib/client/exec.ts'
 import { CLAIMS, objectPath } from '../../../lib/client/resources.ts'
 import { countRelayedBytes } from '../../../lib/http/relayed-buffers.ts'
@@ -33,7 +32,8 @@ export async function exportVolume(session: Session, word: string, options: Expo
   const query = buildQuery(options)
   await readObject(api, CLAIMS, claim.name, { namespace: claim.namespace, signal })
   const destination = await openDestination(session, options.to)
-  const socket = await connect(session, claim, query).catch(async (error: unknown) => {
+  const path = `${objectPath(CLAIMS, claim.name, claim.namespace)}/${EXPORT_SUBRESOURCE}?${query}`
+  const socket = await api.openSocket(path, signal).catch(async (error: unknown) => {
     await destination.cleanUp()
     throw error
   })
@@ -60,19 +60,6 @@ function buildQuery({ maxPause, allowLive }: ExportOptions): URLSearchParams {
   if (maxPauseSeconds <= 0 || maxPauseSeconds > MAX_EXPORT_PAUSE_SECONDS)
     throw new Error(`--max-pause must be above 0 and at most ${MAX_EXPORT_PAUSE_SECONDS}s`)
   return new URLSearchParams({ maxPauseSeconds: String(maxPauseSeconds), ...(allowLive && { allowLive: 'true' }) })
-}
-
-async function connect({ api, signal }: Session, claim: BackupSource, query: URLSearchParams): Promise<WebSocket> {
-  try {
-    return await api.openSocket(
-      `${objectPath(CLAIMS, claim.name, claim.namespace)}/${EXPORT_SUBRESOURCE}?${query}`,
-      signal,
-    )
-  } catch (error) {
-    // Only the response for an unknown path names no object.
-    const isUnknownPath = isApiError(error, 404) && !error.message.includes('"')
-    throw isUnknownPath ? new Error('the server is too old to export volumes; run "flotilla upgrade"') : error
-  }
 }
 
 /** Resolves with the size of the archive. Rejects with the first failure of either side, once both have stopped. */

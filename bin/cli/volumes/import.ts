@@ -22,10 +22,12 @@ import { countRelayedBytes } from '../../../lib/http/relayed-buffers.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { readObjectIfExists } from '../client/objects.ts'
+import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { type ArchiveSource, openSource } from './archives/source.ts'
-import { list, parseClaim } from './backups.ts'
+import { parseClaim } from './backups.ts'
+import { transferPermissions } from './permissions.ts'
 import { finishReplacement } from './replaced-data.ts'
 import { ensureNamespace } from './restore.ts'
 import { createTransfer, createTransferPrinter, follow, pollUntil, type TransferPrinter } from './transfers.ts'
@@ -40,8 +42,6 @@ export interface ImportOptions {
   readonly timeout: string
 }
 
-const SERVER_TOO_OLD = 'the server is too old to import volumes; run "flotilla upgrade"'
-const CONTROLLERS_TOO_OLD = 'the controllers are too old to import volumes; run "flotilla upgrade" on all servers'
 /** The server's cache and the agent can lag behind the status that this command has read. */
 const CONNECT_RETRY = { attempts: 40, delayMs: 250 }
 const CANCEL_TIMEOUT_MS = 5_000
@@ -83,39 +83,24 @@ function checkArguments({ name }: BackupSource, { size, owner }: ImportOptions):
     throw new Error(`"${owner}" is not a valid owner; use the numbers UID:GID, such as 999:999`)
 }
 
-/** Creates the namespace if it is missing, but only after the server has shown that it knows imports. */
+/** Creates the namespace if it is missing. */
 async function createImport(
   session: Session,
   target: BackupSource,
   settings: ImportSettings,
   machineName: string | undefined,
 ): Promise<VolumeTransfer> {
-  if ((await list(session, TRANSFERS, target.namespace).catch(ignoreApiError(404))) === undefined)
-    throw new Error(SERVER_TOO_OLD)
+  const transfers = { group: TRANSFERS.group, resource: TRANSFERS.plural, namespace: target.namespace }
+  const uploading = { ...transfers, verb: 'create', subresource: IMPORT_SUBRESOURCE }
+  await requirePermissions(session, [...transferPermissions(target), uploading])
   const create = async (): Promise<VolumeTransfer> => {
     await checkClaim(session, target, settings)
-    return await createTransfer(session, { target, spec: { import: settings, machineName } }).catch(explainOldServer)
+    return await createTransfer(session, { target, spec: { import: settings, machineName } })
   }
   const created = await create().catch(ignoreApiError(404))
   if (created) return created
-  await probeServer(session)
   await ensureNamespace(session, target.namespace)
   return await create()
-}
-
-/** A server reports a missing namespace before an unknown field, so this dry run uses a namespace that exists. */
-async function probeServer({ api, signal }: Session): Promise<void> {
-  const spec = { claimName: 'probe', import: {} }
-  const body = { apiVersion: 'flotilla.dev/v1', kind: TRANSFERS.kind, metadata: { generateName: 'probe-' }, spec }
-  const dryRun = { body, query: { dryRun: 'All', fieldValidation: 'Strict' }, signal }
-  await api
-    .request('POST', collectionPath(TRANSFERS, 'default'), dryRun)
-    .catch(explainOldServer)
-    .catch(ignoreApiError(403))
-}
-
-function explainOldServer(error: unknown): never {
-  throw isApiError(error, 400) && error.message.includes('unknown field') ? new Error(SERVER_TOO_OLD) : error
 }
 
 /** The controller creates a missing claim after the upload, which is too late to learn of a quota or a policy. */
@@ -143,9 +128,7 @@ async function upload(
   printProgress: TransferPrinter,
 ): Promise<VolumeTransfer> {
   const ready = await pollUntil(session, created, printProgress, isReadyForUpload)
-  if (ready.status?.phase === 'Failed') return ready
-  // Older controllers take the transfer for a move.
-  if (ready.status?.sourceMachine || isFinished(ready)) throw new Error(CONTROLLERS_TOO_OLD)
+  if (isFinished(ready)) return ready
 
   const stop = childController(session.signal)
   const sending = send({ ...session, signal: stop.signal }, ready, source)
@@ -162,7 +145,7 @@ async function upload(
 }
 
 function isReadyForUpload({ status }: VolumeTransfer): boolean {
-  return status?.sourceMachine !== undefined || (status?.progress?.version ?? 0) >= REQUIRED_VERSIONS.Import
+  return (status?.progress?.version ?? 0) >= REQUIRED_VERSIONS.Import
 }
 
 async function send({ api, signal }: Session, transfer: VolumeTransfer, source: ArchiveSource): Promise<undefined> {

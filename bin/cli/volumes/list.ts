@@ -1,30 +1,35 @@
 /** `flotilla volume list`. */
+
 import type { BackupRepository } from '../../../crds/backup/backup-repository.ts'
 import {
   type BackupSource,
   backupsOf,
+  completedBackups,
   sourceKey,
   UNIT_BACKUP_NAMESPACE,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
 import { age } from '../../../crds/kind/age.ts'
 import type { PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
-import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { offerNewerCopy } from '../../../lib/backups/restore-risks.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import {
   BACKUP_POLICIES,
   BACKUP_REPOSITORIES,
   CLAIMS,
+  DATA_COPIES,
   RESTORE_TESTS,
+  type ResourceType,
   UNITS,
+  VOLUME_BACKUPS,
   VOLUMES,
 } from '../../../lib/client/resources.ts'
-import { type Copy, copiesOf, findCopyProblems, newestFirst, ownerKey } from '../../../lib/data-copies/copies.ts'
+import { copiesOf, findCopyProblems, newestFirst, ownerKey } from '../../../lib/data-copies/copies.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
-import { type ListOptions, list, listBackups, listIfAllowed, parseSource } from './backups.ts'
-import { listCopies, readCopiesIfAllowed } from './copies.ts'
-import { warnOfKeptCopy } from './kept-copies.ts'
+import { type ListOptions, list, listBackups, parseSource } from './backups.ts'
+import { listCopies, readCopies } from './copies.ts'
 import { summarizeVolumes, type VolumeFacts } from './volume-summaries.ts'
 
 type Row = Readonly<Record<string, unknown>>
@@ -43,20 +48,28 @@ export async function listVolumes(session: Session, word: string | undefined, op
   if (rows.length === 0) return out.note('there are no volumes')
   const hasTests = rows.some((row) => row.lastRestoreTest !== undefined)
   await printTable(session, hasTests ? [...VOLUME_FIELDS, 'lastRestoreTest'] : VOLUME_FIELDS, rows)
-  await printCopies(session, facts.copies, COPY_FIELDS)
+  await printCopies(session, facts, COPY_FIELDS)
 }
 
 async function listOne(session: Session, source: BackupSource, options: ListOptions): Promise<void> {
   const { out } = session
-  const rows = backupsOf(await listBackups(session, source.namespace), source).map(summarizeBackup)
+  const backups = await listBackups(session, source.namespace)
+  const rows = backupsOf(backups, source).map(summarizeBackup)
   if (options.output) return await out.line(JSON.stringify(rows))
   if (rows.length === 0) out.note(`${sourceKey(source)} has no backups`)
   else await printTable(session, BACKUP_FIELDS, rows)
   const fields = COPY_FIELDS.filter((field) => field !== 'volume')
-  await printCopies(session, (await readCopiesIfAllowed(session, source)) ?? [], fields)
+  const forbidden: ResourceType[] = []
+  const copies = await unlessForbidden(readCopies(session, source), DATA_COPIES, forbidden)
+  noteOmissions(session, forbidden)
+  await printCopies(session, { copies, backups }, fields)
 }
 
-async function printCopies(session: Session, copies: readonly Copy[], fields: readonly string[]): Promise<void> {
+async function printCopies(
+  session: Session,
+  { copies, backups }: Pick<VolumeFacts, 'copies' | 'backups'>,
+  fields: readonly string[],
+): Promise<void> {
   if (copies.length === 0) return
   const sorted = copies.toSorted((a, b) => ownerKey(a).localeCompare(ownerKey(b)) || newestFirst(a, b))
   const rows = sorted.map(({ metadata, spec, status }) => ({
@@ -70,8 +83,12 @@ async function printCopies(session: Session, copies: readonly Copy[], fields: re
   await session.out.line('')
   await printTable(session, fields, rows)
   const owners = new Map(sorted.map((copy) => [ownerKey(copy), copy.spec.owner]))
-  for (const owner of owners.values())
-    if (findCopyProblems(copiesOf(copies, owner)).length > 0) await warnOfKeptCopy(session, owner)
+  for (const owner of owners.values()) {
+    const own = copiesOf(copies, owner)
+    if (findCopyProblems(own).length === 0) continue
+    const offer = offerNewerCopy(completedBackups(backups, owner), own)
+    if (offer) session.out.warn(offer)
+  }
 }
 
 async function printTable({ out }: Session, fields: readonly string[], rows: readonly object[]): Promise<void> {
@@ -107,16 +124,45 @@ async function loadFacts(session: Session, wanted: string | undefined): Promise<
   const everywhere = wanted ? undefined : await list<PersistentVolumeClaim>(session, CLAIMS).catch(ignoreApiError(403))
   const namespace = everywhere ? undefined : (wanted ?? session.api.namespace)
   const includesUnits = namespace === undefined || namespace === UNIT_BACKUP_NAMESPACE
-  const [repository] = await listIfAllowed<BackupRepository>(session, BACKUP_REPOSITORIES, undefined)
-  return {
+  if (!everywhere && !wanted)
+    session.out.note(`showing only the namespace ${namespace}, because you may not list all claims`)
+  const forbidden: ResourceType[] = []
+  const read = <T>(type: ResourceType, scope?: string): Promise<T[]> =>
+    unlessForbidden(list<T>(session, type, scope), type, forbidden)
+  const [repository] = await read<BackupRepository>(BACKUP_REPOSITORIES)
+  const facts: VolumeFacts = {
     claims: everywhere ?? (await list(session, CLAIMS, namespace)),
-    volumes: await listIfAllowed(session, VOLUMES, undefined),
-    units: includesUnits ? await listIfAllowed(session, UNITS, undefined) : [],
-    copies: (await listCopies(session, namespace).catch(ignoreApiError(403))) ?? [],
-    backups: (await listBackups(session, namespace).catch(ignoreApiError(403, 404))) ?? [],
-    restoreTests: await listIfAllowed(session, RESTORE_TESTS, namespace),
-    policies: await listIfAllowed(session, BACKUP_POLICIES, undefined),
+    volumes: await read(VOLUMES),
+    units: includesUnits ? await read(UNITS) : [],
+    copies: await unlessForbidden(listCopies(session, namespace), DATA_COPIES, forbidden),
+    backups: await unlessForbidden(listBackups(session, namespace), VOLUME_BACKUPS, forbidden),
+    restoreTests: await read(RESTORE_TESTS, namespace),
+    policies: await read(BACKUP_POLICIES),
     repository,
     now: new Date(),
   }
+  noteOmissions(session, forbidden)
+  return facts
+}
+
+/** Adds `type` to `forbidden` if the user may not list it. */
+async function unlessForbidden<T>(
+  listing: Promise<T[] | undefined>,
+  type: ResourceType,
+  forbidden: ResourceType[],
+): Promise<T[]> {
+  try {
+    return (await listing) ?? []
+  } catch (error) {
+    if (!isApiError(error, 403)) throw error
+    forbidden.push(type)
+    return []
+  }
+}
+
+function noteOmissions({ out }: Session, forbidden: readonly ResourceType[]): void {
+  if (forbidden.length === 0) return
+  const kinds = forbidden.map(({ plural }) => plural).join(', ')
+  const effect = forbidden.includes(BACKUP_POLICIES) ? '; overdue backups are not detected' : ''
+  out.note(`not checked, because you may not list them: ${kinds}${effect}`)
 }

@@ -17,6 +17,7 @@ import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
 import { isGlobal, parentName } from '../../../crds/unit/unit-set.ts'
 import { isDiskNewer, isOfLineage, wasRestoredFrom } from '../../../lib/backups/copy-backups.ts'
+import { chooseDefault, findLoss, wasRequested } from '../../../lib/backups/default-backup.ts'
 import {
   type Copy,
   copiesOf,
@@ -27,10 +28,9 @@ import {
   isDiskAbsent,
   isLost,
 } from '../../../lib/data-copies/copies.ts'
+import { describeNewerCopy, describeProblem, describeUnreadyMachine } from '../../../lib/data-copies/messages.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { CheckedCopies } from './check-copies.ts'
-import { describeNewerCopy, describeProblem, describeUnreadyMachine } from './copy-messages.ts'
-import { chooseDefault, findLoss, wasRequested } from './default-backup.ts'
 
 type Backup = Readonly<VolumeBackup>
 

@@ -1,10 +1,13 @@
 /** `flotilla volume move`. */
+
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { affects } from '../../../crds/machine/volume-transfer.ts'
+import { hasFeature } from '../client/fleet-info.ts'
+import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { parseSource } from './backups.ts'
-import { isLegacyServer } from './copies.ts'
+import { transferPermissions } from './permissions.ts'
 import { finishReplacement } from './replaced-data.ts'
 import { haveSucceeded, runTransfers } from './transfers.ts'
 import { findMoveGroup } from './without-records.ts'
@@ -20,7 +23,8 @@ export async function move(session: Session, words: readonly string[], options: 
   const { namespace = session.api.namespace, to } = options
   const timeoutMs = parseTimeoutMs(options.timeout)
   let remaining: BackupSource[] = words.map((word) => parseSource(word, namespace))
-  const needsGroups = remaining.length > 1 && (await isLegacyServer(session))
+  if (remaining.length > 1) await requirePermissions(session, remaining.flatMap(transferPermissions))
+  const needsGroups = remaining.length > 1 && !(await hasFeature(session, 'DataCopies'))
   let exitCode = 0
   while (remaining[0]) {
     const targets = needsGroups ? await findMoveGroup(session, remaining[0], remaining) : [remaining[0]]
@@ -29,11 +33,6 @@ export async function move(session: Session, words: readonly string[], options: 
     remaining = remaining.filter((source) => !transfers.some((transfer) => affects(source, transfer)))
     if (!haveSucceeded(transfers)) {
       exitCode = 1
-      // Newer controllers add the other claims instead of returning this message.
-      if (transfers[0]?.status?.message?.endsWith('transfer them together'))
-        session.out.note(
-          'the controllers are too old to add the other claims; name them all, or run "flotilla upgrade"',
-        )
     } else if ((await finishReplacement(session, transfers, timeoutMs)) !== 0) {
       if (remaining.length > 0) session.out.note(`not moved: ${remaining.map(sourceKey).join(', ')}`)
       return 1

@@ -1,4 +1,5 @@
 /** What follows a transfer: the wait for the application, and the commands for the data that it has replaced. */
+
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import {
   hasReplacedData,
@@ -18,9 +19,10 @@ import {
 import { mayDelete } from '../../../lib/data-copies/deletion.ts'
 import { findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
-import { awaitApplication, warnOfStop } from './application.ts'
+import { awaitApplication } from './application.ts'
 import { pollCopies } from './copies.ts'
 import { haveSucceeded, runTransfers, type TransferRequest } from './transfers.ts'
+import { warnIfUnchecked } from './unchecked.ts'
 
 interface Hints {
   readonly revert: string | undefined
@@ -33,8 +35,7 @@ export async function replaceData(
   requests: readonly TransferRequest[],
   timeoutMs: number,
 ): Promise<number> {
-  const application = requests.map(({ target }) => target)
-  await warnOfStop(session, application)
+  await warnIfUnchecked(session, 'which replicas will be stopped, even if no other is available')
   const transfers = await runTransfers(session, requests)
   return haveSucceeded(transfers) ? await finishReplacement(session, transfers, timeoutMs) : 1
 }

@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { BackupPolicy, DEFAULT_POLICY } from '../../../crds/backup/backup-policy.ts'
 import { REPOSITORY_NAME, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
-import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { BACKUP_POLICIES, BACKUP_REPOSITORIES, collectionPath, SECRETS } from '../../../lib/client/resources.ts'
 import {
   KEY_PATH,
@@ -19,6 +19,7 @@ import {
 } from '../../../lib/restic/repository.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { listObjects, patchWithRetry, readObject, readObjectIfExists } from '../client/objects.ts'
+import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { type RepositoryFlags, readRepositoryFlags } from './credentials.ts'
@@ -46,6 +47,7 @@ export async function enableBackups(session: Session, flags: EnableFlags): Promi
     await out.line(`The fleet uses ${url} now. If it was suspended or read-only, it still is.`)
     return
   }
+  await requirePermissions(session, listSetupPermissions(flags))
   out.note(`checking ${url} and uploading a backup of the server`)
   const response = await requestKey(session, 'POST', REPOSITORY_PATH, location)
   await out.line(`Backups go to ${url}, which has a backup of the server now.`)
@@ -56,6 +58,17 @@ export async function enableBackups(session: Session, flags: EnableFlags): Promi
     'Keep this key outside the fleet, with the URL and its credentials. Nothing can be restored without it:\n',
   )
   await printKey(session, response)
+}
+
+/** For the writes that follow the change of the repository, and precede the output of the key. */
+function listSetupPermissions({ defaultPolicy }: EnableFlags): Permission[] {
+  const { group } = BACKUP_REPOSITORIES
+  const repository = { group, resource: BACKUP_REPOSITORIES.plural, name: REPOSITORY_NAME }
+  const policyVerbs = defaultPolicy ? ['list', 'create'] : []
+  return [
+    ...['get', 'patch'].map((verb) => ({ ...repository, verb })),
+    ...policyVerbs.map((verb) => ({ group, resource: BACKUP_POLICIES.plural, verb })),
+  ]
 }
 
 async function ensureDefaultPolicy({ api, out, signal }: Session): Promise<void> {
@@ -140,13 +153,8 @@ async function requestKey(
   path: string,
   body?: object,
 ): Promise<KeyResponse> {
-  try {
-    const { value } = await api.request(method, path, { body, timeoutMs: REQUEST_TIMEOUT_MS, signal })
-    return value as KeyResponse
-  } catch (cause) {
-    if (isApiError(cause, 404)) throw new Error('the server is too old for this command; upgrade it', { cause })
-    throw cause
-  }
+  const { value } = await api.request(method, path, { body, timeoutMs: REQUEST_TIMEOUT_MS, signal })
+  return value as KeyResponse
 }
 
 async function printKey({ out }: Session, { key, isBase64, warning }: KeyResponse): Promise<void> {

@@ -8,8 +8,10 @@ import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { BACKUP_REPOSITORIES, CLAIMS, MACHINES, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
 import { type Copy, type CopyProblem, findCopyProblems, ownerKey } from '../../../lib/data-copies/copies.ts'
+import { describeProblem } from '../../../lib/data-copies/messages.ts'
 import { NOT_ENABLED } from '../../../lib/restic/repository.ts'
 import { readObjectIfExists } from '../client/objects.ts'
+import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { awaitApplication } from './application.ts'
@@ -17,8 +19,8 @@ import { list } from './backups.ts'
 import { checkCopies } from './check-copies.ts'
 import { BackupNotFoundError, findSet } from './choose-backup.ts'
 import { pollCopies } from './copies.ts'
-import { describeProblem } from './copy-messages.ts'
 import { type Decision, type Inventory, planRecovery } from './lost-volumes.ts'
+import { transferPermissions } from './permissions.ts'
 import { type RestoreOptions, restoreSet } from './restore.ts'
 
 type Outcome = 'restored' | 'unchanged' | 'failed'
@@ -29,6 +31,8 @@ export async function restoreAll(session: Session, options: RestoreOptions): Pro
   await checkCatalog(session)
   const inventory = await loadInventory(session, options.namespace)
   const decisions = planRecovery(inventory)
+  const targets = [...decisions.values()].flatMap((decision) => (decision.do === 'restore' ? decision.target : []))
+  if (!options.dryRun) await requirePermissions(session, targets.flatMap(transferPermissions))
   const outcomes = new Map<string, Outcome>()
   const restarted: VolumeTransfer[][] = []
   for (const [key, decision] of decisions) {
@@ -94,7 +98,7 @@ async function checkCatalog({ api, out, signal }: Session): Promise<void> {
 function explainForbidden(error: unknown): never {
   if (!isApiError(error, 403)) throw error
   throw new Error(
-    '--all needs permission to read the whole fleet; "flotilla volume list" shows your lost volumes, and "flotilla volume restore pvc/NAME" restores one',
+    `${error.message}\n--all needs permission to read the whole fleet; "flotilla volume list" shows your lost volumes, and "flotilla volume restore pvc/NAME" restores one`,
   )
 }
 

@@ -12,17 +12,20 @@ import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { retry } from '../../../lib/async/retry.ts'
+import type { Choice } from '../../../lib/backups/default-backup.ts'
+import { listCaptureRisks } from '../../../lib/backups/restore-risks.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { CLAIMS, collectionPath, NAMESPACES, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
+import { CLAIMS, collectionPath, NAMESPACES, TRANSFERS, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
 import { DUMP_FILE } from '../../../lib/restic/snapshots.ts'
+import { hasFeature } from '../client/fleet-info.ts'
 import { readObject, readObjectIfExists } from '../client/objects.ts'
+import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
 import { CONTROLLER_WAIT_MS, list, listBackups, parseSource } from './backups.ts'
 import { BackupNotFoundError, chooseBackup, findSet } from './choose-backup.ts'
-import { readCopiesIfAllowed } from './copies.ts'
-import type { Choice } from './default-backup.ts'
+import { readCopies } from './copies.ts'
 import { findGlobalInstances } from './lost-volumes.ts'
 import { finishReplacement } from './replaced-data.ts'
 import { createTransfer, haveSucceeded, runTransfers, type TransferRequest } from './transfers.ts'
@@ -46,15 +49,14 @@ interface Selection extends Choice {
 }
 
 const POLL_MS = 250
-const OWN_INSTANT =
-  'release 0.3.0 took this backup; if the pod has other claims, their backups are from other instants and may not match it'
 
 export async function restore(session: Session, word: string, options: RestoreOptions): Promise<number> {
   const { api, out } = session
   const timeoutMs = parseTimeoutMs(options.timeout)
   const source = parseSource(word, options.namespace ?? api.namespace)
-  const { backup, set, note } = await selectBackups(session, source, options)
-  if (note) out.note(printable(`warning: ${note}`))
+  const { backup, set, note, skipsNewest } = await selectBackups(session, source, options)
+  // The server warns about the chosen backup, but does not know which one was skipped.
+  if (note && (skipsNewest || !(await hasFeature(session, 'DataWarnings')))) out.note(printable(`warning: ${note}`))
   const isUnitState = source.kind === 'Unit' && !isDump(backup)
   const target = await (isUnitState ? findTargetUnit : findTargetClaim)(session, backup, options)
   const transfers = await restoreSet(session, set, target, options)
@@ -82,22 +84,20 @@ export async function restoreSet(
   const requests: TransferRequest[] = []
   for (const [index, backup] of set.entries()) {
     const receiver = index === 0 ? target : sourceOf(backup)
-    const { snapshotTime, machineName, warnings = [] } = backup.status ?? {}
+    const { snapshotTime, machineName } = backup.status ?? {}
     const action = dryRun ? 'would restore' : 'restoring'
     await out.line(
       printable(`${sourceKey(receiver)}: ${action} the backup of ${snapshotTime}, taken on ${machineName}`),
     )
-    for (const warning of warnings) out.note(printable(`the backup has a warning: ${warning}`))
-    if (isFromOwnInstant(backup)) out.note(`warning: ${OWN_INSTANT}`)
+    if (!(await hasFeature(session, 'DataWarnings'))) listCaptureRisks(backup).forEach(out.warn)
     requests.push({ target: receiver, spec: { backupName: backup.metadata.name, machineName: to, allowPartial } })
   }
   if (dryRun) {
-    // The request only fetches the server's warnings. The user may be a viewer, and the namespace may be gone.
-    if (requests[0]) await createTransfer(session, { ...requests[0], isDryRun: true }).catch(ignoreApiError(403, 404))
+    if (requests[0]) await fetchWarnings(session, requests[0])
     return []
   }
   // Controllers that record no copies would restore only the requested claim, so they get the whole group.
-  const needsGroup = requests.length > 1 && !(await readCopiesIfAllowed(session, target))?.length
+  const needsGroup = requests.length > 1 && !(await readCopies(session, target))?.length
   const transfers = await runTransfers(session, needsGroup ? requests : requests.slice(0, 1))
   if (!haveSucceeded(transfers)) return undefined
   if (transfers.length < requests.length)
@@ -107,8 +107,14 @@ export async function restoreSet(
   return transfers
 }
 
-function isFromOwnInstant({ spec, status }: Backup): boolean {
-  return spec.source.kind !== 'Unit' && status?.method === 'Freeze' && status.setID === undefined
+/** A dry run also works for a viewer, and if the namespace is gone. */
+async function fetchWarnings(session: Session, request: TransferRequest): Promise<void> {
+  try {
+    await createTransfer(session, { ...request, isDryRun: true })
+  } catch (error) {
+    if (!isApiError(error, 403, 404)) throw error
+    session.out.warn(`the server has not checked this restore: ${error.message}`)
+  }
 }
 
 /** Creates the namespace if it was deleted, and waits for the controllers to list the backups in it. */
@@ -116,7 +122,7 @@ async function selectBackups(session: Session, source: BackupSource, options: Re
   const { out, signal } = session
   const atMs = options.at === undefined ? undefined : parseSinceMs(options.at, Date.now())
   if (atMs !== undefined) out.note(`looking for the last backup up to ${new Date(atMs).toISOString()}`)
-  const copies = await readCopiesIfAllowed(session, source)
+  const copies = await readCopies(session, source)
   const select = (backups: readonly Backup[]): Selection => {
     const choice = chooseBackup(backups, source, { atMs, snapshot: options.snapshot, copies })
     return { ...choice, set: options.as ? [choice.backup] : findSet(backups, choice.backup) }
@@ -144,6 +150,8 @@ export async function ensureNamespace({ api, out, signal }: Session, name: strin
     if (isApiError(error, 403)) return Number.POSITIVE_INFINITY
     if (!isApiError(error, 404)) throw error
   }
+  const createTransfers = { verb: 'create', group: TRANSFERS.group, resource: TRANSFERS.plural, namespace: name }
+  await requirePermissions({ api, signal }, [createTransfers])
   const body = { apiVersion: 'v1', kind: 'Namespace', metadata: { name } }
   await api.request('POST', collectionPath(NAMESPACES), { body, signal }).catch(ignoreApiError(409))
   await out.line(`namespace/${name} created`)

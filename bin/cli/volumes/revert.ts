@@ -1,6 +1,8 @@
 /** `flotilla volume revert`: makes a kept copy current. */
-import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
+
+import { type BackupSource, completedBackups, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
+import { offerNewerCopy } from '../../../lib/backups/restore-risks.ts'
 import {
   type Copy,
   findCurrent,
@@ -12,9 +14,8 @@ import {
 import { buildRevertSpec, findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { parseSource } from './backups.ts'
-import { getNamedCopy, readCopiesIfAllowed, requireCopies } from './copies.ts'
-import { warnOfKeptCopy } from './kept-copies.ts'
+import { listBackups, parseSource } from './backups.ts'
+import { getNamedCopy, readCopies, requireCopies } from './copies.ts'
 import { replaceData } from './replaced-data.ts'
 import { prepareRevertByTransfer } from './without-records.ts'
 
@@ -30,7 +31,7 @@ export async function revert(session: Session, word: string, options: Options): 
   const timeoutMs = parseTimeoutMs(options.timeout)
   const target = parseSource(word, options.namespace ?? api.namespace)
   const key = sourceKey(target)
-  const copies = await (options.copy === undefined ? readCopiesIfAllowed : requireCopies)(session, target)
+  const copies = await (options.copy === undefined ? readCopies : requireCopies)(session, target)
   if (copies === undefined)
     return await replaceData(session, await prepareRevertByTransfer(session, target, options.transfer), timeoutMs)
 
@@ -42,7 +43,8 @@ export async function revert(session: Session, word: string, options: Options): 
   }
   const obstacle = findRevertObstacle(copy)
   if (obstacle) {
-    await warnOfKeptCopy(session, target)
+    const offer = offerNewerCopy(completedBackups(await listBackups(session, target.namespace), target), copies)
+    if (offer) out.warn(offer)
     throw new Error(`the copy ${name} ${obstacle}; "flotilla volume list ${key}" shows the copies and backups`)
   }
 

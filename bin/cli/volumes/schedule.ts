@@ -1,9 +1,10 @@
 /** `flotilla volume schedule`. */
+
 import { BackupPolicy } from '../../../crds/backup/backup-policy.ts'
-import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import type { Session } from '../client/session.ts'
+import { warnIfUnchecked } from './unchecked.ts'
 
 interface ScheduleOptions {
   readonly backups?: string
@@ -14,11 +15,8 @@ interface ScheduleOptions {
 /** As a merge patch. */
 const SELECT_ALL = { claims: { namespaces: null, selector: null }, units: { selector: null } }
 
-export async function setSchedule(
-  { api, out, signal }: Session,
-  name: string,
-  options: ScheduleOptions,
-): Promise<void> {
+export async function setSchedule(session: Session, name: string, options: ScheduleOptions): Promise<void> {
+  const { api, out, signal } = session
   const { backups, restoreTests, all } = options
   if (!backups && !restoreTests && !all) throw new Error('pass --backups, --restore-tests or --all')
   const client = typedClient(api)
@@ -31,14 +29,7 @@ export async function setSchedule(
   if (patched === undefined && !all)
     throw new Error(`there is no backuppolicy/${name}; add --all to create it for all volumes`)
   const draft = { metadata: { name }, spec: { ...schedules, claims: {}, units: {} } }
-  const stored = patched ?? (await client.create(BackupPolicy, draft, { signal }))
-  // An older server drops the field.
-  if (restoreTests && stored.spec.restoreTest === undefined)
-    throw new Error(
-      `backuppolicy/${name} has no restore tests, because the server is too old; run "flotilla upgrade" first`,
-    )
+  if (patched === undefined) await client.create(BackupPolicy, draft, { signal })
   await out.line(`backuppolicy/${name} ${patched ? 'configured' : 'created'}`)
-  const repository = await client.get(BackupRepository, REPOSITORY_NAME, { signal }).catch(ignoreApiError(404))
-  if (repository === undefined || repository.spec.suspend || repository.spec.readOnly)
-    out.note('warning: the schedule has no effect until you run "flotilla backups enable"')
+  await warnIfUnchecked(session, 'whether backups are enabled, without which the schedule has no effect')
 }

@@ -1,6 +1,6 @@
 /**
- * `flotilla volume move`, `revert` and `discard` for a server of release 0.4.0, and `revert` for a custom role that
- * cannot read DataCopies. Kept data is identified by the transfer that has replaced it.
+ * `flotilla volume move`, `revert` and `discard` for a server of release 0.4.0. Kept data is identified by the
+ * transfer that has replaced it.
  */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
@@ -8,7 +8,7 @@ import { affects, hasReplacedData, transferTarget, type VolumeTransfer } from '.
 import { objectPath, PODS, type ResourceType, TRANSFERS, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
 import { findClaimGroup, type Workload } from '../../../lib/workloads/claim-groups.ts'
 import type { Session } from '../client/session.ts'
-import { list, listIfAllowed } from './backups.ts'
+import { list } from './backups.ts'
 import type { TransferRequest } from './transfers.ts'
 
 const REPLICATION_CONTROLLERS: ResourceType = {
@@ -25,9 +25,9 @@ export async function findMoveGroup(
 ): Promise<BackupSource[]> {
   if (first.kind === 'Unit') return [first]
   const { namespace } = first
-  const pods = await listIfAllowed<Pod>(session, PODS, namespace)
+  const pods = await list<Pod>(session, PODS, namespace)
   const types = [...WORKLOAD_TYPES, REPLICATION_CONTROLLERS]
-  const workloads = await Promise.all(types.map((type) => listIfAllowed<Workload>(session, type, namespace)))
+  const workloads = await Promise.all(types.map((type) => list<Workload>(session, type, namespace)))
   const keys = new Set(named.map(sourceKey))
   const isNamed = (name: string): boolean => keys.has(sourceKey({ ...first, name }))
   const { claimNames } = findClaimGroup(first.name, { namespace, pods, workloads: workloads.flat() }, isNamed)

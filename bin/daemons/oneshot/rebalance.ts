@@ -4,6 +4,7 @@ import { type Move, type MoveReason, moveReason } from '../../../controllers/reb
 import { rebalance as run } from '../../../controllers/rebalance/run.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
+import { type Permission, requirePermissions } from '../../cli/client/permissions.ts'
 import type { Session } from '../../cli/client/session.ts'
 
 type Options = Readonly<{ dryRun?: boolean; timeout: string; output?: string }>
@@ -16,9 +17,15 @@ interface MovedWorkload {
   readonly reason: MoveReason
 }
 
+const MOVE_PERMISSIONS: readonly Permission[] = [
+  { verb: 'create', resource: 'pods', subresource: 'eviction' },
+  { verb: 'patch', group: 'flotilla.dev', resource: 'units' },
+]
+
 export async function rebalance({ api, out, signal }: Session, options: Options): Promise<void> {
   const { dryRun, output } = options
   const timeoutMs = parseTimeoutMs(options.timeout)
+  if (!dryRun) await requirePermissions({ api, signal }, MOVE_PERMISSIONS)
   const moves: MovedWorkload[] = []
   const beforeMove = async (move: Move): Promise<void> => {
     if (output) return

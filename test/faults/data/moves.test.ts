@@ -124,7 +124,7 @@ test('a removal refuses state that cannot move, and a plain drain warns that it 
   assert.match(removal.stderr, 'unit/left.service was not moved')
   await fleet.run(`uncordon ${other}`)
   assert.match(await fleet.run('why unit/left.service'), 'its state (/var/lib/left) stays behind')
-  assert.match(await fleet.run(`drain ${unit.machine}`), /stays behind on m\d.*\n {2}unit\/left.service/)
+  assert.match(await fleet.run(`drain ${unit.machine}`), /stays behind on m\d.*unit\/left.service/)
   assert.is(await fleet.on(unit.machine, 'xargs </var/lib/left/log'), 'start stop')
 })
 

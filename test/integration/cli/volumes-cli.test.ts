@@ -62,10 +62,8 @@ for (const [command, machine] of [
   test(`${command} names the volumes of that machine, and succeeds`, async () => {
     const { code, stderr } = await flotilla(command)
     assert.is(code, 0, stderr)
-    const expected = ['directory', 'disk'].map(
-      (type) => `persistentvolume/${machine}-${type} (claim default/${machine}-${type})`,
-    )
-    assert.equal([...(stderr.match(/persistentvolume\/.*/g) ?? [])], expected)
+    const expected = ['directory', 'disk'].map((type) => `claim default/${machine}-${type}`)
+    assert.equal([...(stderr.match(/claim default\/[\w-]+/g) ?? [])], expected)
     if (command.includes('remove'))
       await volumeWhere(`${machine}-directory`, ({ status }) => status?.reason === 'MachineRemoved')
   })

@@ -104,9 +104,10 @@ step('a user who may only delete Machines removes no member, and is warned', asy
     subjects,
     roleRef: { apiGroup: RBAC, kind: 'ClusterRole', ...metadata },
   })
-  const { code, stderr } = await run('machine remove m1', anna)
+  assert.match((await run('machine remove m1', anna)).stderr, /--keep-server.*delete the path/s)
+  const { code, stderr } = await run('machine remove m1 --keep-server', anna)
   assert.is(code, 0, stderr)
-  assert.match(stderr, 'm1 is still an etcd member')
+  assert.match(stderr, 'm1 stays an etcd member')
   assert.is(await countMembers(server(0)), 3)
   await createMachine(1)
 })

@@ -2,6 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { planServerRemoval } from '../../../../../bin/cli/machines/server-removal.ts'
 import type { Machine } from '../../../../../crds/machine/machine.ts'
+import type { MemberReport } from '../../../../../lib/server-api/control-plane.ts'
+import { describeLostTolerance } from '../../../../../lib/server-api/membership.ts'
 import { addresses } from '../../../../../node-agent/machine/facts.ts'
 import { etcdMembers } from '../../../../support/etcd-members.ts'
 import { machine } from '../../../../support/objects.ts'
@@ -42,15 +44,16 @@ test('--force spares a healthy member that may have replaced the lost machine', 
   assert.is(planWith('-++', true).member?.id, '1')
 })
 
-test('the only server stays, and the loss of the quorum is refused', () => {
+test('the only server stays', () => {
   assert.is(planWith('+').member, undefined)
-  assert.throws(() => planWith('++-'), /m3-abcdef does not/)
 })
 
 test('a warning reports reduced fault tolerance', () => {
-  assert.match(planWith('+++').warning ?? '', 'one more failure')
-  assert.is(planWith('++++').warning, undefined)
-  assert.match(planWith('+++++').warning ?? '', 'only 1')
+  const warningFor = (states: string) =>
+    describeLostTolerance(etcdMembers(states), planWith(states).member as MemberReport)
+  assert.match(warningFor('+++') ?? '', 'one more failure')
+  assert.is(warningFor('++++'), undefined)
+  assert.match(warningFor('+++++') ?? '', 'only 1')
 })
 
 test.run()

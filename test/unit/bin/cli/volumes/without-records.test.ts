@@ -24,7 +24,8 @@ function connect(release: 'legacy' | 'current'): { session: Session; created: Vo
   }
   const request = async (method: string, path: string, { body }: { body: VolumeTransfer }): Promise<object> => {
     const resource = path.split('/').at(-1) ?? ''
-    if (resource === 'v1') return { value: { resources: release === 'legacy' ? [] : [{ name: 'datacopies' }] } }
+    if (resource === 'fleet-info') return { value: { features: release === 'legacy' ? [] : ['DataCopies'] } }
+    if (resource === 'selfsubjectaccessreviews') return { value: { status: { allowed: true } } }
     if (resource === 'datacopies') throw new ApiError(403, {})
     if (method === 'GET') return { value: { items: lists[resource] } }
     created.push(body)

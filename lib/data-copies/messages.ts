@@ -1,5 +1,5 @@
 /** Describes copies and their problems, with the commands that resolve them. Pure. */
-import type { VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import {
   type Copy,
   type CopyProblem,
@@ -8,7 +8,7 @@ import {
   isDiskAbsent,
   isLost,
   ownerKey,
-} from '../../../lib/data-copies/copies.ts'
+} from './copies.ts'
 
 /** Offers a copy that `findNewerCopy` has found. */
 export function describeNewerCopy(copy: Copy, backup: Readonly<VolumeBackup> | undefined): string {

@@ -1,7 +1,6 @@
 /** Chooses the backup of a restore that names none, from the records of the owner's copies. Pure. */
-import { findSuddenlyEmpty } from '../../../crds/backup/empty-backups.ts'
-import type { VolumeBackup } from '../../../crds/backup/volume-backup.ts'
-import { isOfLineage, listBackupsOfCopy, wasRestoredFrom } from '../../../lib/backups/copy-backups.ts'
+import { findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
+import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import {
   type Copy,
   findCurrent,
@@ -10,8 +9,9 @@ import {
   isAvailable,
   isRolledBack,
   newestFirst,
-} from '../../../lib/data-copies/copies.ts'
-import { formatBytes } from '../../../lib/util/quantities.ts'
+} from '../data-copies/copies.ts'
+import { formatBytes } from '../util/quantities.ts'
+import { isOfLineage, listBackupsOfCopy, wasRestoredFrom } from './copy-backups.ts'
 
 type Backup = Readonly<VolumeBackup>
 
@@ -19,6 +19,8 @@ export interface Choice {
   readonly backup: Backup
   /** Names another backup that the user may have meant. */
   readonly note?: string
+  /** Set if the note explains why the newest backup was not chosen. */
+  readonly skipsNewest?: true
 }
 
 /** Data that its owner has lost, or no longer uses although no user requested that. */
@@ -37,7 +39,8 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
   const loss = findLoss(backups, copies)
   const skipTo = (backup: Backup, cause: string): Choice => ({
     backup,
-    note: `skipping the newest backup, because ${cause}: ${describe(newest)}`,
+    skipsNewest: true,
+    note: `skipping the newest backup, because ${cause}: ${describeSnapshot(newest)}`,
   })
   const backup = loss?.backups[0] ?? newest
   const withData = findSuddenlyEmpty(backups).get(backup)
@@ -47,11 +50,11 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
   if (loss && backup !== newest) return skipTo(backup, loss.cause)
   if (loss?.backups.length === 0) return { backup, note: `the backup lacks the lost data, because ${loss.cause}` }
   // A volume may also shrink on purpose.
-  if (isEmptiedInPlace) return { backup, note: `an earlier backup has more data: ${describe(withData)}` }
+  if (isEmptiedInPlace) return { backup, note: `an earlier backup has more data: ${describeSnapshot(withData)}` }
 
   const earlier = backups.find((other) => !haveSameLineage(other, newest))
   if (earlier === undefined || wasRequested(findCurrent(copies))) return { backup }
-  return { backup, note: `the volume was recreated after an earlier backup: ${describe(earlier)}` }
+  return { backup, note: `the volume was recreated after an earlier backup: ${describeSnapshot(earlier)}` }
 }
 
 /** Takes the same arguments as `chooseDefault`. */
@@ -93,7 +96,7 @@ function haveSameLineage({ status: a }: Backup, { status: b }: Backup): boolean 
   return a?.copy && b?.copy ? a.copy.lineage === b.copy.lineage : a?.series === b?.series
 }
 
-function describe({ status }: Backup): string {
+export function describeSnapshot({ status }: Backup): string {
   const size = status?.totalBytes === undefined ? '' : `${formatBytes(status.totalBytes)} at `
   return `${size}${status?.snapshotTime} (--snapshot ${status?.snapshotID})`
 }
