@@ -27,6 +27,12 @@ export const FIRST_BACKOFF_MS = 60_000
 /** At most four attempts in the first hour, because public CAs limit failed validations. */
 const BACKOFF_FACTOR = 4
 const MAX_BACKOFF_MS = 6 * 3_600_000
+/**
+ * Let's Encrypt pauses a name after 1,152 consecutive failures, and forgives one a day. So orders become daily after
+ * about 30 days, when a certificate that was due for renewal has expired.
+ */
+const DAILY_AFTER_ATTEMPTS = 125
+const DAY_MS = 24 * 3_600_000
 
 /** Ignores an annotation that was edited into something invalid. */
 export function readAttempts({ annotations }: Pick<Metadata, 'annotations'>): Map<string, Attempt> {
@@ -63,7 +69,8 @@ export function nextAttempt(
 ): Attempt {
   const inputs = hashInputs(hosts, settings)
   const count = last?.inputs === inputs ? last.count + 1 : 1
-  const backoffMs = Math.min(firstBackoffMs * BACKOFF_FACTOR ** (count - 1), MAX_BACKOFF_MS)
+  const maxBackoffMs = count < DAILY_AFTER_ATTEMPTS ? MAX_BACKOFF_MS : DAY_MS
+  const backoffMs = Math.min(firstBackoffMs * BACKOFF_FACTOR ** (count - 1), maxBackoffMs)
   return { directory: settings.directory, inputs, count, retryAt: new Date(nowMs + backoffMs).toISOString() }
 }
 

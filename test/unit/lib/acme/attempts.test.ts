@@ -24,6 +24,13 @@ test('the backoff grows from one minute to six hours', () => {
   assert.equal(minutes, [1, 4, 16, 64, 256, 360, 360])
 })
 
+test("years of failures do not use up Let's Encrypt's allowance, which grows by one a day", () => {
+  let last = after()
+  let days = 0
+  for (; days < 3_650; last = after(last)) days += nextOrderMs(last, hosts, settings) / 86_400_000
+  assert.ok(last.count - days < 100, `${last.count} failures`)
+})
+
 test('changing the hosts resets the backoff, but only changing the CA ends a Retry-After delay', () => {
   const limited = { ...after(), retryAfter: new Date(900_000).toISOString() }
   assert.is(nextOrderMs(after(), ['www.shop.example'], settings), 0)
