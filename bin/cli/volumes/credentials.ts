@@ -23,6 +23,13 @@ export interface RepositoryFlags {
 type Context = Pick<CommandContext, 'env' | 'note'>
 type Variables = Record<string, string | undefined>
 
+interface Line {
+  readonly number: number
+  readonly text: string
+  /** Undefined before the first `[PROFILE]`. */
+  readonly profile: string | undefined
+}
+
 /** Undefined without `--repository`. The result has no password. */
 export async function readRepositoryFlags(flags: RepositoryFlags, context: Context): Promise<Repository | undefined> {
   const { repository: url, credentialsFile, sshKey, knownHosts, cacert, resticOption } = flags
@@ -45,7 +52,8 @@ export async function readRepositoryFlags(flags: RepositoryFlags, context: Conte
 /** A proxy is taken only from the file, because the one in this shell may not suit the fleet's machines. */
 function selectVariables(url: string, fileText: string, { env, note }: Context): Variables {
   const names = storageVariables(url)
-  const inFile = parseVariables(fileText, names.length > 0 ? [...names, ...PROXY_VARIABLES] : [], note)
+  const lines = selectProfile(splitLines(fileText), { env, note })
+  const inFile = parseVariables(lines, names.length > 0 ? [...names, ...PROXY_VARIABLES] : [], note)
   const inherited: Variables = Object.fromEntries(names.map((name) => [name, env[name]]))
   // A token is valid only with the access key that it was issued for.
   if (inFile.AWS_ACCESS_KEY_ID) inherited.AWS_SESSION_TOKEN = undefined
@@ -57,20 +65,44 @@ function storageVariables(url: string): readonly string[] {
   return url.startsWith('rest:') ? REST_VARIABLES : []
 }
 
+/** Omits comments and empty lines. */
+function splitLines(fileText: string): Line[] {
+  let profile: string | undefined
+  return fileText.split('\n').flatMap((untrimmed, index) => {
+    const text = untrimmed.trim()
+    const header = /^\[([^\]]*)/.exec(text)?.[1]
+    if (header !== undefined) profile = header.trim().replace(/^profile +/, '')
+    return text === '' || /^[#;]/.test(text) ? [] : [{ number: index + 1, text, profile }]
+  })
+}
+
+/** Chooses among several profiles as the AWS CLI does. */
+function selectProfile(lines: readonly Line[], { env, note }: Context): readonly Line[] {
+  const profiles = new Set(lines.flatMap(({ profile }) => profile ?? []))
+  if (profiles.size <= 1) return lines
+  const chosen = env.AWS_PROFILE || 'default'
+  if (!profiles.has(chosen))
+    throw new Error(
+      `the credentials file has no profile [${chosen}]; set AWS_PROFILE to one of ${[...profiles].join(', ')}`,
+    )
+  note(`using the profile [${chosen}] of the credentials file; AWS_PROFILE selects another`)
+  return lines.filter(({ profile = chosen }) => profile === chosen)
+}
+
 /** Accepts shell assignments, and a profile of an AWS credentials file. */
-function parseVariables(text: string, supported: readonly string[], note: Context['note']): Variables {
+function parseVariables(lines: readonly Line[], supported: readonly string[], note: Context['note']): Variables {
   const variables: Variables = {}
   const ignored: string[] = []
-  for (const [index, untrimmed] of text.split('\n').entries()) {
-    const line = untrimmed.trim().replace(/^export /, '')
-    if (line === '' || /^[#;[]/.test(line)) continue
-    const [left = '', ...right] = line.split('=')
-    const name = left.trim().toUpperCase()
+  for (const { number, text } of lines) {
+    if (text.startsWith('[')) continue
+    const [left = '', ...right] = text.replace(/^export /, '').split('=')
+    const name = left.trim() === 'region' ? 'AWS_DEFAULT_REGION' : left.trim().toUpperCase()
     const value = right.join('=').trim()
     // A line that is not an assignment may be a secret.
     const isAssignment = /^[\w.-]{1,40}$/.test(name) && /[^=]/.test(value)
+    if (name in variables) note(`warning: the credentials file sets ${name} again; using line ${number}`)
     if (supported.includes(name)) variables[name] = value.replace(/^(["'])(.*)\1$/, '$2')
-    else ignored.push(isAssignment ? left.trim() : `line ${index + 1}`)
+    else ignored.push(isAssignment ? left.trim() : `line ${number}`)
   }
   if (ignored.length > 0)
     note(

@@ -30,6 +30,19 @@ test("the shell's proxy, and its token for another access key, are not stored", 
   assert.equal([env.AWS_SESSION_TOKEN, env.HTTPS_PROXY], [undefined, undefined])
 })
 
+test('only the default profile is used, or the one in AWS_PROFILE', async () => {
+  const other = '[profile work] # x\naws_access_key_id=w\naws_secret_access_key=s\naws_session_token=t\nregion=eu'
+  const { env, notes } = await prepare(other)
+  assert.equal([env.AWS_ACCESS_KEY_ID, env.AWS_SESSION_TOKEN], ['id', undefined])
+  assert.match(notes.join(), 'using the profile [default]')
+  const work = await prepare(other, { AWS_PROFILE: 'work' })
+  assert.equal([work.env.AWS_ACCESS_KEY_ID, work.env.AWS_DEFAULT_REGION], ['w', 'eu'])
+  assert.match(await prepare(other, { AWS_PROFILE: 'x' }).then(() => 'accepted', String), 'one of default, work')
+})
+
+test('a repeated name is reported', async () =>
+  assert.match((await prepare('AWS_ACCESS_KEY_ID=other')).notes.join(), 'AWS_ACCESS_KEY_ID again; using line 4'))
+
 test('unknown names are reported without their values', async () => {
   const { notes } = await prepare('AWS_PROFILE=work\nc2VjcmV0cw==\n# comment')
   assert.match(notes.join(), 'ignored AWS_PROFILE, line 5 in')
