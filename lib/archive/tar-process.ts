@@ -10,6 +10,8 @@ export interface TarOptions {
   readonly env?: NodeJS.ProcessEnv
   /** If true, tar is killed as soon as it has printed a warning or an error. */
   readonly stopsAtDiagnostic?: boolean
+  /** A warning that does not count as a diagnostic, with its line break. */
+  readonly ignoredWarning?: string
   /** Kills tar. */
   readonly signal: AbortSignal
 }
@@ -33,7 +35,7 @@ const MAX_DIAGNOSTIC_CHARS = 500
 
 /** `argv` starts with tar, or with a wrapper that executes it. The C locale keeps file names and messages unchanged. */
 export function startTar([program = 'tar', ...args]: readonly string[], options: TarOptions): TarProcess {
-  const { cwd, env = toolEnv, stopsAtDiagnostic, signal } = options
+  const { cwd, env = toolEnv, stopsAtDiagnostic, ignoredWarning = '', signal } = options
   signal.throwIfAborted()
   const child = spawn(program, args, { cwd, env: { LC_ALL: 'C', ...env }, stdio: 'pipe' })
   const kill = (): void => {
@@ -46,7 +48,7 @@ export function startTar([program = 'tar', ...args]: readonly string[], options:
   let errors = ''
   child.stdin.on('error', () => {}) // EPIPE: the result reports the cause
   child.stderr.setEncoding('utf8').on('data', (text: string) => {
-    errors = (errors + text).trimStart().slice(0, MAX_DIAGNOSTIC_CHARS)
+    errors = (errors + text).replace(ignoredWarning, '').trimStart().slice(0, MAX_DIAGNOSTIC_CHARS)
     const hasLine = errors.includes('\n') || errors.length === MAX_DIAGNOSTIC_CHARS
     if (stopsAtDiagnostic && hasLine) kill()
   })

@@ -2,6 +2,7 @@
  * Checks an archive through the listing that GNU tar prints while it extracts. tar itself accepts device nodes, and an
  * archive that ends between two members.
  */
+import { posix } from 'node:path'
 import { describeLiveDatabase } from '../../../lib/archive/volume-archive.ts'
 
 export interface Owner {
@@ -14,10 +15,12 @@ export interface Contents {
   /** Whether a member describes the root directory. */
   readonly hasRoot: boolean
   readonly firstOwner: Owner
+  readonly warnings: readonly string[]
 }
 
 /** With --ignore-zeros, tar reads to the end of its input, and lists each block of the end marker. */
 export const LISTING_FLAGS = ['--verbose', '--verbose', '--block-number', '--ignore-zeros', '--quoting-style=c']
+export const LEAVES_VOLUME = 'the archive has a path that leaves the volume; create it with "tar -C DIRECTORY -c ."'
 export const TRUNCATED = 'the archive is truncated; check the command that has created it, and import it again'
 
 const END_MARKER_BLOCKS = 2
@@ -25,7 +28,8 @@ const DEVICE_TYPES = ['b', 'c']
 /** Files, contiguous files, hard links, symbolic links, directories and named pipes. */
 const SUPPORTED_TYPES = ['-', 'C', 'h', 'l', 'd', 'p']
 const LABEL_TYPE = 'V'
-const ROOT_NAMES = ['.', './']
+/** Python's tarfile writes "/" for an empty `arcname`. */
+const ROOT_NAMES = ['.', './', '/']
 const MAX_NAME_CHARS = 200
 
 export class ListingCheck {
@@ -34,6 +38,7 @@ export class ListingCheck {
   #zeroBlocks = 0
   #hasRoot = false
   #firstOwner: Owner | undefined
+  #firstAppleDouble: string | undefined
 
   constructor(allowLive: boolean) {
     this.#allowLive = allowLive
@@ -54,6 +59,8 @@ export class ListingCheck {
     const shown = `"${name.slice(0, MAX_NAME_CHARS)}"`
     if (this.#zeroBlocks > 0)
       throw new Error(`${shown} follows the end of the archive, which is damaged or consists of several archives`)
+    const isRoot = type === 'd' && ROOT_NAMES.includes(name)
+    if (name.startsWith('/') && !isRoot) throw new Error(`${LEAVES_VOLUME} (${shown} is absolute)`)
     if (DEVICE_TYPES.includes(type)) throw new Error(`${shown} is a device node; leave it out of the archive`)
     if (!SUPPORTED_TYPES.includes(type)) throw new Error(`${shown} has a type that a volume cannot store`)
     const liveDatabase = this.#allowLive ? undefined : describeLiveDatabase(name, Number(size))
@@ -61,7 +68,8 @@ export class ListingCheck {
 
     const [uid = 0, gid = 0] = owner.split('/').map(Number)
     this.#firstOwner ??= { uid, gid }
-    this.#hasRoot ||= ROOT_NAMES.includes(name)
+    this.#hasRoot ||= isRoot
+    if (type === '-' && posix.basename(name).startsWith('._')) this.#firstAppleDouble ??= shown
     this.#entries += 1
   }
 
@@ -69,8 +77,14 @@ export class ListingCheck {
   finish(): Contents {
     if (this.#zeroBlocks < END_MARKER_BLOCKS) throw new Error(TRUNCATED)
     if (this.#firstOwner === undefined) throw new Error('the archive has no files')
-    return { entries: this.#entries, hasRoot: this.#hasRoot, firstOwner: this.#firstOwner }
+    const warnings = this.#firstAppleDouble ? [describeAppleDouble(this.#firstAppleDouble)] : []
+    return { entries: this.#entries, hasRoot: this.#hasRoot, firstOwner: this.#firstOwner, warnings }
   }
+}
+
+/** They are not dropped, because on a file server they hold the users' resource forks. */
+function describeAppleDouble(example: string): string {
+  return `warning: AppleDouble files of macOS, such as ${example}, were imported, and programs may mistake them for data (to omit them, run tar with COPYFILE_DISABLE=1 and --exclude "._*")`
 }
 
 /** The text between the quote at `start` and its counterpart, still with its escapes. */

@@ -41,7 +41,7 @@ export async function receiveImport(staging: string, data: string, work: Work): 
   }
   const bytes = await directoryBytes(directory, signal, WALK_TIMEOUT_MS)
   const summary = `${describeSize(contents, bytes)}, ${await describeRoot(directory)}`
-  const result = { bytes, note: [summary, ...warnings].join('; ') }
+  const result = { bytes, note: [summary, ...warnings, ...contents.warnings].join('; ') }
   await writeFile(resultFile, JSON.stringify(result))
   await syncFileSystem(staging, signal)
   await rename(directory, data)

@@ -10,7 +10,7 @@ import { childController } from '../../../lib/async/abort.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { run } from '../../../lib/os/command.ts'
 import { DISK_FULL } from '../copy/rsync.ts'
-import { type Contents, LISTING_FLAGS, ListingCheck, TRUNCATED } from './listing.ts'
+import { type Contents, LEAVES_VOLUME, LISTING_FLAGS, ListingCheck, TRUNCATED } from './listing.ts'
 
 export interface UnpackOptions {
   readonly isGzipped: boolean
@@ -22,7 +22,8 @@ const WITHOUT_SYMLINKS =
   'mount -n --bind "$0" "$0" && mount -n -o remount,bind,nosymfollow "$0" && cd "$0" && exec "$@"'
 /** Two paths of 4096 bytes, with every byte escaped. */
 const MAX_LINE_BYTES = 64 * 1024
-const LEAVES_VOLUME = 'the archive has a path that leaves the volume; create it with "tar -C DIRECTORY -c ."'
+/** tar also prints this for a root directory that is named "/". `ListingCheck` refuses other absolute names. */
+const ABSOLUTE_NAME_WARNING = "tar: Removing leading `/' from member names\n"
 /** By a part of tar's or gzip's message. */
 const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
   [/: (No space left on device|Disk quota exceeded)$|: Wrote only \d/, DISK_FULL],
@@ -44,6 +45,7 @@ export async function unpackArchive(archive: Readable, directory: string, option
   const tar = startTar([...confinement, 'tar', ...flags], {
     cwd: directory,
     stopsAtDiagnostic: true,
+    ignoredWarning: ABSOLUTE_NAME_WARNING,
     signal: stop.signal,
   })
   const check = new ListingCheck(allowLive)

@@ -20,7 +20,7 @@ async function unpack(script: string, allowLive = false): Promise<string> {
 
   const options = { isGzipped: script.includes('gzip'), allowLive, signal: new AbortController().signal }
   const outcome = await unpackArchive(createReadStream(join(root, 'archive')), volume, options).then(
-    ({ entries, hasRoot }) => `${entries} entries ${hasRoot ? 'with' : 'without'} a root`,
+    ({ entries, hasRoot, warnings }) => `${entries} entries ${hasRoot ? 'with' : 'without'} a root${warnings.join()}`,
     errorMessage,
   )
   assert.equal(readdirSync(outside), ['secret'])
@@ -32,6 +32,12 @@ async function unpack(script: string, allowLive = false): Promise<string> {
 const LEAVES = /a path that leaves the volume/
 const CASES: Readonly<Record<string, readonly [script: string, outcome: RegExp]>> = {
   'a complete archive': ['tar -c .', /^3 entries with a root/],
+  'a root that is named /': ["tar -cP --no-recursion --transform 's,^[.]$,/,' . a b", /^3 entries with a root$/],
+  'an absolute path after that root': [
+    `tar -cP --no-recursion --transform 's,^[.]$,/,' --transform "s,^a,$OUTSIDE/new," . a`,
+    LEAVES,
+  ],
+  'an AppleDouble file': ['cp a ._a; tar -c .', /^4 entries.*AppleDouble.*_a"/],
   'a gzipped archive': ['tar -c . | gzip', /^3 entries with a root/],
   'an archive without directories': ['mkdir d; mv a d; tar -c d/a b', /^2 entries without a root/],
   'a name that imitates the end marker': [
