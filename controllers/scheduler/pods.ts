@@ -19,7 +19,7 @@ import type { ClaimConstraint } from './rules/pod-constraints.ts'
 import { type Placement, POD_PREFIX } from './rules/rule.ts'
 import type { Tolerations } from './rules/taints.ts'
 import { findDaemonMachines } from './simulate.ts'
-import { buildClaimConstraints, claimKeysOf, claimNames, type Storage } from './volume-claims.ts'
+import { buildClaimConstraints, claimKeysOf, claimNames, neighborKeysOf, type Storage } from './volume-claims.ts'
 
 type Source<T> = Pick<Informer<T>, 'get' | 'list' | 'subscribe'>
 type Indexed<T> = Source<T> & Pick<Informer<T>, 'inGroup'>
@@ -44,7 +44,9 @@ export function mergeUnitsAndPods({ units, pods, claims, volumes }: Sources): So
     list: () => [...units.list(), ...asUnits(pods.list(), storage)],
     subscribe: (onChange) => {
       const onClaim = (key: string): void => {
-        for (const pod of pods.inGroup(claimKeysOf, key)) onChange(POD_PREFIX + keyOf(pod))
+        const followers = [...claims.inGroup(neighborKeysOf, key)].map(keyOf)
+        for (const claim of [key, ...followers])
+          for (const pod of pods.inGroup(claimKeysOf, claim)) onChange(POD_PREFIX + keyOf(pod))
       }
       const onVolume = (name: string, previous?: Readonly<PersistentVolume>): void => {
         const versions = [previous, volumes.get(name)].filter((volume) => volume !== undefined)
@@ -66,7 +68,9 @@ export function mergeUnitsAndPods({ units, pods, claims, volumes }: Sources): So
   }
 }
 
-const units = new WeakMap<Readonly<Pod>, Unit>()
+/** Separate, because the scheduler's cache compares units by identity, and other controllers ignore claims. */
+const unitsWithClaims = new WeakMap<Readonly<Pod>, Unit>()
+const unitsWithoutClaims = new WeakMap<Readonly<Pod>, Unit>()
 const pods = new WeakMap<Readonly<Unit>, Readonly<Pod>>()
 
 /** Returns the Pod that the unit represents, if any. */
@@ -80,6 +84,7 @@ function asUnit(pod: Readonly<Pod> | undefined, storage?: Storage): Readonly<Uni
   const { schedulerName = DEFAULT_SCHEDULER, schedulingGates = [], nodeName } = pod.spec
   if (!nodeName && (schedulerName !== DEFAULT_SCHEDULER || schedulingGates.length > 0)) return undefined
   const claims = storage && claimNames(pod).length > 0 ? buildClaimConstraints(pod, storage) : undefined
+  const units = claims ? unitsWithClaims : unitsWithoutClaims
   const known = units.get(pod)
   if (known && isDeepStrictEqual(claimsOf(known), claims)) return known
   const unit = translate(pod, claims)

@@ -32,6 +32,12 @@ export function claimKeysOf(pod: Readonly<Pod>): string[] {
   return claimNames(pod).map((name) => `${pod.metadata.namespace}/${name}`)
 }
 
+/** The claims beside which this one is to be provisioned. A grouping function for `inGroup`. */
+export function neighborKeysOf({ metadata }: Readonly<PersistentVolumeClaim>): string[] {
+  const names = metadata.annotations?.[SAME_MACHINE_AS]?.split(',') ?? []
+  return names.map((name) => `${metadata.namespace}/${name.trim()}`)
+}
+
 function isEphemeralClaim({ metadata, spec }: Readonly<Pod>, claimName: string): boolean {
   return (spec.volumes ?? []).some(
     ({ name, ephemeral }) => ephemeral && ephemeralClaimName(metadata.name, name) === claimName,
@@ -55,11 +61,11 @@ export function buildClaimConstraints(pod: Readonly<Pod>, { claims, volumes }: S
 
 /** The volume beside which an unbound claim must be provisioned, because a later pod will mount both. */
 function findNeighborVolume(
-  { metadata }: Readonly<PersistentVolumeClaim>,
+  claim: Readonly<PersistentVolumeClaim>,
   { claims, volumes }: Storage,
 ): Readonly<PersistentVolume> | undefined {
-  for (const name of metadata.annotations?.[SAME_MACHINE_AS]?.split(',') ?? []) {
-    const neighbor = claims.get(`${metadata.namespace}/${name.trim()}`)
+  for (const key of neighborKeysOf(claim)) {
+    const neighbor = claims.get(key)
     const volume = neighbor?.spec.volumeName ? volumes.get(neighbor.spec.volumeName) : undefined
     const isBound = volume !== undefined && volume.spec.claimRef?.uid === neighbor?.metadata.uid
     if (isBound && affinityTerms(volume)) return volume

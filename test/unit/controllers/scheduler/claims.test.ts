@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { BINDING_MODE, WAIT_FOR_FIRST_CONSUMER } from '../../../../controllers/persistent-volumes/matching.ts'
 import { plan } from '../../../../controllers/scheduler/plan.ts'
-import { asUnits } from '../../../../controllers/scheduler/pods.ts'
+import { asUnits, mergeUnitsAndPods } from '../../../../controllers/scheduler/pods.ts'
 import type { Storage } from '../../../../controllers/scheduler/volume-claims.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import {
@@ -47,6 +47,27 @@ function place(pods: readonly Pod[], disks: readonly string[], provisioner = 'no
   const actions = plan({ units: asUnits(pods, storage), machines, assumed: new Map() })
   return actions.flatMap((action) => (action.do === 'bind' ? action.machine : [])).toSorted()
 }
+
+test("a controller that ignores claims does not outdate the scheduler's cache", () => {
+  const storage = { claims: new Map(), volumes: { get: () => undefined, list: () => [] } }
+  const pods = [pod('a', ['data'], 'm1')]
+  const [cached] = asUnits(pods, storage)
+  asUnits(pods)
+  assert.is(asUnits(pods, storage)[0], cached)
+})
+
+test('a change to a claim reaches the pods whose claims are provisioned beside it', () => {
+  const source = (objects: readonly object[], changedKey?: string) => ({
+    inGroup: (keysOf: (object: object) => string[], key: string) => objects.filter((one) => keysOf(one).includes(key)),
+    subscribe: (onChange: (key: string) => void) => changedKey && onChange(changedKey),
+  })
+  const claim = { metadata: { namespace: 'default', name: 'new', annotations: { [SAME_MACHINE_AS]: 'imported' } } }
+  const claims = source([claim], 'default/imported')
+  const sources = { units: source([]), volumes: source([]), pods: source([pod('a', ['new'])]), claims }
+  const changed: string[] = []
+  mergeUnitsAndPods(sources as never).subscribe((key) => changed.push(key))
+  assert.equal(changed, ['pod/default/a'])
+})
 
 test('two pods are never scheduled against the same unbound volume', () => {
   const pods = ['a', 'b', 'c', 'd'].map((name) => pod(name, [name]))
