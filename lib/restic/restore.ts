@@ -21,6 +21,8 @@ export interface RestoreOptions extends Pick<ResticOptions, 'signal' | 'onProgre
   readonly cacheDir?: string | undefined
   /** If set, files that cannot be restored do not fail the restore, and this receives a description of them. */
   readonly onPartial?: ((description: string) => void) | undefined
+  /** Receives a description of the extended attributes that this machine refused. They never fail a restore. */
+  readonly onWarning?: (description: string) => void
 }
 
 export interface RestoredDirectory {
@@ -38,6 +40,8 @@ interface Download extends RestoreOptions {
   readonly supportsSparse: boolean
   /** restic 0.17 and newer download only what the target lacks. */
   readonly supportsResume: boolean
+  /** restic 0.18 and newer. */
+  readonly supportsAttributeFilter: boolean
 }
 
 const DIG_TIMEOUT_MS = 6 * 3_600_000
@@ -51,6 +55,9 @@ const ERROR_COUNT = /^Fatal: There were \d+ errors/
 const MAX_ERROR_CHARS = 10_000
 const OUTAGE_ERROR = /(?:dial|read|write) tcp|connection (?:lost|reset)|broken pipe|circuit breaker|\(50[234]\)/
 const FULL_DISK_ERROR = /no space left|quota exceeded/
+/** restic 0.17.1 and newer report these, and go on to set the file's mode and times. Older versions ignore them. */
+const ATTRIBUTE_ERROR = /(?:^|: )xattr\.\w+ /
+const DESTINATION_ERROR = /: (?:operation not (?:permitted|supported)|read-only file system|file name too long)$/
 
 /** Restores, verifies and syncs a snapshot. */
 export async function restoreSnapshot(repository: Repository, options: RestoreOptions): Promise<RestoredDirectory[]> {
@@ -64,7 +71,11 @@ export async function restoreSnapshot(repository: Repository, options: RestoreOp
 
     const target = join(await realpath(staging), 'root')
     const help = await restic(repository, ['restore', '--no-lock', '--help'], { signal })
-    const features = { supportsSparse: help.includes('--sparse'), supportsResume: help.includes('--overwrite') }
+    const features = {
+      supportsSparse: help.includes('--sparse'),
+      supportsResume: help.includes('--overwrite'),
+      supportsAttributeFilter: help.includes('--exclude-xattr'),
+    }
     await downloadThroughOutages({ ...options, ...features, repository, snapshot, cacheDir, target })
     const directories = await findDirectories(snapshot, target)
     if (!features.supportsSparse) await digHoles(target, join(staging, 'times'), signal)
@@ -89,8 +100,12 @@ async function downloadThroughOutages(download: Download): Promise<void> {
   })
 }
 
+function affectsOneFile({ reason }: ResticError): boolean {
+  return reason === 'Damaged' || reason === 'Refused'
+}
+
 function isOutage(error: unknown): error is ResticError {
-  if (!(error instanceof ResticError) || error.reason === 'Damaged') return false
+  if (!(error instanceof ResticError) || affectsOneFile(error)) return false
   return error.reason === 'Unreachable' || OUTAGE_ERROR.test(error.message)
 }
 
@@ -98,12 +113,18 @@ function isOutage(error: unknown): error is ResticError {
 async function downloadOnce(download: Download): Promise<void> {
   const { repository, snapshot, target, cacheDir, signal, onProgress, onPartial } = download
   const failedPaths = new Set<string>()
+  let attributeWarning: string | undefined
   let hasTriedAllFiles = false
   const readError = createErrorReader((text) => {
     const [absolutePath = '', ...causes] = text.split(': ')
     const path = toDisplayPath(absolutePath, snapshot)
-    const error = classifyFileError(path, redact(causes.join(': '), repository))
-    if (error.reason !== 'Damaged' || !onPartial) throw error
+    const cause = redact(causes.join(': '), repository)
+    if (ATTRIBUTE_ERROR.test(cause)) {
+      attributeWarning ??= `this machine refused extended attributes, first those of ${JSON.stringify(path)} (${causes.at(-1)})`
+      return
+    }
+    const error = classifyFileError(path, cause)
+    if (!affectsOneFile(error) || !onPartial) throw error
     if (failedPaths.size < MAX_FAILED_PATHS) failedPaths.add(path)
   })
   const onLine = (line: string): void => {
@@ -112,12 +133,18 @@ async function downloadOnce(download: Download): Promise<void> {
   }
   const sparse = download.supportsSparse ? ['--sparse'] : []
   const args = ['restore', snapshot.id, '--no-lock', '--verify', ...sparse, '--target', target]
+  const options = { signal, cacheDir, onLine, stallLimitMs: STALL_LIMIT_MS }
   try {
-    await restic(repository, args, { signal, cacheDir, onProgress, onLine, stallLimitMs: STALL_LIMIT_MS })
+    await restic(repository, args, { ...options, onProgress })
   } catch (error) {
     const isFatal = !(error instanceof ResticError) || error instanceof FileError
-    if (isFatal || !hasTriedAllFiles || failedPaths.size === 0) throw error
+    const isExplained = hasTriedAllFiles && (failedPaths.size > 0 || attributeWarning !== undefined)
+    if (isFatal || !isExplained) throw error
+    // restic skips --verify after any error. This pass compares the files, and leaves their attributes alone.
+    if (failedPaths.size === 0 && download.supportsAttributeFilter)
+      await restic(repository, [...args, '--exclude-xattr', '*'], options)
   }
+  if (attributeWarning) download.onWarning?.(attributeWarning)
   if (failedPaths.size > 0) onPartial?.(describeFailedPaths([...failedPaths]))
 }
 
@@ -147,8 +174,12 @@ function classifyFileError(path: string, cause: string): FileError {
   if (FULL_DISK_ERROR.test(cause))
     return new FileError('Full', 'the disk is full; free space there, or choose another machine')
   if (OUTAGE_ERROR.test(cause)) return new FileError('Unreachable', `the repository is not reachable (${cause})`)
-  const advice = 'choose another backup, or get the other files with "flotilla volume restore --allow-partial"'
-  return new FileError('Damaged', `cannot restore ${JSON.stringify(path)} (${cause}); ${advice}`)
+  const isRefused = DESTINATION_ERROR.test(cause)
+  const advice = `choose another ${isRefused ? 'machine' : 'backup'}, or get the other files with "flotilla volume restore --allow-partial"`
+  return new FileError(
+    isRefused ? 'Refused' : 'Damaged',
+    `cannot restore ${JSON.stringify(path)} (${cause}); ${advice}`,
+  )
 }
 
 /** Relative to the volume, unless the snapshot has several directories. */

@@ -31,26 +31,25 @@ async function download(scratch: string, work: Work): Promise<{ directory: strin
   const call = { namespace: transfer.metadata.namespace ?? '', signal }
   const backup = await retryStep(work, () => client.get(VolumeBackup, backupName, call))
   const repository = await retryStep(work, () => loadRepository(client, signal))
-  let note = ''
-  const onPartial = (description: string): void => {
-    note = description
-  }
+  const notes: string[] = []
+  const addNote = (description: string): void => void notes.push(description)
   const restored = await restoreSnapshot(repository, {
     snapshotID: backup.status?.snapshotID ?? '',
     source: sourceOf(backup),
     staging: scratch,
     cacheDir: resticCacheDir(work.dataDir),
-    onPartial: allowPartial ? onPartial : undefined,
+    onPartial: allowPartial ? addNote : undefined,
+    onWarning: addNote,
     onProgress,
     signal,
   })
-  if (!unitName) return { directory: restored[0]?.restored ?? '', note }
+  if (!unitName) return { directory: restored[0]?.restored ?? '', note: notes.join('; ') }
 
   const unit = await retryStep(work, () => client.get(Unit, unitName, { signal }))
   const directory = join(scratch, 'arranged')
   const absent = await arrangeStateDirectories(restored, unit, backup.spec.source.name, directory)
-  const notes = [note, ...absent.map((path) => `${path} is not in the backup and keeps its current data`)]
-  return { directory, note: notes.filter(Boolean).join('; ') }
+  for (const path of absent) addNote(`${path} is not in the backup and keeps its current data`)
+  return { directory, note: notes.join('; ') }
 }
 
 /**

@@ -14,14 +14,13 @@ import { suiteOf } from '../../support/requirements.ts'
 import { startStorageProxy } from '../../support/storage-proxy.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
-const test = suiteOf('downloading a snapshot', { needs: ['restic', 'rclone'] })
+const test = suiteOf('downloading a snapshot', { needs: ['root', 'restic', 'rclone'] })
 const { signal } = new AbortController()
 const source = sourceFor({ namespace: 'shop', name: 'data' })
 const sh = (script: string, cwd: string) => execFileSync('bash', ['-ec', script], { cwd, encoding: 'utf8' })
 
 /** Backs up the files that `script` creates. All requests pass through a proxy. */
-async function backUp(script: string) {
-  const directory = tempDir()
+async function backUp(script: string, directory = tempDir()) {
   const storageDirectory = tempDir()
   const storage = await startRestServer('127.0.0.1', storageDirectory)
   const proxy = await startStorageProxy(storage)
@@ -80,6 +79,25 @@ test('damage fails a restore, and a partial one delivers the other files and nam
   const restored = await backup.restore({ onPartial: (note) => notes.push(note) })
   const different = sh(`for name in *; do cmp -s $name ${restored}/$name || echo $name; done`, backup.directory).trim()
   assert.equal(notes, [`the restore is partial; missing or damaged: "${different}"`])
+})
+
+test('an attribute that the destination refuses is not damage', async () => {
+  // tmpfs stores an attribute of this size, and ext4 does not. Only restic 0.17.1 and newer report that.
+  const directory = tempDir()
+  sh(`mount -t tmpfs tmpfs ${directory}`, '/')
+  try {
+    const attributes = `os.setxattr('a', 'trusted.large', bytes(20000)); os.setxattr('b', 'trusted.small', b'kept')`
+    await using backup = await backUp(
+      `echo 1 >a; echo 2 >b; chmod 640 a; python3 -c "import os; ${attributes}"`,
+      directory,
+    )
+    const onWarning = (warning: string): void => assert.match(warning, 'extended attributes, first those of "a"')
+    const restored = await backup.restore({ onWarning, onPartial: assert.unreachable })
+    const script = `cat a; stat -c %a a; python3 -c "import os; print(os.listxattr('b'))"`
+    assert.is(sh(script, restored), "1\n640\n['trusted.small']\n")
+  } finally {
+    sh(`umount ${directory}`, '/')
+  }
 })
 
 test('a restore outlasts an outage that ends its first attempt, and does not take it for damage', async () => {
