@@ -13,8 +13,17 @@ export const KUBELET_1_34 = 'Kubelet1.34'
 /** Reports the copies of data that it stores, and starts a Unit only on its current copy. */
 export const DATA_COPY_REPORTS = 'DataCopyReports'
 
+/** Expands the variables of crds/kubernetes/secret-arguments.ts in probes and hooks. */
+export const SECRET_ARGUMENTS = 'SecretArguments'
+
 /** The features of this release's agent. */
-export const AGENT_FEATURES: readonly string[] = [DOCKER_ANNOTATIONS, IMAGE_SHARING, KUBELET_1_34, DATA_COPY_REPORTS]
+export const AGENT_FEATURES: readonly string[] = [
+  DOCKER_ANNOTATIONS,
+  IMAGE_SHARING,
+  KUBELET_1_34,
+  SECRET_ARGUMENTS,
+  DATA_COPY_REPORTS,
+]
 
 export const AgentFeatures = z.strictObject({
   version: z.string().describe('Version of the agent that reported them. They are outdated unless it is agentVersion.'),

@@ -29,6 +29,8 @@ export interface MachineInfo {
   readonly hasDocker: boolean
   /** Whether a new pod without tolerations can be scheduled on it now. */
   readonly acceptsPods: boolean
+  /** Undefined until the agent has reported its version. */
+  readonly agentFeatures?: readonly string[] | undefined
 }
 
 export interface FleetInfo {

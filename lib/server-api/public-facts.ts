@@ -1,4 +1,5 @@
 /** Reduces cluster-scoped objects to the parts that `FleetInfo` publishes. Pure. */
+import { AGENT_FEATURES, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { readZones } from '../acme/zones.ts'
 import { lacksDocker } from '../images/holders.ts'
@@ -17,6 +18,7 @@ export function toMachineInfo(machine: Readonly<Machine>): MachineInfo {
     architecture: status?.architecture,
     hasDocker: !lacksDocker(machine),
     acceptsPods: isMachineReady(machine) && !isRestricted && status?.allocatable?.pods !== undefined,
+    agentFeatures: status?.agentVersion ? AGENT_FEATURES.filter((name) => hasAgentFeature(machine, name)) : undefined,
   }
 }
 

@@ -6,6 +6,7 @@ import { type EngineContainer, LABEL } from './engine-container.ts'
 import { enforceOomGroup, isOomKillLogged } from './oom.ts'
 import { hasVanished, readProcessTable } from './processes.ts'
 import { appliedSize } from './sandbox/resources.ts'
+import { readSecretArguments, withoutProgram } from './secret-arguments.ts'
 
 /** Containers inspected concurrently. */
 const INSPECT_CONCURRENCY = 16
@@ -124,9 +125,11 @@ function toEngineContainer({
   Image,
   HostConfig,
   LogPath,
+  Path,
   NetworkSettings,
 }: Dockerode.ContainerInspectInfo): EngineContainer {
   const networks = Object.values(NetworkSettings.Networks ?? {})
+  const mayQuoteSecret = State.Error && [...readSecretArguments(Config.Env).values()].includes(Path)
   const assigned = State.Running ? Config.Labels?.[LABEL.address]?.split('/')[0] : undefined
   return {
     id: Id,
@@ -138,7 +141,7 @@ function toEngineContainer({
     finishedAt: timeOf(State.FinishedAt),
     exitCode: State.ExitCode,
     isOutOfMemory: State.OOMKilled || isOomKillLogged({ id: Id, exitCode: State.ExitCode }),
-    error: State.Error,
+    error: mayQuoteSecret ? withoutProgram(State.Error) : State.Error,
     pid: State.Pid,
     address: assigned ?? networks.map(({ IPAddress }) => IPAddress).find(Boolean),
     logPath: LogPath || undefined,

@@ -4,9 +4,11 @@
  * Operations are idempotent unless noted. Every call has a deadline and rejects with `EngineUnavailableError` while
  * Docker is unreachable. Docker's restart policies, health checks and names are not used: plan.ts decides what runs.
  */
+
 import { existsSync } from 'node:fs'
 import { type Readable, Writable } from 'node:stream'
 import type Dockerode from 'dockerode'
+import { mentionsSecretArgument } from '../../crds/kubernetes/secret-arguments.ts'
 import { type Limiter, limiter } from '../../lib/async/limiter.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
@@ -23,6 +25,7 @@ import {
 import { type ImageHealthCheck, type ImageHealthConfig, parseImageHealthCheck } from './probes/health-check.ts'
 import { type ContainerSize, updateSettings } from './sandbox/resources.ts'
 import { SANDBOX_IMAGE, sandboxImage, withUniqueLayer } from './sandbox-image.ts'
+import { describeWithheldOutput, readSecretArguments } from './secret-arguments.ts'
 
 export { type EngineContainer, LABEL }
 
@@ -277,9 +280,13 @@ async function execInContainer(
   signal: AbortSignal,
   onAnswer: (() => void) | undefined,
 ): Promise<CommandResult> {
-  const exec = await docker
-    .getContainer(id)
-    .exec({ Cmd: [...command], AttachStdout: true, AttachStderr: true, AttachStdin: false, abortSignal: signal })
+  const container = docker.getContainer(id)
+  const isSecret = command.some(mentionsSecretArgument)
+  const environment = isSecret ? (await container.inspect({ abortSignal: signal })).Config.Env : []
+  const secrets = readSecretArguments(environment)
+  const words = command.map((word) => secrets.get(word) ?? word)
+  const exec = await container
+    .exec({ Cmd: words, AttachStdout: true, AttachStderr: true, AttachStdin: false, abortSignal: signal })
     .finally(() => signal.aborted || onAnswer?.())
   const stream = await exec.start({ hijack: true, stdin: false })
   const end = () =>
@@ -299,8 +306,8 @@ async function execInContainer(
   })
   docker.modem.demuxStream(stream, take, take)
   await new Promise((resolve, reject) => stream.once('end', resolve).once('close', resolve).once('error', reject))
-  const { ExitCode } = await exec.inspect()
-  return { exitCode: ExitCode ?? -1, output: Buffer.concat(chunks).toString() }
+  const exitCode = (await exec.inspect()).ExitCode ?? -1
+  return { exitCode, output: isSecret ? describeWithheldOutput(exitCode) : Buffer.concat(chunks).toString() }
 }
 
 const FRAME_HEADER_BYTES = 8

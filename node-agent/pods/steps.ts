@@ -2,6 +2,7 @@
 
 import type { Logger } from 'pino'
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { mentionsSecretArgument } from '../../crds/kubernetes/secret-arguments.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
@@ -27,6 +28,7 @@ import type { Records } from './records.ts'
 import { applyResize } from './resize/apply.ts'
 import { refuseRoot } from './run-as-user.ts'
 import type { Sandboxes } from './sandbox/index.ts'
+import { withoutProgram } from './secret-arguments.ts'
 import { ContainerError, nextBackoffMs, type StartFailure, toStartFailure } from './start-failure.ts'
 import type { TerminationMessages } from './termination-message.ts'
 import type { PodWorkerState, StepInFlight } from './worker-state.ts'
@@ -213,7 +215,8 @@ async function start(
   const run = requestedRun(pod, { id, name, image: container.image ?? '', attempt, sandboxId: sandbox.id })
   await startOnce(run, !isAlwaysRestarted(pod, container), tools).catch((cause: unknown) => {
     if (cause instanceof EngineUnavailableError) throw cause
-    throw new ContainerError('RunContainerError', errorMessage(cause))
+    const isSecret = mentionsSecretArgument(container.command?.[0] ?? container.args?.[0] ?? '')
+    throw new ContainerError('RunContainerError', isSecret ? withoutProgram(errorMessage(cause)) : errorMessage(cause))
   })
   recordBackoff(name, subject.latestContainer(name), memory)
   onEvent(pod, 'Normal', 'Started', `Started container ${name}`)

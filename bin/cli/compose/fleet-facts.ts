@@ -1,6 +1,13 @@
 /** Reads the few facts about the fleet on which the mapping of a project depends. They are the same for every user. */
 import { hostname } from 'node:os'
-import type { Deployment, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
+import type {
+  Deployment,
+  PersistentVolume,
+  PersistentVolumeClaim,
+  Pod,
+  Secret,
+} from '../../../crds/kubernetes/index.ts'
+import { SECRET_ARGUMENTS } from '../../../crds/machine/agent-features.ts'
 import type { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import {
@@ -10,10 +17,11 @@ import {
   JOBS,
   PODS,
   type ResourceType,
+  SECRETS,
   STATEFUL_SETS,
   VOLUMES,
 } from '../../../lib/client/resources.ts'
-import { hasFeature, readMachineInfo } from '../client/fleet-info.ts'
+import { hasFeature, readFleetInfo, readMachineInfo } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import { listAll, readRouting } from '../ingress/objects.ts'
 import type { ProjectState } from './deploy/state.ts'
@@ -38,7 +46,19 @@ export async function readFleetFacts(
     hasHostName ? readRouting(session, routingScope) : EMPTY_FLEET.routing,
     needsMachine(project) ? readMachines(session, state) : undefined,
   ])
-  return { claims: describeClaims(state), routing, machines }
+  return {
+    claims: describeClaims(state),
+    routing,
+    machines,
+    secrets: objectsOf<Secret>(state, SECRETS),
+    expandsSecretArguments: await expandsSecretArguments(session),
+  }
+}
+
+/** Any machine may run a pod after a failover. */
+async function expandsSecretArguments(session: Reader): Promise<boolean> {
+  const { machines } = await readFleetInfo(session)
+  return machines?.every(({ agentFeatures }) => agentFeatures?.includes(SECRET_ARGUMENTS) ?? true) ?? false
 }
 
 export function describeClaims(state: ProjectState): FleetFacts['claims'] {

@@ -1,16 +1,18 @@
 /** Loads a Compose project by running `docker compose config`, which needs no Docker daemon. */
+import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { parse } from 'yaml'
-import { decodeText } from '../../../lib/encoding/text-encoding.ts'
-import { run } from '../../../lib/os/command.ts'
+import { recordAt } from '../../../crds/kind/record.ts'
+import { type CommandResult, run } from '../../../lib/os/command.ts'
 import { describeFileError } from '../terminal/failure.ts'
 import { isMachineSpecific, listBindSources } from './mapping/mounts.ts'
 import { isWithin } from './mapping/names.ts'
 import { type ComposeCommand, findCompose } from './program.ts'
 import { ComposeConfig, type ComposeProject } from './schema.ts'
+import { findSubstitutedWords } from './substitutions.ts'
 
 export type { ComposeProject, ComposeService } from './schema.ts'
 
@@ -33,7 +35,7 @@ const OVERRIDE_FILES = [
 /** `include` may fetch a Git repository. */
 const CONFIG_TIMEOUT_MS = 120_000
 const MAX_CONFIG_BYTES = 32 * 2 ** 20
-const CREDENTIAL_NAME = /PASS|PWD.|.PWD|SECRET|TOKEN|KEY|CREDENTIAL/i
+const YAML_OPTIONS = { logLevel: 'error', prettyErrors: false } as const
 const UNSET_VARIABLE = /^The "([^"]+)" variable is not set/
 
 /** Checks only the top-level keys, so that Compose reports the syntax errors of its files. */
@@ -59,7 +61,7 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
   const override = findOverride(given)
   const files = override === undefined ? given : [...given, override]
   const directory = dirname(files[0] ?? '')
-  const sourceText = (await Promise.all(files.map(readSource))).join('\n')
+  await Promise.all(files.map(requireReadable))
 
   const compose = await findCompose(signal)
   const envFlags = (options.envFiles ?? []).flatMap((file) => ['--env-file', resolve(file)])
@@ -76,13 +78,12 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
     throw new Error(`${options.files.join(', ')} has no active service; if its services have profiles, use --profile`)
 
   const fileVariables = [...Object.values(secrets), ...Object.values(configs)].flatMap((file) => file.environment ?? [])
-  const credentialNames = findCredentialNames(sourceText)
   const variableCommand: ComposeCommand = [...compose, '--project-directory', directory, ...envFlags]
-  const [variables, relativeSources] = await Promise.all([
-    readVariables(variableCommand, [...fileVariables, ...credentialNames], signal),
+  const [variables, relativeSources, substitutedWords] = await Promise.all([
+    readVariables(variableCommand, fileVariables, signal),
     findRelativeSources(command, config, directory, signal),
+    findSubstitutions(command, config, signal),
   ])
-  const credentials = credentialNames.flatMap((variable) => variables.get(variable) ?? [])
   return {
     name,
     directory,
@@ -95,8 +96,8 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
     configs,
     otherKeys,
     variables,
-    // A value that the files also spell out, such as "postgres", cannot be told from ordinary text.
-    credentials: credentials.filter((value) => !sourceText.includes(value)),
+    substitutedWords,
+    secretSalt: substitutedWords.size > 0 ? randomUUID() : '',
     relativeSources,
     unsetVariables: messages.flatMap((message) => UNSET_VARIABLE.exec(message)?.[1] ?? []).toSorted(),
     warnings: messages.filter((message) => !UNSET_VARIABLE.test(message)).map((message) => `Compose: ${message}`),
@@ -110,20 +111,20 @@ function findOverride([file, ...others]: readonly string[]): string | undefined 
   return OVERRIDE_FILES.map((name) => join(dirname(file), name)).find((path) => existsSync(path))
 }
 
-async function readSource(file: string): Promise<string> {
+async function requireReadable(file: string): Promise<void> {
   try {
-    return decodeText(await readFile(file))
+    await readFile(file)
   } catch (cause) {
     throw new Error(`cannot read the Compose file ${file}: ${describeFileError(cause)}`, { cause })
   }
 }
 
-async function runConfig(
+function runCompose(
   [program, ...args]: ComposeCommand,
   signal: AbortSignal,
   { input = '', cwd = process.cwd() } = {},
-): Promise<{ readonly config: ComposeConfig; readonly messages: readonly string[] }> {
-  const { code, stdout, stderr } = await run(program, args, {
+): Promise<CommandResult> {
+  return run(program, args, {
     env: process.env,
     cwd,
     timeoutMs: CONFIG_TIMEOUT_MS,
@@ -132,11 +133,19 @@ async function runConfig(
     input,
     signal,
   })
+}
+
+async function runConfig(
+  command: ComposeCommand,
+  signal: AbortSignal,
+  options: { readonly input?: string; readonly cwd?: string } = {},
+): Promise<{ readonly config: ComposeConfig; readonly messages: readonly string[] }> {
+  const { code, stdout, stderr } = await runCompose(command, signal, options)
   const messages = [...new Set(stderr.split('\n').map(parseLogLine))].filter((message) => message !== '')
   if (code !== 0) throw new Error(`Compose cannot load the project: ${messages.join('; ') || `exit status ${code}`}`)
 
   // The JSON format drops the x- keys of services. Compose doubles every $, so that its output is valid input.
-  const document: unknown = parse(stdout.replaceAll('$$', '$'), { logLevel: 'error', prettyErrors: false })
+  const document: unknown = parse(stdout.replaceAll('$$', '$'), YAML_OPTIONS)
   const { data: config, error } = ComposeConfig.safeParse(document)
   if (config !== undefined) return { config, messages }
   const paths = error.issues.map(({ path }) => path.join('.')).join(', ')
@@ -155,9 +164,22 @@ function parseLogLine(line: string): string {
   }
 }
 
-function findCredentialNames(sourceText: string): string[] {
-  const references = sourceText.replaceAll('$$', '').matchAll(/\$\{?(\w+)/g)
-  return [...new Set([...references].map(([, name = '']) => name))].filter((name) => CREDENTIAL_NAME.test(name))
+async function findSubstitutions(
+  command: ComposeCommand,
+  { services }: ComposeConfig,
+  signal: AbortSignal,
+): Promise<Map<string, Set<string>>> {
+  const compareWith = (written: unknown): Map<string, Set<string>> => {
+    const entries = Object.entries(services).map(
+      ([name, service]) => [name, findSubstitutedWords(service, recordAt(written, name))] as const,
+    )
+    return new Map(entries.filter(([, words]) => words.size > 0))
+  }
+  const allWords = compareWith(undefined)
+  if (allWords.size === 0) return allWords
+  const { code, stdout } = await runCompose([...command, 'config', '--no-interpolate'], signal)
+  // Some projects do not load without their variables, such as one that has a variable in the path of an `include`.
+  return code === 0 ? compareWith(recordAt(parse(stdout, YAML_OPTIONS), 'services')) : allWords
 }
 
 /** `config` omits these values, so Compose resolves a second project, whose only service inherits the variables. */

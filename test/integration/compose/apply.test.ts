@@ -158,7 +158,7 @@ test('environment values are not shown, even if a command contains them', async 
   const outputs = [printed, await applyValue('hunter-1', ''), await applyValue('hunter-2', '--dry-run')]
   outputs.push(await applyValue('hunter-2', ''))
   const readEvents = async () => (await project.flotilla('get events -o yaml')).stdout
-  await until(async () => (await readEvents()).includes('.args[1]'), { what: 'the Event of the edit' })
+  await until(async () => (await readEvents()).includes('.secretRef.name'), { what: 'the Event of the edit' })
   const { revisions } = JSON.parse((await project.flotilla('history deployment/web -o json')).stdout)
   const why = await runCommand(['why', 'deployment/values/web'], fleet)
   outputs.push(await readEvents(), why.stdout, ...revisions.map(({ summary }: Json) => summary))

@@ -75,6 +75,27 @@ test('a failed startup probe stops the container with the grace period of the pr
   await machine.admin.delete(Pod, 'never-up', { ...NAMESPACE, graceSeconds: 0 })
 })
 
+test('probes and hooks get secret arguments exactly, and no message reveals them', async () => {
+  const value = `hunter's "two" $HOME`
+  const env = [{ name: 'FLOTILLA_COMMAND_0', value }]
+  const reference = '$(FLOTILLA_COMMAND_0)'
+  const container = shell(STAYS, {
+    env,
+    lifecycle: { postStart: { exec: { command: ['sh', '-c', 'printf %s "$0" >/tmp/word', reference] } } },
+    readinessProbe: { exec: { command: ['cat', reference] }, ...OFTEN },
+  })
+  await machine.createPod('secret', { containers: [container] })
+  await machine.createPod('unsplit', { restartPolicy: 'Never', containers: [shell('', { env, command: [reference] })] })
+  const { status } = await machine.waitForPod('unsplit', (pod) => containerOf(pod)?.state?.terminated)
+  assert.not.match(JSON.stringify(status), 'hunter')
+  for (const [name, text] of Object.entries({ secret: 'exit code 1;', unsplit: 'executable file not found' })) {
+    await until(async () => (await machine.events(name)).join().includes(text), { what: text, timeoutMs: 30_000 })
+    assert.not.match((await machine.events(name)).join(), 'hunter')
+  }
+  assert.is((await inContainer('secret', 'cat', '/tmp/word')).output, value)
+  await machine.admin.delete(Pod, 'secret', { ...NAMESPACE, graceSeconds: 0 })
+})
+
 test('a gRPC probe checks the health service', async () => {
   using health = await startGrpcHealth()
   const probe = (service: string) => ({ readinessProbe: { grpc: { port: health.port, service }, ...OFTEN } })

@@ -1,4 +1,5 @@
 /** Everything that the mapping depends on, so that it can be a pure function. */
+import type { Secret } from '../../../../crds/kubernetes/index.ts'
 import type { Routing } from '../../ingress/objects.ts'
 import type { ComposeProject } from '../schema.ts'
 
@@ -29,6 +30,10 @@ export interface FleetFacts {
   readonly routing: Routing
   /** Read only if a service mounts a path of its machine. */
   readonly machines: FleetMachines | undefined
+  /** The project's Secrets. */
+  readonly secrets: readonly Secret[]
+  /** Whether all agents take the arguments of probes and hooks from a Secret. */
+  readonly expandsSecretArguments: boolean
 }
 
 export interface FleetMachines {
@@ -47,6 +52,8 @@ export const EMPTY_FLEET: FleetFacts = {
   claims: new Map(),
   routing: { ingresses: [], classes: [] },
   machines: undefined,
+  secrets: [],
+  expandsSecretArguments: true,
 }
 
 export interface MappingInput {

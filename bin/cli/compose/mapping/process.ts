@@ -1,5 +1,6 @@
 /** Maps what a container runs: its image, arguments, environment, health check and hooks. Pure. */
 import { IMAGE_HEALTH_CHECK } from '../../../../crds/kubernetes/docker-annotations.ts'
+import { type CommandKey, secretArgumentName } from '../../../../crds/kubernetes/secret-arguments.ts'
 import { configKey, environmentName } from '../../../../crds/kubernetes/shared/names.ts'
 import type { ComposeHook } from '../schema.ts'
 import { type ContainerFields, type ServiceContext, type ServicePart, sortedEntries } from './context.ts'
@@ -9,10 +10,8 @@ import { buildSecret, MAX_SECRET_BYTES } from './secrets.ts'
 /** Docker's defaults. */
 const STOP_SECONDS = 10
 const HEALTH_DEFAULTS = { periodSeconds: 30, timeoutSeconds: 30, failureThreshold: 3 }
-/** A shorter value is more likely a switch, such as `USE_TOKEN=true`, than a password. */
-const MIN_CREDENTIAL_LENGTH = 6
 
-/** The container's variables. Commands that contain a password are added to them, to keep it out of the pod's spec. */
+/** The container's variables. Substituted words may be passwords, and are added to keep them out of the pod's spec. */
 type Environment = Map<string, string>
 
 export function mapProcess(context: ServiceContext): ServicePart {
@@ -63,40 +62,50 @@ function mapCommand(context: ServiceContext, environment: Environment): Containe
   const clearsEntrypoint = entrypoint?.join('') === ''
   if (clearsEntrypoint && !command?.length)
     context.report.refuse('entrypoint', 'an empty entrypoint needs a command; add "command"')
-  const toArguments = (key: string, words: readonly string[]): string[] =>
-    words.map((word, index) => {
-      // Kubernetes expands $(NAME), and reduces $$ to $.
-      if (!containsCredential(context, word)) return word.split('$').join('$$')
-      const variable = `FLOTILLA_${key}_${index}`
-      environment.set(variable, word)
-      return `$(${variable})`
-    })
-  const args = toArguments('COMMAND', command ?? [])
+  // Kubernetes expands $(NAME), and reduces $$ to $.
+  const toArguments = (key: CommandKey, words: readonly string[]): string[] =>
+    words.map((word, index) =>
+      isSubstituted(context, word) ? hideWord(environment, key, index, word) : word.split('$').join('$$'),
+    )
+  const args = toArguments('command', command ?? [])
   if (clearsEntrypoint) return { command: args }
   return {
-    ...(entrypoint && { command: toArguments('ENTRYPOINT', entrypoint) }),
+    ...(entrypoint && { command: toArguments('entrypoint', entrypoint) }),
     ...(args.length > 0 && { args }),
   }
 }
 
-function containsCredential({ project }: ServiceContext, text: string): boolean {
-  return project.credentials.some((value) => value.length >= MIN_CREDENTIAL_LENGTH && text.includes(value))
+function isSubstituted({ project, name }: ServiceContext, word: string): boolean {
+  return project.substitutedWords.get(name)?.has(word) ?? false
 }
 
-/** Probes and hooks expand no variables, so only a shell can take a command from the environment. */
-function runInShell(context: ServiceContext, environment: Environment, key: string, script: string): string[] {
-  if (!containsCredential(context, script)) return ['/bin/sh', '-c', script]
-  const variable = `FLOTILLA_${key.toUpperCase()}`
+function hideWord(environment: Environment, key: CommandKey, index: number, word: string): string {
+  const variable = secretArgumentName(key, index)
+  environment.set(variable, word)
+  return `$(${variable})`
+}
+
+/** The shell itself reads a secret script from the environment, which works with every agent. */
+function runInShell(environment: Environment, key: CommandKey, script: string, isSecret: boolean): string[] {
+  if (!isSecret) return ['/bin/sh', '-c', script]
+  const variable = secretArgumentName(key)
   environment.set(variable, script)
   return ['/bin/sh', '-c', `eval "$${variable}"`]
 }
 
-/** The image may have no shell, so such a command stays in the pod's spec. */
-function runDirectly(context: ServiceContext, key: string, words: readonly string[]): string[] {
-  if (words.some((word) => containsCredential(context, word)))
+/** The image may have no shell, so the agent must expand the secret words. */
+function runDirectly(
+  context: ServiceContext,
+  environment: Environment,
+  key: CommandKey,
+  words: readonly string[],
+): string[] {
+  if (context.fleet.expandsSecretArguments)
+    return words.map((word, index) => (isSubstituted(context, word) ? hideWord(environment, key, index, word) : word))
+  if (words.some((word) => isSubstituted(context, word)))
     context.report.warn(
       key,
-      "contains a password or token that everyone who may read the project's pods can see; let a shell read it from the environment, as $$NAME",
+      'everyone who may read pods can see the values of its variables, because the fleet is too old to hide them; run "flotilla upgrade", or let a shell read them from the environment, as $$NAME',
     )
   return [...words]
 }
@@ -116,10 +125,11 @@ function mapHealthCheck(context: ServiceContext, environment: Environment): Serv
   if (form === undefined)
     return { podAnnotations: { [IMAGE_HEALTH_CHECK]: JSON.stringify({ ...settings, startPeriodSeconds }) } }
 
+  const isSecret = words.some((word) => isSubstituted(context, word))
   const command =
     form === 'CMD-SHELL'
-      ? runInShell(context, environment, 'healthcheck', words.join(' '))
-      : runDirectly(context, 'healthcheck', words)
+      ? runInShell(environment, 'healthcheck', words.join(' '), isSecret)
+      : runDirectly(context, environment, 'healthcheck', words)
   const readinessProbe = {
     exec: { command },
     periodSeconds: settings.periodSeconds ?? HEALTH_DEFAULTS.periodSeconds,
@@ -145,17 +155,19 @@ function mapLifecycle(context: ServiceContext, environment: Environment): Contai
 function mapHooks(
   context: ServiceContext,
   environment: Environment,
-  key: string,
+  key: CommandKey,
   hooks: readonly ComposeHook[],
 ): { exec: { command: string[] } } {
   const [first] = hooks
   if (hooks.length === 1 && !first?.working_dir)
-    return { exec: { command: runDirectly(context, key, first?.command ?? []) } }
+    return { exec: { command: runDirectly(context, environment, key, first?.command ?? []) } }
   const steps = hooks.map(({ command, working_dir: directory }) => {
     const line = (command ?? []).map(quoteForShell).join(' ')
     return directory ? `(cd ${quoteForShell(directory)} && ${line})` : line
   })
-  return { exec: { command: runInShell(context, environment, key, steps.join(' && ')) } }
+  const words = hooks.flatMap(({ command, working_dir: directory }) => [command ?? [], directory ?? []].flat())
+  const isSecret = words.some((word) => isSubstituted(context, word))
+  return { exec: { command: runInShell(environment, key, steps.join(' && '), isSecret) } }
 }
 
 export function quoteForShell(word: string): string {

@@ -8,7 +8,7 @@ import type { Json } from '../../../../support/raw-api.ts'
 
 export const DIRECTORY = '/home/anna/my_shop'
 
-export interface Scenario extends Partial<Pick<ComposeProject, 'variables' | 'credentials' | 'unsetVariables'>> {
+export interface Scenario extends Partial<Pick<ComposeProject, 'variables' | 'substitutedWords' | 'unsetVariables'>> {
   /** Top-level keys besides `services`. */
   readonly definitions?: object
   /** By path within the project. */
@@ -52,7 +52,8 @@ export function map(services: Readonly<Record<string, object>>, scenario: Scenar
     files: [`${DIRECTORY}/compose.yaml`],
     command: ['docker-compose'],
     variables: new Map(),
-    credentials: [],
+    substitutedWords: new Map(),
+    secretSalt: '',
     relativeSources: new Map(Object.keys(paths).map((path) => [`${DIRECTORY}/${path}`, `./${path}`])),
     unsetVariables: [],
     warnings: [],

@@ -2,6 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { KEY_RULES } from '../../../../../bin/cli/compose/mapping/keys.ts'
+import { findSubstitutedWords } from '../../../../../bin/cli/compose/substitutions.ts'
 import { IMAGE_HEALTH_CHECK, RUN_AS_USER } from '../../../../../crds/kubernetes/docker-annotations.ts'
 import { expandVariables } from '../../../../../node-agent/pods/container-options.ts'
 import { assertMessages, map } from './mapped-project.ts'
@@ -40,7 +41,8 @@ test('a password is only in the Secret, even if a command or health check contai
     command: ['serve', `--password=${password}`],
     healthcheck: { test: ['CMD-SHELL', `ping -a ${password}`] },
   }
-  const mapped = map({ db: service }, { credentials: [password] })
+  const substitutedWords = new Map([['db', findSubstitutedWords(service, undefined)]])
+  const mapped = map({ db: service }, { substitutedWords })
   assert.not.match(JSON.stringify(mapped), password)
   const { args, envFrom } = mapped.container('db')
   const environment = mapped.secret(envFrom[0].secretRef.name)
@@ -48,6 +50,20 @@ test('a password is only in the Secret, even if a command or health check contai
     expandVariables(args[1], (name) => environment[name]),
     `--password=${password}`,
   )
+})
+
+test('hooks hide their variables, and one without a shell warns if the agents cannot', () => {
+  const hooks = (value: string) => ({
+    post_start: [{ command: ['login', value] }],
+    pre_stop: [{ command: ['logout', value] }, { command: ['sync'] }],
+  })
+  const web = hooks("hunter's")
+  const substitutedWords = new Map([['web', findSubstitutedWords(web, hooks('$URL'))]])
+  const mapped = map({ web }, { substitutedWords })
+  assert.not.match(JSON.stringify(mapped), 'hunter')
+  assert.equal(mapped.container('web').lifecycle.postStart.exec.command, ['login', '$(FLOTILLA_POST_START_1)'])
+  const { warnings } = map({ web }, { substitutedWords, fleet: { expandsSecretArguments: false } })
+  assertMessages(warnings, /post_start: .*flotilla upgrade/)
 })
 
 test('only the service that changed gets another template', () => {
