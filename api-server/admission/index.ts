@@ -12,7 +12,7 @@ import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.
 import { ingressClassWarnings, ingressExclusionWarnings } from './ingress-settings.ts'
 import { legacyAccessAdmission } from './legacy-access.ts'
 import { limitRange } from './limit-range.ts'
-import { loadedImageProtection } from './loaded-images.ts'
+import { imageOwnership, loadedImageProtection } from './loaded-images.ts'
 import { machineDataWarnings } from './machine-data.ts'
 import { podResourcesSupport } from './pod-resources.ts'
 import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index.ts'
@@ -69,6 +69,7 @@ export async function startAdmission(
     serverMachineAdmission(registry, etcd),
     machineDataWarnings(context),
     loadedImageProtection(registry),
+    imageOwnership(registry),
     podResourcesSupport(registry),
     podSecurity(registry, namespaceMarking),
     mutatingWebhooks(context, webhooks),

@@ -17,6 +17,7 @@ import { isDeleting } from './deletion.ts'
 import { type Entry, objectOf } from './entry.ts'
 import { forbidden, ignoreStatus, notFound, StatusError } from './errors.ts'
 import type { KindCache } from './kind-cache.ts'
+import { deleteLoadedImages, listLoadedImages } from './loaded-images.ts'
 import { timestamp } from './prepare.ts'
 import { runReconciler } from './reconciler.ts'
 import type { Registry } from './registry.ts'
@@ -133,6 +134,8 @@ async function deleteContent(registry: Registry, namespace: string, failures: st
   if (remainingPods.resources.size > 0) return remainingPods
   const caches = [...registry.feed.collections].filter(({ kind }) => kind.scope === 'Namespaced')
   for (const cache of caches) await deleteAll(registry, cache, namespace, failures)
+  const images = listLoadedImages(registry).filter(({ spec }) => spec.namespace === namespace)
+  await deleteLoadedImages(registry, images).catch((error: unknown) => failures.push(errorMessage(error)))
   const external = await externalContent.get(registry)?.(namespace)
   failures.push(...(external?.failures ?? []))
   return remaining(caches, namespace, external)

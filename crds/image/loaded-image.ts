@@ -9,15 +9,18 @@ export const IMAGE_ARCHIVE = 'archive'
 /** Machine annotation: the names of the LoadedImages that it is asked to copy, separated by commas. */
 export const WANTED_IMAGES = 'flotilla.dev/wanted-images'
 export const DEFAULT_COPIES = 3
+/** The label in an image's configuration that names the only namespace whose pods may run it. The server sets it. */
+export const IMAGE_OWNER_LABEL = 'dev.flotilla.image-owner'
 
 const Spec = z.strictObject({
   reference: z.string().describe('Name and tag of the image, as Docker prints them.'),
+  namespace: z.string().optional().describe('Namespace that owns the image. Unset for a fleet-wide image.'),
   id: z
     .string()
     .regex(/^sha256:[0-9a-f]{64}$/)
     .describe("Image ID: the digest of the image's configuration, which covers its layers."),
   architecture: z.string().max(32).optional().describe('CPU architecture of the image, such as amd64.'),
-  sizeBytes: z.int().min(0).describe('Size of the layers in the archive.'),
+  sizeBytes: z.int().min(0).describe('Size of the layers in the archive, or unpacked if a namespace owns the image.'),
   loadedAt: z.iso.datetime().describe('Time of the last load.'),
   copies: z
     .int()

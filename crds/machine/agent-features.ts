@@ -16,12 +16,16 @@ export const DATA_COPY_REPORTS = 'DataCopyReports'
 /** Expands the variables of crds/kubernetes/secret-arguments.ts in probes and hooks. */
 export const SECRET_ARGUMENTS = 'SecretArguments'
 
+/** Runs the image of a namespace only in the pods of that namespace. */
+export const NAMESPACE_IMAGES = 'NamespaceImages'
+
 /** The features of this release's agent. */
 export const AGENT_FEATURES: readonly string[] = [
   DOCKER_ANNOTATIONS,
   IMAGE_SHARING,
   KUBELET_1_34,
   SECRET_ARGUMENTS,
+  NAMESPACE_IMAGES,
   DATA_COPY_REPORTS,
 ]
 

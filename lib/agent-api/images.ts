@@ -8,6 +8,8 @@ import { scaledTimeout } from '../time/timeouts.ts'
 export const IMAGE_LOAD_PATH = '/images'
 /** A parameter of a load: the client will write the LoadedImages. */
 export const RECORDED_LOAD = 'recorded'
+/** A parameter of a load: the namespace for which the server has checked the archive. */
+export const LOAD_NAMESPACE = 'namespace'
 /** The failure of a load that the client should repeat. Clients match this text. */
 export const RESEND_ARCHIVE = 'its copy of the image was damaged and has been removed; load the archive again'
 /** Writes the archive of the loaded image with the ID in the parameter `id` to stdout. */

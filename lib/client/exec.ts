@@ -31,12 +31,12 @@ interface EndStatus {
   readonly details?: { readonly causes?: readonly { readonly reason?: string; readonly message?: string }[] }
 }
 
-const STDIN = 0
-const STDOUT = 1
+export const STDIN = 0
+export const STDOUT = 1
 const STDERR = 2
-const STATUS = 3
+export const STATUS = 3
 const RESIZE = 4
-const CLOSE = 255
+export const CLOSE = 255
 /** The chunk size of kubectl; agents reject much larger messages. */
 const PIECE_BYTES = 32 * 1024
 const MAX_OUTPUT_BYTES = 64 * 1024

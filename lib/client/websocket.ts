@@ -38,7 +38,8 @@ export function openSocket(credentials: Credentials, path: string, signal: Abort
   return retry(tryServer, { attempts: servers.length, isRetryable: (error) => !(error instanceof ApiError), signal })
 }
 
-async function handshake(url: URL, options: RequestOptions, signal: AbortSignal): Promise<WebSocket> {
+/** Connects to one address. The socket is paused. */
+export async function handshake(url: URL, options: RequestOptions, signal: AbortSignal): Promise<WebSocket> {
   const { WebSocket } = await import('ws')
   signal.throwIfAborted()
   const socket = new WebSocket(url, PROTOCOL, { ...options, perMessageDeflate: false, maxPayload: MAX_MESSAGE_BYTES })

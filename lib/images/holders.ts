@@ -37,7 +37,7 @@ export function isLastingHolder(machine: Readonly<Machine>): boolean {
   return isMachineWritable(machine) && !isDraining(machine) && !activeRequest(machine)?.remove
 }
 
-export function canReceiveCopy(machine: Readonly<Machine>, { spec }: Image): boolean {
+export function canReceiveCopy(machine: Readonly<Machine>, spec: Pick<Image['spec'], 'architecture'>): boolean {
   const { status } = machine
   const hasDiskPressure = findCondition(status?.conditions, 'DiskPressure')?.status === 'True'
   const isSuitable = !lacksDocker(machine) && !hasDiskPressure && canRun(status?.architecture, spec.architecture)

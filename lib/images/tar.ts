@@ -12,6 +12,8 @@ export interface TarEntry {
   readonly type: 'file' | 'symlink' | 'other'
   readonly linkTarget: string
   readonly size: number
+  /** Other readers may unpack more than `size`: the holes of a sparse file, or a link's content as further entries. */
+  readonly mayExpand: boolean
   /** Valid until the next entry is requested, which skips what is unread. */
   readonly content: AsyncIterable<Buffer>
 }
@@ -33,23 +35,28 @@ export async function* readTar(chunks: AsyncIterable<Buffer>): AsyncGenerator<Ta
     if (header.every((byte) => byte === 0)) return
     if (!isValidHeader(header)) throw new Error('the archive is damaged or truncated')
     const typeFlag = readText(header, 156, 1)
-    const size = overrides.has('size') ? Number(overrides.get('size')) : readSize(header)
+    const isExtension = EXTENSION_TYPES.includes(typeFlag)
+    const size = overrides.get('size') && !isExtension ? Number(overrides.get('size')) : readSize(header)
     if (!Number.isSafeInteger(size) || size < 0) throw new Error('the archive is damaged')
     const endPosition = input.position() + size + tarPadding(size).length
-    if (EXTENSION_TYPES.includes(typeFlag) && size <= MAX_EXTENDED_HEADER_BYTES) {
+    if (isExtension && size <= MAX_EXTENDED_HEADER_BYTES) {
       overrides = applyExtension(overrides, typeFlag, await input.readUpTo(size))
     } else {
-      yield {
-        name: overrides.get('path') ?? readName(header),
-        type: ENTRY_TYPES[typeFlag] ?? 'other',
-        linkTarget: overrides.get('linkpath') ?? readText(header, 157, 100),
-        size,
-        content: input.readExactly(size),
-      }
+      yield { ...describeEntry(header, overrides, size), content: input.readExactly(size) }
       overrides = new Map()
     }
     await input.skip(endPosition - input.position())
   }
+}
+
+function describeEntry(header: Buffer, overrides: Map<string, string>, size: number): Omit<TarEntry, 'content'> {
+  const typeFlag = readText(header, 156, 1)
+  const name = overrides.get('path') ?? readName(header)
+  const type = ENTRY_TYPES[typeFlag] ?? 'other'
+  const linkTarget = overrides.get('linkpath') ?? readText(header, 157, 100)
+  const isSparse = typeFlag === 'S' || [...overrides.keys()].some((key) => key.startsWith('GNU.sparse.'))
+  const isFile = type === 'file' && !name.endsWith('/')
+  return { name, type, linkTarget, size, mayExpand: isSparse || (!isFile && size > 0) }
 }
 
 /** The header of a regular file that root owns. `name` has at most 100 bytes. */
@@ -111,7 +118,7 @@ function applyExtension(overrides: Map<string, string>, typeFlag: string, conten
 function parseExtendedHeader(content: Buffer): Map<string, string> {
   const fields = new Map<string, string>()
   for (let offset = 0; offset < content.length; ) {
-    const length = Number.parseInt(readText(content, offset, 8), 10)
+    const length = Number.parseInt(content.toString('latin1', offset, content.indexOf(' ', offset)), 10)
     if (Number.isNaN(length) || length <= 0) break
     const line = content.toString('utf8', offset, offset + length - 1)
     offset += length

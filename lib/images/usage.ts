@@ -1,4 +1,6 @@
 /** Finds the images that an object needs. Pure. */
+
+import type { LoadedImageSpec } from '../../crds/image/loaded-image.ts'
 import { normalizeReference } from '../../crds/image/reference.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
@@ -11,9 +13,13 @@ interface ConfigMapKey {
   readonly key: string
 }
 
+type NamedImage = Pick<LoadedImageSpec, 'reference' | 'namespace'>
+
 export interface ImageUser {
   /** Such as `deployment/shop/web`. */
   readonly name: string
+  /** Undefined for a Unit. */
+  readonly namespace?: string | undefined
   /** Normalized. */
   readonly references: ReadonlySet<string>
   /** The sources of a Unit's variables, which may name further images. */
@@ -32,6 +38,7 @@ export function toImageUser(object: ApiObject): ImageUser {
   const names = unitSpec ? listUnitWords(unitSpec) : listImageFields(object)
   return {
     name: [kind.toLowerCase(), metadata.namespace, metadata.name].filter(Boolean).join('/'),
+    namespace: metadata.namespace,
     references: new Set(names.map(normalizeReference)),
     configMapKeys: (unitSpec?.environment ?? []).flatMap(({ configMapKeyRef }) => configMapKeyRef ?? []),
     isRevision: kind === 'ControllerRevision' || (isEmptyReplicaSet && isOwned),
@@ -46,9 +53,21 @@ export function resolveConfigMaps(user: ImageUser, read: (key: ConfigMapKey) => 
   return { ...user, references: new Set([...user.references, ...added]) }
 }
 
+/** A workload that may not run the image does not count, so that it cannot keep the owner from removing it. */
+export function findImageUsers(image: NamedImage, allUsers: readonly ImageUser[]): ImageUser[] {
+  const mayRun = ({ namespace }: ImageUser): boolean => !image.namespace || !namespace || namespace === image.namespace
+  return allUsers.filter((user) => user.references.has(image.reference) && mayRun(user))
+}
+
+/** Whether a Unit needs the image, or a workload of another namespace that may run it. */
+export function isUsedOutside(namespace: string, image: NamedImage, allUsers: readonly ImageUser[]): boolean {
+  return findImageUsers(image, allUsers).some((user) => user.namespace !== namespace)
+}
+
 /** Why the image must not be removed. Undefined if none of `allUsers` names it. */
-export function describeImageNeed(reference: string, allUsers: readonly ImageUser[]): string | undefined {
-  const users = allUsers.filter(({ references }) => references.has(reference))
+export function describeImageNeed(image: NamedImage, allUsers: readonly ImageUser[]): string | undefined {
+  const { reference } = image
+  const users = findImageUsers(image, allUsers)
   if (users.length === 0) return undefined
   const active = users.filter(({ isRevision }) => !isRevision)
   if (active.length > 0) return `${reference} is in use by ${abbreviateList(nameUsers(active), 3)}`

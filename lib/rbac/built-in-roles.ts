@@ -99,6 +99,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(READ, FLOTILLA, ...withStatus('loadedimages', 'restoretests', 'upgrades')),
     rule(READ, '', 'nodes', 'nodes/status'),
     rule(READ, 'networking.k8s.io', 'ingresses/log'),
+    rule(['get'], '', 'namespaces/images'),
     // The same Events as in the core group, the only one that Kubernetes' `view` role covers.
     rule(READ, 'events.k8s.io', 'events'),
   ],
@@ -109,6 +110,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(['patch', 'update'], FLOTILLA, 'datacopies'),
     rule(['create'], FLOTILLA, 'volumetransfers/import'),
     rule(['create'], '', 'persistentvolumeclaims/export'),
+    rule(['create', 'delete'], '', 'namespaces/images'),
     rule(WRITE, FLOTILLA, 'restoretests'),
     // Kubernetes' `edit` role lacks this, although it can replace a pod with one of any size.
     rule(['get', 'patch', 'update'], '', 'pods/resize'),

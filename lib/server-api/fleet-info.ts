@@ -17,6 +17,8 @@ export const SERVER_FEATURES = [
   'PortAdmission',
   // Admission warns of the risks of a drain, a removal, a transfer and a backup schedule.
   'DataWarnings',
+  // `namespaces/NAME/images`, and the refusal to delete a LoadedImage that is in use.
+  'NamespaceImages',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

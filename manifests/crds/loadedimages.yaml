@@ -63,6 +63,9 @@ spec:
                 reference:
                   type: string
                   description: Name and tag of the image, as Docker prints them.
+                namespace:
+                  description: Namespace that owns the image. Unset for a fleet-wide image.
+                  type: string
                 id:
                   type: string
                   pattern: ^sha256:[0-9a-f]{64}$
@@ -74,7 +77,7 @@ spec:
                 sizeBytes:
                   type: integer
                   minimum: 0
-                  description: Size of the layers in the archive.
+                  description: Size of the layers in the archive, or unpacked if a namespace owns the image.
                   format: int64
                 loadedAt:
                   type: string

@@ -20,7 +20,7 @@ import type { CheckMode } from './integrity/checker.ts'
 import { type ImageIntegrity, RepairError } from './integrity/index.ts'
 import { openInventory } from './inventory.ts'
 import { removeReplacedBuilds, saveImage } from './local-store.ts'
-import { receiveArchive } from './receive.ts'
+import { type LoadOptions, receiveArchive } from './receive.ts'
 import { syncImages } from './reconciler.ts'
 import { type RecordImageEvent, resolveLoadedImage } from './resolve.ts'
 
@@ -39,7 +39,7 @@ export interface LoadedImages extends Runnable {
   /** See `resolveLoadedImage`. Rejects with a ContainerError if the image is unavailable. */
   resolve(name: string, recordEvent: RecordImageEvent, mode?: CheckMode): Promise<ImageInfo | undefined>
   /** See `receiveArchive`. */
-  receive(archive: Readable, isRecorded: boolean, signal: AbortSignal): Promise<readonly string[]>
+  receive(archive: Readable, load: LoadOptions, signal: AbortSignal): Promise<readonly string[]>
   /** Rejects unless the image was loaded or copied to this machine, and is intact. */
   export(id: string): Promise<Readable>
   /** Frees the disk space of all builds that no workload or rollback needs. */
@@ -103,7 +103,7 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
       state.loop.wake()
     },
     resolve: (name, recordEvent, mode) => resolveLoadedImage(context, name, recordEvent, mode),
-    receive: (archive, isRecorded, signal) => receiveArchive(context, archive, isRecorded, signal),
+    receive: (archive, load, signal) => receiveArchive(context, archive, load, signal),
     export: async (id) => {
       const held = listHeld().find((image) => image.id === id)
       if (held === undefined) throw new Error('it does not have the image')

@@ -1,13 +1,14 @@
 /** Keeps Docker's tags and the inventory in step. The caller serializes the functions that change either. */
 import type { Readable } from 'node:stream'
-import type { LoadedImageSpec } from '../../crds/image/loaded-image.ts'
-import { splitReference } from '../../crds/image/reference.ts'
+import type { ImageInfo as ImageSummary } from 'dockerode'
+import { IMAGE_OWNER_LABEL, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
+import { isGeneratedBuild, splitReference } from '../../crds/image/reference.ts'
 import { listArchivedImages } from '../../lib/images/archive.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { usesContainerdStore } from '../pods/docker-directories.ts'
 import { call, type Engine, type ImageInfo, isRefusal } from '../pods/engine.ts'
 import type { ImageIntegrity } from './integrity/index.ts'
-import { findImageId } from './integrity/names.ts'
+import { findImageId, listImages, listTags } from './integrity/names.ts'
 import type { Inventory, StoredImage } from './inventory.ts'
 
 export interface LocalStore {
@@ -19,6 +20,8 @@ export interface LocalStore {
 export const TRANSFER_TIMEOUT_MS = 60 * 60_000
 /** A client writes the LoadedImage after it has sent the archive to all machines, which can take hours. */
 const PENDING_MS = 6 * 3_600_000
+/** The server records the image of a namespace at once. Until then, it does not count toward the namespace's limit. */
+const NAMESPACE_PENDING_MS = 15 * 60_000
 
 /** Notes a loaded or copied image, which is then kept until its LoadedImage appears. */
 export async function addPending({ inventory }: LocalStore, id: string, localId: string): Promise<void> {
@@ -72,20 +75,34 @@ export async function releaseName({ engine, inventory }: LocalStore, reference: 
 
 /** Removes the images that have lost their names, unless a container uses them. Forgets those that Docker lacks. */
 export async function removeReplacedBuilds({ engine, inventory, integrity }: LocalStore): Promise<void> {
-  const summaries = await call(() => engine.docker.listImages({ all: true }))
-  const tagsById = new Map(summaries.map(({ Id, RepoTags }) => [Id, RepoTags ?? []]))
+  const summaries = new Map((await listImages(engine)).map((summary) => [summary.Id, summary]))
   const isKept = async (image: StoredImage): Promise<boolean> => {
-    const tags = tagsById.get(image.localId)
+    const summary = summaries.get(image.localId)
     // An image that was removed as damaged is still to be replaced.
-    if (tags === undefined) return image.references.length > 0 && integrity.knownDamage(image.localId) !== undefined
-    if (image.references.length > 0 || isPending(image)) return true
-    // Any remaining tag is the user's own, and so is the image from now on.
-    if (tags.some((tag) => tag !== '<none>:<none>')) return false
-    return !(await tryRemove(engine, image.localId))
+    if (summary === undefined) return image.references.length > 0 && integrity.knownDamage(image.localId) !== undefined
+    const pendingMs = summary.Labels?.[IMAGE_OWNER_LABEL] ? NAMESPACE_PENDING_MS : PENDING_MS
+    if (image.references.length > 0 || isPending(image, pendingMs)) return true
+    return !(await tryDiscard(engine, summary))
   }
   const kept: StoredImage[] = []
   for (const image of inventory.list()) if (await isKept(image)) kept.push(image)
   await inventory.replace(kept)
+}
+
+/** Docker keeps the first images of an archive if a later one fails to load, and no LoadedImage would account for them. */
+export async function removeUntracked({ engine, inventory }: LocalStore, namespace: string): Promise<void> {
+  const trackedIds = new Set(inventory.list().map(({ localId }) => localId))
+  for (const image of await listImages(engine))
+    if (image.Labels?.[IMAGE_OWNER_LABEL] === namespace && !trackedIds.has(image.Id)) await tryDiscard(engine, image)
+}
+
+/** Returns false if a container still uses the image. A tag that a user has added keeps it, as the user's own. */
+async function tryDiscard(engine: Engine, image: ImageSummary): Promise<boolean> {
+  const tags = listTags(image)
+  if (tags.length === 0) return tryRemove(engine, image.Id)
+  // Removing the last tag also deletes the image.
+  for (const tag of tags.filter(isGeneratedBuild)) if (!(await tryRemove(engine, tag))) return false
+  return true
 }
 
 /** The ID that a LoadedImage has for an image in Docker. The containerd store reveals it only in an archive. */
@@ -103,9 +120,9 @@ export async function saveImage({ docker }: Engine, localId: string): Promise<Re
   return (await call(() => docker.getImage(localId).get(), TRANSFER_TIMEOUT_MS)) as Readable
 }
 
-async function tryRemove({ docker }: Engine, localId: string): Promise<boolean> {
+async function tryRemove({ docker }: Engine, nameOrId: string): Promise<boolean> {
   try {
-    await call(() => docker.getImage(localId).remove())
+    await call(() => docker.getImage(nameOrId).remove())
     return true
   } catch (error) {
     if (isRefusal(error)) return false
@@ -113,8 +130,8 @@ async function tryRemove({ docker }: Engine, localId: string): Promise<boolean> 
   }
 }
 
-function isPending({ pendingSinceMs }: StoredImage): boolean {
-  return pendingSinceMs !== undefined && Math.abs(Date.now() - pendingSinceMs) < PENDING_MS
+function isPending({ pendingSinceMs }: StoredImage, limitMs = PENDING_MS): boolean {
+  return pendingSinceMs !== undefined && Math.abs(Date.now() - pendingSinceMs) < limitMs
 }
 
 function withoutReference(image: StoredImage, reference: string): StoredImage {

@@ -6,7 +6,13 @@ import { selectBuild } from '../../lib/images/holders.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 import type { ImageContext } from './context.ts'
 import { findImageId, hasName, listImages } from './integrity/names.ts'
-import { addPending, type LocalStore, readImageId } from './local-store.ts'
+import { addPending, type LocalStore, readImageId, removeUntracked } from './local-store.ts'
+
+export interface LoadOptions {
+  readonly isRecorded: boolean
+  /** The owner of the images, unless they are for the whole fleet. */
+  readonly namespace: string | undefined
+}
 
 /**
  * Resolves with the names of the images, or the IDs of those without one. Unless the client will record them
@@ -15,11 +21,16 @@ import { addPending, type LocalStore, readImageId } from './local-store.ts'
 export async function receiveArchive(
   context: ImageContext,
   archive: Readable,
-  isRecorded: boolean,
+  { isRecorded, namespace }: LoadOptions,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
   const store = await context.openStore()
-  const names = await loadDurably(store, archive, signal)
+  const names = await loadDurably(store, archive, signal).catch(async (error: unknown) => {
+    // Docker loads nothing from an archive that the server has cut off.
+    if (namespace !== undefined && archive.readableEnded)
+      await context.serialize(() => removeUntracked(store, namespace))
+    throw error
+  })
   const conflicts: string[] = []
   for (const name of names.filter((text) => !text.startsWith('sha256:'))) {
     const image = await store.engine.image(name)

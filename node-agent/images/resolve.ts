@@ -121,6 +121,7 @@ async function useOwnBuild(
 }
 
 function describeReload(reference: string): string {
-  if (isGeneratedBuild(reference)) return 'build it again with "flotilla apply -f compose.yaml"'
+  if (isGeneratedBuild(reference))
+    return 'build it again with "flotilla apply -f compose.yaml", or load it with "flotilla image load -n NAMESPACE"'
   return `load it again with "docker save ${reference} | flotilla image load -", or run "flotilla image remove ${reference} --force" to use a registry`
 }

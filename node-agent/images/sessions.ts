@@ -1,6 +1,6 @@
 /** The sessions that carry image archives to and from this machine. */
 import { pipeline } from 'node:stream/promises'
-import { IMAGE_EXPORT_PATH, IMAGE_LOAD_PATH, RECORDED_LOAD } from '../../lib/agent-api/images.ts'
+import { IMAGE_EXPORT_PATH, IMAGE_LOAD_PATH, LOAD_NAMESPACE, RECORDED_LOAD } from '../../lib/agent-api/images.ts'
 import { splitUrl } from '../../lib/http/query.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { exitStatus, failureStatus } from '../server/channels.ts'
@@ -14,7 +14,8 @@ type Session = (client: CommandClient, query: URLSearchParams) => Promise<void>
 export function createImageSessions(images: LoadedImages): ReadonlyMap<string, UpgradeHandler> {
   const load: Session = async ({ stdin, stdout, disconnected }, query) => {
     if (stdin === undefined) return
-    const names = await images.receive(stdin, query.has(RECORDED_LOAD), disconnected)
+    const options = { isRecorded: query.has(RECORDED_LOAD), namespace: query.get(LOAD_NAMESPACE) ?? undefined }
+    const names = await images.receive(stdin, options, disconnected)
     stdout?.write(names.map((name) => `${name}\n`).join(''))
   }
   const send: Session = async ({ stdout, disconnected }, query) => {

@@ -8,6 +8,7 @@
 import { existsSync } from 'node:fs'
 import { type Readable, Writable } from 'node:stream'
 import type Dockerode from 'dockerode'
+import { IMAGE_OWNER_LABEL } from '../../crds/image/loaded-image.ts'
 import { mentionsSecretArgument } from '../../crds/kubernetes/secret-arguments.ts'
 import { type Limiter, limiter } from '../../lib/async/limiter.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
@@ -43,6 +44,8 @@ export interface ImageInfo {
   readonly user: string
   readonly architecture: string
   readonly healthCheck?: ImageHealthCheck | undefined
+  /** The only namespace whose pods may run it. */
+  readonly owner?: string | undefined
   /** Its `VOLUME` paths. */
   readonly volumes?: readonly string[]
 }
@@ -339,7 +342,15 @@ async function inspectImage(docker: Dockerode, reference: string): Promise<Image
     // Docker reports null for an image without a run configuration.
     const config: Partial<typeof Config> = Config ?? {}
     const healthCheck = parseImageHealthCheck(config as ImageHealthConfig)
-    return { id, architecture, user: config.User ?? '', healthCheck, volumes: Object.keys(config.Volumes ?? {}) }
+    const volumes = Object.keys(config.Volumes ?? {})
+    return {
+      id,
+      architecture,
+      user: config.User ?? '',
+      healthCheck,
+      volumes,
+      owner: config.Labels?.[IMAGE_OWNER_LABEL],
+    }
   } catch (error) {
     // Docker keeps the name of an image whose layer it could not load at its start, but neither lists nor runs it.
     if (isStatus(error, 500) && String(error).includes('layer does not exist')) return undefined

@@ -36,6 +36,8 @@ export interface ImageSources {
 }
 
 interface ImageCallbacks extends ImageSources {
+  /** That of the pod. Without it, the images of all namespaces are refused. */
+  readonly namespace?: string | undefined
   readonly recordEvent: RecordImageEvent
   /** Default: `background`. */
   readonly checkMode?: CheckMode
@@ -55,6 +57,8 @@ export async function ensureImage(
   try {
     const loaded = await loadedImages?.resolve(name, recordEvent, callbacks.checkMode)
     const image = loaded ?? (await pullByPolicy(engine, container, logins, callbacks, signal))
+    if (isForeign(image, callbacks))
+      throw new ContainerError('ErrImagePull', `the image "${name}" belongs to another namespace`)
     // The machine may have an emulator, so this is not an error.
     if (!canRun(machineArchitecture(), image.architecture)) {
       const mismatch = `is for the architecture ${image.architecture}, but the machine is ${machineArchitecture()}`
@@ -64,6 +68,10 @@ export async function ensureImage(
   } catch (error) {
     throw error instanceof ContainerError ? new ContainerError(error.reason, error.message, hasBeenLoaded) : error
   }
+}
+
+function isForeign(image: ImageInfo | undefined, { namespace }: ImageCallbacks): boolean {
+  return image?.owner !== undefined && image.owner !== namespace
 }
 
 async function pullByPolicy(
@@ -76,8 +84,10 @@ async function pullByPolicy(
   const { recordEvent, loadedImages, checkMode = 'background' } = callbacks
   const integrity = loadedImages?.integrity
   const inspected = await engine.image(image).catch(() => undefined)
-  const presentId =
+  const foundId =
     inspected?.id ?? (await findImageId(engine, image).catch((error: Error) => throwInvalidImageName(image, error)))
+  // Docker also takes a name such as "db" as the beginning of an ID.
+  const presentId = isForeign(inspected, callbacks) ? undefined : foundId
   const damage = presentId === undefined ? undefined : await integrity?.check(presentId, inspected ? checkMode : 'now')
   if (presentId && !damage && imagePullPolicy !== 'Always') {
     recordEvent('Normal', 'Pulled', `Container image "${image}" already present on machine`)

@@ -267,7 +267,8 @@ async function createContainer(
     ],
   }
   const checkMode = chooseCheckMode(subject.latestContainer(name), memory.startFailures.get(name))
-  const callbacks = { ...tools.imageSources, checkMode, recordEvent: onEvent.bind(undefined, pod) }
+  const { namespace } = pod.metadata
+  const callbacks = { ...tools.imageSources, namespace, checkMode, recordEvent: onEvent.bind(undefined, pod) }
   const imageInfo = await ensureImage(engine, container, await tools.logins(pod, image), callbacks, signal)
   const { user: imageUser, healthCheck, volumes = [] } = imageInfo
   refuseRoot(pod, container, imageUser)

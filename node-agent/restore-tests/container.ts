@@ -60,7 +60,8 @@ export async function startContainer(request: ContainerRequest, host: ContainerH
   }
 
   const logins = await podContents.loginsFor(pod, container.image ?? '')
-  const callbacks = { loadedImages: host.loadedImages, onPulled: ignore, recordEvent: ignore }
+  const { namespace } = pod.metadata
+  const callbacks = { namespace, loadedImages: host.loadedImages, onPulled: ignore, recordEvent: ignore }
   const image = await ensureImage(engine, container, logins, callbacks, signal)
   refuseRoot(pod, container, image.user)
   await ensureIntactSandboxImage(engine, host, 'now')

@@ -64,4 +64,11 @@ test('an archive that the containerd store saved is loaded and copied', async ()
   assert.equal([await resolveId(classic, BUSYBOX)], containerd.loadedImages.heldIds())
 })
 
+test('the image of a namespace keeps its owner when it is copied to the other store', async () => {
+  const name = 'flotilla.invalid/default/own:1'
+  await runImageCommand(['load', '-', '-n', 'default'], buildImageArchive('own:1', 'own').bytes)
+  await classic.dockerd.engine.docker.getImage(name).remove()
+  assert.is((await classic.loadedImages.resolve(name, () => {}))?.owner, 'default')
+})
+
 test.run()

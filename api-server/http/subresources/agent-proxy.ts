@@ -2,17 +2,15 @@
  * Proxies to a machine's agent over mTLS: `units/NAME/{log,status-text,exec,action}`,
  * `machines/NAME/{log,exec,images}`, `volumetransfers/NAME/{data,import}`, `persistentvolumeclaims/NAME/export`,
  * `loadedimages/NAME/archive`, `ingresses/NAME/log` and `pods/NAME/{log,exec,attach,portforward}`.
- * Bytes are copied without parsing, so the sockets provide backpressure and half-close.
+ * Bytes are copied without parsing, so the sockets provide backpressure and half-close. The exception is
+ * `namespaces/NAME/images`, whose archive the server checks.
  */
 import type { IncomingMessage } from 'node:http'
-// biome-ignore lint/style/noRestrictedImports: a streaming proxy
-import { Agent, request as httpsRequest } from 'node:https'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import type { TLSSocket } from 'node:tls'
 import type { FastifyReply } from 'fastify'
 import { IMAGE_ARCHIVE, LoadedImage } from '../../../crds/image/loaded-image.ts'
-import { Machine, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
+import { Machine, Namespace, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import type { Machine as MachineObject } from '../../../crds/machine/machine.ts'
@@ -28,7 +26,7 @@ import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { readResponseBody, readTruncatedText } from '../../../lib/http/response-body.ts'
 import { pipeUntilClosed } from '../../../lib/http/splice.ts'
 import { INGRESS_READY } from '../../../lib/ingress/class.ts'
-import type { KeyPair } from '../../../lib/pki/certificates.ts'
+import { IMAGES_SUBRESOURCE } from '../../../lib/server-api/namespace-images.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import type { Tunnels } from '../../backends/dialer.ts'
@@ -39,13 +37,21 @@ import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
 import { CACHE_CONTROL } from '../reply.ts'
 import { type ResourceRequest, type Verb, verbOf } from '../request.ts'
+import {
+  CONNECT_TIMEOUT_MS,
+  type Credentials,
+  createDialer,
+  createSocketDialer,
+  type Outgoing,
+  type Route,
+} from './agent-dialer.ts'
 import { resolveImageSource } from './image-source.ts'
+import { acceptImageUpload } from './image-upload.ts'
 import { sendLogOverSocket } from './log-socket.ts'
 import { agentTooOld, resolveMoveSource } from './move-source.ts'
 import { containerPath } from './pod-streams.ts'
 import { resolveVolumeStream } from './volume-streams.ts'
 
-const CONNECT_TIMEOUT_MS = 5_000
 const TCP_KEEP_ALIVE_MS = 30_000
 const NO_QUERY = new URLSearchParams()
 
@@ -78,13 +84,6 @@ export interface AgentProxy extends Tunnels {
   end(): void
 }
 
-interface Route {
-  readonly machine: string
-  readonly path: string
-  readonly method: string
-  readonly headers: Readonly<Record<string, string>>
-}
-
 type AgentTarget = Pick<Route, 'machine' | 'path' | 'headers'>
 
 /** Marks a subresource that requires a connection upgrade. */
@@ -95,6 +94,7 @@ const STREAMS = new Map<Kind, ReadonlyMap<string, string>>([
   [Ingress, streams({ log: 'GET' })],
   [Unit, streams({ log: 'GET', exec: 'GET', 'status-text': 'GET', action: 'POST' })],
   [Pod, streams({ log: 'GET', exec: UPGRADE, attach: UPGRADE, portforward: UPGRADE })],
+  [Namespace, streams({ [IMAGES_SUBRESOURCE]: UPGRADE })],
   [LoadedImage, streams({ [IMAGE_ARCHIVE]: UPGRADE })],
   [VolumeTransfer, streams({ [TRANSFER_STREAM.subresource]: UPGRADE, [IMPORT_SUBRESOURCE]: UPGRADE })],
   [PersistentVolumeClaim, streams({ [EXPORT_SUBRESOURCE]: UPGRADE })],
@@ -105,44 +105,6 @@ function streams(methods: Readonly<Record<string, string>>): ReadonlyMap<string,
   return new Map(Object.entries(methods))
 }
 
-type Credentials = () => KeyPair & { readonly ca: string }
-
-function createDialer(
-  registry: Registry,
-  credentials: Credentials,
-  reverseTunnels: ReverseTunnels,
-): (route: Route, query: URLSearchParams) => Outgoing {
-  // No keep-alive: a pooled connection can close just as it is reused, and actions must not be retried.
-  const agent = new Agent({ maxSockets: 256 })
-  return (route, query) => {
-    const { address, port } = agentOf(registry, route.machine)
-    const { certificate, key, ca } = credentials()
-    const search = query.size > 0 ? `?${query}` : ''
-    const socket = reverseTunnels.connect(route.machine)
-    const outgoing = httpsRequest({
-      agent,
-      ...(socket && { socket }),
-      host: address,
-      port,
-      method: route.method,
-      path: route.path + search,
-      headers: route.headers,
-      servername: `machine-${route.machine}`,
-      ca,
-      cert: certificate,
-      key,
-      timeout: scaledTimeout(CONNECT_TIMEOUT_MS),
-    })
-    return outgoing.once('error', (error) => {
-      if (socket) error.message += ` (through the tunnel from machine "${route.machine}")`
-      if (socket || (outgoing.socket as TLSSocket | null)?.authorized) return
-      reverseTunnels.reportDirectFailure(route.machine)
-      const tunnel = reverseTunnels.has(route.machine) ? '' : ', and it has opened no tunnel to this server'
-      error.message += `${tunnel}; retry in a few seconds, or run "flotilla why machine/${route.machine}"`
-    })
-  }
-}
-
 /** `credentials` returns the server's client certificate and the CA that verifies agents. */
 export function createAgentProxy(
   registry: Registry,
@@ -150,6 +112,7 @@ export function createAgentProxy(
   reverseTunnels: ReverseTunnels,
 ): AgentProxy {
   const dial = createDialer(registry, credentials, reverseTunnels)
+  const openSocket = createSocketDialer(registry, credentials, reverseTunnels)
   const sessions = new Set<Duplex>()
   const track = (socket: Duplex): void => {
     sessions.add(socket)
@@ -188,6 +151,8 @@ export function createAgentProxy(
       target.kind === Pod ? verbOf(method, target, query) : 'create',
     upgrade: async (target, query, request, socket, head) => {
       track(socket)
+      if (target.kind === Namespace)
+        return acceptImageUpload({ registry, openSocket, namespace: target.name ?? '', query }, request, socket, head)
       if (target.kind === Pod && target.subresource === 'log') {
         const incoming = await requestResponse(dial({ ...routeOf(registry, target, query), method: 'GET' }, query))
         if (incoming.statusCode !== 200) throw await readAgentError(incoming)
@@ -270,16 +235,6 @@ function unscheduledMessage(unit: ApiObject): string {
     ? `unit "${name}" is a set, and only its instances run; flotilla journal, status and restart act on each instance`
     : `unit "${name}" is not on any machine; run "flotilla why unit/${name}" to see why`
 }
-
-function agentOf(registry: Registry, name: string): { readonly address: string; readonly port: number } {
-  const machine: ApiObject = objectOf(registry.get({ kind: Machine, namespace: undefined, name }))
-  const endpoint = (machine.status as { agent?: { address: string; port: number } } | undefined)?.agent
-  if (endpoint === undefined)
-    throw unavailable(`machine "${name}" has not reported an agent address; check that its agent is running`)
-  return endpoint
-}
-
-type Outgoing = ReturnType<typeof httpsRequest>
 
 /** A failure before the agent responds becomes a 503. After that, the stream just ends. */
 function handleDialErrors(outgoing: Outgoing, reject: (error: Error) => void): void {

@@ -9,10 +9,11 @@ import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { ConfigMap } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { DONE, type Result } from '../../../lib/controller/controller.ts'
-import type { ImageUser } from '../../../lib/images/usage.ts'
+import { findImageUsers } from '../../../lib/images/usage.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { ignoreStatus } from '../../registry/errors.ts'
 import { IMAGE_USER_KINDS, listImageUsers } from '../../registry/image-users.ts'
+import { namespaceLocation } from '../../registry/namespaces.ts'
 import { runReconciler } from '../../registry/reconciler.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { isExpired, planCopies, planStatus } from './plan.ts'
@@ -59,10 +60,12 @@ async function updateUsage(registry: Registry, now: Date): Promise<void> {
   for (const image of images) {
     const { name, resourceVersion = '' } = image.metadata
     const place = { kind: LoadedImage as Kind, namespace: undefined, name }
-    const namesImage = ({ references }: ImageUser): boolean => references.has(image.spec.reference)
-    const status = planStatus(image, images, users.filter(namesImage), now)
+    const { namespace } = image.spec
+    // A load can finish while its namespace is being deleted.
+    const isOrphan = namespace !== undefined && registry.find(namespaceLocation(namespace)) === undefined
+    const status = planStatus(image, images, findImageUsers(image.spec, users), now)
     // After a conflict, the change that caused it triggers another pass.
-    if (isExpired(status, now))
+    if (isOrphan || isExpired(status, now))
       await registry.delete(place, { preconditions: { resourceVersion } }).catch(ignoreStatus(404, 409))
     else if (!isDeepStrictEqual(status, image.status))
       await registry.update(place, () => ({ ...image, status }) as ApiObject, 'status').catch(ignoreStatus(404, 409))

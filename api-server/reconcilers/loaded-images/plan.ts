@@ -5,11 +5,12 @@ import {
   type LoadedImage,
   type LoadedImageStatus,
 } from '../../../crds/image/loaded-image.ts'
-import { isGeneratedBuild, splitReference } from '../../../crds/image/reference.ts'
+import { isComposeBuild } from '../../../crds/image/reference.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { canReceiveCopy, holdsImage, isLastingHolder } from '../../../lib/images/holders.ts'
 import { type ImageUser, nameUsers } from '../../../lib/images/usage.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { supersedes } from '../../images/limits.ts'
 
 type Image = Readonly<LoadedImage>
 
@@ -43,17 +44,9 @@ export function planStatus(
 /** An image that the user named is an old build only if it has been used, and another tag was loaded after it. */
 function classifyUnused(image: Image, all: readonly Image[], now: Date): LoadedImageStatus['usage'] {
   const { usage = 'New', since = now.toISOString() } = currentImageStatus(image) ?? {}
-  const isGenerated = isGeneratedBuild(image.spec.reference)
+  const isGenerated = isComposeBuild(image.spec)
   if (usage === 'New') return isGenerated && now.getTime() - Date.parse(since) >= NEW_BUILD_MS ? 'Obsolete' : 'New'
-  return isGenerated || all.some((other) => supersedes(other, image)) ? 'Obsolete' : 'Unused'
-}
-
-function supersedes({ spec: newer }: Image, { spec: older }: Image): boolean {
-  return (
-    splitReference(newer.reference).repository === splitReference(older.reference).repository &&
-    newer.architecture === older.architecture &&
-    Date.parse(newer.loadedAt) > Date.parse(older.loadedAt)
-  )
+  return isGenerated || all.some((other) => supersedes(other.spec, image.spec)) ? 'Obsolete' : 'Unused'
 }
 
 export function isExpired({ usage, since }: LoadedImageStatus, now: Date): boolean {
@@ -72,7 +65,7 @@ export function planCopies(images: readonly Image[], machines: readonly Readonly
     const hasSource = holders.some(isMachineReady)
     if (isObsolete(image) || !hasSource || holders.filter(isLastingHolder).length >= copies) continue
     for (const machine of machines)
-      if (!holders.includes(machine) && canReceiveCopy(machine, image))
+      if (!holders.includes(machine) && canReceiveCopy(machine, image.spec))
         wanted.get(machine.metadata.name)?.push(image.metadata.name)
   }
   return wanted

@@ -38,11 +38,16 @@ export function permissionFor(
 }
 
 /** Rejects with one error that names each missing permission, and the smallest built-in role that has it. */
-export async function requirePermissions(client: Client, permissions: readonly Permission[]): Promise<void> {
+export async function requirePermissions(
+  client: Client,
+  permissions: readonly Permission[],
+  alternative?: string,
+): Promise<void> {
   const allowed = await Promise.all(permissions.map((each) => hasPermission(client, each)))
   const missing = permissions.filter((_, index) => !allowed[index])
   if (missing.length === 0) return
   const lines = new Set(missing.map((each) => `  ${describePermission(each)} (${describeGrant(each)})`))
+  if (alternative) lines.add(alternative)
   throw new Error(['this command is forbidden, because you lack these permissions:', ...lines].join('\n'))
 }
 

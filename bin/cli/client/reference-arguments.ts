@@ -5,7 +5,16 @@ import { knownType } from '../../../lib/client/resources.ts'
 import type { Io } from '../terminal/io.ts'
 
 /** They have `--namespace`, but their arguments follow kubectl's grammar or name no object. */
-const WITHOUT_REFERENCES = ['apply', 'get', 'watch', 'delete', 'user create']
+const WITHOUT_REFERENCES = [
+  'apply',
+  'get',
+  'watch',
+  'delete',
+  'user create',
+  'image load',
+  'image list',
+  'image remove',
+]
 
 /** In release 0.3.0, these commands let a reference override `-n`, and scripts may rely on that. */
 const REFERENCE_OVERRIDES = [

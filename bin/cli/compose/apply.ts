@@ -20,7 +20,7 @@ import {
 import type { Change } from '../objects/atomic/change.ts'
 import { toDeletion } from '../objects/atomic/deletions.ts'
 import { trackRegressions } from '../objects/atomic/regressions.ts'
-import { dryRunAll, hasWritten, isUnchanged, type Transaction } from '../objects/atomic/transaction.ts'
+import { applyAll, dryRunAll, hasWritten, isUnchanged, type Transaction } from '../objects/atomic/transaction.ts'
 import { printable } from '../terminal/output.ts'
 import { collectSecrets } from './deploy/collect-secrets.ts'
 import { requireApplyPermissions } from './deploy/permissions.ts'
@@ -71,6 +71,11 @@ async function deploy(run: Run, project: ComposeProject, options: Options): Prom
     ...describeAbandonedClaims(plan),
   ])
     session.out.note(`Warning: ${warning}`)
+  // The namespace owns the images, so it must exist first.
+  if (!dryRun && plan.state.isNamespaceMissing && images.references.size > 0) {
+    const namespaces = plan.manifests.filter(({ object }) => object.kind === 'Namespace')
+    if (!(await applyAll(transaction, namespaces))) return undefined
+  }
   await images.send()
   if (dryRun) {
     await printPlan(transaction, plan)

@@ -1,4 +1,3 @@
 /** What other commands need of loaded images. */
 export { fleetArchitectures } from './fleet.ts'
-export { type FleetImage, listFleetImages } from './list.ts'
-export { type SendResult, sendArchive } from './send.ts'
+export { openProjectStore } from './project-store.ts'

@@ -14,6 +14,8 @@ import type { ArchiveFile } from './archive-file.ts'
 export interface InspectedArchive {
   /** Of an image for several platforms, the builds that the machines need. */
   readonly images: readonly ArchivedImage[]
+  /** Turns the file's bytes into a plain archive with all builds. */
+  decompress(chunks: AsyncIterable<Buffer>): Readable
   /** Turns the file's bytes into a plain or gzipped archive whose manifest.json lists the builds for a machine. */
   convert(chunks: AsyncIterable<Buffer>, architecture: string | undefined): AsyncIterable<Buffer>
 }
@@ -49,13 +51,14 @@ export async function inspectArchive(
       throw new Error(
         `the archive contains no Linux image; ${SAVE_ADVICE}, after "docker import" if it is a file system from "docker export"`,
       )
-    return { images: listed, convert: (chunks) => (compression === 'gzip' ? chunks : decompress(chunks)) }
+    return { images: listed, decompress, convert: (chunks) => (compression === 'gzip' ? chunks : decompress(chunks)) }
   }
   const needed = [...new Set(architectures.flatMap((architecture) => selectBuilds(builds, architecture)))]
   // The caller refuses an image that no machine can run.
   const unusable = builds.filter((build) => !needed.some(({ image }) => image === build.image))
   return {
     images: [...needed, ...unusable].map(describe),
+    decompress,
     async *convert(chunks, architecture) {
       const source = decompress(chunks)
       try {

@@ -1,22 +1,9 @@
 /** Writes the LoadedImages of an archive. Names and IDs come from the archive, never from a machine. */
-import { createHash } from 'node:crypto'
 import type { LoadedImage, LoadedImageSpec } from '../../../crds/image/loaded-image.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
+import { recordName } from '../../../lib/images/record-name.ts'
 import type { Session } from '../client/session.ts'
-
-const MAX_SLUG_LENGTH = 48
-
-/** The same for every load of a name and architecture. */
-export function recordName({
-  reference,
-  architecture = '',
-}: Pick<LoadedImageSpec, 'reference' | 'architecture'>): string {
-  const lastPart = reference.slice(reference.lastIndexOf('/') + 1).slice(0, MAX_SLUG_LENGTH)
-  const words = lastPart.toLowerCase().match(/[a-z0-9]+/g) ?? []
-  const hash = createHash('sha256').update(`${reference} ${architecture}`).digest('hex').slice(0, 12)
-  return [...words, hash].join('-')
-}
 
 export async function writeRecord({ api, signal }: Session, spec: LoadedImageSpec, isDryRun = false): Promise<void> {
   const name = recordName(spec)

@@ -4,27 +4,33 @@ import { normalizeReference } from '../../../crds/image/reference.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
 import { holdsImage } from '../../../lib/images/holders.ts'
+import { findImages } from '../../../lib/images/listing.ts'
 import { describeImageNeed, type ImageUser } from '../../../lib/images/usage.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
+import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
-import { awaitMachines, listImageUsers, requireRecords } from './fleet.ts'
+import { awaitMachines, listImageUsers, listRecords, requireFleetImages } from './fleet.ts'
+import { removeNamespaceImages } from './namespace.ts'
 
 /** Removes all of the images, or none if one is unknown or needed. */
 export async function removeImages(
   session: Session,
   words: readonly string[],
-  { force = false }: { readonly force?: boolean },
+  { force = false, namespace }: { readonly force?: boolean; readonly namespace?: string },
 ): Promise<void> {
+  if (namespace) return removeNamespaceImages(session, namespace, words, force)
   const { api, out, signal } = session
-  const records = await requireRecords(session)
-  const selected = new Set(words.flatMap((word) => findImages(records, word)))
-  if (!force) {
+  await requireFleetImages(session, ['delete'])
+  const records = await listRecords(session)
+  const selected = new Set(words.flatMap((word) => requireImages(records, word)))
+  if (!force && !(await hasFeature(session, 'NamespaceImages'))) {
     const users = await listImageUsers(session)
     for (const record of selected) requireUnused(record, users)
   }
-  const body = { propagationPolicy: 'Background', ...(force && { gracePeriodSeconds: 0 }) }
-  for (const { metadata } of selected)
-    await api.request('DELETE', objectPath(LOADED_IMAGES, metadata.name), { body, signal }).catch(ignoreApiError(404))
+  const options = { propagationPolicy: 'Background', ...(force && { gracePeriodSeconds: 0 }) }
+  for (const body of [{ ...options, dryRun: ['All'] }, options])
+    for (const { metadata } of selected)
+      await api.request('DELETE', objectPath(LOADED_IMAGES, metadata.name), { body, signal }).catch(ignoreApiError(404))
 
   const keptIds = new Set(records.filter((record) => !selected.has(record)).map(({ spec }) => spec.id))
   const removedIds = [...selected].map(({ spec }) => spec.id).filter((id) => !keptIds.has(id))
@@ -35,18 +41,15 @@ export async function removeImages(
 }
 
 /** A word is a name, or else the beginning of an ID. */
-function findImages(records: readonly LoadedImage[], word: string): LoadedImage[] {
-  const named = records.filter(({ spec }) => spec.reference === normalizeReference(word))
-  if (named.length > 0) return named
-  const digits = /^(?:sha256:)?([0-9a-f]{12,64})$/.exec(word)?.[1]
-  const identified = records.filter(({ spec }) => digits !== undefined && spec.id.startsWith(`sha256:${digits}`))
-  if (identified.length === 0) throw new Error(`no loaded image is named "${word}"; run "flotilla image list"`)
-  return identified
+function requireImages(records: readonly LoadedImage[], word: string): LoadedImage[] {
+  const found = findImages(records, normalizeReference(word), word)
+  if (found.length === 0) throw new Error(`no loaded image is named "${word}"; run "flotilla image list"`)
+  return found
 }
 
 /** A server of release 0.4.0 deletes any image. */
 function requireUnused(record: LoadedImage, users: readonly ImageUser[]): void {
-  const need = describeImageNeed(record.spec.reference, users) ?? describeReportedNeed(record)
+  const need = describeImageNeed(record.spec, users) ?? describeReportedNeed(record)
   if (need) throw new Error(`${need}; pass --force to remove it anyway, after which new pods pull it from a registry`)
 }
 

@@ -18,9 +18,6 @@ export type UploadOutcome = Uploaded | { readonly machine: string; readonly erro
 
 interface UploadOptions {
   readonly machines: readonly string[]
-  readonly isRecorded: boolean
-  /** Precedes the progress. */
-  readonly label: string | undefined
   /** Turns the file's bytes into the archive for a machine. */
   convert(chunks: AsyncIterable<Buffer>, machine: string): AsyncIterable<Buffer>
 }
@@ -37,7 +34,7 @@ export async function uploadArchive(
   file: ArchiveFile,
   options: UploadOptions,
 ): Promise<UploadOutcome[]> {
-  const { machines, isRecorded, label, convert } = options
+  const { machines, convert } = options
   const sentBytes = new Map<string, number>()
   const outcomes: UploadOutcome[] = []
   async function* readCounted(machine: string): AsyncGenerator<Buffer> {
@@ -50,11 +47,11 @@ export async function uploadArchive(
   }
   const stopProgress = showProgress(session, () => {
     const shares = [...sentBytes].map(([name, bytes]) => `${name} ${Math.floor((bytes / file.sizeBytes) * 100)} %`)
-    return [label, ...shares].filter(Boolean).join('  ')
+    return shares.join('  ')
   })
   await forEachConcurrently([...machines.entries()], CONCURRENCY, async ([index, machine]) => {
     sentBytes.set(machine, 0)
-    const send = (): Promise<Uploaded> => upload(session, convert(readCounted(machine), machine), machine, isRecorded)
+    const send = (): Promise<Uploaded> => upload(session, convert(readCounted(machine), machine), machine)
     outcomes[index] = await sendUntilIntact(send).catch((error: unknown) => ({ machine, error }))
     sentBytes.delete(machine)
   })
@@ -64,7 +61,7 @@ export async function uploadArchive(
 }
 
 /** A machine that finds its copy damaged removes it, and needs the archive again. */
-async function sendUntilIntact(send: () => Promise<Uploaded>): Promise<Uploaded> {
+export async function sendUntilIntact<T>(send: () => Promise<T>): Promise<T> {
   for (let count = 0; count < MAX_SENDS; count++) {
     try {
       return await send()
@@ -77,13 +74,8 @@ async function sendUntilIntact(send: () => Promise<Uploaded>): Promise<Uploaded>
   )
 }
 
-async function upload(
-  { api, signal }: Session,
-  chunks: AsyncIterable<Buffer>,
-  machine: string,
-  isRecorded: boolean,
-): Promise<Uploaded> {
-  const query = isRecorded ? `?${RECORDED_LOAD}=true` : ''
+async function upload({ api, signal }: Session, chunks: AsyncIterable<Buffer>, machine: string): Promise<Uploaded> {
+  const query = `?${RECORDED_LOAD}=true`
   const socket = await api.openSocket(objectPath(MACHINES, machine) + IMAGE_LOAD_PATH + query, signal)
   const stdin = Readable.from(chunks, { objectMode: false })
   try {
@@ -95,7 +87,7 @@ async function upload(
 }
 
 /** Updates one line on a terminal, and otherwise prints a line now and then. Returns a function that stops it. */
-function showProgress({ io: { stderr } }: Session, describe: () => string): () => void {
+export function showProgress({ io: { stderr } }: Session, describe: () => string): () => void {
   const clear = stderr.isTTY ? '\r\u001b[K' : ''
   const print = (): void => void stderr.write(stderr.isTTY ? clear + describe() : `${describe()}\n`)
   const timer = setInterval(print, stderr.isTTY ? TERMINAL_PROGRESS_MS : LOG_PROGRESS_MS)

@@ -82,7 +82,7 @@ function awaitImageCopies(_: DrainRequest, { machine, images: observed }: Observ
   const { images, machines } = observed
   const others = machines.filter(({ metadata }) => metadata.name !== machine.metadata.name)
   const awaited = findSoleCopies(machine, images, machines).find(
-    (image) => image.spec.copies > 0 && others.some((other) => canReceiveCopy(other, image)),
+    (image) => image.spec.copies > 0 && others.some((other) => canReceiveCopy(other, image.spec)),
   )
   return awaited && { phase: 'Draining', message: `copying the image ${awaited.spec.reference} to another machine` }
 }

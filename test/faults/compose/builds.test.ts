@@ -13,6 +13,7 @@ import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
 import { flotilla } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
+import { createTenant, type TestUser } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 
 const test = suiteOf('builds of a Compose project', {
@@ -32,11 +33,12 @@ const FILES = {
 
 let user: UserDocker
 let fleet: LabFleet
+let tenant: TestUser
 let directory: string
 
 /** Returns both output streams. */
 async function apply(flags: readonly string[] = [], env = user.env): Promise<string> {
-  const options = { kubeconfig: fleet.product.kubeconfig, cwd: directory, env, ...SLOW }
+  const options = { kubeconfig: tenant.kubeconfig, cwd: directory, env, ...SLOW }
   const { code, stdout, stderr } = await flotilla(['apply', '-f', 'compose.yaml', '--wait', ...flags], options)
   assert.is(code, 0, stdout + stderr)
   return stdout + stderr
@@ -55,6 +57,7 @@ async function readGenerations(): Promise<Record<string, unknown>> {
 test.before(async () => {
   user = await startUserDocker()
   fleet = await startLabFleet(1, ['--lease-duration', '30s'])
+  tenant = await createTenant(fleet.product, 'shop')
   directory = writeProject('shop', FILES)
 })
 test.after(async () => {
@@ -83,6 +86,13 @@ step('a rebuilt image rolls out to its services, and a rollback finds the old on
   assert.equal(await readGenerations(), { tool: 1, web: 2, worker: 2 })
   await fleet.kubectl('rollout', 'undo', '-n', 'shop', 'deployment/web')
   await expectRelease('web', 'first')
+})
+
+step('the tenant deletes the project', async () => {
+  const options = { kubeconfig: tenant.kubeconfig, cwd: directory, env: user.env, ...SLOW }
+  const { code, stderr } = await flotilla(['delete', '-f', 'compose.yaml'], options)
+  assert.is(code, 0, stderr)
+  assert.equal(await readGenerations(), {})
 })
 
 test.run()

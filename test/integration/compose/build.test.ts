@@ -1,6 +1,6 @@
 // deadline: 120 s
 /** Which images `flotilla apply` builds and sends, with real Compose and Docker. test/faults/compose runs them. */
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/index.ts'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
@@ -12,6 +12,7 @@ import { type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
 import { type ImageRegistry, startImageRegistry } from '../../support/pods/image-registry.ts'
 import { startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { createTenant, createUser, type TestUser } from '../../support/team.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 moveToOwnNetwork()
@@ -22,6 +23,7 @@ const APP = { 'app/Dockerfile': 'FROM scratch\nCOPY release /\n', 'app/release':
 const HAS_CONTAINERD_STORE = process.env.FLOTILLA_TEST_IMAGE_STORE === 'containerd'
 const BUILD = /^flotilla\.invalid\//
 
+const tenants = new Map<string, TestUser>()
 let server: TestServer
 let dockerd: Dockerd
 let registry: ImageRegistry
@@ -51,8 +53,17 @@ function createProject(name: string, services: object, files: ProjectFiles = APP
   return writeProject(name, { 'compose.yaml': JSON.stringify({ services }), ...files })
 }
 
-function dryRun(directory: string, flags: readonly string[] = [], target = server): Promise<CommandResult> {
-  return runCommand(['apply', '-f', join(directory, 'compose.yaml'), '--dry-run', '-o', 'json', ...flags], target)
+/** The user of the project's namespace, which is created at first use. */
+async function tenantOf(directory: string, target: TestServer): Promise<TestUser> {
+  const key = `${target.kubeconfig} ${directory}`
+  const tenant = tenants.get(key) ?? (await createTenant(target, basename(directory)))
+  tenants.set(key, tenant)
+  return tenant
+}
+
+async function dryRun(directory: string, flags: readonly string[] = [], target = server): Promise<CommandResult> {
+  const args = ['apply', '-f', join(directory, 'compose.yaml'), '--dry-run', '-o', 'json', ...flags]
+  return runCommand(args, await tenantOf(directory, target))
 }
 
 /** Returns the image of each Deployment. Standard output must be nothing but JSON. */
@@ -89,7 +100,9 @@ test('a build reaches the machine once, and not in a dry run', async () => {
     const images = await machine.dockerd.engine.docker.listImages()
     return images.flatMap(({ RepoTags }) => RepoTags ?? []).filter((name) => BUILD.test(name))
   }
-  const apply = () => runCommand(['apply', '-f', join(directory, 'compose.yaml')], machine.server)
+  const file = join(directory, 'compose.yaml')
+  const tenant = await tenantOf(directory, machine.server)
+  const apply = () => runCommand(['apply', '-f', file], tenant)
   const planned = await dryRun(directory, [], machine.server)
   assert.equal(await listBuilds(), [])
   const first = await apply()
@@ -99,6 +112,17 @@ test('a build reaches the machine once, and not in a dry run', async () => {
   const second = await apply()
   assert.is(second.code, 0, second.stderr)
   assert.not.match(second.stdout + second.stderr, /sending|configured/)
+
+  // An administrator's apply creates the namespace first, and leaves nothing for its tenant to change.
+  const other = join(createProject('handed', { web: { build: 'app' } }), 'compose.yaml')
+  const created = await runCommand(['apply', '-f', other], machine.server)
+  assert.is(created.code, 0, created.stderr)
+  const successor = await createUser(machine.server, 'successor', { role: 'edit', namespace: 'handed' })
+  for (const flags of [[], ['--no-build']]) {
+    const { code, stdout, stderr } = await runCommand(['apply', '-f', other, ...flags], successor)
+    assert.is(code, 0, stderr)
+    assert.not.match(stdout + stderr, /sending|configured/)
+  }
 })
 
 test('an image that was made by hand is sent, but a pulled one is not, under any name', async () => {

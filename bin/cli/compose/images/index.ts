@@ -1,8 +1,12 @@
 /** Provides the images of a Compose project that no registry has, from the user's Docker. */
+import type { Readable } from 'node:stream'
+import { toNamespaceReference } from '../../../../crds/image/reference.ts'
+import type { LoadResult } from '../../../../lib/server-api/namespace-images.ts'
 import { groupBy } from '../../../../lib/util/group-by.ts'
 import type { Session } from '../../client/session.ts'
-import { listFleetImages, sendArchive } from '../../images/index.ts'
+import { openProjectStore } from '../../images/index.ts'
 import { step } from '../../terminal/progress.ts'
+import { namespaceName } from '../mapping/names.ts'
 import type { ComposeProject } from '../project.ts'
 import { matchArchitectures } from './architecture.ts'
 import { listDeployedImages } from './deployed.ts'
@@ -21,7 +25,7 @@ export interface PreparedImages {
   /** By service, the reference that replaces its `image`. */
   readonly references: ReadonlyMap<string, string>
   readonly warnings: readonly string[]
-  /** Sends the images that the fleet lacks. Rejects if no machine received them. */
+  /** Sends the images that the fleet lacks, once the namespace exists. Rejects if no machine received them. */
   send(): Promise<void>
 }
 
@@ -42,10 +46,11 @@ export async function prepareImages(
   { dryRun = false, noBuild = false }: ImageOptions = {},
 ): Promise<PreparedImages> {
   const { found, absent, warnings } = await resolveImages(session, project, noBuild)
-  // A project that uses only registries needs no permission to list the fleet's machines and images.
-  const needsFleetImages = found.length > 0 || absent.some(({ settings }) => settings.image === undefined)
-  const fleetImages = needsFleetImages ? await listFleetImages(session) : []
-  const available = new Set(fleetImages.filter(({ machines }) => machines.length > 0).map(({ name }) => name))
+  const store = await openProjectStore(session, namespaceName(project.name))
+  const unbuiltNames = absent.filter(({ settings }) => settings.image === undefined).map(({ name }) => name)
+  // A project that uses only registries needs no permission to list images.
+  const needsStore = found.length > 0 || unbuiltNames.length > 0
+  const available = needsStore ? await store.listAvailable(unbuiltNames) : new Set<string>()
   const runnable = await matchArchitectures(session, found)
 
   const builds = runnable.images.map((image) => ({
@@ -55,13 +60,15 @@ export async function prepareImages(
   const existing = await chooseExistingImages(session, project.name, absent, available)
   const choices: Choice[] = [...builds, ...existing]
   const unsent = builds.filter(({ reference }) => !available.has(reference))
+  if (unsent.length > 0) await store.requirePermission()
+  const kept = choices.map(({ reference }) => reference).filter((reference) => available.has(reference))
   return {
     references: new Map(choices.flatMap(({ image, reference }) => image.services.map((name) => [name, reference]))),
     warnings: [...warnings, ...runnable.warnings, ...choices.flatMap(({ warning }) => warning ?? [])],
     send: async () => {
       for (const [platform, group] of groupBy(unsent, ({ image }) => image.platform)) {
         if (dryRun) session.out.note(`would send ${listNames(group)}`)
-        else await sendBuilds(session, group, platform)
+        else await sendBuilds(session, group, platform, (archive) => store.send(archive, kept))
       }
     },
   }
@@ -84,10 +91,12 @@ async function chooseExistingImages(
       return [{ image, reference, warning: `${warning}${alternative}` }]
     }
     if (settings.image !== undefined) return []
-    if (available.has(name)) return [{ image, reference: name }]
+    const namespace = namespaceName(projectName)
+    const loaded = [toNamespaceReference(namespace, name), name].find((candidate) => available.has(candidate))
+    if (loaded !== undefined) return [{ image, reference: loaded }]
     throw new Error(
       `service ${service}: neither your Docker nor the fleet has the image ${name}; apply without --no-build, ` +
-        'or use "flotilla image load"',
+        `or use "flotilla image load -n ${namespace}"`,
     )
   })
 }
@@ -97,10 +106,15 @@ function listNames(builds: readonly Build[]): string {
 }
 
 /** One archive holds all images, so that the layers which they share are sent once. */
-async function sendBuilds(session: Session, builds: readonly Build[], platform: string | undefined): Promise<void> {
+async function sendBuilds(
+  session: Session,
+  builds: readonly Build[],
+  platform: string | undefined,
+  sendArchive: (archive: Readable) => Promise<LoadResult>,
+): Promise<void> {
   const { out, signal } = session
   const tags = new Map(builds.map(({ image, reference }) => [reference, image.local.Id]))
-  const send = () => sendArchive(session, () => saveImages([...tags.keys()], platform, signal))
+  const send = () => sendArchive(saveImages([...tags.keys()], platform, signal))
   const title = `sending ${listNames(builds)}`
   const { loaded, failed, warnings } = await step(out, title, () => withTags(tags, send, signal))
   out.note(`loaded on ${loaded.map(({ machine }) => machine).join(', ')}`)

@@ -1,0 +1,83 @@
+/** The WebSocket session of `namespaces/NAME/images`. The client sees a command that reads the archive from stdin. */
+import type { IncomingMessage } from 'node:http'
+import type { Duplex } from 'node:stream'
+import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws'
+import { CLOSE, STATUS, STDIN, STDOUT } from '../../../lib/client/exec.ts'
+import { tryParseObject } from '../../../lib/encoding/json.ts'
+import { LoadRequest } from '../../../lib/server-api/namespace-images.ts'
+import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { loadForNamespace } from '../../images/load.ts'
+import type { OpenAgentSocket } from '../../images/receivers.ts'
+import { badRequest } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+
+interface Upload {
+  readonly registry: Registry
+  readonly openSocket: OpenAgentSocket
+  readonly namespace: string
+  readonly query: URLSearchParams
+}
+
+const MAX_MESSAGE_BYTES = 1024 * 1024
+const PING_MS = 15_000
+/** A client that has lost its connection would otherwise block the other loads of its namespace. */
+const SILENCE_MS = 60_000
+const LOAD_TIMEOUT_MS = 3 * 3_600_000
+
+/** Resolves after the handshake. Rejects with 400 if the request is invalid. */
+export async function acceptImageUpload(
+  upload: Upload,
+  incoming: IncomingMessage,
+  socket: Duplex,
+  head: Buffer,
+): Promise<void> {
+  const request = LoadRequest.safeParse(tryParseObject(upload.query.get('request') ?? '')).data
+  if (request === undefined) throw badRequest('the parameter "request" must name the images and their architecture')
+  const server = new WebSocketServer({ noServer: true, clientTracking: false, maxPayload: MAX_MESSAGE_BYTES })
+  await new Promise<void>((resolve, reject) => {
+    socket.once('close', () => reject(badRequest('the WebSocket handshake was not completed')))
+    server.on('wsClientError', (error) => reject(badRequest(`invalid WebSocket handshake: ${error.message}`)))
+    server.handleUpgrade(incoming, socket, head, (client) => {
+      void serveUpload(upload, request, client)
+      resolve()
+    })
+  })
+}
+
+/** Never rejects: the client receives the failure. */
+async function serveUpload(upload: Upload, request: LoadRequest, client: WebSocket): Promise<void> {
+  const { registry, openSocket, namespace } = upload
+  const connection = new AbortController()
+  const session = new AbortController()
+  client.once('close', () => connection.abort())
+  const messages = createWebSocketStream(client, { readableObjectMode: true }).on('error', () => client.terminate())
+  const send = (channel: number, value: object): void =>
+    client.send(Buffer.concat([Buffer.from([channel]), Buffer.from(JSON.stringify(value))]))
+  const pings = setInterval(() => client.ping(), PING_MS)
+  const deadline = setTimeout(() => session.abort(new Error('the load timed out')), LOAD_TIMEOUT_MS)
+  try {
+    const load = { namespace, request, archive: readInput(messages), disconnected: connection.signal }
+    send(STDOUT, await loadForNamespace(registry, openSocket, load, session.signal))
+    send(STATUS, { status: 'Success' })
+  } catch (error) {
+    send(STATUS, { status: 'Failure', message: errorMessage(error) })
+  }
+  session.abort()
+  clearInterval(pings)
+  clearTimeout(deadline)
+  // Discard the remaining input, because the client's close frame is queued behind it.
+  client.removeAllListeners('message').resume()
+  client.close()
+}
+
+async function* readInput(messages: Duplex): AsyncGenerator<Buffer> {
+  const iterator: AsyncIterator<Buffer> = messages[Symbol.asyncIterator]()
+  for (;;) {
+    const silence = setTimeout(() => messages.destroy(), scaledTimeout(SILENCE_MS))
+    const { done, value: message } = await iterator.next().finally(() => clearTimeout(silence))
+    if (done) throw new Error('the client has disconnected')
+    if (message[0] === CLOSE) return
+    if (message[0] === STDIN) yield message.subarray(1)
+  }
+}

@@ -1,0 +1,111 @@
+/** The images of one namespace. The server checks, distributes and records them. */
+import type { Readable } from 'node:stream'
+import { shortImageId } from '../../../crds/image/reference.ts'
+import { attachImageSession } from '../../../lib/agent-api/images.ts'
+import { captureOutput } from '../../../lib/client/exec.ts'
+import {
+  IMAGES_SUBRESOURCE,
+  type LoadRequest,
+  type LoadResult,
+  type NamespaceImageList,
+  namespaceImagesPath,
+} from '../../../lib/server-api/namespace-images.ts'
+import { groupBy } from '../../../lib/util/group-by.ts'
+import { requireFeature } from '../client/fleet-info.ts'
+import { requirePermissions } from '../client/permissions.ts'
+import type { Session } from '../client/session.ts'
+import type { ArchiveFile } from './archive-file.ts'
+import { fleetArchitectures } from './fleet.ts'
+import { inspectArchive } from './inspect-archive.ts'
+import { requireArchitecture } from './send.ts'
+import { sendUntilIntact, showProgress } from './upload.ts'
+
+/** Also reports which of `sharedNames` are available as fleet-wide images. */
+export async function listNamespaceImages(
+  session: Session,
+  namespace: string,
+  sharedNames: readonly string[] = [],
+): Promise<NamespaceImageList> {
+  const { api, signal } = session
+  await requireFeature(session, 'NamespaceImages')
+  const query = { shared: sharedNames.join() }
+  return (await api.request('GET', namespaceImagesPath(namespace), { query, signal })).value as NamespaceImageList
+}
+
+export async function removeNamespaceImages(
+  session: Session,
+  namespace: string,
+  words: readonly string[],
+  force: boolean,
+): Promise<void> {
+  const { api, out, signal } = session
+  await requireFeature(session, 'NamespaceImages')
+  const query = { images: words.join(), force: String(force) }
+  const { value: names } = await api.request('DELETE', namespaceImagesPath(namespace), { query, signal })
+  for (const name of names as string[]) await out.line(`${name} removed`)
+}
+
+export async function requireNamespaceLoad(session: Session, namespace: string): Promise<void> {
+  await requireFeature(session, 'NamespaceImages')
+  const permission = { verb: 'create', resource: 'namespaces', subresource: IMAGES_SUBRESOURCE }
+  await requirePermissions(session, [{ ...permission, namespace, name: namespace }])
+}
+
+/** Sends the archive once for each architecture. The server does not remove the images in `keep` to make room. */
+export async function sendToNamespace(
+  session: Session,
+  file: ArchiveFile,
+  namespace: string,
+  keep: readonly string[] = [],
+): Promise<LoadResult> {
+  const architectures = await fleetArchitectures(session)
+  const archive = await inspectArchive(file, architectures, session.signal)
+  for (const image of archive.images) {
+    requireArchitecture(image, architectures)
+    if (image.references.length === 0)
+      throw new Error(`the image ${shortImageId(image.id)} has no name; save it with "docker save NAME:TAG"`)
+  }
+  let sentBytes = 0
+  async function* readCounted(): AsyncGenerator<Buffer> {
+    sentBytes = 0
+    for await (const chunk of file.read()) {
+      sentBytes += chunk.length
+      yield chunk
+    }
+  }
+  const results: LoadResult[] = []
+  const stopProgress = showProgress(session, () => `${Math.floor((sentBytes / file.sizeBytes) * 100)} %`)
+  try {
+    for (const [architecture = 'unknown', images] of groupBy(archive.images, (image) => image.architecture)) {
+      const request = { architecture, images: images.map(({ id, references }) => ({ id, references })), keep }
+      results.push(await sendUntilIntact(() => upload(session, namespace, request, archive.decompress(readCounted()))))
+    }
+  } finally {
+    stopProgress()
+  }
+  return {
+    loaded: results.flatMap(({ loaded }) => loaded),
+    skipped: results.flatMap(({ skipped }) => skipped),
+    failed: results.flatMap(({ failed }) => failed),
+    replaced: [...new Set(results.flatMap(({ replaced }) => replaced))],
+    warnings: [...new Set(results.flatMap(({ warnings }) => warnings))],
+  }
+}
+
+async function upload(
+  { api, signal }: Session,
+  namespace: string,
+  request: LoadRequest,
+  stdin: Readable,
+): Promise<LoadResult> {
+  // An interruption during the handshake also fails the stream, which has no reader yet.
+  stdin.on('error', () => {})
+  try {
+    const query = new URLSearchParams({ request: JSON.stringify(request) })
+    const socket = await api.openSocket(`${namespaceImagesPath(namespace)}?${query}`, signal)
+    const { stdout } = await captureOutput((output) => attachImageSession(socket, { ...output, stdin }, signal))
+    return JSON.parse(stdout)
+  } finally {
+    stdin.destroy()
+  }
+}

@@ -1,0 +1,41 @@
+/** Where the builds of a Compose project go: to its namespace, or to the whole fleet if the server is of release 0.4.0. */
+import type { Readable } from 'node:stream'
+import type { LoadResult } from '../../../lib/server-api/namespace-images.ts'
+import { hasFeature } from '../client/fleet-info.ts'
+import type { Session } from '../client/session.ts'
+import { spoolArchive } from './archive-file.ts'
+import { listFleetImages } from './list.ts'
+import { listNamespaceImages, requireNamespaceLoad, sendToNamespace } from './namespace.ts'
+import { requireFleetLoad, sendArchiveFile } from './send.ts'
+
+export interface ProjectStore {
+  /** The names that a Ready machine has: the project's own, and at least these of the fleet-wide ones. */
+  listAvailable(sharedNames: readonly string[]): Promise<Set<string>>
+  /** Rejects if the user may not `send`. */
+  requirePermission(): Promise<void>
+  /** Rejects unless a machine has received the archive. The images in `keep` are not removed to make room. */
+  send(archive: Readable, keep: readonly string[]): Promise<LoadResult>
+}
+
+export async function openProjectStore(session: Session, namespace: string): Promise<ProjectStore> {
+  const isNamespaced = await hasFeature(session, 'NamespaceImages')
+  return {
+    listAvailable: async (sharedNames) => {
+      const { items, shared } = isNamespaced
+        ? await listNamespaceImages(session, namespace, sharedNames)
+        : { items: await listFleetImages(session), shared: [] }
+      const stored = items.filter(({ machines }) => machines.length > 0)
+      return new Set([...stored.map(({ name }) => name), ...shared])
+    },
+    requirePermission: () => (isNamespaced ? requireNamespaceLoad(session, namespace) : requireFleetLoad(session)),
+    send: async (archive, keep) => {
+      await using file = await spoolArchive(session, archive)
+      const result = isNamespaced
+        ? await sendToNamespace(session, file, namespace, keep)
+        : await sendArchiveFile(session, file)
+      if (result.loaded.length > 0) return result
+      const reasons = [...result.failed, ...result.skipped].map(({ machine, reason }) => `${machine}: ${reason}`)
+      throw new Error(['no machine received the image:', ...reasons].join('\n  '))
+    },
+  }
+}
