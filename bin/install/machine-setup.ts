@@ -23,7 +23,7 @@ const SCRIPT_TIMEOUT_MS = 120_000
 /** Keeps the machine's other labels. */
 export async function labelMachine(labels: Labels, { print, signal }: Context): Promise<void> {
   if (Object.keys(labels).length === 0) return
-  const api = openApi({ kubeconfig: KUBECONFIG }, {})
+  const api = openApi({ kubeconfig: KUBECONFIG }, {}, (text) => void print(`warning: ${text}`))
   try {
     const client = typedClient(api)
     const name = machineNameFor(loadKubeconfig(KUBECONFIG))
