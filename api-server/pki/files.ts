@@ -144,8 +144,11 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
       const found = await readPair(directory, file)
       const signer = signerOf(state, template)
       if (found && isCurrent(found, template, [signer, state.authorities[0]], now())) return found
-      // Reuse the key, so that a concurrent reader always gets a matching pair.
-      const key = found?.key ?? (await generatePrivateKey())
+      // A renewal reuses the key, so that a concurrent reader gets a matching pair. A new CA must not certify it again,
+      // because it may have been exposed together with the old CA's key.
+      const isRenewal =
+        found && isSignedBy(new X509Certificate(found.certificate), new X509Certificate(signer.certificate))
+      const key = isRenewal ? found.key : await generatePrivateKey()
       return writePair(directory, file, {
         key,
         certificate: await signClientKey(publicKeyOf(key), template, days),

@@ -63,6 +63,8 @@ const MAX_AGE_MS = 60_000
 const MAX_RESPONSE_BYTES = 512 * 1024 * 1024
 const CONNECT_TIMEOUT_MS = 3_000
 const KEEP_ALIVE_MS = 5_000
+/** The disk has failed, which the process must still report, or the key was replaced and its certificate not yet. */
+const KEEPS_LAST_CREDENTIALS: ReadonlySet<unknown> = new Set(['EIO', 'ERR_OSSL_X509_KEY_VALUES_MISMATCH'])
 
 export function createCredentials(source: CredentialsSource): Credentials {
   const kubeconfig = 'kubeconfig' in source ? source.kubeconfig : load(source.kubeconfigPath)
@@ -164,27 +166,26 @@ function pooled(kubeconfig: KubeConfig, limits: Agent.Options, dialing: DialOpti
   let lastTls: object = {}
   let lastHeaders: Access['headers'] | undefined
   const createDispatcher = (cluster: unknown, tls: object): Dispatcher => {
-    lastTls = tls
     const options = original.createDispatcherOptions(cluster, tls)
     const key = JSON.stringify(options)
     if (pool?.key === key) return pool.dispatcher
+    const direct = open(options, limits, dialing, onConnected)
     // The old pool closes after its in-flight requests finish.
     pool?.dispatcher.close().catch(() => {})
     connectedTo = undefined
-    const direct = open(options, limits, dialing, onConnected)
+    lastTls = tls
     pool = { key, dispatcher: direct ?? original.createDispatcher(cluster, tls) ?? new Agent(limits) }
     return pool.dispatcher
   }
   const view = Object.assign(Object.create(kubeconfig), { createDispatcher }) as KubeConfig
   return {
-    /** Keeps the last credentials while their disk fails, so that the process can still report that failure. */
     readAccess: async (server: string): Promise<Access> => {
       try {
         const access = await readAccess(view, server)
         lastHeaders = access.headers
         return access
       } catch (error) {
-        if (lastHeaders === undefined || (error as NodeJS.ErrnoException).code !== 'EIO') throw error
+        if (lastHeaders === undefined || !KEEPS_LAST_CREDENTIALS.has((error as NodeJS.ErrnoException).code)) throw error
         return { dispatcher: createDispatcher(kubeconfig.getCurrentCluster(), lastTls), headers: lastHeaders }
       }
     },
