@@ -53,6 +53,7 @@ import { type Backends, startBackends } from './running-backends.ts'
 import { type Cleanup, type NewFleetOptions, type RunningRegistry, startRegistry } from './running-registry.ts'
 import { type EncryptedStore, withEncryption } from './store/encryption/sealed.ts'
 import { type OpenOptions, openStore } from './store/open.ts'
+import { startUserRevocation } from './users/revocation.ts'
 
 export interface ApiServerOptions extends LegacyApiOptions, NewFleetOptions {
   readonly dataDir: string
@@ -175,6 +176,7 @@ async function startComponents(
   cleanups.push(startSigner(running.registry, pki, log))
   cleanups.push(startReachabilityProbes({ ...running, ...backends, pki, announced, log }))
   cleanups.push(startRootCaPublisher(running.registry, pki, log))
+  cleanups.push(startUserRevocation(running.registry, log))
   cleanups.push(startTokenSecrets({ ...running, ...issuers, pki, log }))
   cleanups.push(await announce(options, running.registry, pki, addresses, urls))
   cleanups.push(async () => running.closing())

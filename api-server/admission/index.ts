@@ -1,10 +1,12 @@
 /** The admission plugins, in the order in which they run. */
 
 import type { Logger } from 'pino'
+import type { Authorizer } from '../auth/rbac/authorizer.ts'
 import type { WebhookClient } from '../backends/webhook-client.ts'
 import { startMigration } from '../migrations/migration.ts'
 import { retentionWarnings } from './backup-retention.ts'
 import { scheduleWarnings } from './backup-schedule.ts'
+import { caRotationAdmission } from './ca-rotation.ts'
 import { discardAdmission } from './discards.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
@@ -28,11 +30,13 @@ import { transferWarnings } from './transfer-warnings.ts'
 import { unitPortWarnings } from './unit-ports.ts'
 import { unitRestartAdmission } from './unit-restart.ts'
 import { UNIT_STATE_ADMISSION } from './unit-state.ts'
+import { credentialAdmission, userBindingWarnings } from './users.ts'
 import { mutatingWebhooks } from './webhooks/mutating.ts'
 import { validatingWebhooks } from './webhooks/validating.ts'
 import { wireguardAdmission } from './wireguard.ts'
 
 interface AdmissionDeps extends Omit<PluginContext, 'inactiveMigration'> {
+  readonly authorizer: Pick<Authorizer, 'decide' | 'rulesOf'>
   readonly webhooks: WebhookClient
   readonly etcd?: MemberSource | undefined
 }
@@ -51,6 +55,9 @@ export async function startAdmission(
     TEMPLATE_DEFAULTS,
     inactivePolicyAdmission(inactiveMigration),
     configurationChecks(context),
+    credentialAdmission(context),
+    userBindingWarnings(context),
+    caRotationAdmission(registry),
     limitRange(context),
     runtimeClass(registry),
     ingressAdmission(registry, ingressMarking),

@@ -1,16 +1,18 @@
 /**
  * ServiceAccount tokens, as Kubernetes-compatible JWTs. Verified tokens are cached until they expire, because signature
- * checks are slow. The ServiceAccount and the bound object are looked up on every use, so deleting either revokes the
- * token.
+ * checks are slow. The ServiceAccount, the bound object and the requester's token are looked up on every use, so
+ * deleting any of them revokes the token.
  */
 import { createHash, createPublicKey, type JsonWebKey, type KeyObject, randomUUID } from 'node:crypto'
-import { AUTHENTICATED_GROUP, type Credential, type Identity } from '../../crds/access/identity.ts'
+import { TOKEN_NAMESPACE } from '../../crds/access/bootstrap-token.ts'
+import { AUTHENTICATED_GROUP, type Credential, type Identity, type TokenHolder } from '../../crds/access/identity.ts'
 import { serviceAccountGroups } from '../../lib/rbac/policy.ts'
 import { InvalidTokenError } from './bearer.ts'
 import { TokenCache } from './token-cache.ts'
 
 /** The issuer and the default audience, as in Kubernetes. */
 export const API_AUDIENCE = 'https://kubernetes.default.svc.cluster.local'
+export const ACCOUNT_TOKEN_TYPE = 'kubernetes.io/service-account-token'
 
 export interface ObjectId {
   readonly name: string
@@ -26,6 +28,8 @@ export interface KubernetesClaim {
   readonly secret?: ObjectId
   /** With `pod`, this only reports the pod's node, and the token is not bound to it. */
   readonly node?: ObjectId
+  /** Not in Kubernetes: the user token with which this one was requested, and with which it ends. */
+  readonly requester?: TokenHolder | undefined
 }
 
 export interface TokenClaims {
@@ -122,8 +126,13 @@ export function createAccountTokens(signingKeys: () => readonly KeyObject[]): Ac
   }
 }
 
+export interface UnverifiedToken {
+  readonly kid: unknown
+  readonly holder: KubernetesClaim
+}
+
 /** Reads a token without verifying it. Returns undefined unless it looks like a ServiceAccount token. */
-export function peekToken(token: string): { readonly kid: unknown; readonly holder: KubernetesClaim } | undefined {
+export function peekToken(token: string): UnverifiedToken | undefined {
   try {
     const [header, claims] = token.split('.', 2).map((part) => JSON.parse(Buffer.from(part, 'base64url').toString()))
     const holder: KubernetesClaim = claims['kubernetes.io']
@@ -203,7 +212,8 @@ export function authenticateServiceAccount(
   const granted = new Set(aud)
   const shared = audiences.filter((one) => granted.has(one))
   if (shared.length === 0) throw refuse(`the token is for ${aud.join(', ')}, not for ${audiences.join(', ')}`)
-  const { namespace, serviceaccount, pod, secret, node } = holder
+  const { namespace, serviceaccount, pod, secret, node, requester } = holder
+  if (requester) checkRequester(requester, find)
   const endMsWith = (kind: Parameters<FindBoundObject>[0], { name, uid }: ObjectId): number => {
     const scope = kind === 'Node' ? undefined : namespace
     const found = find(kind, scope, name)
@@ -224,10 +234,17 @@ export function authenticateServiceAccount(
   return { identity, audiences: shared, expiresAtMs }
 }
 
+function checkRequester({ user, secretName }: TokenHolder, find: FindBoundObject): void {
+  const secret = find('Secret', TOKEN_NAMESPACE, secretName)
+  if (secret === undefined || secret.deletedMs !== undefined)
+    throw refuse(`the token was requested by ${user}, whose kubeconfig was revoked; ${RENEW_HINT}`)
+}
+
 /** The authorizer caches by identity, so all requests with one token share it. */
 const identities = new WeakMap<TokenClaims, Identity>()
 
-function identityOf({ jti, 'kubernetes.io': { namespace, serviceaccount, pod, node } }: TokenClaims): Identity {
+function identityOf({ jti, 'kubernetes.io': holder }: TokenClaims): Identity {
+  const { namespace, serviceaccount, pod, node, requester } = holder
   const extra = {
     'authentication.kubernetes.io/credential-id': [`JTI=${jti}`],
     ...(pod && {
@@ -238,5 +255,11 @@ function identityOf({ jti, 'kubernetes.io': { namespace, serviceaccount, pod, no
     ...(node?.uid && { 'authentication.kubernetes.io/node-uid': [node.uid] }),
   }
   const groups = [...serviceAccountGroups(namespace), AUTHENTICATED_GROUP]
-  return { user: userOf(namespace, serviceaccount.name), groups, uid: serviceaccount.uid, extra }
+  return {
+    user: userOf(namespace, serviceaccount.name),
+    groups,
+    uid: serviceaccount.uid,
+    extra,
+    ...(requester && { heldBy: requester }),
+  }
 }

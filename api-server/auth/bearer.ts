@@ -31,10 +31,13 @@ export function bearerToken(authorization: string | undefined): string | undefin
 export function identifyToken(token: string, { secret }: BearerDeps, nowMs: number): Credential {
   const userToken = parseUserToken(token)
   if (userToken !== undefined) {
-    const held = secret(TOKEN_NAMESPACE, userTokenName(userToken.id))
+    const secretName = userTokenName(userToken.id)
+    const held = secret(TOKEN_NAMESPACE, secretName)
     const user = held && userOf(held, userToken.secret)
-    if (user !== undefined)
-      return { identity: { user, groups: [AUTHENTICATED_GROUP] }, expiresAtMs: Number.POSITIVE_INFINITY }
+    if (user !== undefined) {
+      const identity = { user, groups: [AUTHENTICATED_GROUP], heldBy: { user, secretName } }
+      return { identity, expiresAtMs: Number.POSITIVE_INFINITY }
+    }
     throw new InvalidTokenError(
       'Unauthorized: this user token is not valid or was revoked; ask an administrator to run flotilla user create',
     )

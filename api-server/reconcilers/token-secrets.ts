@@ -5,22 +5,33 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import { TOKEN_NAMESPACE } from '../../crds/access/bootstrap-token.ts'
+import { creatorOf, userTokenName } from '../../crds/access/user-token.ts'
 import { Secret, ServiceAccount } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { createController, DONE, type Result } from '../../lib/controller/controller.ts'
-import { type AccountTokens, type KubernetesClaim, peekToken } from '../auth/account-tokens.ts'
+import {
+  ACCOUNT_TOKEN_TYPE,
+  type AccountTokens,
+  type KubernetesClaim,
+  peekToken,
+  type UnverifiedToken,
+} from '../auth/account-tokens.ts'
 import type { Pki } from '../pki/files.ts'
+import type { Change } from '../registry/changes.ts'
 import { isDeleting } from '../registry/deletion.ts'
 import { compileFilter, type Entry, objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import { runReconciler, startInBackground } from '../registry/reconciler.ts'
 import type { Registry } from '../registry/registry.ts'
+import { isRevoked } from '../users/lookup.ts'
 
 const SECRET = Secret as Kind
 const ACCOUNT = ServiceAccount as Kind
-const OF_TYPE = [{ path: 'type', value: 'kubernetes.io/service-account-token', equal: true }]
+const OF_TYPE = [{ path: 'type', value: ACCOUNT_TOKEN_TYPE, equal: true }]
 const ACCOUNT_NAME = 'kubernetes.io/service-account.name'
 const ACCOUNT_UID = 'kubernetes.io/service-account.uid'
+const USER_TOKEN_PREFIX = `${TOKEN_NAMESPACE}/${userTokenName('')}`
 const CA_CHECK_MS = 5_000
 
 interface Deps {
@@ -51,6 +62,10 @@ export function startTokenSecrets(deps: Deps): () => Promise<void> {
   const enqueue = (entries: readonly Entry[]): void => {
     for (const { key } of entries) controller.enqueue(key)
   }
+  const onSecretChange = ({ key, entry }: Change): void => {
+    if (key.startsWith(USER_TOKEN_PREFIX)) enqueue(tokensIn(''))
+    else if (entry && isToken(entry)) enqueue([entry])
+  }
   let knownCa = ''
   const followCa = async (): Promise<Result> => {
     const tokens = knownCa === pki.caCertificate ? [] : tokensIn('')
@@ -61,7 +76,7 @@ export function startTokenSecrets(deps: Deps): () => Promise<void> {
   }
   return startInBackground(async (signal) => {
     const cancels = [
-      secrets.watchers.add({ deliver: ({ entry }) => enqueue(entry && isToken(entry) ? [entry] : []) }, undefined),
+      secrets.watchers.add({ deliver: onSecretChange }, undefined),
       accounts.watchers.add(
         { deliver: ({ entry, previous }) => enqueue(tokensIn(`${(entry ?? previous)?.namespace}/`)) },
         undefined,
@@ -74,7 +89,14 @@ export function startTokenSecrets(deps: Deps): () => Promise<void> {
 
 const encode = (text: string): string => Buffer.from(text).toString('base64')
 
-async function reconcile({ registry, pki, accountTokens }: Deps, entry: Entry, hasNewCa: boolean): Promise<void> {
+/** A token ends with its signing key or its requester, and the workloads that mount its Secret then need a new one. */
+function needsReplacement({ registry, accountTokens }: Deps, { kid, holder }: UnverifiedToken): boolean {
+  const isKeyRetired = !accountTokens.publicKeys().some((key) => key.kid === kid)
+  return isKeyRetired || (holder.requester ? isRevoked(registry, holder.requester) : false)
+}
+
+async function reconcile(deps: Deps, entry: Entry, hasNewCa: boolean): Promise<void> {
+  const { registry, pki, accountTokens } = deps
   const secret = objectOf(entry) as Readonly<Secret>
   const { name, namespace = '', uid = '', annotations = {}, resourceVersion } = secret.metadata
   const place = { kind: SECRET, namespace, name }
@@ -91,14 +113,16 @@ async function reconcile({ registry, pki, accountTokens }: Deps, entry: Entry, h
   const account = findAccount(annotations[ACCOUNT_NAME] ?? '')
   if (account === undefined || secret.immutable || isDeleting(entry)) return
   if ((annotations[ACCOUNT_UID] || account.uid) !== account.uid) return
-  const isKeyRetired = issuedFor && !accountTokens.publicKeys().some(({ kid }) => kid === token?.kid)
-  const holder: KubernetesClaim = { namespace, serviceaccount: account, secret: { name, uid } }
+  const validToken = token && issuedFor && needsReplacement(deps, token) ? undefined : stored.token
+  const creator = creatorOf(secret)
+  const requester = creator && !isRevoked(registry, creator) ? creator : undefined
+  const holder: KubernetesClaim = { namespace, serviceaccount: account, secret: { name, uid }, requester }
   const data = {
     ...stored,
     // Servers at different stages of a CA rotation must not keep overwriting each other's bundle.
     'ca.crt': (!hasNewCa && stored['ca.crt']) || encode(pki.caCertificate),
     namespace: stored.namespace || encode(namespace),
-    token: (!isKeyRetired && stored.token) || encode(await accountTokens.signForSecret(holder, Date.now())),
+    token: validToken || encode(await accountTokens.signForSecret(holder, Date.now())),
   }
   if (isDeepStrictEqual(data, stored) && annotations[ACCOUNT_UID]) return
   const fill = ({ metadata, ...rest }: ApiObject): ApiObject => ({

@@ -69,6 +69,8 @@ export interface AdmissionPlugin {
   readonly validate?: Step
   /** Receives the stored object that is about to be deleted. */
   readonly validateDelete?: Step
+  /** Returns the object to mark as terminating, which may have gained a finalizer. The result is not validated. */
+  readonly amendDeletion?: (object: ApiObject) => ApiObject
   /** Wraps the commit of a create or update, to add to its transaction. At most one plugin may define this. */
   readonly commit?: (object: ApiObject, request: AdmissionRequest, commit: Commit) => Promise<bigint | null>
 }

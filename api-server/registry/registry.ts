@@ -263,8 +263,9 @@ export class Registry {
       if (admission) await admission.run('validateDelete', object)
       if (!options.dryRun) await markVolumeIfInUse(this, place.kind, object)
       const graceSeconds = resolveGracePeriod(place.kind, object, options.graceSeconds)
-      const finalizers = finalizersFor(place.kind, object, options.propagation)
-      const amended = options.amend?.(object) ?? object
+      let amended = options.amend?.(object) ?? object
+      for (const plugin of plugins) amended = plugin.amendDeletion?.(amended) ?? amended
+      const finalizers = finalizersFor(place.kind, amended, options.propagation)
       const marked = markForDeletion(place.kind, amended, { graceSeconds, finalizers, now: new Date() })
       const recording = this.history.deleted(place, entry, object, options)
       const written = await (graceSeconds > 0 || hasFinalizers(marked ?? object)

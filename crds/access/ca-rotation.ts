@@ -4,9 +4,12 @@
  */
 import * as z from 'zod'
 import type { ApiObject } from '../kind/kind.ts'
+import type { Machine } from '../machine/machine.ts'
 
 export const CA_ROTATION_NAMESPACE = 'kube-system'
 export const CA_ROTATION_SECRET = 'flotilla-authority'
+/** On that Secret: `true` allows finishing while machines still use the old CA. */
+export const FORCE_FINISH_ANNOTATION = 'flotilla.dev/force-finish'
 const TYPE = 'flotilla.dev/authority'
 
 /**
@@ -69,4 +72,16 @@ export function buildCaRotationSecret(replacement: CaRotation): ApiObject {
     type: TYPE,
     data: encodeCaRotation(replacement),
   }
+}
+
+export function usesNewCa({ status }: Machine, { authorities }: CaRotation): boolean {
+  return status?.authorities?.[0] === authorities[0]
+}
+
+/** Names the machines that finishing the rotation would lock out. Undefined if there are none. */
+export function describeLockout(machines: readonly Machine[], rotation: CaRotation): string | undefined {
+  const names = machines.filter((machine) => !usesNewCa(machine, rotation)).map(({ metadata }) => metadata.name)
+  if (names.length === 0) return undefined
+  const use = names.length === 1 ? 'uses a certificate' : 'use certificates'
+  return `${names.join(', ')} still ${use} from the old CA: start the agent there and retry, or pass --force and join the machine again`
 }

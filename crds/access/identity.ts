@@ -1,9 +1,17 @@
+/** A user from `flotilla user create`, and the Secret of their token. */
+export interface TokenHolder {
+  readonly user: string
+  readonly secretName: string
+}
+
 export interface Identity {
   readonly user: string
   readonly groups: readonly string[]
   readonly uid?: string | undefined
   /** Extra attributes from the token or the impersonation headers. */
   readonly extra?: Readonly<Record<string, readonly string[]>> | undefined
+  /** The user token behind this identity, also through impersonation or a requested ServiceAccount token. */
+  readonly heldBy?: TokenHolder | undefined
 }
 
 export interface Credential {

@@ -4,6 +4,7 @@
  */
 
 import * as z from 'zod'
+import type { Identity } from '../access/identity.ts'
 import type { ServiceRange } from '../subnet/service-range.ts'
 import type { JsonSchema } from './json-schema.ts'
 import { ObjectMeta } from './metadata.ts'
@@ -64,11 +65,7 @@ export interface Subresource {
 }
 
 /** The authenticated identity of a request. */
-export interface Author {
-  readonly user: string
-  readonly groups: readonly string[]
-  readonly uid?: string | undefined
-  readonly extra?: Readonly<Record<string, readonly string[]>> | undefined
+export interface Author extends Identity {
   /** The real user, if the request uses impersonation. */
   readonly impersonatedBy?: string | undefined
 }

@@ -19,6 +19,8 @@ export const SERVER_FEATURES = [
   'DataWarnings',
   // `namespaces/NAME/images`, and the refusal to delete a LoadedImage that is in use.
   'NamespaceImages',
+  // Deleting a user's token ends their bindings and requested tokens; admission checks users and CA rotations.
+  'AccessRevocation',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

@@ -41,12 +41,19 @@ export async function readPki(dataDir: string): Promise<StoredFile[]> {
   }
 }
 
-/** Refuses to replace different keys, which agents and kubeconfigs may rely on, unless forced. */
-export async function checkPki(files: readonly StoredFile[], dataDir: string, force: boolean): Promise<void> {
+/** Whether the data directory has another CA than the backup. */
+export async function replacesCa(files: readonly StoredFile[], dataDir: string): Promise<boolean> {
   const authority = files.find(({ path }) => path === `${PKI_DIRECTORY}/${CA_KEY}`)
   const present = join(dataDir, PKI_DIRECTORY, CA_KEY)
-  if (authority === undefined || force || !existsSync(present)) return
-  if (!(await readFile(present)).equals(authority.content))
+  if (authority === undefined || !existsSync(present)) return false
+  // An unreadable key may be the reason for the restore.
+  const key = await readFile(present).catch(() => undefined)
+  return !key?.equals(authority.content)
+}
+
+/** Refuses to replace different keys, which agents and kubeconfigs may rely on, unless forced. */
+export async function checkPki(files: readonly StoredFile[], dataDir: string, force: boolean): Promise<void> {
+  if (!force && (await replacesCa(files, dataDir)))
     throw new Error(
       `${join(dataDir, PKI_DIRECTORY)} contains the keys of another control plane: restore into another --data-dir, or pass --force to replace them`,
     )

@@ -8,7 +8,8 @@ import { acquireLock } from '../../store/embedded/owner-lock.ts'
 import type { RestoreOptions, VerifiedSnapshot } from '../../store/snapshot/file.ts'
 import type { KeyValue, StoredFile } from '../../store/store.ts'
 import type { DownloadedBackup } from './download.ts'
-import { checkPki, createKeyRewrapper, writePki } from './keys.ts'
+import { checkPki, createKeyRewrapper, replacesCa, writePki } from './keys.ts'
+import { AccessCollector, type RestoredAccess } from './restored-access.ts'
 import { Safeguards } from './safeguards.ts'
 import type { Target } from './targets.ts'
 
@@ -23,11 +24,15 @@ interface RestoreRequest {
   readonly onNotice: (message: string) => void
 }
 
-interface RestoreResult {
+export interface RestoreResult {
   readonly revision: bigint
   readonly keys: number
   /** The data directory had control plane keys before the restore. */
   readonly hadPki: boolean
+  /** Its CA differed from that of the backup. */
+  readonly isCaReplaced: boolean
+  /** Undefined for a migration, which changes no access. */
+  readonly access: RestoredAccess | undefined
   /** The backup repository, which the restored fleet only reads. */
   readonly repositoryUrl: string | undefined
 }
@@ -41,9 +46,12 @@ export async function restoreBackup(request: RestoreRequest, options: RestoreOpt
   }
   // Checked first, because restoring Secrets creates a CA if there is none.
   const hadPki = dataDir !== undefined && existsSync(join(dataDir, 'pki'))
+  const isCaReplaced = dataDir !== undefined && (await replacesCa(storedFiles, dataDir))
   const rewrap = dataDir && verified.hasSecretKeys ? await createKeyRewrapper(dataDir, storedFiles) : undefined
   const safeguards = (await isMigration(request)) ? undefined : new Safeguards(verified, download, new Date())
+  const collector = safeguards && new AccessCollector()
   const transform = (item: KeyValue): KeyValue => {
+    collector?.add(item)
     const safe = safeguards?.apply(item) ?? item
     return rewrap?.(safe) ?? safe
   }
@@ -51,7 +59,8 @@ export async function restoreBackup(request: RestoreRequest, options: RestoreOpt
     const { revision, keys } = await retireEmbeddedStore(request, () =>
       target.run(file, { ...options, transform, verified, onFiles }),
     )
-    return { revision, keys, hadPki, repositoryUrl: safeguards?.repositoryUrl }
+    const access = collector?.summarize(dataDir ? storedFiles : [])
+    return { revision, keys, hadPki, isCaReplaced, access, repositoryUrl: safeguards?.repositoryUrl }
   } catch (error) {
     // A new CA would conflict with the keys of the next backup.
     if (dataDir && !hadPki && storedFiles.length === 0) rmSync(join(dataDir, 'pki'), { recursive: true, force: true })

@@ -125,7 +125,7 @@ function checkUserKubeconfig(secret: ApiObject, view: View): Warning[] {
   if (Number.isNaN(expiryMs) || expiryMs - nowMs > MAX_WARNING_MS) return []
   if (nowMs - expiryMs > EXPIRED_KUBECONFIG_REPORT_MS) return []
   const expiry = `the CA certificate that was issued with the kubeconfig of user ${user} ${describeExpiry(expiryMs, nowMs)}`
-  const reissue = `issue a new one with "flotilla user remove ${user}" and "flotilla user create ${user} --role ROLE"`
+  const reissue = `issue a new one with "flotilla user rotate ${user}"`
   if (expiryMs <= nowMs)
     return [{ reason: 'KubeconfigExpired', message: `${expiry}; unless it was updated, ${reissue}` }]
   const message = `${expiry}; update that file by running "flotilla status" with it, or ${reissue}`

@@ -218,7 +218,7 @@ function applyImpersonation(authorizer: Authorizer, identity: Identity, request:
   const impersonation = impersonationOf(request)
   if (impersonation === undefined) return { identity }
   for (const need of impersonation.requiredPermissions) requireAllowed(authorizer, { identity }, need)
-  return { identity: impersonation.identity, impersonatedBy: identity }
+  return { identity: { ...impersonation.identity, heldBy: identity.heldBy }, impersonatedBy: identity }
 }
 
 function requireAllowed(authorizer: Authorizer, caller: Caller, attributes: Attributes): Caller {

@@ -13,6 +13,7 @@ import {
 } from '../../auth/account-tokens.ts'
 import { bearerToken, InvalidTokenError, identifyToken } from '../../auth/bearer.ts'
 import type { IdTokens } from '../../auth/oidc/id-tokens.ts'
+import { isDeleting } from '../../registry/deletion.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import { unauthorized } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
@@ -54,7 +55,8 @@ export function createTokenAuthenticator(
   const ofSecret = (token: string): TokenCredential => {
     const secret = (namespace: string, name: string) => {
       const entry = registry.find({ kind: Secret as Kind, namespace, name })
-      return entry && objectOf(entry)
+      // A finalizer must not keep a deleted token valid.
+      return entry && !isDeleting(entry) ? objectOf(entry) : undefined
     }
     return identifyToken(token, { secret }, Date.now())
   }

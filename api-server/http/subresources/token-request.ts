@@ -52,9 +52,15 @@ export async function createToken(call: Call): Promise<void> {
   checkRequest({ name, namespace }, metadata ?? { name: '', namespace: '' }, seconds)
   const audiences = spec?.audiences?.length ? spec.audiences : [API_AUDIENCE]
   const bound = spec?.boundObjectRef ?? undefined
-  const machine = machineOf(call.access.caller(request.raw).identity)
+  const { identity } = call.access.caller(request.raw)
+  const machine = machineOf(identity)
   if (machine !== undefined) requireOwnPod(registry, account, bound, machine)
-  const holder = { namespace, serviceaccount: { name, uid }, ...(bound && boundTo(registry, account, bound)) }
+  const holder = {
+    namespace,
+    serviceaccount: { name, uid },
+    requester: identity.heldBy,
+    ...(bound && boundTo(registry, account, bound)),
+  }
   const review = {
     apiVersion: API_VERSION,
     kind: KIND,

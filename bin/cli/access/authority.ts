@@ -5,10 +5,13 @@ import {
   CA_ROTATION_NAMESPACE,
   CA_ROTATION_SECRET,
   type CaRotation,
+  describeLockout,
   encodeCaRotation,
+  FORCE_FINISH_ANNOTATION,
   hasReachedStage,
   NEW_CA_ROTATION,
   readCaRotation,
+  usesNewCa,
 } from '../../../crds/access/ca-rotation.ts'
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
@@ -17,8 +20,10 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError, isApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
 import { retryOnConflict } from '../../../lib/client/conflicts.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
+import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
+import { printable } from '../terminal/output.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import {
   createWaitReporter,
@@ -28,6 +33,7 @@ import {
   readRotationServers,
 } from './rotation-servers.ts'
 
+const ROTATION_PATH = `/api/v1/namespaces/${CA_ROTATION_NAMESPACE}/secrets/${CA_ROTATION_SECRET}`
 const POLL_INTERVAL_MS = 200
 const REPORT_INTERVAL_MS = 5_000
 const MAX_SILENCE_MS = 30_000
@@ -103,14 +109,20 @@ async function advanceToServing(session: Session, force: boolean): Promise<CaRot
     throw new Error([cause, ...findUnreachable(servers).map(describeUnreachable)].join('\n'))
   }
   if (replacement.stage !== 'signing') return replacement
-  const behind = (await machinesOf(session)).filter((machine) => !isRenewed(machine, replacement))
-  if (behind.length > 0 && !force)
-    throw new Error(
-      `${behind.map(({ metadata }) => metadata.name).join(', ')} still ${behind.length === 1 ? 'uses a certificate' : 'use certificates'} from the old CA: start the agent there and retry, or pass --force and join the machine again`,
-    )
-  const updated = { ...secret, data: encodeCaRotation({ ...replacement, stage: 'serving' }) }
-  await typedClient(session.api).update(Secret, updated, { signal: session.signal })
+  if (!(await hasFeature(session, 'AccessRevocation'))) await checkForOlderServer(session, replacement, force)
+  const annotations = { ...secret.metadata.annotations, [FORCE_FINISH_ANNOTATION]: String(force) }
+  const data = encodeCaRotation({ ...replacement, stage: 'serving' })
+  const body = { ...secret, metadata: { ...secret.metadata, annotations }, data }
+  const { warnings } = await session.api.request('PUT', ROTATION_PATH, { body, signal: session.signal })
+  for (const warning of warnings) session.out.note(printable(`warning: ${warning}`))
   return replacement
+}
+
+/** A server of release 0.4.0 has no admission rule for rotations. */
+async function checkForOlderServer(session: Session, rotation: CaRotation, force: boolean): Promise<void> {
+  const lockout = force ? undefined : describeLockout(await machinesOf(session), rotation)
+  if (lockout) throw new Error(lockout)
+  session.out.note('warning: the tokens in "flotilla user list" and "flotilla token list" stay valid')
 }
 
 export async function caRotationStatus(session: Session, { output }: OutputOptions): Promise<void> {
@@ -143,7 +155,7 @@ async function readProgress(session: Session, rotation: CaRotation) {
     inProgress: true,
     stage,
     servers: await readRotationServers(session, rotation),
-    machines: machines.map((machine) => ({ name: machine.metadata.name, usesNewCA: isRenewed(machine, rotation) })),
+    machines: machines.map((machine) => ({ name: machine.metadata.name, usesNewCA: usesNewCa(machine, rotation) })),
     users: users.map(([name, lastUsedOldCA]) => ({ name, lastUsedOldCA })),
   }
 }
@@ -165,9 +177,6 @@ async function machinesOf({ api, signal }: Session): Promise<readonly Machine[]>
   const { items } = await typedClient(api).list(Machine, { signal })
   return items
 }
-
-const isRenewed = ({ status }: Machine, { authorities }: CaRotation): boolean =>
-  status?.authorities?.[0] === authorities[0]
 
 const isSigningEverywhere = ({ stage, servers }: CaRotation): boolean =>
   [stage, ...Object.values(servers)].every((reached) => hasReachedStage(reached, 'signing'))

@@ -64,10 +64,16 @@ function addToken(program: Command, io: Io): void {
       runClient(io, options, async (session) => (await import('./tokens.ts')).listTokens(session, options)),
     )
   withKubeconfig(token.command('delete').description('revoke a token; machines that joined with it are unaffected'))
-    .argument('<id>', 'ID of the token')
-    .action((id, options) =>
-      runClient(io, options, async (session) => (await import('./tokens.ts')).deleteToken(session, id)),
-    )
+    .argument('[id]', 'ID of the token')
+    .option('--all', 'revoke all tokens')
+    .action((id, options, command: Command) => {
+      if ((id === undefined) !== (options.all === true))
+        command.error('error: specify either the ID of a token or --all')
+      return runClient(io, options, async (session) => {
+        const { deleteAllTokens, deleteToken } = await import('./tokens.ts')
+        return options.all ? deleteAllTokens(session) : deleteToken(session, id)
+      })
+    })
 }
 
 function addUser(program: Command, io: Io): void {
@@ -93,11 +99,30 @@ function addUser(program: Command, io: Io): void {
     .action((options) =>
       runClient(io, options, async (session) => (await import('./users.ts')).listUsers(session, options)),
     )
-  withKubeconfig(user.command('remove').description("revoke a user's access"))
+  withKubeconfig(user.command('remove').description("revoke a user's kubeconfig, bindings and requested tokens"))
     .argument('<name>', 'user name')
     .action((name, options) =>
       runClient(io, options, async (session) => (await import('./users.ts')).removeUser(session, name)),
     )
+  addUserRotate(user, io)
+}
+
+function addUserRotate(user: Command, io: Io): void {
+  const rotate = withKubeconfig(user.command('rotate').description("replace a user's kubeconfig, and keep their roles"))
+    .argument('[name]', 'user name')
+    .option('--all', 'replace the kubeconfigs of all users; requires --output-dir')
+    .option('--output-dir <dir>', 'write NAME.kubeconfig into this directory instead of printing it')
+    .action((name, options, command: Command) => {
+      if ((name === undefined) !== (options.all === true)) command.error('error: specify either a user name or --all')
+      if (options.all && options.outputDir === undefined) command.error('error: --all requires --output-dir')
+      return runClient(io, options, async (session) =>
+        (await import('./users.ts')).rotateUsers(session, name, options.outputDir),
+      )
+    })
+  withExamples(rotate, [
+    'flotilla user rotate anna > anna.kubeconfig',
+    'flotilla user rotate --all --output-dir kubeconfigs',
+  ])
 }
 
 function addCerts(program: Command, io: Io): void {

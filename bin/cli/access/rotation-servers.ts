@@ -1,5 +1,6 @@
 /** The servers that a CA rotation waits for. */
 import { type CaRotation, hasReachedStage } from '../../../crds/access/ca-rotation.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { readMembers } from '../../../lib/server-api/member-requests.ts'
 import { isVoter } from '../../../lib/server-api/membership.ts'
 import type { Session } from '../client/session.ts'
@@ -13,10 +14,15 @@ export interface RotationServer {
   readonly reachable: boolean | null
 }
 
+const warnedSessions = new WeakSet<Session>()
+
 /** The rotation lists no server until one has applied a stage, and none does while an etcd member is down. */
-export async function readRotationServers({ api, signal }: Session, rotation: CaRotation): Promise<RotationServer[]> {
-  // The members only add detail, and cannot be read while etcd restarts or without permission.
-  const members = await readMembers(api, signal).catch(() => undefined)
+export async function readRotationServers(session: Session, rotation: CaRotation): Promise<RotationServer[]> {
+  // The members only add detail, and cannot be read while etcd restarts.
+  const members = await readMembers(session.api, session.signal).catch((error: unknown) => {
+    if (isApiError(error, 403)) reportForbidden(session)
+    return undefined
+  })
   const voters = members?.filter(isVoter)
   const names = voters?.map(({ name }) => name) ?? Object.keys(rotation.servers)
   return names.toSorted().map((name) => ({
@@ -24,6 +30,12 @@ export async function readRotationServers({ api, signal }: Session, rotation: Ca
     upToDate: hasReachedStage(rotation.servers[name], rotation.stage),
     reachable: voters?.find((member) => member.name === name)?.answers ?? null,
   }))
+}
+
+function reportForbidden(session: Session): void {
+  if (warnedSessions.has(session)) return
+  warnedSessions.add(session)
+  session.out.note('warning: you may not list the etcd members, so unreachable servers are not reported')
 }
 
 /** An unreachable server holds up the others, so they are not named with it. */

@@ -22,6 +22,7 @@ import { formatServerUrl } from '../../../lib/client/server-addresses.ts'
 import { formatJoinCommand, formatJoinUrl } from '../../../lib/join/credentials.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
 import { CONTROL_PLANE_PATH } from '../../../lib/server-api/control-plane.ts'
+import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
@@ -34,7 +35,7 @@ export interface TokenOptions {
   readonly description?: string
 }
 
-const SECRETS = `/api/v1/namespaces/${TOKEN_NAMESPACE}/secrets`
+export const TOKEN_SECRETS = `/api/v1/namespaces/${TOKEN_NAMESPACE}/secrets`
 const SLICES = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices'
 /** Every server registers in this Service, whatever its store. */
 const OUR_SLICES = 'kubernetes.io/service-name=kubernetes'
@@ -57,7 +58,7 @@ export async function createToken(session: Session, options: TokenOptions): Prom
     await reachableServer(session),
     keyHash(new X509Certificate(requireCaCertificate(session)).publicKey),
   ]
-  await api.request('POST', SECRETS, { body, signal })
+  await api.request('POST', TOKEN_SECRETS, { body, signal })
   const token = `${parts.id}.${parts.secret}`
   const invitation = { server: new URL(server), token, caHash, asServer: options.server === true }
   await out.line(options.url ? formatJoinUrl(invitation) : formatJoinCommand(invitation))
@@ -113,9 +114,22 @@ export async function reachableServer({ api, out, signal }: Session): Promise<st
   return api.server
 }
 
-export async function listTokens({ api, out, signal }: Session, { output }: OutputOptions): Promise<void> {
-  const { value } = await api.request('GET', SECRETS, { query: { fieldSelector: `type=${TOKEN_TYPE}` }, signal })
-  const tokens = ((value as { items?: readonly ApiObject[] }).items ?? []).flatMap((one) => readTokenSecret(one) ?? [])
+export function tokenPermissions(...verbs: readonly string[]): Permission[] {
+  return verbs.map((verb) => ({ verb, resource: 'secrets', namespace: TOKEN_NAMESPACE }))
+}
+
+export async function listTokenSecrets({ api, signal }: Session, type: string): Promise<readonly ApiObject[]> {
+  const { value } = await api.request('GET', TOKEN_SECRETS, { query: { fieldSelector: `type=${type}` }, signal })
+  return (value as { items?: readonly ApiObject[] }).items ?? []
+}
+
+async function readTokens(session: Session): Promise<StoredToken[]> {
+  return (await listTokenSecrets(session, TOKEN_TYPE)).flatMap((secret) => readTokenSecret(secret) ?? [])
+}
+
+export async function listTokens(session: Session, { output }: OutputOptions): Promise<void> {
+  const { out } = session
+  const tokens = await readTokens(session)
   if (output === 'json') return await out.json(tokens.map(describeToken))
   if (tokens.length === 0) return out.note('there are no tokens: create one with flotilla token create')
   const columns = ['id', 'ends in', 'used', 'admits', 'description'].map((name) => ({ name }))
@@ -155,8 +169,17 @@ function cellsOf(token: StoredToken): string[] {
 /** Takes an id or a whole token. */
 export async function deleteToken({ api, out, signal }: Session, token: string): Promise<void> {
   const [id = ''] = token.split('.')
-  await api.request('DELETE', `${SECRETS}/${encodeURIComponent(tokenSecretName(id))}`, { signal }).catch((error) => {
-    throw isApiError(error, 404) ? new Error(`there is no token ${id}`) : error
-  })
+  await api
+    .request('DELETE', `${TOKEN_SECRETS}/${encodeURIComponent(tokenSecretName(id))}`, { signal })
+    .catch((error) => {
+      throw isApiError(error, 404) ? new Error(`there is no token ${id}`) : error
+    })
   await out.line(`token ${id} deleted`)
+}
+
+export async function deleteAllTokens(session: Session): Promise<void> {
+  await requirePermissions(session, tokenPermissions('list', 'delete'))
+  const tokens = await readTokens(session)
+  if (tokens.length === 0) session.out.note('there are no tokens')
+  for (const { id } of tokens) await deleteToken(session, id)
 }

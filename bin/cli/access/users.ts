@@ -1,29 +1,25 @@
-/** `flotilla user`: manages users and their tokens. */
+/** `flotilla user`: manages users and their roles. */
 
-import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
-import {
-  CA_EXPIRY_ANNOTATION,
-  isUserName,
-  newUserToken,
-  USER_TOKEN_TYPE,
-  userOf,
-  userTokenSecret,
-} from '../../../crds/access/user-token.ts'
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { isUserName, userBindingName } from '../../../crds/access/user-token.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
-import { withServerContexts } from '../../../lib/client/server-contexts.ts'
-import { bundleExpiryMs } from '../../../lib/pki/expiry.ts'
-import { formatTime } from '../../../lib/time/format.ts'
+import { writeDurable } from '../../../lib/os/durable-file.ts'
+import { RBAC_GROUP } from '../../../lib/rbac/policy.ts'
+import { hasFeature } from '../client/fleet-info.ts'
+import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
-import { reachableServer, requireCaCertificate } from './tokens.ts'
+import { tokenPermissions } from './tokens.ts'
+import { isValid, listUserTokens, prepareIssuer, revokeTokens, waitForRevocation } from './user-tokens.ts'
 
-const SECRETS = `/api/v1/namespaces/${TOKEN_NAMESPACE}/secrets`
-const RBAC = '/apis/rbac.authorization.k8s.io/v1'
+const RBAC = `/apis/${RBAC_GROUP}/v1`
+const BINDING_RESOURCES = ['clusterrolebindings', 'rolebindings']
 const USER_LABEL = 'flotilla.dev/user'
+const NO_USERS = 'there are no users: create one with flotilla user create NAME --role edit'
 
 interface Grant {
   readonly role: string
@@ -31,52 +27,52 @@ interface Grant {
   readonly namespace?: string | undefined
 }
 
+interface Binding extends ApiObject {
+  readonly roleRef: { readonly name: string }
+}
+
 /** Creates a user with the grant and prints their kubeconfig. */
 export async function createUser(session: Session, name: string, grant: Grant): Promise<void> {
   const { api, out, signal } = session
   const { role, namespace } = grant
   if (!isUserName(name)) throw new Error(`"${name}" is not a valid user name: use letters, digits, and . _ @ + -`)
-  const caCertificate = requireCaCertificate(session)
-  if ((await tokensOf(session, name)).length > 0)
-    throw new Error(`user ${name} already exists: revoke the old credentials with flotilla user remove ${name}`)
+  const resource = namespace === undefined ? 'clusterrolebindings' : 'rolebindings'
+  const binding = { verb: 'create', group: RBAC_GROUP, resource, namespace }
+  await requirePermissions(session, [...tokenPermissions('list', 'create'), ...bindingPermissions('list'), binding])
+  const tokens = (await listUserTokens(session)).filter(({ user }) => user === name)
+  if (tokens.some(isValid))
+    throw new Error(`user ${name} already exists: replace their kubeconfig with flotilla user rotate ${name}`)
+  // An unfinished removal would also delete the new binding.
+  if (tokens.length > 0) await waitForRevocation(session, tokens)
   await api.request('GET', `${RBAC}/clusterroles/${encodeURIComponent(role)}`, { signal }).catch((error) => {
     throw isApiError(error, 404) ? new Error(`there is no role ${role}: see kubectl get clusterroles`) : error
   })
   if (namespace !== undefined) await checkNamespace(session, namespace)
-  const server = await reachableServer(session)
-  const fleet = await api.refreshServers()
-  const token = newUserToken()
+  const issue = await prepareIssuer(session)
   await bind(session, name, grant)
-  const secret = userTokenSecret(token, name, TOKEN_NAMESPACE)
-  const annotations = { [CA_EXPIRY_ANNOTATION]: formatTime(new Date(bundleExpiryMs(caCertificate))) }
-  await api.request('POST', SECRETS, { body: { ...secret, metadata: { ...secret.metadata, annotations } }, signal })
-  const content = { server, caCertificate, user: name, namespace, tlsServerName: 'flotilla' }
-  const kubeconfig = renderKubeconfig({ ...content, token: `${token.id}.${token.secret}` })
-  await out.write(fleet ? withServerContexts(kubeconfig, { fleet }) : kubeconfig)
+  await out.write(await issue(name, namespace))
   const scope = namespace === undefined ? '' : ` in the namespace ${namespace}`
   out.note(`a kubeconfig for ${name}, who has the role ${role}${scope}: keep it in a file that only ${name} can read`)
 }
 
-/** Rejects if the namespace does not exist, and warns if its pods can take over a machine. */
-async function checkNamespace({ api, out, signal }: Session, namespace: string): Promise<void> {
+/** Rejects if the namespace does not exist. */
+async function checkNamespace(session: Session, namespace: string): Promise<void> {
+  const { api, out, signal } = session
   // An unset shell variable must not widen the grant.
   if (namespace === '')
     throw new Error('--namespace is empty: name a namespace, or omit the option for the whole fleet')
-  const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}`
-  const { value } = await api.request('GET', path, { signal }).catch((error) => {
+  await api.request('GET', `/api/v1/namespaces/${encodeURIComponent(namespace)}`, { signal }).catch((error) => {
     if (!isApiError(error, 404)) throw error
     throw new Error(`there is no namespace ${namespace}: create it with kubectl create namespace ${namespace}`)
   })
-  const level = (value as ApiObject).metadata.labels?.[ENFORCE_LABEL] ?? 'privileged'
-  if (level !== 'privileged') return
-  const command = `kubectl label --overwrite namespace ${namespace} ${ENFORCE_LABEL}=baseline`
-  out.note(
-    `warning: a user who can create pods in ${namespace} can become root on a machine; to prevent it: ${command}`,
-  )
+  if (!(await hasFeature(session, 'AccessRevocation')))
+    out.note(
+      `warning: the server is too old to check ${namespace}; without the label ${ENFORCE_LABEL}=baseline, its pods can become root on a machine`,
+    )
 }
 
-function bindingOf(name: string): string {
-  return `flotilla:user:${name}`
+function bindingPermissions(verb: string): Permission[] {
+  return BINDING_RESOURCES.map((resource) => ({ verb, group: RBAC_GROUP, resource }))
 }
 
 function bindingsPath(namespace: string | undefined): string {
@@ -85,59 +81,47 @@ function bindingsPath(namespace: string | undefined): string {
 
 async function bind(session: Session, name: string, { role, namespace }: Grant): Promise<void> {
   const body = {
-    apiVersion: 'rbac.authorization.k8s.io/v1',
+    apiVersion: `${RBAC_GROUP}/v1`,
     kind: namespace === undefined ? 'ClusterRoleBinding' : 'RoleBinding',
-    metadata: { name: bindingOf(name), labels: { [USER_LABEL]: 'true' } },
-    roleRef: { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: role },
-    subjects: [{ apiGroup: 'rbac.authorization.k8s.io', kind: 'User', name }],
+    metadata: { name: userBindingName(name), labels: { [USER_LABEL]: 'true' } },
+    roleRef: { apiGroup: RBAC_GROUP, kind: 'ClusterRole', name: role },
+    subjects: [{ apiGroup: RBAC_GROUP, kind: 'User', name }],
   }
-  await unbind(session, name) // an interrupted create or remove may have left a binding
+  await unbind(session, name) // an interrupted create may have left a binding
   await session.api.request('POST', bindingsPath(namespace), { body, signal: session.signal })
 }
 
 async function unbind(session: Session, name: string): Promise<void> {
-  const { api, signal } = session
-  const roleBindings = (await listRoleBindings(session)).filter(({ metadata }) => metadata.name === bindingOf(name))
-  for (const namespace of [undefined, ...roleBindings.map(({ metadata }) => metadata.namespace)]) {
-    const path = `${bindingsPath(namespace)}/${encodeURIComponent(bindingOf(name))}`
-    await api.request('DELETE', path, { signal }).catch(ignoreApiError(404))
+  for (const { metadata } of bindingsOf(await listBindings(session), name)) {
+    const path = `${bindingsPath(metadata.namespace)}/${encodeURIComponent(metadata.name)}`
+    await session.api.request('DELETE', path, { signal: session.signal }).catch(ignoreApiError(404))
   }
 }
 
-/** The bindings of the users who are limited to a namespace. */
-function listRoleBindings(session: Session): Promise<readonly Listed[]> {
-  return listed(session, `${RBAC}/rolebindings`, { labelSelector: `${USER_LABEL}=true` })
+/** Those that `user create` wrote. */
+async function listBindings({ api, signal }: Session): Promise<Binding[]> {
+  const query = { labelSelector: `${USER_LABEL}=true` }
+  const responses = await Promise.all(
+    BINDING_RESOURCES.map((resource) => api.request('GET', `${RBAC}/${resource}`, { query, signal })),
+  )
+  return responses.flatMap(({ value }) => (value as { items?: Binding[] }).items ?? [])
 }
 
-interface Listed extends ApiObject {
-  readonly roleRef?: { readonly name: string }
-}
-
-async function listed({ api, signal }: Session, path: string, query: Readonly<Record<string, string>>) {
-  const { value } = await api.request('GET', path, { query, signal })
-  return (value as { items?: readonly Listed[] }).items ?? []
-}
-
-/** The Secrets that hold tokens of `name`. */
-async function tokensOf(session: Session, name: string): Promise<readonly ApiObject[]> {
-  const secrets = await listed(session, SECRETS, { fieldSelector: `type=${USER_TOKEN_TYPE}` })
-  return secrets.filter((secret) => userOf(secret) === name)
+function bindingsOf(bindings: readonly Binding[], user: string): Binding[] {
+  return bindings.filter(({ metadata }) => metadata.name === userBindingName(user))
 }
 
 export async function listUsers(session: Session, { output }: OutputOptions): Promise<void> {
   const { out } = session
-  const secrets = await listed(session, SECRETS, { fieldSelector: `type=${USER_TOKEN_TYPE}` })
-  const clusterBindings = await listed(session, bindingsPath(undefined), { labelSelector: `${USER_LABEL}=true` })
-  const bindings = [...clusterBindings, ...(await listRoleBindings(session))]
-  const users = secrets.flatMap((secret) => {
-    const name = userOf(secret)
-    if (name === undefined) return []
-    const binding = bindings.find(({ metadata }) => metadata.name === bindingOf(name))
-    const role = binding?.roleRef?.name ?? null
-    return { name, role, namespace: binding?.metadata.namespace ?? null, createdAt: secret.metadata.creationTimestamp }
+  const tokens = (await listUserTokens(session)).filter(isValid)
+  const bindings = await listBindings(session)
+  const users = tokens.map(({ user, metadata }) => {
+    const [binding] = bindingsOf(bindings, user)
+    const role = binding?.roleRef.name ?? null
+    return { name: user, role, namespace: binding?.metadata.namespace ?? null, createdAt: metadata.creationTimestamp }
   })
   if (output === 'json') return await out.json(users)
-  if (users.length === 0) return out.note('there are no users: create one with flotilla user create NAME --role edit')
+  if (users.length === 0) return out.note(NO_USERS)
   const hasNamespaces = users.some(({ namespace }) => namespace !== null)
   const rows = users.map(({ name, role, namespace, createdAt }) => ({
     cells: [name, role ?? '', createdAt, ...(hasNamespaces ? [namespace ?? '<all>'] : [])],
@@ -147,11 +131,53 @@ export async function listUsers(session: Session, { output }: OutputOptions): Pr
 }
 
 export async function removeUser(session: Session, name: string): Promise<void> {
-  const { api, out, signal } = session
-  const tokens = await tokensOf(session, name)
+  const serverUnbinds = await hasFeature(session, 'AccessRevocation')
+  const toUnbind = serverUnbinds ? [] : ['list', 'delete'].flatMap(bindingPermissions)
+  await requirePermissions(session, [...tokenPermissions('list', 'delete'), ...toUnbind])
+  const tokens = (await listUserTokens(session)).filter(({ user }) => user === name)
   if (tokens.length === 0) throw new Error(`there is no user ${name}`)
-  for (const { metadata } of tokens)
-    await api.request('DELETE', `${SECRETS}/${metadata.name}`, { signal }).catch(ignoreApiError(404))
-  await unbind(session, name)
-  await out.line(`user ${name} removed: their kubeconfig is revoked`)
+  await revokeTokens(session, tokens)
+  if (!serverUnbinds) await unbind(session, name)
+  const revoked = serverUnbinds
+    ? 'their kubeconfig, their bindings and the tokens that they requested are'
+    : 'their kubeconfig is'
+  await session.out.line(`user ${name} removed: ${revoked} revoked`)
+}
+
+/**
+ * Replaces the kubeconfig of a user or, without a name, of all users. The new ones are delivered first, so that an
+ * interruption locks nobody out.
+ */
+export async function rotateUsers(
+  session: Session,
+  name: string | undefined,
+  outputDir: string | undefined,
+): Promise<void> {
+  const { out } = session
+  await requirePermissions(session, [...tokenPermissions('list', 'create', 'delete'), ...bindingPermissions('list')])
+  const tokens = (await listUserTokens(session)).filter(
+    (token) => isValid(token) && (name === undefined || token.user === name),
+  )
+  if (tokens.length === 0 && name !== undefined) throw new Error(`there is no user ${name}`)
+  if (tokens.length === 0) return out.note(NO_USERS)
+  const users = [...new Set(tokens.map(({ user }) => user))].sort()
+  const bindings = await listBindings(session)
+  const issue = await prepareIssuer(session)
+  const caller = await readOwnUserName(session)
+  if (outputDir !== undefined) await mkdir(outputDir, { recursive: true, mode: 0o700 })
+  for (const user of users) {
+    const kubeconfig = await issue(user, bindingsOf(bindings, user)[0]?.metadata.namespace)
+    if (outputDir === undefined) await out.write(kubeconfig)
+    else await writeDurable(join(outputDir, `${user}.kubeconfig`), kubeconfig, 0o600)
+  }
+  // The caller's own token must work until the others are deleted.
+  const ownLast = tokens.toSorted((a, b) => Number(a.user === caller) - Number(b.user === caller))
+  await revokeTokens(session, ownLast)
+  out.note(`replaced the kubeconfig of ${users.join(', ')}; their roles are unchanged`)
+}
+
+async function readOwnUserName({ api, signal }: Session): Promise<string> {
+  const body = { apiVersion: 'authentication.k8s.io/v1', kind: 'SelfSubjectReview' }
+  const { value } = await api.request('POST', `/apis/${body.apiVersion}/selfsubjectreviews`, { body, signal })
+  return (value as { status: { userInfo: { username: string } } }).status.userInfo.username
 }

@@ -3,7 +3,8 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { type DownloadedBackup, downloadServerBackup } from '../../../api-server/backups/offline/download.ts'
 import { hasManagedEtcd } from '../../../api-server/backups/offline/managed-etcd.ts'
-import { restoreBackup } from '../../../api-server/backups/offline/restore.ts'
+import { type RestoreResult, restoreBackup } from '../../../api-server/backups/offline/restore.ts'
+import type { RestoredAccess } from '../../../api-server/backups/offline/restored-access.ts'
 import {
   embeddedTarget,
   etcdTarget,
@@ -72,10 +73,11 @@ async function restoreFile(
     note('the control plane keys in the backup are not restored: pass --data-dir to restore them')
   const request = { file, verified, download, target, dataDir, onNotice: note }
   const onProgress = createProgressReporter(note)
-  const { revision, keys, hadPki, repositoryUrl } = await restoreBackup(request, { ...options, onProgress })
+  const result = await restoreBackup(request, { ...options, onProgress })
+  const { revision, keys, access, repositoryUrl } = result
   const pki = storedFiles.length > 0 && dataDir !== undefined
-  const summary = { into: target.into, revision: String(revision), keys, encrypted: isEncrypted, pki }
-  await print(flags.output === 'json' ? JSON.stringify(summary) : formatRestoreSummary(summary, flags, hadPki))
+  const summary = { into: target.into, revision: String(revision), keys, encrypted: isEncrypted, pki, access }
+  await print(flags.output === 'json' ? JSON.stringify(summary) : formatRestoreSummary(summary, flags, result))
   if (repositoryUrl)
     note(
       `backups are read-only: this fleet can restore from ${repositoryUrl}, but writes nothing there\n` +
@@ -126,19 +128,41 @@ async function resolveManagedEtcd(dataDir: string, flags: RestoreFlags, note: Co
 function formatRestoreSummary(
   { into, revision, keys, pki }: { into: string; revision: string; keys: number; pki: boolean },
   { store, dataDir, etcdEndpoints }: RestoreFlags,
-  hadPki: boolean,
+  result: RestoreResult,
 ): string {
   const server =
     store === 'etcd'
       ? `flotilla server --store etcd${etcdEndpoints ? ` --etcd-endpoints ${etcdEndpoints}` : ''}${dataDir ? ` --data-dir ${dataDir}` : ''}`
       : `flotilla server --data-dir ${dataDir}`
-  const identity =
-    pki || hadPki
-      ? 'existing machines and kubeconfigs remain valid'
-      : 'the backup contains no control plane keys: a server without keys creates new ones, and machines and users then need new credentials'
   const install = `flotilla install server${store === 'etcd' ? ' --store etcd' : ''}`
   const next = isInstalled() && dataDir && resolve(dataDir) === DATA_DIR && !etcdEndpoints ? install : server
-  return `restored ${keys} keys into ${into}; the store resumes at revision ${revision}\n${identity}\nnext: ${next}`
+  return [
+    `restored ${keys} keys into ${into}; the store resumes at revision ${revision}`,
+    describeCertificates(pki, result),
+    ...(result.access ? describeAccess(result.access) : []),
+    `next: ${next}`,
+  ].join('\n')
+}
+
+function describeCertificates(hasRestoredPki: boolean, { hadPki, isCaReplaced }: RestoreResult): string {
+  if (isCaReplaced)
+    return "the backup's CA has replaced a different one: machines and kubeconfigs from that CA need new credentials"
+  if (hasRestoredPki || hadPki) return 'existing machines and kubeconfigs remain valid'
+  return 'the backup contains no control plane keys: a server without keys creates new ones, and machines and users then need new credentials'
+}
+
+function describeAccess(access: RestoredAccess): string[] {
+  const groups = [
+    { title: 'users', names: access.users, remedy: 'flotilla user remove, or flotilla user rotate' },
+    { title: 'join tokens', names: access.joinTokens, remedy: 'flotilla token delete' },
+    { title: 'ServiceAccount tokens', names: access.serviceAccountTokens, remedy: 'flotilla delete secret' },
+    { title: 'CA', names: access.certificateAuthorities, remedy: 'flotilla ca rotate' },
+  ].filter(({ names }) => names.length > 0)
+  if (groups.length === 0) return []
+  return [
+    'the backup brings back its role bindings, its machines and these credentials; repeat any later revocation:',
+    ...groups.map(({ title, names, remedy }) => `  ${title}: ${names.join(', ')} (${remedy})`),
+  ]
 }
 
 const SILENT_MS = 2_000

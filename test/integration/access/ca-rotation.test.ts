@@ -88,7 +88,7 @@ test('a client with an old certificate is accepted and reported', async () => {
 test('the rotation cannot finish while machines need the old CA', async () => {
   const { code, stderr } = await flotilla(['authority', 'finish'], server)
   assert.is(code, 1)
-  assert.match(stderr, /^error: m2, m3 still use certificates from the old CA: start the agent there/)
+  assert.match(stderr, /is forbidden: m2, m3 still use certificates from the old CA: start the agent there/)
 })
 
 test('after "finish" only the new CA is trusted, the machine keeps working, and no request has failed', async () => {

@@ -19,16 +19,13 @@ import { within } from '../../support/within.ts'
 const test = suite('revoked clients')
 const WATCH = `${NAMESPACES}?watch=true`
 const MACHINE_WATCH = `${UNITS}?watch=true&allowWatchBookmarks=true`
+const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'admin' }
 let fleet: ControlPlane
 
 test.before(async () => {
   fleet = await startControlPlane({ controllers: false })
   await fleet.startMachine('m1')
-  const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'admin' }
-  const subjects = [
-    { kind: 'User', name: 'anna' },
-    { kind: 'Group', name: 'system:serviceaccounts' },
-  ]
+  const subjects = [{ kind: 'Group', name: 'system:serviceaccounts' }]
   await fleet.admin.create(ClusterRoleBinding, { metadata: { name: 'all-admins' }, roleRef, subjects })
 })
 test.after(() => fleet[Symbol.asyncDispose]())
@@ -48,6 +45,8 @@ const watchAs = async (path: string, who: RequestOptions) => new WatchReader(awa
 async function anna(): Promise<[who: RequestOptions, remove: () => Promise<unknown>]> {
   const token = newUserToken()
   await fleet.admin.create(Secret, userTokenSecret(token, 'anna', 'kube-system') as never)
+  const subjects = [{ kind: 'User', name: 'anna' }]
+  await fleet.admin.create(ClusterRoleBinding, { metadata: { name: `anna-${token.id}` }, roleRef, subjects })
   const remove = () => fleet.admin.delete(Secret, userTokenName(token.id), { namespace: 'kube-system' })
   return [showing(`${token.id}.${token.secret}`), remove]
 }

@@ -44,7 +44,7 @@ export const FLEET_ACTIONS = [
   ...['update example', 'os build', 'os run', 'os install', 'os publish'],
   ...['machine init', 'machine add', 'machine live-restore', 'machine auto-updates', 'machine remove'],
   ...['install server', 'install agent', 'install cloud-config', 'uninstall', 'join', 'bootstrap'],
-  ...['cloud-config apply', 'cloud-config network', 'token create', 'token delete', 'user remove'],
+  ...['cloud-config apply', 'cloud-config network', 'token create', 'token delete', 'user remove', 'user rotate'],
   ...['ca rotate', 'ca finish', 'secrets rotate', 'etcd remove', 'etcd defrag', 'etcd disarm'],
   ...[
     'backup',

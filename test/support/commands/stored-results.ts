@@ -58,8 +58,9 @@ const SETUP: readonly StoredResult[] = [
     check: `on_servers 'docker info --format {{.LiveRestoreEnabled}} | grep true && ! systemctl is-enabled etcd'`,
   },
   {
-    commands: ['apply', 'user create', 'user remove', 'token create'],
-    run: `flotilla user create anna --role view >anna.kubeconfig
+    commands: ['apply', 'user create', 'user rotate', 'user remove', 'token create'],
+    run: `flotilla user create anna --role view
+      flotilla user rotate anna >anna.kubeconfig
       flotilla user create bert --role view
       flotilla user remove bert
       flotilla token create --description survivor

@@ -28,7 +28,7 @@ test('if the store failed at startup, the first write completes the migration be
     const txn = store.txn.bind(store)
     store.txn = () => Promise.reject(new UnavailableError('the disk is full'))
     // The aborted signal rules out the background retry.
-    const authorizer = { decide: () => ({ allowed: true, reason: '' }) }
+    const authorizer = { rulesOf: () => undefined, decide: () => ({ allowed: true, reason: '' }) }
     await startAdmission(
       { registry, authorizer, webhooks: new WebhookClient() },
       pino({ level: 'silent' }),

@@ -23,7 +23,7 @@ test('stored Ingresses that Flotilla could serve are marked inactive; other clas
         spec: { defaultBackend: backendOf('web'), ...(ingressClassName && { ingressClassName }) },
       })
     await Promise.all([create('classless'), create('named', 'flotilla'), create('theirs', 'traefik')])
-    const authorizer = { decide: () => ({ allowed: true, reason: '' }) }
+    const authorizer = { rulesOf: () => undefined, decide: () => ({ allowed: true, reason: '' }) }
     const deps = { registry, authorizer, webhooks: new WebhookClient() }
     await startAdmission(deps, pino({ level: 'silent' }), AbortSignal.abort())
     await create('new')

@@ -1,0 +1,95 @@
+/** Lists, issues and revokes the tokens of users. */
+import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
+import {
+  CA_EXPIRY_ANNOTATION,
+  newUserToken,
+  REVOCATION_FINALIZER,
+  USER_TOKEN_TYPE,
+  userOf,
+  userTokenSecret,
+} from '../../../crds/access/user-token.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { waitFor } from '../../../lib/async/wait-for.ts'
+import { ignoreApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
+import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { withServerContexts } from '../../../lib/client/server-contexts.ts'
+import { bundleExpiryMs } from '../../../lib/pki/expiry.ts'
+import { formatTime } from '../../../lib/time/format.ts'
+import { hasFeature } from '../client/fleet-info.ts'
+import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
+import { listTokenSecrets, reachableServer, requireCaCertificate, TOKEN_SECRETS } from './tokens.ts'
+
+export interface UserToken {
+  readonly user: string
+  readonly metadata: ApiObject['metadata']
+}
+
+/** Creates a token, and returns a kubeconfig with it. */
+type Issuer = (user: string, namespace: string | undefined) => Promise<string>
+
+const POLL_INTERVAL_MS = 100
+const REVOCATION_TIMEOUT_MS = 60_000
+
+/** Includes those whose revocation is in progress. */
+export async function listUserTokens(session: Session): Promise<UserToken[]> {
+  const secrets = await listTokenSecrets(session, USER_TOKEN_TYPE)
+  return secrets.flatMap((secret) => {
+    const user = userOf(secret)
+    return user === undefined ? [] : { user, metadata: secret.metadata }
+  })
+}
+
+export function isValid({ metadata }: UserToken): boolean {
+  return metadata.deletionTimestamp === undefined
+}
+
+/** Reads all that a kubeconfig needs, so that a failure precedes the first write. */
+export async function prepareIssuer(session: Session): Promise<Issuer> {
+  const { api, out, signal } = session
+  const caCertificate = requireCaCertificate(session)
+  const server = await reachableServer(session)
+  const fleet = await api.refreshServers()
+  const annotations = { [CA_EXPIRY_ANNOTATION]: formatTime(new Date(bundleExpiryMs(caCertificate))) }
+  return async (user, namespace) => {
+    const token = newUserToken()
+    const secret = userTokenSecret(token, user, TOKEN_NAMESPACE)
+    const body = { ...secret, metadata: { ...secret.metadata, annotations } }
+    const { warnings } = await api.request('POST', TOKEN_SECRETS, { body, signal })
+    for (const warning of warnings) out.note(printable(`warning: ${warning}`))
+    const content = { server, caCertificate, user, namespace, tlsServerName: 'flotilla' }
+    const kubeconfig = renderKubeconfig({ ...content, token: `${token.id}.${token.secret}` })
+    return fleet ? withServerContexts(kubeconfig, { fleet }) : kubeconfig
+  }
+}
+
+/** Deletes the tokens in order, and prints the server's account of what ends with them and what does not. */
+export async function revokeTokens(session: Session, tokens: readonly UserToken[]): Promise<void> {
+  const { api, out, signal } = session
+  if (!(await hasFeature(session, 'AccessRevocation')))
+    out.note(
+      'warning: the server is too old to revoke ServiceAccount tokens, join tokens or additional bindings with a kubeconfig; review them',
+    )
+  for (const { metadata } of tokens) {
+    const response = await api
+      .request('DELETE', `${TOKEN_SECRETS}/${metadata.name}`, { signal })
+      .catch(ignoreApiError(404))
+    for (const warning of response?.warnings ?? []) out.note(printable(`warning: ${warning}`))
+  }
+  await waitForRevocation(session, tokens).catch((error: unknown) => {
+    if (!isAuthenticationFailure(error)) throw error
+    out.note('the kubeconfig of this command no longer works; the server completes the revocation')
+  })
+}
+
+export async function waitForRevocation(session: Session, tokens: readonly UserToken[]): Promise<void> {
+  const names = new Set(tokens.map(({ metadata }) => metadata.name))
+  const isPending = ({ metadata: { name, finalizers = [] } }: UserToken): boolean =>
+    names.has(name) && finalizers.includes(REVOCATION_FINALIZER)
+  await waitFor(async () => ((await listUserTokens(session)).some(isPending) ? undefined : true), {
+    what: 'the token is revoked, but the server is still removing its bindings and join tokens',
+    timeoutMs: REVOCATION_TIMEOUT_MS,
+    everyMs: POLL_INTERVAL_MS,
+    signal: session.signal,
+  })
+}
