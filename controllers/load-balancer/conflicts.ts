@@ -1,6 +1,6 @@
 /** Determines which ports of LoadBalancer Services are taken on a machine, and describes them. Pure. */
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
+import { opensLoadBalancerPorts, PROXY_HOLDER } from '../../crds/kubernetes/load-balancer.ts'
 import { comparePortClaims, formatClaim } from '../../crds/kubernetes/port-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { PortConflict } from '../../crds/machine/port-conflicts.ts'
@@ -78,7 +78,10 @@ export function describeConflicts(conflicts: readonly Conflict[], hostCount: num
     const names = affected.map(({ host }) => host.machine.metadata.name).toSorted()
     return `${cause} on ${names.length === hostCount ? 'every machine' : abbreviateList(names, MAX_NAMED)}`
   })
-  return abbreviateList(sentences.toSorted(), MAX_NAMED, '; ')
+  // The proxy comes first, so that `isWaitingForProxy` also finds it in an abbreviated list.
+  const rank = (sentence: string): number => (sentence.includes(PROXY_HOLDER) ? 0 : 1)
+  const ordered = sentences.toSorted().sort((a, b) => rank(a) - rank(b))
+  return abbreviateList(ordered, MAX_NAMED, '; ')
 }
 
 export function runsIngressProxy({ status }: Readonly<Machine>): boolean {
@@ -88,7 +91,7 @@ export function runsIngressProxy({ status }: Readonly<Machine>): boolean {
 function describeLocalHolder({ holder, port, protocol }: PortConflict, machine: Readonly<Machine>): string {
   if (holder === 'HostPort') return "a pod's hostPort"
   const isIngress = protocol === 'TCP' && INGRESS_PORTS.includes(port) && runsIngressProxy(machine)
-  return isIngress ? 'the Ingress proxy' : 'a program'
+  return isIngress ? PROXY_HOLDER : 'a program'
 }
 
 /** Returns undefined if the port is free for `service`, whose readers may have no access to other namespaces. */

@@ -6,10 +6,17 @@ type ServiceCondition = NonNullable<NonNullable<Service['status']>['conditions']
 /** Kubernetes' condition for ports that a load balancer could not open. Present only while it is True. */
 export const PORTS_ERROR = 'LoadBalancerPortsError'
 export const PORT_IN_USE = 'PortInUse'
+/** Names the proxy in the condition's message. Agents depend on this text. */
+export const PROXY_HOLDER = 'the Ingress proxy'
 
 /** Ignores the conditions of other load balancer controllers. */
 export function findPortsError({ status }: Readonly<Service>): ServiceCondition | undefined {
   return status?.conditions?.find(({ type, reason }) => type === PORTS_ERROR && reason === PORT_IN_USE)
+}
+
+/** Whether the Ingress proxy holds one of the Service's ports on any machine. */
+export function isWaitingForProxy(service: Readonly<Service>): boolean {
+  return findPortsError(service)?.message?.includes(PROXY_HOLDER) ?? false
 }
 
 /** Excludes Services for another load balancer class, and those with source ranges, which machines do not enforce. */

@@ -7,6 +7,9 @@ const FIELDS = {
   address: z.string().describe('Local address of the socket. 0.0.0.0 and :: stand for all addresses of the machine.'),
 }
 
+/** Start of the kernel's ephemeral port range. */
+export const FIRST_EPHEMERAL_PORT = 32_768
+
 export const MAX_UNIT_SOCKETS = 32
 export const UnitSockets = z.array(z.strictObject(FIELDS)).max(MAX_UNIT_SOCKETS)
 export type UnitSockets = z.output<typeof UnitSockets>

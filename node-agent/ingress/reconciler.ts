@@ -2,18 +2,16 @@
 
 import { setMaxListeners } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
-import type { Service } from '../../crds/kubernetes/index.ts'
 import * as kinds from '../../crds/kubernetes/network.ts'
 import { zoneOf } from '../../crds/kubernetes/node-labels.ts'
-import { findClaimTimeMs, formatClaim, readPrivilegedClaims } from '../../crds/kubernetes/port-claims.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { childController } from '../../lib/async/abort.ts'
-import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
+import { createInformer, type Informer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { challengeThumbprint } from '../../lib/ingress/acme.ts'
-import { CLASS_NAME, INGRESS_PORTS, type Ingress, type IngressClass } from '../../lib/ingress/class.ts'
+import { CLASS_NAME, type Ingress, type IngressClass } from '../../lib/ingress/class.ts'
 import { isExcluded } from '../../lib/ingress/machines.ts'
 import {
   type IngressPlan,
@@ -28,6 +26,7 @@ import { systemClock } from '../../lib/time/clock.ts'
 import { createWarnOnce } from '../warn-once.ts'
 import { createLogReader } from './access-log.ts'
 import { createFirewallMonitor } from './firewall/monitor.ts'
+import { requireNoLoadBalancer } from './load-balancers.ts'
 import { planProxy } from './plan.ts'
 import { createPortGuard } from './ports.ts'
 import { createProxy, type IngressProxy } from './proxy.ts'
@@ -169,35 +168,4 @@ function createRouteSync(
     return proxy.apply(plan, { ...ports, requireUnreserved }, signal)
   }
   return { apply, release: () => sources?.follow(new Set(), new Set()), ended: () => sources?.ended }
-}
-
-/**
- * A LoadBalancer Service, such as that of a user's own ingress controller, holds its ports without a socket, and would
- * lose them to HAProxy. It keeps them unless an Ingress is older than its claim, or it is only waiting for them.
- */
-function requireNoLoadBalancer(
-  services: readonly Readonly<Service>[],
-  { verdicts }: IngressPlan,
-  machine: Readonly<Machine>,
-): void {
-  const served = [...verdicts.values()].filter(({ state }) => state === 'Served')
-  const oldestMs = Math.min(...served.map(({ ingress }) => Date.parse(ingress.metadata.creationTimestamp ?? '')))
-  // A creationTimestamp has whole seconds. The Service wins within the same second.
-  const cutoffMs = oldestMs + 1_000
-  for (const service of services.filter(({ spec }) => spec.type === 'LoadBalancer')) {
-    const taken = INGRESS_PORTS.find(
-      (port) => findClaimTimeMs(service, [formatClaim({ port })]) < cutoffMs && !isWaiting(service, port, machine),
-    )
-    if (taken === undefined) continue
-    // Every namespace with an Ingress sees this message, so it does not name the Service.
-    const message = `port ${taken} is in use by a LoadBalancer Service; find it with "kubectl get services -A" and change its port or type`
-    throw new ProxyUnavailable('PortInUse', message)
-  }
-}
-
-/** Whether the machine withholds the port from the Service. An administrator's claim gets it once the proxy stops. */
-function isWaiting(service: Readonly<Service>, port: number, { status }: Readonly<Machine>): boolean {
-  const claim = formatClaim({ port })
-  if (readPrivilegedClaims(service).includes(claim)) return false
-  return (status?.portConflicts ?? []).some((each) => each.service === keyOf(service) && formatClaim(each) === claim)
 }

@@ -4,6 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import {
+  FIRST_EPHEMERAL_PORT,
   MAX_MACHINE_SOCKETS,
   MAX_UNIT_SOCKETS,
   type MachineSockets,
@@ -107,9 +108,6 @@ interface Listening {
   readonly units: ReadonlyMap<string, UnitSockets>
   readonly others: MachineSockets
 }
-
-/** Start of the kernel's ephemeral port range. */
-const FIRST_EPHEMERAL_PORT = 32_768
 
 /** A UDP client listens briefly for its response, so an ephemeral UDP port is reported only when seen twice. */
 export function filterTransientSockets(

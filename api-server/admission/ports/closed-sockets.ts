@@ -3,6 +3,7 @@ import { Machine, Unit } from '../../../crds/index.ts'
 import { formatClaim } from '../../../crds/kubernetes/port-claims.ts'
 import {
   belongsToHostService,
+  FIRST_EPHEMERAL_PORT,
   listClosedSockets,
   MAX_MACHINE_SOCKETS,
   type MachineSocket,
@@ -27,8 +28,11 @@ export function closedSocketRecords(registry: Registry): AdmissionPlugin {
       const reservedUntil = new Date(now.getTime() + RESERVATION_MS).toISOString()
       const open = new Set(status.listens?.filter(belongsToHostService).map(socketKey))
       const isClosed = (socket: MachineSocket): boolean => !open.has(socketKey(socket))
+      const known = new Set(before?.listens?.map(socketKey))
+      const opened = (status.listens ?? []).filter((socket) => !known.has(socketKey(socket)))
       const added = (before?.listens ?? [])
         .filter((socket) => belongsToHostService(socket) && isClosed(socket) && !belongsToUnit(socket))
+        .filter((socket) => !opened.some((other) => isEphemeralReplacement(socket, other)))
         .map(({ port, protocol, address }) => ({ port, protocol, address, reservedUntil }))
       // If the list is full, the high ports are dropped, which are mostly ephemeral.
       const closed = [...listClosedSockets(before, now).filter(isClosed), ...added].sort((a, b) => a.port - b.port)
@@ -36,6 +40,12 @@ export function closedSocketRecords(registry: Registry): AdmissionPlugin {
       else delete status.closedSockets
     },
   }
+}
+
+/** A service that lets the kernel choose its port, such as rpc.statd, does not return to the previous one. */
+function isEphemeralReplacement(closed: MachineSocket, opened: MachineSocket): boolean {
+  const isSameUse = closed.unit === opened.unit && closed.protocol === opened.protocol
+  return isSameUse && closed.address === opened.address && Math.min(closed.port, opened.port) >= FIRST_EPHEMERAL_PORT
 }
 
 function socketKey(socket: MachineSocket): string {

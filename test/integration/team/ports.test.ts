@@ -97,6 +97,18 @@ test("a stopped host service keeps its port, but a login session and a pod's rel
   await apply(tenant, 0, service('ssh', 2222))
 })
 
+test('a high port stays reserved unless its service has moved to another ephemeral port', async () => {
+  await reportSockets({ 40001: 'rpc-statd.service', 40022: 'ssh.service' })
+  await reportSockets({ 40002: 'rpc-statd.service' })
+  const errors = await apply(tenant, 1, service('ephemeral', 40_001), service('fixed', 40_022))
+  assert.match(errors, '40022/TCP is reserved')
+  assert.not.match(errors, '40001')
+
+  const before = await server.admin.get(Machine, 'm1')
+  await reportSockets({ 40002: 'rpc-statd.service' })
+  assert.is((await server.admin.get(Machine, 'm1')).metadata.resourceVersion, before.metadata.resourceVersion)
+})
+
 test("only an administrator's Service may wait for the port of another namespace", async () => {
   await apply(server, 0, service('first', 8100))
   const error = await apply(tenant, 1, service('second', 8100))
