@@ -8,7 +8,12 @@ import { activeRequest } from '../../crds/machine/drain-request.ts'
 import { offerNewerCopy } from '../../lib/backups/restore-risks.ts'
 import { copiesOf, isKept } from '../../lib/data-copies/copies.ts'
 import { findMovableData, type MovableData } from '../../lib/data-copies/movable.ts'
-import { describeMachineData, describePinnedData, describeSoleCopies } from '../../lib/data-copies/on-machine.ts'
+import {
+  describeMachineData,
+  describePinnedData,
+  describeSoleCopies,
+  MAX_NAMED,
+} from '../../lib/data-copies/on-machine.ts'
 import { describeStayingState, findStayingCopies, findStayingState } from '../../lib/data-copies/staying.ts'
 import { findSoleCopies } from '../../lib/images/holders.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
@@ -18,8 +23,6 @@ import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { type ListVisible, listStored, visibleTo } from './visible-objects.ts'
-
-const MAX_NAMED_IMAGES = 10
 
 export function machineDataWarnings(context: PluginContext): AdmissionPlugin {
   const { registry } = context
@@ -66,7 +69,7 @@ function describeDeletion(machine: Readonly<Machine>, listVisible: ListVisible, 
   if (data.length > 0)
     data.push(`the fleet loses that data with ${name}; to use its backups, run "flotilla volume restore --all"`)
   const images = describeSoleImages(machine, listVisible, registry)
-  if (images) data.push(`${images}; load them again`)
+  if (images) data.push(`${images}; see "flotilla image list", and load them again`)
   return [...data, ...offerRemainingCopies(name, listVisible)]
 }
 
@@ -112,7 +115,7 @@ function describeSoleImages(
   if (sole.length === 0) return undefined
   const references = sole.map(({ spec }) => spec.reference)
   const images = visible
-    ? `these loaded images: ${abbreviateList(references, MAX_NAMED_IMAGES)}`
+    ? `these loaded images: ${abbreviateList(references, MAX_NAMED)}`
     : 'loaded images that you may not list'
   return `${machine.metadata.name} stores the only available copy of ${images}`
 }

@@ -13,7 +13,8 @@ import {
 } from './copies.ts'
 import { type DeletionRequest, mayDelete } from './deletion.ts'
 
-const MAX_NAMED = 10
+/** Per warning, because warnings are HTTP headers. */
+export const MAX_NAMED = 10
 
 export interface SoleCopy {
   readonly copy: Copy

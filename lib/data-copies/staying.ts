@@ -6,9 +6,7 @@ import { abbreviateList } from '../util/text.ts'
 import { mayLeaveState } from '../workloads/unit-failover.ts'
 import { type Copy, ownerKey } from './copies.ts'
 import { homeOfUnit, type MovableData } from './movable.ts'
-import { findSoleDataCopies, type SoleCopy } from './on-machine.ts'
-
-const MAX_NAMED = 10
+import { findSoleDataCopies, MAX_NAMED, type SoleCopy } from './on-machine.ts'
 
 export function findStayingCopies(machine: string, copies: readonly Copy[], moving?: MovableData): SoleCopy[] {
   const { volumes = [], units = [] } = moving ?? {}

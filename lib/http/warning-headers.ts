@@ -14,7 +14,10 @@ export function warningHeaders(warnings: readonly string[]): Record<string, stri
   for (const text of warnings) {
     const header = `299 - ${quote(text.slice(0, MAX_WARNING_LENGTH))}`
     bytes += header.length
-    if (bytes > MAX_WARNINGS_BYTES) break
+    if (bytes > MAX_WARNINGS_BYTES) {
+      headers.push(`299 - "warnings omitted for lack of space: ${warnings.length - headers.length}"`)
+      break
+    }
     headers.push(header)
   }
   return { warning: headers }

@@ -5,12 +5,10 @@
 
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import type { Logger } from 'pino'
-import { Machine } from '../../../crds/machine/machine.ts'
 import {
   CONTROL_PLANE_PATH,
   type Condition,
   type ControlPlaneCredentials,
-  MEMBERS_PATH,
   type MemberReport,
 } from '../../../lib/server-api/control-plane.ts'
 import { methodNotAllowed, StatusError } from '../../registry/errors.ts'
@@ -46,21 +44,9 @@ interface ControlPlaneOptions {
   readonly log: Logger
 }
 
-/**
- * A user who may delete every Machine must be able to find out which are servers. A path rule in the role `admin`
- * would keep the owners of a namespace from granting that role.
- */
-function isListForRemoval(access: Access, { method, url, raw }: FastifyRequest): boolean {
-  if (method !== 'GET' || url !== MEMBERS_PATH) return false
-  const deletion = { verb: 'delete', group: Machine.group, resource: Machine.plural }
-  const decision = access.authorizer.decide(access.caller(raw).identity, deletion)
-  return decision.allowed && decision.condition === undefined
-}
-
 export async function controlPlaneRoutes(app: FastifyInstance, { access, controlPlane, log }: ControlPlaneOptions) {
-  const authorize = (request: FastifyRequest): ControlPlane => {
-    const { method, path, raw } = request
-    if (!isListForRemoval(access, request)) access.authorizePath(raw, method, path)
+  const authorize = ({ method, path, raw }: FastifyRequest): ControlPlane => {
+    access.authorizePath(raw, method, path)
     if (controlPlane === undefined)
       throw new StatusError(404, 'NotFound', 'this server does not run an etcd of its own', {})
     if (path.slice(PREFIX.length).split('/')[0] === 'credentials')

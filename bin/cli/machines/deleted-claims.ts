@@ -8,10 +8,16 @@ import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import { list } from '../volumes/backups.ts'
+import { warnIfForbidden } from '../volumes/unchecked.ts'
 
 /** Throws if draining the machine would erase the data of a claim. */
 export async function checkDeletedClaims(session: Session, machine: string): Promise<void> {
   if (await hasFeature(session, 'DataCopies')) return
+  const effect = 'cannot check for deleted claims, which lose their data with their pods'
+  await rejectErasure(session, machine).catch(warnIfForbidden(session, effect))
+}
+
+async function rejectErasure(session: Session, machine: string): Promise<void> {
   const claims = await list<PersistentVolumeClaim>(session, CLAIMS)
   const deleted = claims.filter(({ metadata }) => metadata.deletionTimestamp)
   if (deleted.length === 0) return

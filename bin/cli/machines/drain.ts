@@ -7,17 +7,18 @@ import { activeRequest } from '../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
+import type { MovableData } from '../../../lib/data-copies/movable.ts'
 import { drainOperation } from '../../../lib/diagnosis/drain.ts'
 import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
 import { readObject } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { warnIfUnchecked } from '../volumes/unchecked.ts'
+import { warnIfForbidden } from '../volumes/unchecked.ts'
 import { checkDeletedClaims } from './deleted-claims.ts'
 import { trackUnits, warnOfUnavailableUnits } from './drain-progress.ts'
 import { followDrain } from './follow-drain.ts'
-import { readLocalData, readMovableData } from './local-data.ts'
+import { readMovableData, reportLocalData } from './local-data.ts'
 import { changeSpec, requestDrain } from './request-drain.ts'
 import { chooseMember, removeMember, reportMember, retryWhileSettling } from './server-removal.ts'
 
@@ -50,7 +51,7 @@ export async function removeMachine(session: Session, word: string, options: Opt
   if (options.keepServer) await rejectRequestedMemberRemoval(session, name)
   const member = options.keepServer ? undefined : await chooseMember(session, name, force)
   if (force) {
-    await warnIfDataIsUnchecked(session, name)
+    await reportLocalData(session, name)
     await removeDirectly(session, name, member)
   } else if ((await requestAndFollow(session, name, options, { member })) !== 0) {
     if (!moveVolumes)
@@ -83,15 +84,17 @@ async function requestAndFollow(session: Session, name: string, options: Options
   await checkDeletedClaims(session, name)
   const units = await trackUnits(session, name)
   const joined = activeRequest((await readObject(api, MACHINES, name, { signal })) as Machine)
-  const needsMovable = moveVolumes || (isJson && joined?.moveVolumes)
-  const movable = needsMovable ? await readMovableData(session, name, remove || joined?.remove === true) : undefined
-  const localData = isJson ? await readLocalData(session, name, movable) : undefined
-  await warnIfDataIsUnchecked(session, name)
+  const readMovable = (): Promise<MovableData> => readMovableData(session, name, remove || joined?.remove === true)
+  const movable = moveVolumes ? await readMovable() : undefined
+  // Following the moves of another user needs no permission to list volumes.
+  const omitMoves = warnIfForbidden(session, 'data that is being moved may be listed as staying')
+  const moving = !movable && joined?.moveVolumes ? await readMovable().catch(omitMoves) : movable
+  const localData = await reportLocalData(session, name, moving)
   const machine = await requestDrain(session, name, {
     remove,
     etcdMember: member?.id,
     parallel,
-    volumes: moveVolumes ? movable?.volumes : undefined,
+    volumes: movable?.volumes,
   })
   const request = activeRequest(machine)
   if (request?.remove && !remove)
@@ -118,10 +121,6 @@ async function requestAndFollow(session: Session, name: string, options: Options
   }
   if (drained) await warnOfUnavailableUnits(session, units)
   return drained ? 0 : 1
-}
-
-function warnIfDataIsUnchecked(session: Session, name: string): Promise<void> {
-  return warnIfUnchecked(session, `whether ${name} stores the only copy of a volume, a unit's state or a loaded image`)
 }
 
 function noteContinuation({ out }: Session, machine: Readonly<Machine>): void {

@@ -1,13 +1,17 @@
 /** Reads the data that a drain moves or leaves. The warnings about it come from the server. */
 
+import type { Unit } from '../../../crds/unit/unit.ts'
 import { UNITS, VOLUMES } from '../../../lib/client/resources.ts'
 import { ownerKey } from '../../../lib/data-copies/copies.ts'
 import { findMovableData, type MovableData } from '../../../lib/data-copies/movable.ts'
-import type { SoleCopy } from '../../../lib/data-copies/on-machine.ts'
+import { MAX_NAMED, type SoleCopy } from '../../../lib/data-copies/on-machine.ts'
 import { findStayingCopies, findStayingState, listStatePaths } from '../../../lib/data-copies/staying.ts'
+import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
+import { printable } from '../terminal/output.ts'
 import { list } from '../volumes/backups.ts'
 import { listCopies } from '../volumes/copies.ts'
+import { warnIfForbidden, warnIfUnchecked } from '../volumes/unchecked.ts'
 
 interface LocalVolume {
   readonly name: string
@@ -40,9 +44,33 @@ export async function readMovableData(session: Session, machine: string, isRemov
   return findMovableData(machine, await list(session, VOLUMES), await list(session, UNITS), isRemoval)
 }
 
-export async function readLocalData(session: Session, machine: string, moving?: MovableData): Promise<LocalData> {
-  const copies = findStayingCopies(machine, (await listCopies(session, undefined)) ?? [], moving)
-  const units = findStayingState(machine, await list(session, UNITS), moving)
+/** Prints the data that stays, unless the server's warnings name all of it. */
+export async function reportLocalData(session: Session, machine: string, moving?: MovableData): Promise<LocalData> {
+  await warnIfUnchecked(session, `whether ${machine} stores the only copy of a volume or a loaded image`)
+  const data = await readLocalData(session, machine, moving)
+  const lines = describeLocalData(data)
+  const namedByServer = (await hasFeature(session, 'DataWarnings')) ? MAX_NAMED : 0
+  if (lines.length > namedByServer) {
+    session.out.warn(`this data stays behind on ${machine}:`)
+    for (const line of lines) session.out.note(printable(`  ${line}`))
+  }
+  return data
+}
+
+function describeLocalData({ volumes = [], unitState = [], keptCopies = [] }: LocalData): string[] {
+  return [
+    ...volumes.map(({ name, claim }) => `persistentvolume/${name} (claim ${claim})`),
+    ...unitState.map(({ unit, directories }) => `unit/${unit} (${directories.join(', ')})`),
+    ...keptCopies.map(({ name, owner, reason }) => `${owner} (copy ${name}, ${reason})`),
+  ]
+}
+
+async function readLocalData(session: Session, machine: string, moving?: MovableData): Promise<LocalData> {
+  const omit = warnIfForbidden(session, `not all data on ${machine} is listed`)
+  const allCopies = await listCopies(session, undefined).catch(omit)
+  const allUnits = await list<Unit>(session, UNITS).catch(omit)
+  const copies = findStayingCopies(machine, allCopies ?? [], moving)
+  const units = findStayingState(machine, allUnits ?? [], moving)
   const volumes = copies.filter(isInVolumeList).map(toLocalVolume)
   const unitState = units.map((unit) => ({ unit: unit.metadata.name, directories: listStatePaths(unit) }))
   const keptCopies = copies.filter((each) => !each.isCurrent && !isInVolumeList(each)).map(toKeptCopy)

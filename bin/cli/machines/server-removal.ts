@@ -18,7 +18,7 @@ import {
 } from '../../../lib/server-api/membership.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { hasFeature } from '../client/fleet-info.ts'
-import { requirePermissions } from '../client/permissions.ts'
+import { hasPermission } from '../client/permissions.ts'
 import { leaveRemovedServer } from '../client/removed-server.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
@@ -50,34 +50,32 @@ export async function chooseMember(
   name: string,
   isForced: boolean,
 ): Promise<MemberReport | undefined> {
-  const decide = async (): Promise<ServerRemoval> => {
-    const fleet = await readFleet(session).catch(ignoreApiError(403))
-    if (fleet === undefined)
-      return { warning: `you may not list the servers; if ${name} is one, it stays an etcd member` }
-    const removal = planServerRemoval(name, fleet, isForced)
-    // --force stores no request, which the server could have warned about.
-    const isWarned = !isForced && (await hasFeature(session, 'DataWarnings'))
-    if (removal.member === undefined || isWarned) return removal
-    return { ...removal, warning: describeLostTolerance(fleet.members, removal.member) }
-  }
+  const { out, signal } = session
   const isRetryable = (error: unknown): boolean => error instanceof QuorumError
-  const { member, warning } = await retry(decide, {
-    attempts: 2,
-    delayMs: RECHECK_DELAY_MS,
-    isRetryable,
-    signal: session.signal,
-  })
-  if (member) await requireMemberPermission(session, name, member)
-  else if (!warning) await warnIfUnchecked(session, `whether ${name} is the only server, which must not be erased`)
-  if (warning) session.out.note(printable(`warning: ${warning}`))
-  return member
-}
+  const recheck = { attempts: 2, delayMs: RECHECK_DELAY_MS, isRetryable, signal }
+  const fleet = await retry(() => readFleet(session), recheck).catch(ignoreApiError(403))
+  // Admission names a member that stays, also to a user who may not list the members.
+  if (fleet === undefined) {
+    await warnIfUnchecked(session, `whether ${name} stays an etcd member, and you may not list the servers`)
+    return undefined
+  }
 
-async function requireMemberPermission(session: Session, name: string, { id }: MemberReport): Promise<void> {
-  await requirePermissions(session, [{ verb: 'delete', path: `${MEMBERS_PATH}/${id}` }]).catch((error: unknown) => {
-    session.out.note(`${name} is a server; to remove only its Machine, add --keep-server`)
-    throw error
-  })
+  const { member, warning } = planServerRemoval(name, fleet, isForced)
+  if (member === undefined) {
+    if (warning) out.warn(warning)
+    else await warnIfUnchecked(session, `whether ${name} is the only server, which must not be erased`)
+    return undefined
+  }
+  if (!(await hasPermission(session, { verb: 'delete', path: `${MEMBERS_PATH}/${member.id}` }))) {
+    out.warn(`you may not remove etcd member ${displayName(member)}, so only the Machine is removed`)
+    return undefined
+  }
+
+  // --force stores no request, which the server could have warned about.
+  const isWarned = !isForced && (await hasFeature(session, 'DataWarnings'))
+  const lostTolerance = describeLostTolerance(fleet.members, member)
+  if (lostTolerance && !isWarned) out.warn(lostTolerance)
+  return member
 }
 
 async function readFleet(session: Session): Promise<Fleet> {

@@ -45,9 +45,14 @@ export async function list<T>({ api, signal }: Session, type: ResourceType, name
   return (await listObjects(api, type, { namespace, signal })).items as T[]
 }
 
-/** Includes the records of deleted namespaces. Those belong to the administrators, so a tenant has none. */
+/** Includes the records of deleted namespaces, which a tenant may not list. */
 export async function listRelocated<T>(session: Session, type: ResourceType): Promise<T[]> {
-  return (await list<T>(session, type, UNIT_BACKUP_NAMESPACE).catch(ignoreApiError(403))) ?? []
+  const records = await list<T>(session, type, UNIT_BACKUP_NAMESPACE).catch(ignoreApiError(403))
+  if (records === undefined)
+    session.out.warn(
+      `the data of deleted namespaces is left out, because you may not list it in ${UNIT_BACKUP_NAMESPACE}`,
+    )
+  return records ?? []
 }
 
 /** Also finds the backups of a deleted namespace, if the caller may read them. */

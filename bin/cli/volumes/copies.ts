@@ -8,6 +8,7 @@ import { hasFeature, requireFeature } from '../client/fleet-info.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { list, listRelocated } from './backups.ts'
+import { warnIfForbidden } from './unchecked.ts'
 
 /** How long the controller may take to update the records after a change. */
 export const RECORD_WAIT_MS = 15_000
@@ -32,6 +33,11 @@ export async function listRecords(session: Session, namespace: string | undefine
 export async function readCopies(session: Session, owner: BackupSource): Promise<Copy[] | undefined> {
   const copies = await listCopies(session, owner.namespace)
   return copies && copiesOf(copies, owner)
+}
+
+/** Also undefined for a custom role that was written for release 0.4.0, and therefore lacks DataCopies. */
+export async function readCopiesIfAllowed(session: Session, owner: BackupSource): Promise<Copy[] | undefined> {
+  return await readCopies(session, owner).catch(warnIfForbidden(session, 'lost and kept copies are not considered'))
 }
 
 export async function requireCopies(session: Session, owner: BackupSource): Promise<Copy[]> {

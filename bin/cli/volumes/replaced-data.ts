@@ -18,6 +18,8 @@ import {
 } from '../../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../../lib/data-copies/deletion.ts'
 import { findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import { awaitApplication } from './application.ts'
 import { pollCopies } from './copies.ts'
@@ -65,10 +67,20 @@ async function noteRevert(session: Session, transfers: readonly VolumeTransfer[]
 }
 
 /** Waits until the records show the transfers, so that the user's next command acts on the right copies. */
-async function readHints(session: Session, transfers: readonly VolumeTransfer[]): Promise<Hints> {
+async function awaitRecords(session: Session, transfers: readonly VolumeTransfer[]): Promise<Copy[] | undefined> {
   const areRecorded = (copies: readonly Copy[]): boolean => transfers.every((transfer) => isRecorded(transfer, copies))
-  // A failed request for a hint must not fail a transfer that has succeeded.
-  const copies = await pollCopies(session, transfers[0]?.metadata.namespace, areRecorded).catch(() => undefined)
+  try {
+    if (!(await hasFeature(session, 'DataCopies'))) return undefined
+    return await pollCopies(session, transfers[0]?.metadata.namespace, areRecorded)
+  } catch (error) {
+    // A failed request for a hint must not fail a transfer that has succeeded.
+    if (!session.signal.aborted) session.out.warn(`cannot check the replaced data: ${errorMessage(error)}`)
+    return undefined
+  }
+}
+
+async function readHints(session: Session, transfers: readonly VolumeTransfer[]): Promise<Hints> {
+  const copies = await awaitRecords(session, transfers)
   if (copies === undefined) {
     const keys = transfers.filter(hasReplacedData).map(transferTarget).map(sourceKey)
     const discards = keys.map((key) => `flotilla volume discard ${key}`)

@@ -25,7 +25,7 @@ import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
 import { CONTROLLER_WAIT_MS, list, listBackups, parseSource } from './backups.ts'
 import { BackupNotFoundError, chooseBackup, findSet } from './choose-backup.ts'
-import { readCopies } from './copies.ts'
+import { readCopiesIfAllowed } from './copies.ts'
 import { findGlobalInstances } from './lost-volumes.ts'
 import { finishReplacement } from './replaced-data.ts'
 import { createTransfer, haveSucceeded, runTransfers, type TransferRequest } from './transfers.ts'
@@ -97,7 +97,7 @@ export async function restoreSet(
     return []
   }
   // Controllers that record no copies would restore only the requested claim, so they get the whole group.
-  const needsGroup = requests.length > 1 && !(await readCopies(session, target))?.length
+  const needsGroup = requests.length > 1 && !(await readCopiesIfAllowed(session, target))?.length
   const transfers = await runTransfers(session, needsGroup ? requests : requests.slice(0, 1))
   if (!haveSucceeded(transfers)) return undefined
   if (transfers.length < requests.length)
@@ -122,7 +122,7 @@ async function selectBackups(session: Session, source: BackupSource, options: Re
   const { out, signal } = session
   const atMs = options.at === undefined ? undefined : parseSinceMs(options.at, Date.now())
   if (atMs !== undefined) out.note(`looking for the last backup up to ${new Date(atMs).toISOString()}`)
-  const copies = await readCopies(session, source)
+  const copies = await readCopiesIfAllowed(session, source)
   const select = (backups: readonly Backup[]): Selection => {
     const choice = chooseBackup(backups, source, { atMs, snapshot: options.snapshot, copies })
     return { ...choice, set: options.as ? [choice.backup] : findSet(backups, choice.backup) }
@@ -147,7 +147,10 @@ export async function ensureNamespace({ api, out, signal }: Session, name: strin
     if (metadata.deletionTimestamp) throw new Error(`namespace ${name} is being deleted; try again when it is gone`)
     return Math.max(0, Date.now() - Date.parse(metadata.creationTimestamp ?? ''))
   } catch (error) {
-    if (isApiError(error, 403)) return Number.POSITIVE_INFINITY
+    if (isApiError(error, 403)) {
+      out.warn(`cannot check whether the namespace ${name} exists: ${error.message}`)
+      return Number.POSITIVE_INFINITY
+    }
     if (!isApiError(error, 404)) throw error
   }
   const createTransfers = { verb: 'create', group: TRANSFERS.group, resource: TRANSFERS.plural, namespace: name }

@@ -15,7 +15,7 @@ import { buildRevertSpec, findRevertObstacle, isReportedLoss } from '../../../li
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { listBackups, parseSource } from './backups.ts'
-import { getNamedCopy, readCopies, requireCopies } from './copies.ts'
+import { getNamedCopy, readCopiesIfAllowed, requireCopies } from './copies.ts'
 import { replaceData } from './replaced-data.ts'
 import { prepareRevertByTransfer } from './without-records.ts'
 
@@ -31,7 +31,7 @@ export async function revert(session: Session, word: string, options: Options): 
   const timeoutMs = parseTimeoutMs(options.timeout)
   const target = parseSource(word, options.namespace ?? api.namespace)
   const key = sourceKey(target)
-  const copies = await (options.copy === undefined ? readCopies : requireCopies)(session, target)
+  const copies = await (options.copy === undefined ? readCopiesIfAllowed : requireCopies)(session, target)
   if (copies === undefined)
     return await replaceData(session, await prepareRevertByTransfer(session, target, options.transfer), timeoutMs)
 

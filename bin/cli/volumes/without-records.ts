@@ -1,6 +1,6 @@
 /**
- * `flotilla volume move`, `revert` and `discard` for a server of release 0.4.0. Kept data is identified by the
- * transfer that has replaced it.
+ * `flotilla volume move`, `revert` and `discard` for a server of release 0.4.0, and `revert` for a custom role that
+ * cannot read DataCopies. Kept data is identified by the transfer that has replaced it.
  */
 import { type BackupSource, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'

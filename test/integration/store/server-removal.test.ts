@@ -4,7 +4,9 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { ClusterRole, ClusterRoleBinding, Machine } from '../../../crds/index.ts'
+import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
 import { type CommandResult, runCommand } from '../../support/cli.ts'
+import { recentKubectl } from '../../support/kubectl.ts'
 import { memberNotes } from '../../support/managed-etcd.ts'
 import { machine } from '../../support/objects.ts'
 import type { RunningProcess } from '../../support/process.ts'
@@ -15,7 +17,7 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 
-const test = suiteOf('removing servers', { needs: ['etcd'] })
+const test = suiteOf('removing servers', { needs: ['etcd', 'kubectl 1.34'] })
 const step = scenario(test)
 const RBAC = 'rbac.authorization.k8s.io'
 const EXIT_REMOVED = 78
@@ -54,8 +56,12 @@ async function startControllers({ dataDir }: Product): Promise<RunningProcess> {
   return started
 }
 
+async function listMembers(through: Product): Promise<MemberReport[]> {
+  return JSON.parse((await run('cluster members -o json', through)).stdout)
+}
+
 async function countMembers(through: Product): Promise<number> {
-  return JSON.parse((await run('cluster members -o json', through)).stdout).length
+  return (await listMembers(through)).length
 }
 
 test.after(async () => {
@@ -70,8 +76,32 @@ step('the only server keeps running without its Machine', async () => {
   await createMachine(0)
 })
 
+step('neither kubectl nor the CLI removes a server that the quorum needs', async () => {
+  for (let added = 0; added < 2; added++) await addServer()
+  const { admin, kubeconfig, dataDir } = server(0)
+  const members = await listMembers(server(0))
+  const etcdMember = members.find(({ name }) => name === memberNotes(dataDir).name)?.id
+  const patch = JSON.stringify({ spec: { unschedulable: true, drain: { id: 'test', remove: true, etcdMember } } })
+  await server(2).process.crash()
+  await until(async () => (await listMembers(server(0))).some(({ answers }) => !answers), { what: 'a dead member' })
+  const results = [
+    await recentKubectl().run(['patch', 'machine', 'm0', '--type=merge', '-p', patch], { kubeconfig }),
+    await run('machine remove m0', server(0)),
+    await run('machine remove m0 --force', server(0)),
+  ]
+  for (const { code, stderr } of results) {
+    assert.is(code, 1, stderr)
+    assert.match(stderr, 'a quorum of 2 must respond', stderr)
+  }
+  assert.not.ok((await admin.get(Machine, 'm0')).spec?.unschedulable)
+
+  const { code, stderr } = await run('machine remove m2 --force', server(0))
+  assert.is(code, 0, stderr)
+  await servers.pop()?.[Symbol.asyncDispose]()
+})
+
 step('--keep-server removes only the Machine', async () => {
-  for (let added = 0; added < 3; added++) await addServer()
+  for (let added = 0; added < 2; added++) await addServer()
   assert.is((await run('machine remove m1 --force --keep-server', server(0))).code, 0)
   assert.is(await countMembers(server(0)), 4)
   await createMachine(1)
@@ -104,12 +134,23 @@ step('a user who may only delete Machines removes no member, and is warned', asy
     subjects,
     roleRef: { apiGroup: RBAC, kind: 'ClusterRole', ...metadata },
   })
-  assert.match((await run('machine remove m1', anna)).stderr, /--keep-server.*delete the path/s)
-  const { code, stderr } = await run('machine remove m1 --keep-server', anna)
+  const { code, stderr } = await run('machine remove m1', anna)
   assert.is(code, 0, stderr)
   assert.match(stderr, 'm1 stays an etcd member')
   assert.is(await countMembers(server(0)), 3)
   await createMachine(1)
+})
+
+step('the role admin removes the Machine of a server, and is told that the member stays', async () => {
+  const admin = { kubeconfig: join(tempDir(), 'kubeconfig') }
+  writeFileSync(admin.kubeconfig, (await run('user create ben --role admin', server(0))).stdout)
+  for (const command of ['machine remove m1', 'machine remove m1 --force']) {
+    const { code, stderr } = await run(command, admin)
+    assert.is(code, 0, stderr)
+    assert.match(stderr, /m1 stays an etcd member.*cluster-admin/)
+    await createMachine(1)
+  }
+  assert.is(await countMembers(server(0)), 3)
 })
 
 step('the server that created the cluster, leads the controllers and serves the command is removed', async () => {

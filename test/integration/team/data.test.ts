@@ -4,7 +4,16 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { ControlPlane } from '../../../api-server/http/routes/control-plane.ts'
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
-import { BackupPolicy, DataCopy, Machine, Pod, Unit, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
+import {
+  BackupPolicy,
+  ClusterRole,
+  DataCopy,
+  Machine,
+  Pod,
+  Unit,
+  VolumeBackup,
+  VolumeTransfer,
+} from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import type { CopyStatus } from '../../../crds/machine/data-copy.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
@@ -121,7 +130,6 @@ test('the removal of a server keeps the quorum, and names a member that stays', 
   const removal = { remove: true, etcdMember: '1' }
   assert.match(await tryDrain('m1', removal, server), 'one more failure loses its quorum')
   assert.match(await dryRun('delete machine m1', admin), 'flotilla etcd remove m1-abcdef')
-  assert.match((await flotilla('machine remove m1 --timeout 1s', admin)).stderr, /--keep-server.*delete the path/s)
   assert.match(await tryDrain('m1', removal, admin), 'requires a further permission')
   assert.match((await flotilla('cluster members', tenant)).stderr, /forbidden/i)
   members = etcdMembers('++-')
@@ -155,6 +163,31 @@ test('a schedule without a repository gets a warning', async () => {
 
 test('a list of volumes says what it could not check', async () => {
   assert.match((await flotilla('volume list', tenant)).stderr, /only the namespace default.*overdue backups/s)
+  assert.match((await flotilla('volume list pvc/data', tenant)).stderr, 'deleted namespaces is left out')
+})
+
+test('a role without DataCopies still drains and restores, and learns what was not checked', async () => {
+  const resources = ['machines', 'units', 'pods', 'persistentvolumeclaims', 'volumebackups']
+  const rules = [{ apiGroups: ['*'], resources, verbs: ['get', 'list', 'watch', 'patch'] }]
+  await server.admin.create(ClusterRole, { metadata: { name: 'operator' }, rules })
+  const operator = await createUser('otto --role operator')
+  await store(Machine, 'spare', {})
+  const { stdout, stderr } = await flotilla('drain spare --timeout 10ms -o json', operator)
+  assert.match(stdout, '"machine": "spare"', stderr)
+  assert.match(stderr, /not all data on spare is listed.*datacopies/)
+  const restore = await flotilla('volume restore pvc/data', operator)
+  assert.match(restore.stderr, /copies are not considered.*whether the namespace default exists/s)
+})
+
+test('a forced removal lists more volumes than fit into a warning', async () => {
+  await store(Machine, 'full', {})
+  const claims = Array.from({ length: 12 }, (_, index) => `default/many-${index}`)
+  for (const claim of claims) {
+    const { metadata, spec, status } = copyOn('full', `pvc/${claim}`)
+    await store(DataCopy, metadata.name, { ...spec, volumeName: metadata.name }, status)
+  }
+  const { stderr } = await flotilla('machine remove full --force', admin)
+  for (const claim of claims) assert.match(stderr, `(claim ${claim})`)
 })
 
 test.run()

@@ -133,6 +133,7 @@ test('warnings are quoted and limited in number and length', () => {
   assert.equal(warningHeaders(['unknown field "a\\b"\r\n\u00e9']).warning, ['299 - "unknown field \\"a\\\\b\\"???"'])
   const { warning = [] } = warningHeaders(Array.from({ length: 1_000 }, () => 'x'.repeat(1_000)))
   assert.ok(warning.length > 2 && warning.join('').length <= 4_096)
+  assert.match(warning.at(-1) ?? '', 'omitted for lack of space: 996')
 })
 
 test('shutdown waits for in-flight requests, up to a timeout', async () => {
