@@ -23,7 +23,6 @@ import { typedClient } from '../../../lib/client/typed-client.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
-import { printable } from '../terminal/output.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import {
   createWaitReporter,
@@ -113,8 +112,7 @@ async function advanceToServing(session: Session, force: boolean): Promise<CaRot
   const annotations = { ...secret.metadata.annotations, [FORCE_FINISH_ANNOTATION]: String(force) }
   const data = encodeCaRotation({ ...replacement, stage: 'serving' })
   const body = { ...secret, metadata: { ...secret.metadata, annotations }, data }
-  const { warnings } = await session.api.request('PUT', ROTATION_PATH, { body, signal: session.signal })
-  for (const warning of warnings) session.out.note(printable(`warning: ${warning}`))
+  await session.api.request('PUT', ROTATION_PATH, { body, signal: session.signal })
   return replacement
 }
 

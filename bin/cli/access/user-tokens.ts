@@ -17,7 +17,6 @@ import { bundleExpiryMs } from '../../../lib/pki/expiry.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
-import { printable } from '../terminal/output.ts'
 import { listTokenSecrets, reachableServer, requireCaCertificate, TOKEN_SECRETS } from './tokens.ts'
 
 export interface UserToken {
@@ -46,7 +45,7 @@ export function isValid({ metadata }: UserToken): boolean {
 
 /** Reads all that a kubeconfig needs, so that a failure precedes the first write. */
 export async function prepareIssuer(session: Session): Promise<Issuer> {
-  const { api, out, signal } = session
+  const { api, signal } = session
   const caCertificate = requireCaCertificate(session)
   const server = await reachableServer(session)
   const fleet = await api.refreshServers()
@@ -55,8 +54,7 @@ export async function prepareIssuer(session: Session): Promise<Issuer> {
     const token = newUserToken()
     const secret = userTokenSecret(token, user, TOKEN_NAMESPACE)
     const body = { ...secret, metadata: { ...secret.metadata, annotations } }
-    const { warnings } = await api.request('POST', TOKEN_SECRETS, { body, signal })
-    for (const warning of warnings) out.note(printable(`warning: ${warning}`))
+    await api.request('POST', TOKEN_SECRETS, { body, signal })
     const content = { server, caCertificate, user, namespace, tlsServerName: 'flotilla' }
     const kubeconfig = renderKubeconfig({ ...content, token: `${token.id}.${token.secret}` })
     return fleet ? withServerContexts(kubeconfig, { fleet }) : kubeconfig
@@ -71,10 +69,7 @@ export async function revokeTokens(session: Session, tokens: readonly UserToken[
       'warning: the server is too old to revoke ServiceAccount tokens, join tokens or additional bindings with a kubeconfig; review them',
     )
   for (const { metadata } of tokens) {
-    const response = await api
-      .request('DELETE', `${TOKEN_SECRETS}/${metadata.name}`, { signal })
-      .catch(ignoreApiError(404))
-    for (const warning of response?.warnings ?? []) out.note(printable(`warning: ${warning}`))
+    await api.request('DELETE', `${TOKEN_SECRETS}/${metadata.name}`, { signal }).catch(ignoreApiError(404))
   }
   await waitForRevocation(session, tokens).catch((error: unknown) => {
     if (!isAuthenticationFailure(error)) throw error
