@@ -46,6 +46,7 @@ test.after(async () => {
 async function flotilla(command: string): Promise<string> {
   const { code, stdout, stderr } = await runCommand(command.split(' '), server)
   assert.is(code, 0, `${command}: ${stderr}`)
+  if (command === 'ca finish') assert.match(stderr, /user tokens stay valid.*: anna, ci\n/)
   return stdout
 }
 

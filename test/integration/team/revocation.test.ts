@@ -137,7 +137,7 @@ test("an administrator's join tokens end despite finalizers, and the users that 
 
   const { stderr } = await flotilla('user remove dora')
   assert.match(stderr, /kubeconfigs that dora issued.*: emil\n/)
-  assert.match(stderr, 'After a compromise')
+  assert.is(stderr.match(/After a compromise/g)?.length, 1)
   assert.equal(await accepted(dora.token, own, unrelated, emil.token), [false, false, true, true])
 })
 
