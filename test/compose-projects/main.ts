@@ -5,6 +5,7 @@
 import { cpSync, existsSync, readdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
+import { Namespace } from '../../crds/index.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { startUserDocker, type UserDocker } from '../support/compose.ts'
 import {
@@ -15,6 +16,7 @@ import {
 } from '../support/compose-fleet.ts'
 import { moveToOwnNetwork } from '../support/lab/own-namespaces.ts'
 import { addInstalledProgramsToPath, requirement } from '../support/requirements.ts'
+import { createUser } from '../support/team.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { installStandIns } from './install.ts'
 import { readProject } from './project.ts'
@@ -44,16 +46,18 @@ async function deploy(fleet: ComposeFleet, user: UserDocker, source: string, nam
   const file = ['-f', findComposeFile(cwd) ?? '']
   const namespace = project.name.replaceAll('_', '-')
   const { admin, dataDir } = fleet.product
-  const { result, writes } = await recordWrites(admin, dataDir, () =>
-    fleet.tryRun(['apply', ...file, ...WAIT], { cwd, env }),
-  )
+  // The namespace has no Pod Security level, because many published projects mount host paths.
+  await admin.create(Namespace, { metadata: { name: namespace } })
+  const { kubeconfig } = await createUser(fleet.product, namespace, { role: 'edit', namespace })
+  const apply = () => fleet.tryRun(['apply', ...file, ...WAIT], { cwd, env, kubeconfig })
+  const { result, writes } = await recordWrites(admin, dataDir, apply, namespace)
   const output = result.stdout + result.stderr
   if (result.code !== 0 && writes.length === 0) return { verdict: 'refused', problems: [output] }
   try {
     const problems = result.code === 0 ? await verifyProject(fleet, project, namespace) : [output]
     return { verdict: problems.length === 0 ? 'deployed' : 'failed', problems, output }
   } finally {
-    await fleet.run(['delete', ...file], { cwd, env })
+    await fleet.run(['delete', ...file], { cwd, env, kubeconfig })
     await fleet.waitUntilEmpty(namespace)
   }
 }

@@ -38,16 +38,14 @@ export interface PodContainer extends RunningContainer {
   readonly machine: FleetMachine
 }
 
-type CommandOptions = Omit<FlotillaOptions, 'kubeconfig'>
-
 export interface ComposeFleet extends AsyncDisposable {
   readonly product: Product
   readonly machines: readonly FleetMachine[]
   readonly inside: LabFaults['inside']
-  /** Returns any exit status. */
-  tryRun(args: readonly string[], options?: CommandOptions): Promise<Finished>
+  /** Returns any exit status. Runs as the administrator, unless the options have a kubeconfig. */
+  tryRun(args: readonly string[], options?: FlotillaOptions): Promise<Finished>
   /** Rejects with the output if the command fails. */
-  run(args: readonly string[], options?: CommandOptions): Promise<Finished>
+  run(args: readonly string[], options?: FlotillaOptions): Promise<Finished>
   /** The running containers of a service, without those of terminating pods. */
   containers(namespace: string, service: string): Promise<PodContainer[]>
   /** Rejects unless the service has exactly one. */
@@ -61,8 +59,8 @@ export async function runInContainer({ engine, id }: RunningContainer, script: s
   return output.trim()
 }
 
-/** Returns the admin's write requests while `action` runs, including image uploads but not dry runs. */
-export async function recordWrites<T>(admin: ApiClient, dataDir: string, action: () => Promise<T>) {
+/** Returns the write requests of `user`, or of the admin, while `action` runs, with image uploads but without dry runs. */
+export async function recordWrites<T>(admin: ApiClient, dataDir: string, action: () => Promise<T>, user?: string) {
   const readLog = (): AuditRecord[] =>
     readFileSync(join(dataDir, 'audit.log'), 'utf8')
       .trim()
@@ -79,9 +77,9 @@ export async function recordWrites<T>(admin: ApiClient, dataDir: string, action:
   const result = await action()
   const end = await mark()
   const records = readLog().slice(start, end)
-  const adminName = records.at(-1)?.user
+  const writer = user ?? records.at(-1)?.user
   const isWrite = ({ dryRun, resource }: AuditRecord) => !dryRun && !resource?.endsWith('reviews')
-  return { result, writes: records.filter((record) => record.user === adminName && isWrite(record)) }
+  return { result, writes: records.filter((record) => record.user === writer && isWrite(record)) }
 }
 
 async function listMachines({ admin, dataDir }: Product): Promise<FleetMachine[]> {

@@ -16,6 +16,7 @@ import { runProcess } from '../../support/process.ts'
 import { BUNDLE } from '../../support/product.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
+import { createTenant } from '../../support/team.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { createShop, expectPost, installWordPress, type Post, publishPost, type Site } from './wordpress.ts'
@@ -34,13 +35,13 @@ let fleet: LabFleet
 let faults: LabFaults
 let pebble: Pebble
 let storage: Storage
-let shell: Shell
+let shells: Record<string, Shell>
 let survivor = 'm1'
 /** The page's example values, and the actual ones. */
 const values = new Map<string, string>()
 const posts: Post[] = []
 
-const follow = (heading: string) => createManualRunner({ '': shell }, values)(commandsBelow(PAGE, heading))
+const follow = (heading: string) => createManualRunner(shells, values)(commandsBelow(PAGE, heading))
 
 const oldSite: Site = (path, body) => {
   const file = join(tempDir(), 'body')
@@ -71,7 +72,7 @@ async function readPodUid(name: string): Promise<string | undefined> {
 }
 
 /** The old host's shell, in the project's directory, with `flotilla` and `docker compose`. */
-function createShell(): Shell {
+function createShell(kubeconfig: string): Shell {
   const home = tempDir()
   const standalone = commandPath('docker-compose')
   writeFiles(home, {
@@ -82,7 +83,7 @@ function createShell(): Shell {
     ...user.env,
     PATH: `${home}/bin:${process.env.PATH}`,
     DOCKER_CONFIG: `${home}/docker`,
-    KUBECONFIG: fleet.product.kubeconfig,
+    KUBECONFIG: kubeconfig,
   }
   return async (command) => {
     const argv = ['bash', '-o', 'pipefail', '-c', `exec 2>&1; ${command}`]
@@ -110,7 +111,8 @@ step('WordPress runs under Compose, and gets a post with an attachment', async (
 step('the fleet is prepared, and the dry run sends nothing', async () => {
   fleet = await startLabFleet(2, ['--lease-duration', '30s'])
   faults = labFaults(fleet.product)
-  shell = createShell()
+  const tenant = await createTenant(fleet.product, 'shop')
+  shells = { '': createShell(tenant.kubeconfig), admin: createShell(fleet.product.kubeconfig) }
   storage = await startRestServer(await fleet.on('m1', "getent hosts up.flotilla.internal | cut -d' ' -f1"))
   copyFileSync(storage.flags.at(-1) ?? '', join(directory, 's3.env'))
   values.set('s3:https://s3.example/backups', storage.url)
@@ -123,14 +125,14 @@ step('the fleet is prepared, and the dry run sends nothing', async () => {
   writeFileSync(file, readFileSync(file, 'utf8').replace('  web:\n', `  web:\n${line}\n`))
   await follow('Prepare while the old site runs')
   for (const machine of fleet.machines) assert.not.match(await fleet.on(machine, 'docker images'), 'shop')
-  assert.not.match(await fleet.kubectl('get', 'namespaces'), 'shop')
+  assert.is(await fleet.kubectl('get', 'all,pvc,secrets,ingresses', '-n', 'shop', '-o', 'name'), '')
 })
 
 step('the fleet serves the same post over HTTPS, and accepts another', async () => {
   await follow('Move the data')
   await pebble.resolve(HOST, await findAddress('m1'))
   const [apply, ...backups] = commandsBelow(PAGE, 'Deploy')
-  const run = createManualRunner({ '': shell }, values)
+  const run = createManualRunner(shells, values)
   await run(apply ? [apply] : [])
   await expectAllPosts(newSite)
   posts.push(await publishPost(newSite))

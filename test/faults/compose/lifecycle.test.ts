@@ -1,5 +1,5 @@
 // deadline: 400 s
-/** What happens to a running Compose project when it is applied again, changed, disrupted and deleted. */
+/** What happens to a tenant's Compose project when it is applied again, changed, disrupted and deleted. */
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/index.ts'
 import { startUserDocker, type UserDocker, writeFiles, writeProject } from '../../support/compose.ts'
@@ -14,6 +14,7 @@ import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
+import { createTenant, type TestUser } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 import { buildProbeImages, PROBE_IMAGE } from './probe.ts'
 
@@ -63,6 +64,7 @@ const test = suiteOf('a Compose project on a fleet', { needs: COMPOSE_FLEET_REQU
 const step = scenario(test)
 let user: UserDocker
 let fleet: ComposeFleet
+let tenant: TestUser
 let directory: string
 
 test.before(async () => {
@@ -70,6 +72,7 @@ test.before(async () => {
   const archive = await buildProbeImages(user)
   fleet = await startComposeFleet(user.env)
   await fleet.run(['image', 'load', archive])
+  tenant = await createTenant(fleet.product, PROJECT)
   directory = writeProject(PROJECT, {
     'compose.yaml': COMPOSE_FILE,
     'writer.sh': WRITER,
@@ -84,12 +87,13 @@ test.after(async () => {
   await user?.[Symbol.asyncDispose]()
 })
 
-const apply = () => fleet.run(['apply', '-f', 'compose.yaml', '--wait', '--min-ready=1s'], { cwd: directory })
+const runAsTenant = (...args: string[]) => fleet.run(args, { cwd: directory, kubeconfig: tenant.kubeconfig })
+const apply = () => runAsTenant('apply', '-f', 'compose.yaml', '--wait', '--min-ready=1s')
 const runIn = async (service: string, script: string) => runInContainer(await fleet.container(PROJECT, service), script)
 const listContainerIds = () => Promise.all(SERVICES.map(async (name) => (await fleet.container(PROJECT, name)).id))
 
 async function listWrites(): Promise<string[]> {
-  const { writes } = await recordWrites(fleet.product.admin, fleet.product.dataDir, apply)
+  const { writes } = await recordWrites(fleet.product.admin, fleet.product.dataDir, apply, tenant.name)
   return writes.map(({ verb, resource, subresource, name }) => [verb, resource, subresource, name].join(' '))
 }
 
@@ -163,7 +167,7 @@ step("a deleted pod's replacement waits until it has stopped writing", async () 
 })
 
 step('"delete -f" keeps the data, and an apply right after it has one writer', async () => {
-  await fleet.run(['delete', '-f', 'compose.yaml'], { cwd: directory })
+  await runAsTenant('delete', '-f', 'compose.yaml')
   for (const service of SERVICES) {
     const isStopping = async () => (await fleet.containers(PROJECT, service)).length === 0
     await until(isStopping, { what: `${service} stops`, timeoutMs: 30_000 })

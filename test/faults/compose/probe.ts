@@ -27,6 +27,8 @@ export interface Probe {
 
 export interface ProbedProject {
   readonly name: string
+  /** Default: baseline. */
+  readonly podSecurityLevel?: 'privileged'
   readonly files: ProjectFiles
   /** The services that keep running. */
   readonly services: readonly string[]

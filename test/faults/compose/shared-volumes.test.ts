@@ -1,5 +1,5 @@
 // deadline: 300 s
-/** A project whose services are connected by volumes: it is imported, exposed, backed up, drained and restored. */
+/** A tenant's project whose services share volumes: it is imported, exposed, backed up, drained and restored. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Pod, Service } from '../../../crds/index.ts'
@@ -9,8 +9,9 @@ import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
+import { createTenant } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
-import { type BackupLab, DATA_REQUIREMENTS, SLOW, startBackupLab } from '../data/lab.ts'
+import { type BackupLab, commandsAs, DATA_REQUIREMENTS, SLOW, startBackupLab } from '../data/lab.ts'
 
 /** `early` starts first and mounts only a new volume, while `db` mounts only the imported directory. */
 const COMPOSE_FILE = `
@@ -30,11 +31,13 @@ const inShop = { namespace: 'shop' }
 const test = suiteOf('a Compose project with shared volumes', { needs: [...DATA_REQUIREMENTS, 'compose'] })
 const step = scenario(test)
 let lab: BackupLab
+let tenant: ReturnType<typeof commandsAs>
 let file: string
 
 test.before(async () => {
   file = join(writeProject('shop', { 'compose.yaml': COMPOSE_FILE, 'data/PG_VERSION': '17' }), 'compose.yaml')
   lab = await startBackupLab()
+  tenant = commandsAs(await createTenant(lab.product, 'shop'))
   await Promise.all(lab.machines.map((machine) => lab.on(machine, importBusyboxScript(BUSYBOX))))
 })
 test.after(() => lab?.[Symbol.asyncDispose]())
@@ -46,17 +49,17 @@ async function expectPodsOn(machine: string): Promise<void> {
 }
 
 step('the database is refused, and the command in the refusal lets the project start on its data', async () => {
-  const { code, stderr } = await lab.attempt('apply -f', file)
+  const { code, stderr } = await tenant.attempt('apply -f', file)
   assert.is(code, 1)
   const [, command = ''] = /"flotilla (volume import [^"]+)"/.exec(stderr) ?? []
-  await lab.run(command, '--machine', 'm2')
-  await lab.run('apply --wait -f', file)
+  await tenant.run(command, '--machine', 'm2')
+  await tenant.run('apply --wait -f', file)
   await expectPodsOn('m2')
   assert.is((await inPod('web-0', 'cat /data/PG_VERSION')).trim(), '17')
 })
 
 step('flotilla expose opens only its own port to the other machine', async () => {
-  await lab.run('expose service/web -n shop --host shop.example')
+  await tenant.run('expose service/web -n shop --host shop.example')
   const service = await lab.admin.get(Service, 'web-http', inShop)
   const pod = await lab.admin.get(Pod, 'web-0', inShop)
   const request = (address: string) => lab.on('m1', `busybox wget -qO- http://${address}/data/PG_VERSION 2>&1 || true`)
@@ -69,13 +72,13 @@ step('a drain moves all services with their volumes, and the next apply changes 
   await lab.run('drain m2 --move-volumes')
   await expectPodsOn('m1')
   assert.is((await inPod('web-0', 'cat /data/PG_VERSION /cache/file')).trim(), '17first')
-  assert.not.match(await lab.run('apply --wait -f', file), /configured|created/)
+  assert.not.match(await tenant.run('apply --wait -f', file), /configured|created/)
 })
 
 step('a restore brings back the files of a backup', async () => {
-  await lab.run('volume backup pvc/cache -n shop')
+  await tenant.run('volume backup pvc/cache -n shop')
   await inPod('early-0', 'echo second >/cache/file')
-  await lab.run('volume restore pvc/cache -n shop')
+  await tenant.run('volume restore pvc/cache -n shop')
   await expectPodsOn('m1')
   assert.is((await inPod('web-0', 'cat /data/PG_VERSION /cache/file')).trim(), '17first')
 })

@@ -1,8 +1,10 @@
 /** Compose and Flotilla behind one interface, so that the same probes run on both. */
-import { Pod } from '../../../crds/index.ts'
+import { Namespace, Pod } from '../../../crds/index.ts'
+import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import type { UserDocker } from '../../support/compose.ts'
 import { type ComposeFleet, type RunningContainer, runInContainer, SERVICE_LABEL } from '../../support/compose-fleet.ts'
+import { createTenant } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 import { PROBE_IMAGE, type Probe, type ProbedProject, STRANGER } from './probe.ts'
 
@@ -13,7 +15,7 @@ interface ServiceInstance extends RunningContainer {
 
 export interface System {
   /** Resolves when the system reports that the project is up. */
-  up(directory: string): Promise<unknown>
+  up(directory: string, project: ProbedProject): Promise<unknown>
   down(directory: string, project: string): Promise<unknown>
   find(project: string, service: string): Promise<ServiceInstance>
 }
@@ -46,16 +48,26 @@ export async function openCompose(user: UserDocker): Promise<System> {
   }
 }
 
+/** Each project is deployed and deleted by the tenant of its namespace. */
 export async function openFlotilla(fleet: ComposeFleet): Promise<System> {
   const metadata = { name: 'stranger', labels: { [SERVICE_LABEL]: 'stranger' } }
   const spec = { containers: [{ name: 'stranger', image: PROBE_IMAGE }] } as Pod['spec']
   await fleet.product.admin.create(Pod, { metadata, spec }, { namespace: 'default' })
   const findStranger = () => fleet.container('default', 'stranger')
   await until(findStranger, { what: 'the pod in another namespace runs', timeoutMs: 60_000 })
+  const kubeconfigs = new Map<string, string>()
   return {
-    up: (cwd) => fleet.run(['apply', '-f', 'compose.yaml', '--wait', '--timeout=2m'], { cwd }),
+    async up(cwd, { name, podSecurityLevel }) {
+      const { kubeconfig } = await createTenant(fleet.product, name)
+      kubeconfigs.set(name, kubeconfig)
+      if (podSecurityLevel) {
+        const body = { metadata: { labels: { [ENFORCE_LABEL]: podSecurityLevel } } }
+        await fleet.product.admin.patch(Namespace, name, { type: 'merge', body })
+      }
+      await fleet.run(['apply', '-f', 'compose.yaml', '--wait', '--timeout=2m'], { cwd, kubeconfig })
+    },
     async down(cwd, project) {
-      await fleet.run(['delete', '-f', 'compose.yaml'], { cwd })
+      await fleet.run(['delete', '-f', 'compose.yaml'], { cwd, kubeconfig: kubeconfigs.get(project) ?? '' })
       await fleet.waitUntilEmpty(project)
     },
     async find(project, service) {
@@ -81,7 +93,7 @@ async function runProbe({ from, script }: Probe, instance: ServiceInstance, vari
 export async function observe(system: System, project: ProbedProject, directory: string): Promise<Map<Probe, string>> {
   const outputs = new Map<Probe, string>()
   try {
-    await system.up(directory)
+    await system.up(directory, project)
     const variables: string[] = []
     for (const service of project.services) {
       const { address } = await system.find(project.name, service)

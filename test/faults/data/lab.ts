@@ -23,6 +23,19 @@ export type BackupLab = Awaited<ReturnType<typeof startBackupLab>>
 
 export const otherMachine = (machine: string) => (machine === 'm1' ? 'm2' : 'm1')
 
+export function commandsAs({ kubeconfig }: { readonly kubeconfig: string }) {
+  /** Runs `flotilla`. `command` is split at spaces, and `rest` is appended as it is. */
+  const attempt = (command: string, ...rest: string[]) =>
+    flotilla([...command.split(' '), ...rest], { kubeconfig, ...SLOW })
+  /** Like `attempt`, but expects success and returns both output streams. */
+  const run = async (command: string, ...rest: string[]) => {
+    const { code, stdout, stderr } = await attempt(command, ...rest)
+    assert.is(code, 0, `${command}: ${stdout}${stderr}`)
+    return stdout + stderr
+  }
+  return { attempt, run }
+}
+
 /** The default policy is suspended, so that a volume has only the backups that its test takes or schedules. */
 export async function startBackupLab(machineCount = 2, flags: readonly string[] = ['--lease-duration', '30s']) {
   const fleet = await startLabFleet(machineCount, flags)
@@ -31,15 +44,7 @@ export async function startBackupLab(machineCount = 2, flags: readonly string[] 
   const storageDirectory = tempDir()
   const storage = await startRestServer(hostAddress, storageDirectory)
 
-  /** Runs `flotilla`. `command` is split at spaces, and `rest` is appended as it is. */
-  const attempt = (command: string, ...rest: string[]) =>
-    flotilla([...command.split(' '), ...rest], { ...fleet.product, ...SLOW })
-  /** Like `attempt`, but expects success and returns both output streams. */
-  const run = async (command: string, ...rest: string[]) => {
-    const { code, stdout, stderr } = await attempt(command, ...rest)
-    assert.is(code, 0, `${command}: ${stdout}${stderr}`)
-    return stdout + stderr
-  }
+  const { attempt, run } = commandsAs(fleet.product)
 
   await admin.create(BackupPolicy, { metadata: { name: 'default' }, spec: { claims: {}, units: {}, suspend: true } })
   await run('volume enable-backups', ...storage.flags)

@@ -81,7 +81,7 @@ test('no request to a replicated Unit fails during a rollout, or while a broken 
 })
 
 test("no request fails during Helm's upgrade, failed upgrade and rollback", async () => {
-  const guide = openGuide('guides/helm.md', fleet.hosts.directory, await fleet.createRunner())
+  const guide = openGuide('guides/helm.md', fleet.hosts.directory, await fleet.createTenantRunner('docs'))
   const site = { url: 'http://docs.example/' }
   await guide.follow('Install')
 

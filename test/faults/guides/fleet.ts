@@ -19,7 +19,7 @@ export const SERVERS = ['host1', 'host2', 'host3']
 const PACKAGES = ['docker.io', 'nftables', 'conntrack', 'haproxy', 'wireguard-tools', 'wireguard-go', 'restic']
 /** Commands that a reader would repeat until the fleet has caught up. None of them writes. */
 const RETRIED = /^(?:curl \S+ \S+$|flotilla (?:machine list|why|status)\b)/
-const RETRY_TIMEOUT_MS = 60_000
+const RUNNER_OPTIONS = { retried: RETRIED, timeoutMs: 60_000 }
 
 export interface ReadmeFleet extends AsyncDisposable {
   readonly hosts: SshHosts
@@ -31,6 +31,8 @@ export interface ReadmeFleet extends AsyncDisposable {
   createHost(name: string): Promise<void>
   /** Runs a page's commands after the README's `export`. `values` replace its examples. */
   createRunner(values?: ReadonlyMap<string, string>, shells?: Readonly<Record<string, Shell>>): Promise<ManualRunner>
+  /** Runs the commands with the prompt `admin$` as the administrator, and the others as the namespace's tenant. */
+  createTenantRunner(namespace: string, values?: ReadonlyMap<string, string>): Promise<ManualRunner>
   /** Runs a command of the test itself on the workstation, and returns its output. Rejects if it fails. */
   run(command: string): Promise<string>
   /** Stands in for DNS: `curl` connects to this host for every name, and trusts the CA if one is given. */
@@ -54,6 +56,16 @@ async function setUp(hosts: SshHosts, docker: UserDocker): Promise<ReadmeFleet> 
   const workstation = logged((command) => hosts.workstation(`${environment}\n${command}`))
   const readme = commandsBelow('../README.md', 'On your own hosts')
   const profile = readme.filter(({ text }) => text.startsWith('export '))
+  const admin: Shell = (command) => workstation([...profile.map(({ text }) => text), command].join('\n'))
+  const run = async (command: string): Promise<string> => {
+    const { code, output } = await admin(command)
+    assert.is(code, 0, `${command}\n${output}`)
+    return output.trim()
+  }
+  const createTenant = async (namespace: string): Promise<void> => {
+    await run(`kubectl label namespace ${namespace} pod-security.kubernetes.io/enforce=baseline`)
+    await run(`flotilla user create ${namespace} --role edit -n ${namespace} >${namespace}.kubeconfig`)
+  }
   const address = (host: string): string => hosts.machine(host).address
   const createHost = async (name: string): Promise<void> => {
     await hosts.create(name)
@@ -69,16 +81,21 @@ async function setUp(hosts: SshHosts, docker: UserDocker): Promise<ReadmeFleet> 
     address,
     createHost,
     async createRunner(values = new Map(), shells = {}) {
-      const options = { retried: RETRIED, timeoutMs: RETRY_TIMEOUT_MS }
-      const runner = createManualRunner({ '': workstation, ...shells }, values, options)
+      const runner = createManualRunner({ '': workstation, ...shells }, values, RUNNER_OPTIONS)
       await runner(profile)
       return runner
     },
-    async run(command) {
-      const { code, output } = await workstation([...profile.map(({ text }) => text), command].join('\n'))
-      assert.is(code, 0, `${command}\n${output}`)
-      return output.trim()
+    async createTenantRunner(namespace, values = new Map()) {
+      let creation: Promise<void> | undefined
+      const tenant: Shell = async (command) => {
+        // The guide's first command creates the namespace.
+        creation ??= createTenant(namespace)
+        await creation
+        return admin(`export KUBECONFIG=$PWD/${namespace}.kubeconfig\n${command}`)
+      }
+      return createManualRunner({ '': tenant, admin }, values, RUNNER_OPTIONS)
     },
+    run,
     pointCurlAt(host, ca) {
       const settings = [`connect-to = "::${address(host)}:"`, 'max-time = 30']
       if (ca !== undefined) {

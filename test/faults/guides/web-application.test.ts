@@ -58,9 +58,12 @@ step('the README creates the fleet', async () => {
     ['https://ca.example/directory', `${pebble.directory} --ca-bundle ${pebble.caFile}`],
     ['s3:https://s3.example/backups', storage.url],
   ])
-  const runner = await fleet.createRunner(values)
-  application = openGuide('guides/web-application.md', fleet.hosts.directory, runner)
-  replacement = openGuide('guides/replace-host.md', fleet.hosts.directory, runner)
+  application = openGuide(
+    'guides/web-application.md',
+    fleet.hosts.directory,
+    await fleet.createTenantRunner('shop', values),
+  )
+  replacement = openGuide('guides/replace-host.md', fleet.hosts.directory, await fleet.createRunner(values))
 })
 
 step('an order that is placed over HTTPS is stored in PostgreSQL', async () => {

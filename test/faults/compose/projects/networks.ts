@@ -120,6 +120,8 @@ const PUBLISHED_PORT_PROBES: readonly Probe[] = [
 
 export const NETWORKS: ProbedProject = {
   name: 'networks',
+  // A port on 127.0.0.1 is a host port.
+  podSecurityLevel: 'privileged',
   files: { 'compose.yaml': COMPOSE_FILE },
   services: ['web', 'db', 'tool'],
   probes: [...NAME_PROBES, ...ISOLATION_PROBES, ...PUBLISHED_PORT_PROBES],
