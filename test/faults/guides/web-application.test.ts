@@ -86,8 +86,9 @@ step('no request fails during the release of a new version', async () => {
   await expectNoFailedRequest(fleet, { url: ORDERS, ca: pebble.root }, () =>
     application.follow('Release a new version'),
   )
+  const image = 'flotilla.invalid/shop/shop:2'
   const listImages = "kubectl get pods -n shop -l app=web -o jsonpath='{.items[*].spec.containers[*].image}'"
-  await until(async () => (await fleet.run(listImages)) === 'shop:2 shop:2', {
+  await until(async () => (await fleet.run(listImages)) === `${image} ${image}`, {
     what: 'the old pods to exit',
     timeoutMs: WAIT_TIMEOUT_MS,
   })
