@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { type BackupSource, sourceKey } from '../../crds/backup/volume-backup.ts'
 import { retry } from '../async/retry.ts'
 import { waitFor } from '../async/wait-for.ts'
+import { tryParseObject } from '../encoding/json.ts'
 import { runOrThrow } from '../os/command.ts'
 import { syncFileSystem } from '../os/durable-file.ts'
 import { errorMessage } from '../util/errors.ts'
@@ -40,8 +41,6 @@ interface Download extends RestoreOptions {
   readonly supportsSparse: boolean
   /** restic 0.17 and newer download only what the target lacks. */
   readonly supportsResume: boolean
-  /** restic 0.18 and newer. */
-  readonly supportsAttributeFilter: boolean
 }
 
 const DIG_TIMEOUT_MS = 6 * 3_600_000
@@ -71,11 +70,7 @@ export async function restoreSnapshot(repository: Repository, options: RestoreOp
 
     const target = join(await realpath(staging), 'root')
     const help = await restic(repository, ['restore', '--no-lock', '--help'], { signal })
-    const features = {
-      supportsSparse: help.includes('--sparse'),
-      supportsResume: help.includes('--overwrite'),
-      supportsAttributeFilter: help.includes('--exclude-xattr'),
-    }
+    const features = { supportsSparse: help.includes('--sparse'), supportsResume: help.includes('--overwrite') }
     await downloadThroughOutages({ ...options, ...features, repository, snapshot, cacheDir, target })
     const directories = await findDirectories(snapshot, target)
     if (!features.supportsSparse) await digHoles(target, join(staging, 'times'), signal)
@@ -133,19 +128,29 @@ async function downloadOnce(download: Download): Promise<void> {
   }
   const sparse = download.supportsSparse ? ['--sparse'] : []
   const args = ['restore', snapshot.id, '--no-lock', '--verify', ...sparse, '--target', target]
-  const options = { signal, cacheDir, onLine, stallLimitMs: STALL_LIMIT_MS }
   try {
-    await restic(repository, args, { ...options, onProgress })
+    await restic(repository, args, { signal, cacheDir, onProgress, onLine, stallLimitMs: STALL_LIMIT_MS })
   } catch (error) {
     const isFatal = !(error instanceof ResticError) || error instanceof FileError
     const isExplained = hasTriedAllFiles && (failedPaths.size > 0 || attributeWarning !== undefined)
     if (isFatal || !isExplained) throw error
-    // restic skips --verify after any error. This pass compares the files, and leaves their attributes alone.
-    if (failedPaths.size === 0 && download.supportsAttributeFilter)
-      await restic(repository, [...args, '--exclude-xattr', '*'], options)
+    if (failedPaths.size === 0) await verifyContents(download)
   }
   if (attributeWarning) download.onWarning?.(attributeWarning)
   if (failedPaths.size > 0) onPartial?.(describeFailedPaths([...failedPaths]))
+}
+
+/** restic skips --verify after any error. A dry run (0.17 and newer) also hashes each file, and sets no attributes. */
+async function verifyContents({ repository, snapshot, target, cacheDir, signal }: Download): Promise<void> {
+  let isIdentical = false
+  const onLine = (line: string): void => {
+    const message = tryParseObject(line)
+    if (message?.message_type === 'summary') isIdentical = !message.bytes_restored
+  }
+  const args = ['restore', snapshot.id, '--no-lock', '--dry-run', '--overwrite', 'always', '--json', '--target', target]
+  await restic(repository, args, { signal, cacheDir, onLine, stallLimitMs: STALL_LIMIT_MS })
+  if (!isIdentical)
+    throw new Error('the restored files differ from the backup; check the disk, or choose another machine')
 }
 
 /** Takes restic's lines, and reports each `PATH: CAUSE`. If a path has line breaks, its error lasts until the next one. */

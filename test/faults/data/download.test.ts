@@ -88,7 +88,7 @@ test('an attribute that the destination refuses is not damage', async () => {
   try {
     const attributes = `os.setxattr('a', 'trusted.large', bytes(20000)); os.setxattr('b', 'trusted.small', b'kept')`
     await using backup = await backUp(
-      `echo 1 >a; echo 2 >b; chmod 640 a; python3 -c "import os; ${attributes}"`,
+      `echo 1 >a; echo 2 >b; ln b c; ln -s b d; chmod 640 a; python3 -c "import os; ${attributes}"`,
       directory,
     )
     const onWarning = (warning: string): void => assert.match(warning, 'extended attributes, first those of "a"')
