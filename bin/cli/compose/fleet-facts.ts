@@ -1,12 +1,6 @@
 /** Reads the few facts about the fleet on which the mapping of a project depends. They are the same for every user. */
 import { hostname } from 'node:os'
-import type {
-  Deployment,
-  PersistentVolume,
-  PersistentVolumeClaim,
-  Pod,
-  Secret,
-} from '../../../crds/kubernetes/index.ts'
+import type { Deployment, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
 import { SECRET_ARGUMENTS } from '../../../crds/machine/agent-features.ts'
 import type { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
@@ -17,7 +11,6 @@ import {
   JOBS,
   PODS,
   type ResourceType,
-  SECRETS,
   STATEFUL_SETS,
   VOLUMES,
 } from '../../../lib/client/resources.ts'
@@ -50,7 +43,6 @@ export async function readFleetFacts(
     claims: describeClaims(state),
     routing,
     machines,
-    secrets: objectsOf<Secret>(state, SECRETS),
     expandsSecretArguments: await expandsSecretArguments(session),
   }
 }

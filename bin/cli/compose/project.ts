@@ -1,5 +1,4 @@
 /** Loads a Compose project by running `docker compose config`, which needs no Docker daemon. */
-import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
@@ -97,7 +96,6 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
     otherKeys,
     variables,
     substitutedWords,
-    secretSalt: substitutedWords.size > 0 ? randomUUID() : '',
     relativeSources,
     unsetVariables: messages.flatMap((message) => UNSET_VARIABLE.exec(message)?.[1] ?? []).toSorted(),
     warnings: messages.filter((message) => !UNSET_VARIABLE.test(message)).map((message) => `Compose: ${message}`),

@@ -208,8 +208,6 @@ export interface ComposeProject {
   readonly variables: ReadonlyMap<string, string>
   /** By service: the words of its entrypoint, command, health check and hooks that may contain a variable's value. */
   readonly substitutedWords: ReadonlyMap<string, ReadonlySet<string>>
-  /** Random if there are such words, so that the name of a Secret cannot confirm a guess at them. Never stored. */
-  readonly secretSalt: string
   /** The bind mount sources that belong to the project, by absolute path: `./PATH`, `../PATH` or `~/PATH`. */
   readonly relativeSources: ReadonlyMap<string, string>
   /** Variables that are used without a default and are not set. */

@@ -28,7 +28,9 @@ export function findSubstitutedWords(
 /** `written` is a list of words, or a line that Compose splits after it has substituted the variables. */
 function compare(words: readonly string[] | null | undefined, written: unknown): readonly string[] {
   if (!words || isLiteral(written)) return []
-  if (Array.isArray(written)) return words.filter((_, index) => !isLiteral(written[index]))
+  // If Compose has split a line before substituting, a value with spaces shifts the later words.
+  if (Array.isArray(written))
+    return words.filter((word, index) => !isLiteral(written[index]) || written[index].replaceAll('$$', '$') !== word)
   const writtenWords = typeof written === 'string' ? written.trim().split(/\s+/) : []
   // A value may contain spaces and quotes, so it can reach into every later word.
   const first = words.findIndex((word, index) => word !== writtenWords[index])

@@ -27,14 +27,14 @@ test('substituted words are found in every form and file, whatever their value',
   assert.equal(found, { extended: ['two', 'words'], included: ['run'], check: ['ping $1'] })
 })
 
-test('a value is only in a Secret, whose name cannot be computed and changes only with the value', async () => {
+test('a value is only in a Secret, whose name changes only with the value', async () => {
   await using fleet = await startControlPlane({ controllers: false })
   const project = createProject(fleet, 'shop', { '.env': 'URL=hunter-1' })
   project.write({ web: { command: 'serve --db=$URL', healthcheck: { test: ['CMD', 'ping', '$URL'] } } })
-  const guessedName = /web-env-\w+/.exec((await project.apply(0, '--dry-run')).stdout)?.[0]
+  const { stdout: planned } = await project.apply(0, '--dry-run')
+  assert.is((await project.apply(0, '--dry-run')).stdout, planned)
   await project.apply(0)
-  assert.ok(guessedName)
-  assert.not.match((await project.names('secrets')).join(), guessedName)
+  assert.match((await project.names('secrets')).join(), /web-env-\w+/.exec(planned)?.[0] ?? 'a planned Secret')
   assert.match((await project.apply(0)).stderr, 'is up to date')
 
   writeFiles(project.directory, { '.env': 'URL=hunter-2' })

@@ -77,11 +77,17 @@ test('a failed startup probe stops the container with the grace period of the pr
 
 test('probes and hooks get secret arguments exactly, and no message reveals them', async () => {
   const value = `hunter's "two" $HOME`
-  const env = [{ name: 'FLOTILLA_COMMAND_0', value }]
+  const env = [
+    { name: 'FLOTILLA_COMMAND_0', value },
+    { name: 'X', value: 'x' },
+  ]
   const reference = '$(FLOTILLA_COMMAND_0)'
+  const literals = ['$(X)', '$$', '$(FLOTILLA_COMMAND_1)']
   const container = shell(STAYS, {
     env,
-    lifecycle: { postStart: { exec: { command: ['sh', '-c', 'printf %s "$0" >/tmp/word', reference] } } },
+    lifecycle: {
+      postStart: { exec: { command: ['sh', '-c', 'printf %s "$0" "$@" >/tmp/word', reference, ...literals] } },
+    },
     readinessProbe: { exec: { command: ['cat', reference] }, ...OFTEN },
   })
   await machine.createPod('secret', { containers: [container] })
@@ -92,7 +98,7 @@ test('probes and hooks get secret arguments exactly, and no message reveals them
     await until(async () => (await machine.events(name)).join().includes(text), { what: text, timeoutMs: 30_000 })
     assert.not.match((await machine.events(name)).join(), 'hunter')
   }
-  assert.is((await inContainer('secret', 'cat', '/tmp/word')).output, value)
+  assert.is((await inContainer('secret', 'cat', '/tmp/word')).output, value + literals.join(''))
   await machine.admin.delete(Pod, 'secret', { ...NAMESPACE, graceSeconds: 0 })
 })
 

@@ -1,5 +1,4 @@
 /** Everything that the mapping depends on, so that it can be a pure function. */
-import type { Secret } from '../../../../crds/kubernetes/index.ts'
 import type { Routing } from '../../ingress/objects.ts'
 import type { ComposeProject } from '../schema.ts'
 
@@ -30,8 +29,6 @@ export interface FleetFacts {
   readonly routing: Routing
   /** Read only if a service mounts a path of its machine. */
   readonly machines: FleetMachines | undefined
-  /** The project's Secrets. */
-  readonly secrets: readonly Secret[]
   /** Whether all agents take the arguments of probes and hooks from a Secret. */
   readonly expandsSecretArguments: boolean
 }
@@ -52,7 +49,6 @@ export const EMPTY_FLEET: FleetFacts = {
   claims: new Map(),
   routing: { ingresses: [], classes: [] },
   machines: undefined,
-  secrets: [],
   expandsSecretArguments: true,
 }
 

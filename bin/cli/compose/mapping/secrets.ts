@@ -1,6 +1,5 @@
 /** Builds the immutable Secrets of a service. Their names follow their content, so a change restarts the service. Pure. */
 import { pbkdf2Sync } from 'node:crypto'
-import { isDeepStrictEqual } from 'node:util'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { objectMetadata, type ServiceContext, sortedEntries } from './context.ts'
 
@@ -18,20 +17,12 @@ export function buildSecret(
 ): ApiObject {
   const encoded = Object.fromEntries([...contents].map(([key, content]) => [key, content.toString('base64')]))
   const entries = sortedEntries(encoded)
-  const salt = `${context.namespace}/${context.objectName}${context.project.secretSalt}`
+  const salt = `${context.namespace}/${context.objectName}`
   const digest = pbkdf2Sync(JSON.stringify(entries), salt, DIGEST_ITERATIONS, DIGEST_BYTES, 'sha256').toString('hex')
-  const prefix = `${context.objectName}-${purpose}-`
-  // The salt may differ in each run, and unchanged content must not restart the service.
-  const deployed = context.fleet.secrets.find(
-    ({ metadata, data }) =>
-      metadata.name.slice(0, -digest.length) === prefix &&
-      !metadata.deletionTimestamp &&
-      isDeepStrictEqual(sortedEntries(data), entries),
-  )
   return {
     apiVersion: 'v1',
     kind: 'Secret',
-    metadata: objectMetadata(context, deployed?.metadata.name ?? prefix + digest),
+    metadata: objectMetadata(context, `${context.objectName}-${purpose}-${digest}`),
     type: 'Opaque',
     immutable: true,
     data: Object.fromEntries(entries),

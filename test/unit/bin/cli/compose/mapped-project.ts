@@ -53,7 +53,6 @@ export function map(services: Readonly<Record<string, object>>, scenario: Scenar
     command: ['docker-compose'],
     variables: new Map(),
     substitutedWords: new Map(),
-    secretSalt: '',
     relativeSources: new Map(Object.keys(paths).map((path) => [`${DIRECTORY}/${path}`, `./${path}`])),
     unsetVariables: [],
     warnings: [],

@@ -52,6 +52,11 @@ test('a password is only in the Secret, even if a command or health check contai
   )
 })
 
+test('a part of a value is hidden even at the position of a literal word', () => {
+  const words = findSubstitutedWords({ command: ['$0', '-p', 'hunter', '-v'] }, { command: ['$$0', '$FLAGS', '-v'] })
+  assert.equal([...words], ['-p', 'hunter', '-v'])
+})
+
 test('hooks hide their variables, and one without a shell warns if the agents cannot', () => {
   const hooks = (value: string) => ({
     post_start: [{ command: ['login', value] }],
