@@ -11,6 +11,7 @@ import { discardAdmission } from './discards.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
+import { ingressHostProtection } from './ingress-hosts.ts'
 import { ingressClassWarnings, ingressExclusionWarnings } from './ingress-settings.ts'
 import { legacyAccessAdmission } from './legacy-access.ts'
 import { limitRange } from './limit-range.ts'
@@ -61,6 +62,7 @@ export async function startAdmission(
     limitRange(context),
     runtimeClass(registry),
     ingressAdmission(registry, ingressMarking),
+    ingressHostProtection(context),
     legacyAccessAdmission(registry),
     unitRestartAdmission(registry),
     ingressClassWarnings(registry),

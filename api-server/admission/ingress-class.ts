@@ -5,15 +5,15 @@ import { recordAt } from '../../crds/kind/record.ts'
 import { CustomResourceDefinition } from '../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
 import { describeCertManagerFix, usesCertManager } from '../../lib/ingress/acme.ts'
-import { CLAIMS, claimedHostsOf, wildcardOf, writeClaims } from '../../lib/ingress/claims.ts'
+import { CLAIMS, writeClaims } from '../../lib/ingress/claims.ts'
 import * as builtIn from '../../lib/ingress/class.ts'
 import { planIngresses } from '../../lib/ingress/plan.ts'
 import { quote } from '../../lib/ingress/problem.ts'
 import type { RunningMigration } from '../migrations/migration.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
-import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
+import { listNeighbors } from './ingress-hosts.ts'
 import { markInactive } from './mark-inactive.ts'
 
 /** An Ingress that names another class is never ours, and stays unchanged. */
@@ -72,16 +72,6 @@ function describeMissingClass(ingress: builtIn.Ingress, classes: readonly builtI
   return classes.length > 0
     ? `no IngressClass is the default, so Flotilla does not serve the Ingress; set spec.ingressClassName to ${builtIn.CLASS_NAME}`
     : undefined
-}
-
-/** The other Ingresses that can affect the routes of `ingress`. */
-function listNeighbors(registry: Registry, ingress: builtIn.Ingress): builtIn.Ingress[] {
-  const { name, namespace } = ingress.metadata
-  const hosts = new Set(claimedHostsOf(ingress).flatMap((host) => [host, wildcardOf(host)]))
-  return [...registry.feed.cache(Ingress).entries.from('', '')]
-    .map((entry) => objectOf(entry) as builtIn.Ingress)
-    .filter(({ metadata }) => metadata.name !== name || metadata.namespace !== namespace)
-    .filter((other) => claimedHostsOf(other).some((host) => hosts.has(host)))
 }
 
 function recordClaims(object: ApiObject, previous: ApiObject | undefined, isServed: boolean): void {

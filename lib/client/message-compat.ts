@@ -42,9 +42,9 @@ export function isStoreDiskFull({ message }: Failure): boolean {
   return message.includes('the disk of the store is full')
 }
 
-/** A warning that an Ingress is not served, because another namespace has its host or path. */
-export function isForeignRouteConflict(warning: string): boolean {
-  return warning.includes(': an Ingress in another namespace ')
+/** A warning or refusal that an Ingress is not served, because another namespace has its host or path. */
+export function isForeignRouteConflict(message: string): boolean {
+  return message.includes(': an Ingress in another namespace ')
 }
 
 /** Whether the diagnosis of a Job reports that it has given up, rather than that one of its pods is failing. */

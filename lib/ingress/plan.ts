@@ -54,9 +54,7 @@ export function planIngresses(ingresses: readonly Ingress[], classes: readonly I
       verdicts.set(key, { ingress, state, settings: {}, routes: [], tls: [], problems: [] })
       continue
     }
-    const { settings, isBlocked, problems } = readAnnotations(ingress, classOf(ingress, classes)?.metadata.annotations)
-    const claimant = { key, namespace, ingress, sharedWith: settings.sharedWith ?? [] }
-    drafts.push({ ...claimant, settings, isBlocked, granted: new Set(), routes: [], problems: [...problems] })
+    drafts.push(toDraft(ingress, classes))
   }
   const grants: Grant[] = []
   const byAge = new Set<Draft>()
@@ -81,6 +79,13 @@ export function planIngresses(ingresses: readonly Ingress[], classes: readonly I
   const secured = new Set(certificates.flatMap(({ hosts }) => hosts))
   for (const draft of drafts) reportMissingCertificates(draft, secured)
   return { verdicts, routes, certificates }
+}
+
+function toDraft(ingress: Ingress, classes: readonly IngressClass[]): Draft {
+  const { name, namespace = '' } = ingress.metadata
+  const { settings, isBlocked, problems } = readAnnotations(ingress, classOf(ingress, classes)?.metadata.annotations)
+  const claimant = { key: `${namespace}/${name}`, namespace, ingress, sharedWith: settings.sharedWith ?? [] }
+  return { ...claimant, settings, isBlocked, granted: new Set(), routes: [], problems: [...problems] }
 }
 
 /** Whether the built-in controller is responsible for the Ingress. */
@@ -127,15 +132,44 @@ function reportMissingCertificates({ ingress, granted, problems }: Draft, secure
   }
 }
 
-/** Does not name the owner, because readers of this namespace's Events may have no access to the other one. */
 function reportTaken(draft: Draft, host: string): void {
-  // The default backend still applies to the Ingress's own hosts.
-  if (host === UNMATCHED && draft.ingress.spec?.rules?.length) return
+  if (!isOptionalClaim(draft.ingress, host))
+    draft.problems.push({ reason: 'HostTaken', message: describeTaken(draft, host, 'it') })
+}
+
+/** A default backend that loses the unknown hosts still applies to the Ingress's own hosts. */
+function isOptionalClaim({ spec }: Ingress, host: string): boolean {
+  return host === UNMATCHED && Boolean(spec?.rules?.length)
+}
+
+/** Does not name the owner, because this namespace's users may have no access to the other one. */
+function describeTaken({ namespace }: Claimant, host: string, claimed: string): string {
   const subject = host === UNMATCHED ? 'the default backend' : describeHost(host)
-  draft.problems.push({
-    reason: 'HostTaken',
-    message: `cannot serve ${subject}: an Ingress in another namespace claimed it first; use another host, or have that Ingress annotated with ${SHARE_HOSTS}=${draft.namespace}`,
-  })
+  return `cannot serve ${subject}: an Ingress in another namespace claimed ${claimed} first; use another host, or have that Ingress annotated with ${SHARE_HOSTS}=${namespace}`
+}
+
+/** The claims by which `ingress` would inherit a host that another namespace owns, as messages by claimed host. */
+export function findHostConflicts(
+  ingress: Ingress,
+  others: readonly Ingress[],
+  classes: readonly IngressClass[],
+): Map<string, string> {
+  const claimants = [...others, ingress]
+    .filter((each) => isOfBuiltInClass(each, classes) && !isInactive(each.metadata))
+    .map((each) => toDraft(each, classes))
+  const conflicts = new Map<string, string>()
+  const holders = new Map<string, Claimant[]>()
+  for (const { host, claimant, lostTo } of decideClaims(claimants)) {
+    if (claimant.ingress !== ingress) {
+      if (!lostTo) holders.set(host, [...(holders.get(host) ?? []), claimant])
+    } else if (lostTo) {
+      if (!isOptionalClaim(ingress, host)) conflicts.set(host, describeTaken(claimant, host, 'it'))
+    } else if (host.startsWith('*') && !holders.has(host)) {
+      const isForeign = [...holders].some(([each, held]) => wildcardOf(each) === host && !mayJoin(claimant, held))
+      if (isForeign) conflicts.set(host, describeTaken(claimant, host, 'a matching host'))
+    }
+  }
+  return conflicts
 }
 
 interface Claimant {
@@ -160,16 +194,22 @@ function decideClaims<C extends Claimant>(claimants: readonly C[]): Claim<C>[] {
   const holders = new Map<string, C[]>()
   return claimsByAge(claimants).map(({ host, claimant }) => {
     const held = holders.get(host) ?? holders.get(wildcardOf(host) ?? host) ?? []
-    const [owner] = held
-    const isShared = ({ namespace, sharedWith }: C) =>
-      namespace === owner?.namespace && (sharedWith.includes(claimant.namespace) || sharedWith.includes('*'))
-    if (owner && owner.namespace !== claimant.namespace && !held.some(isShared))
-      return { host, claimant, lostTo: owner }
+    if (!mayJoin(claimant, held)) return { host, claimant, lostTo: held[0] }
     const granted = holders.get(host) ?? [...held]
     granted.push(claimant)
     holders.set(host, granted)
     return { host, claimant, lostTo: undefined }
   })
+}
+
+/** The first holder's namespace owns the host, and any of its Ingresses can share it. */
+function mayJoin(claimant: Claimant, holders: readonly Claimant[]): boolean {
+  const [owner] = holders
+  if (owner === undefined || owner.namespace === claimant.namespace) return true
+  return holders.some(
+    ({ namespace, sharedWith }) =>
+      namespace === owner.namespace && (sharedWith.includes(claimant.namespace) || sharedWith.includes('*')),
+  )
 }
 
 function claimsByAge<C extends Claimant>(claimants: readonly C[]) {
@@ -178,7 +218,7 @@ function claimsByAge<C extends Claimant>(claimants: readonly C[]) {
     const times = readClaims(ingress)
     return claimedHostsOf(ingress).map((host) => {
       // An Ingress without rules exists to be the fleet's default backend, so it precedes those that also have rules.
-      const rank = host === UNMATCHED && ingress.spec?.rules?.length ? 1 : 0
+      const rank = isOptionalClaim(ingress, host) ? 1 : 0
       // A claim that the API server has not recorded yet sorts last.
       const time = times.get(host) ?? `~${ingress.metadata.creationTimestamp}`
       return { host, claimant, order: `${rank} ${time} ${key}` }

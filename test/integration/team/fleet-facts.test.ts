@@ -7,6 +7,7 @@ import { StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { ACME_ZONES } from '../../../lib/ingress/acme.ts'
+import { SHARE_HOSTS } from '../../../lib/ingress/annotations.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
 import { EXCLUDE_LABEL } from '../../../lib/ingress/machines.ts'
 import { TRUSTED_PROXIES } from '../../../lib/ingress/proxies.ts'
@@ -67,7 +68,7 @@ test('expose and acme status have the same result for a tenant', async () => {
   const expose = 'expose statefulset/web -n shop --port 80 --host'
   const { code, stderr } = await runCommand(`${expose} held.example`.split(' '), tenant)
   assert.is(code, 1)
-  assert.match(stderr, /cannot expose .* another namespace claimed it first/)
+  assert.match(stderr, 'another namespace claimed it first')
 
   const plan = `${expose} *.shop.example --dry-run -o json`
   assert.is(await succeed(tenant, plan), await succeed(server, plan))
@@ -76,6 +77,26 @@ test('expose and acme status have the same result for a tenant', async () => {
   const { certificates } = JSON.parse(await succeed(tenant, 'acme status -o json'))
   assert.is(certificates.length, 1)
   assert.equal(certificates, JSON.parse(await succeed(server, 'acme status -n shop -o json')).certificates)
+})
+
+test("only an administrator can add a claim on another namespace's host, unless it is shared", async () => {
+  const create = (name: string, flags: string): string => `create ingress ${name} --class ${CLASS_NAME} ${flags}`
+  const rule = (host: string): string => `--rule ${host}/=web:80`
+  const fallback = '--default-backend web:80'
+  await kubectl(server, create('owner', ['a.one.test', '*.two.test', ''].map(rule).join(' ')))
+  await kubectl(server, create('fallback', fallback))
+  for (const flags of [...['a.one.test', '*.one.test', 'a.two.test', ''].map(rule), fallback])
+    assert.match((await kubectl(tenant, create('late', flags), 1)).stderr, /forbidden: .* in another namespace claimed/)
+  await kubectl(tenant, create('own', `${rule('b.one.test')} ${fallback}`))
+
+  await kubectl(tenant, `create ingress other --class other ${rule('a.one.test')}`)
+  const patch = `patch ingress/other -p {"spec":{"ingressClassName":"${CLASS_NAME}"}}`
+  assert.match((await kubectl(tenant, patch, 1)).stderr, 'claimed it first')
+  assert.match((await kubectl(server, `${patch} -n shop`)).stderr, /Warning: .* claimed it first/)
+  await kubectl(tenant, 'label ingress/other still=updatable')
+
+  await kubectl(server, `annotate ingress/owner ${SHARE_HOSTS}=shop`)
+  await kubectl(tenant, create('late', `${rule('*.one.test')} ${rule('a.two.test')}`))
 })
 
 test('a Compose service gets a second writer only with the annotation, and can always scale down', async () => {

@@ -10,7 +10,7 @@ const STAND_IN_NAMESPACE = 'kube-public'
 
 /**
  * Fills `transaction.planned`, and returns the server's objections. A manifest stays unplanned without an objection if
- * the caller may not use the stand-in namespace.
+ * the caller may not use the stand-in namespace, or that namespace may not use its host.
  */
 export async function dryRunProject(transaction: Transaction, plan: ProjectPlan): Promise<string[]> {
   const originals = new Map(plan.manifests.map((manifest) => [toStandIn(manifest, plan), manifest]))
@@ -56,5 +56,5 @@ function toStandIn(manifest: Manifest, { state, services }: ProjectPlan): Manife
 }
 
 function isDenied(error: unknown): boolean {
-  return isApiError(error, 403) && isPermissionDenied(error)
+  return isApiError(error, 403) && (isPermissionDenied(error) || isForeignRouteConflict(error.message))
 }
