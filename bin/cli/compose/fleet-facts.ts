@@ -77,8 +77,8 @@ async function readMachines(session: Reader, state: ProjectState): Promise<Fleet
   const candidates = machines.filter(({ acceptsPods }) => acceptsPods).map(({ name }) => name)
   return {
     names: machines.map(({ name }) => name),
-    preferred: candidates[0],
-    local: candidates.find((name) => name === hostname().toLowerCase()),
+    // If this host is a machine, it has the paths that the project has used so far.
+    preferred: candidates.find((name) => name === hostname().toLowerCase()) ?? candidates[0],
     byWorkload: locateWorkloads(state),
     byClaim: await locateClaims(session, state),
   }

@@ -1,5 +1,6 @@
 // deadline: 240 s
 /** A Compose file gives the same objects and refusals for a tenant as for an administrator. */
+import { hostname } from 'node:os'
 import * as assert from 'uvu/assert'
 import { ClusterRole } from '../../../crds/index.ts'
 import { Namespace, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
@@ -12,7 +13,7 @@ import { runCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import type { Json } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { createUser } from '../../support/team.ts'
+import { createTenant, createUser } from '../../support/team.ts'
 import {
   ALL_KINDS,
   createProject,
@@ -140,7 +141,7 @@ test("another namespace's host is refused before the first write, unless it is s
   for (const project of projects) {
     project.write({ web: site('held.example', project.directory) })
     const { stderr } = await project.apply(1)
-    assert.match(stderr, /error: .*another namespace claimed it first[\s\S]*nothing was changed/)
+    assert.match(stderr, /error.*another namespace claimed it first[\s\S]*nothing was changed/i)
     assert.not.match(stderr, 'holder')
   }
   const body = { metadata: { annotations: { [SHARE_HOSTS]: 'late,new' } } }
@@ -164,6 +165,36 @@ test('a missing permission stops an apply and a delete before their first write'
   assert.match((await project.apply(1, `--remove-orphans --kubeconfig ${kubeconfig}`)).stderr, missing)
   assert.match((await project.delete(1, `--kubeconfig ${kubeconfig}`)).stderr, missing)
   assert.equal(await project.list(ALL_KINDS), before)
+})
+
+test("a tenant's project is protected from another directory of the same name, also after a delete", async () => {
+  const asTenant = { ...fleet, kubeconfig: (await createTenant(fleet, 'docker')).kubeconfig }
+  const [first, second] = [createProject(asTenant, 'docker'), createProject(asTenant, 'docker')]
+  for (const project of [first, second]) project.write({ db: WITH_DATA }, VOLUMES)
+  await first.apply(0)
+  assert.match((await second.apply(0)).stderr, 'is up to date')
+
+  second.write({ db: { ...WITH_DATA, command: 'other' } }, VOLUMES)
+  assert.match((await second.apply(1)).stderr, `belongs to the project in ${first.directory}`)
+  await second.apply(0, '-n docker')
+  // A foreground deletion would need the garbage collector.
+  assert.is((await runCommand(['delete', 'statefulset/db'], asTenant)).code, 0)
+  await second.delete(0)
+  assert.match((await first.delete(1, '--volumes')).stderr, `belongs to the project in ${second.directory}`)
+})
+
+test('a first apply on a machine of the fleet uses the paths of that machine', async () => {
+  const name = hostname().toLowerCase()
+  const { status } = await fleet.admin.get(Machine, 'm2')
+  for (const each of ['0-first', name]) {
+    await fleet.admin.create(Machine, { metadata: { name: each } })
+    await fleet.admin.patch(Machine, each, { type: 'merge', subresource: 'status', body: { status } })
+  }
+  const project = await createTenantProject(fleet, 'local')
+  project.write({ media: { volumes: ['/srv/media:/srv'] } })
+  await applyAsBoth(project)
+  const [{ spec }] = await project.list('statefulsets')
+  assert.is(spec.template.spec.nodeSelector['kubernetes.io/hostname'], name)
 })
 
 test.run()

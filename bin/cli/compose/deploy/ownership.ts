@@ -9,10 +9,8 @@ import type { Listed } from '../../objects/atomic/references.ts'
 import { PROJECT_LABEL, SERVICE_LABEL, serviceLabels, toObjectName } from '../mapping/names.ts'
 import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject } from '../schema.ts'
+import { listRecordedDirectories } from './directory-record.ts'
 import { isServiceWorkload, type ProjectState, podTemplate, serviceName } from './state.ts'
-
-/** On the Namespace: the directory from which the project was last changed. */
-export const PROJECT_DIRECTORY = 'flotilla.dev/compose-directory'
 
 const OTHER_NAME = 'choose another name for this project with -n'
 /** A namespace that has only other kinds, such as imported claims, a pull secret or a quota, was prepared for use. */
@@ -42,8 +40,9 @@ export function findNamesake(
   state: ProjectState,
   options: ComposeOptions,
 ): string | undefined {
-  const directory = state.namespaceObject?.metadata.annotations?.[PROJECT_DIRECTORY]
-  if (directory === undefined || directory === project.directory) return undefined
+  const recorded = listRecordedDirectories(state)
+  const [directory] = recorded
+  if (directory === undefined || recorded.includes(project.directory)) return undefined
   const deployed = state.own.filter(isServiceWorkload)
   const common = deployed.filter(({ object }) => findService(project, object) !== undefined)
   const subject = `the namespace ${state.namespace} belongs to the project in ${directory}`

@@ -1,20 +1,20 @@
 /** Maps a project, plans its changes and runs every check, without writing to the fleet. */
-import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { NAMESPACES } from '../../../../lib/client/resources.ts'
 import { run } from '../../../../lib/os/command.ts'
 import { hasPermission, permissionFor } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
+import type { Change } from '../../objects/atomic/change.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
 import { isComposeManaged } from '../mapping/names.ts'
 import { describeClosedNetwork, listFleetWideNetworks } from '../mapping/networks.ts'
-import type { MappedProject } from '../mapping/result.ts'
 import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject } from '../schema.ts'
 import { translateProject } from '../translate.ts'
 import { checkPlan } from './checks.ts'
+import { withDirectory, withoutDirectory } from './directory-record.ts'
 import { dryRunProject } from './dry-run.ts'
-import { findForeignOwner, findNamesake, PROJECT_DIRECTORY, toServiceLabel } from './ownership.ts'
+import { findForeignOwner, findNamesake, toServiceLabel } from './ownership.ts'
 import { type ProjectPlan, planProject } from './plan.ts'
 import { isPublishingService, warnOfUncheckedPorts } from './ports.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './state.ts'
@@ -43,7 +43,10 @@ export async function prepareProject(
   const planOptions = { declaredServices, removeOrphans: options.removeOrphans === true }
   const patchNamespace = permissionFor('patch', NAMESPACES, { name: state.namespace })
   const writesNamespace = state.isNamespaceMissing || (await hasPermission(session, patchNamespace))
-  const plan = planProject(withNamespace(mapped, project, writesNamespace), state, planOptions)
+  const objects = mapped.objects
+    .filter(({ kind }) => writesNamespace || kind !== NAMESPACES.kind)
+    .map((object) => withDirectory(object, project.directory))
+  const plan = planProject({ ...mapped, objects }, state, planOptions)
 
   const foreignOwner = findForeignOwner(state)
   // The other objects of a refused project are incomplete, and those in a foreign namespace are not the project's.
@@ -72,18 +75,13 @@ export function hasChanges({ planned }: Transaction, project: ComposeProject, pl
   const { state, manifests, obsolete, services } = plan
   const needsLabel = listClosedNetworks(project, state).length > 0
   const relevant = manifests.filter(({ object }) => object.kind !== 'Namespace' || needsLabel)
-  const isWritten = relevant.some((each) => !isUnchanged(planned.get(each)))
+  const isWritten = relevant.some((each) => changesContent(planned.get(each)))
   return isWritten || obsolete.length > 0 || services.some(({ replaced }) => replaced.length > 0)
 }
 
-/** Records the directory on the Namespace, or drops it for a caller who may only work inside it. */
-function withNamespace(mapped: MappedProject, { directory }: ComposeProject, isWritable: boolean): MappedProject {
-  const objects = mapped.objects.flatMap((object): ApiObject[] => {
-    if (object.kind !== 'Namespace') return [object]
-    const annotations = { ...object.metadata.annotations, [PROJECT_DIRECTORY]: directory }
-    return isWritable ? [{ ...object, metadata: { ...object.metadata, annotations } }] : []
-  })
-  return { ...mapped, objects }
+function changesContent(change: Change | undefined): boolean {
+  if (change?.before === undefined) return true
+  return !isUnchanged({ ...change, before: withoutDirectory(change.before), after: withoutDirectory(change.after) })
 }
 
 /** Runs Compose again only if a deployed service is not among the active ones. */

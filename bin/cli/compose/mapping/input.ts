@@ -37,8 +37,6 @@ export interface FleetMachines {
   readonly names: readonly string[]
   /** The machine for a service that has not run yet. */
   readonly preferred: string | undefined
-  /** The machine on which the command runs. It never changes the objects. */
-  readonly local?: string | undefined
   /** The machine that each workload is kept on, or runs on, by workload name. */
   readonly byWorkload: ReadonlyMap<string, string>
   /** The machine that stores each claim's data, by claim name. */

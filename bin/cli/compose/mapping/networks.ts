@@ -7,6 +7,8 @@ import { EXTENSION, listNetworkProjects, readNetworkExtension } from './extensio
 import type { Findings } from './findings.ts'
 import { type Labels, namespaceName, projectLabels, toObjectName } from './names.ts'
 
+export const ISOLATION_POLICY = 'compose.isolation'
+
 const DRIVERS = ['bridge', 'overlay', 'default']
 const PROJECTS_KEY = `${EXTENSION}.projects`
 const MODES = ['host', 'none', 'bridge', 'default']
@@ -15,7 +17,7 @@ const MODES = ['host', 'none', 'bridge', 'default']
 export function mapNetworks(project: ComposeProject, findings: Findings): ApiObject[] {
   const labels = projectLabels(project.name)
   const metadata = (name: string) => ({ name, namespace: namespaceName(project.name), labels: { ...labels } })
-  const closed = buildPolicy(metadata('compose.isolation'), { podSelector: { matchLabels: labels } }, 'Ingress')
+  const closed = buildPolicy(metadata(ISOLATION_POLICY), { podSelector: { matchLabels: labels } }, 'Ingress')
   const keysByName = new Map<string, string>()
   const opened = sortedEntries(project.networks).map(([key, network]) => {
     const { driver = 'bridge', external } = network

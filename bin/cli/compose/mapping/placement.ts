@@ -71,7 +71,7 @@ function chooseMachine(group: readonly MountedService[]): string | undefined {
 
   const dataMachines = group.flatMap(listClaimNames).flatMap((name) => fleet.machines?.byClaim.get(name) ?? [])
   const currentMachines = tied.flatMap(({ context }) => fleet.machines?.byWorkload.get(context.objectName) ?? [])
-  const machine = requested[0] ?? currentMachines[0] ?? dataMachines[0] ?? chooseFirstMachine(first.context)
+  const machine = requested[0] ?? currentMachines[0] ?? dataMachines[0] ?? fleet.machines?.preferred
   if (machine !== undefined && fleet.machines?.names.includes(machine) === false)
     report.refuse(
       MACHINE_KEY,
@@ -79,17 +79,6 @@ function chooseMachine(group: readonly MountedService[]): string | undefined {
     )
   for (const service of tied) warnOfMachinePaths(service, machine)
   return machine
-}
-
-/** A user who works on another machine of the fleet probably means its paths, and would get empty directories. */
-function chooseFirstMachine({ fleet, report }: ServiceContext): string | undefined {
-  const { preferred, local = preferred } = fleet.machines ?? {}
-  if (local !== preferred)
-    report.refuse(
-      MACHINE_KEY,
-      `the service would use the paths of ${preferred}, but this host is ${local}; set this key to one of them`,
-    )
-  return preferred
 }
 
 function warnOfMachinePaths(service: MountedService, machine: string | undefined): void {

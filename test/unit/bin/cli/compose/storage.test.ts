@@ -143,8 +143,6 @@ test("a service with a machine's path stays on that machine, with the services t
   assert.equal(machinesOf(onFleet({})), ['m1', 'm1', undefined])
   assert.equal(machinesOf(onFleet({ byClaim: new Map([['cache', 'm2']]) })), ['m2', 'm2', undefined])
   assert.equal(machinesOf(onFleet({ byWorkload: new Map([['media', 'm2']]) })), ['m2', 'm2', undefined])
-  assertMessages(onFleet({ local: 'm2' }).refusals, /would use the paths of m1, but this host is m2/)
-  assert.equal(onFleet({ local: 'm2', byWorkload: new Map([['media', 'm1']]) }).refusals, [])
   assertMessages(onFleet({}).warnings, /^service media: volumes: \/srv\/media is a path on m1/)
   assertMessages(onFleet({ byWorkload: new Map([['media', 'gone']]) }).refusals, /belongs on gone, which is not in/)
 })
