@@ -25,7 +25,7 @@ export async function deleteProject(session: Session, files: readonly string[], 
     if (options.ignoreNotFound) return 0
     throw new Error(`the project ${project.name} is not deployed; if it was applied with -n, pass the same name`)
   }
-  const owner = findForeignOwner(state) ?? findNamesake(project, state, options)
+  const owner = findForeignOwner(state) ?? findNamesake(project, state, session.api.namespace)
   if (owner !== undefined) throw new Error(`${owner}; nothing was deleted`)
 
   const deleteOptions = { ...options, ignoreNotFound: true }

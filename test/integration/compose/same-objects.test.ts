@@ -167,20 +167,23 @@ test('a missing permission stops an apply and a delete before their first write'
   assert.equal(await project.list(ALL_KINDS), before)
 })
 
-test("a tenant's project is protected from another directory of the same name, also after a delete", async () => {
+test('a tenant applies from any checkout, but an unrelated project of the same name is refused', async () => {
   const asTenant = { ...fleet, kubeconfig: (await createTenant(fleet, 'docker')).kubeconfig }
   const [first, second] = [createProject(asTenant, 'docker'), createProject(asTenant, 'docker')]
   for (const project of [first, second]) project.write({ db: WITH_DATA }, VOLUMES)
   await first.apply(0)
   assert.match((await second.apply(0)).stderr, 'is up to date')
 
-  second.write({ db: { ...WITH_DATA, command: 'other' } }, VOLUMES)
+  second.write({ unrelated: {} })
   assert.match((await second.apply(1)).stderr, `belongs to the project in ${first.directory}`)
-  await second.apply(0, '-n docker')
+  second.write({ db: { ...WITH_DATA, command: 'other' } }, VOLUMES)
+  await second.apply(0)
   // A foreground deletion would need the garbage collector.
   assert.is((await runCommand(['delete', 'statefulset/db'], asTenant)).code, 0)
   await second.delete(0)
-  assert.match((await first.delete(1, '--volumes')).stderr, `belongs to the project in ${second.directory}`)
+  const ofAdministrator = createProject(fleet, 'docker')
+  ofAdministrator.write({ db: WITH_DATA }, VOLUMES)
+  assert.match((await ofAdministrator.delete(1, '--volumes')).stderr, `belongs to the project in ${second.directory}`)
 })
 
 test('a first apply on a machine of the fleet uses the paths of that machine', async () => {

@@ -6,8 +6,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordsAt } from '../../../../crds/kind/record.ts'
 import { abbreviateList } from '../../../../lib/util/text.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
-import { PROJECT_LABEL, SERVICE_LABEL, serviceLabels, toObjectName } from '../mapping/names.ts'
-import type { ComposeOptions } from '../options.ts'
+import { namespaceName, PROJECT_LABEL, SERVICE_LABEL, serviceLabels, toObjectName } from '../mapping/names.ts'
 import type { ComposeProject } from '../schema.ts'
 import { listRecordedDirectories } from './directory-record.ts'
 import { isServiceWorkload, type ProjectState, podTemplate, serviceName } from './state.ts'
@@ -33,12 +32,12 @@ export function findForeignOwner({ namespace, namespaceObject, label, own, other
 
 /**
  * Returns why the namespace seems to hold another project of the same name. A project is applied from many checkouts,
- * so a different directory alone is not enough.
+ * so a different directory alone is not enough. `chosenNamespace` is that of `-n` or of the kubeconfig's context.
  */
 export function findNamesake(
   project: ComposeProject,
   state: ProjectState,
-  options: ComposeOptions,
+  chosenNamespace: string,
 ): string | undefined {
   const recorded = listRecordedDirectories(state)
   const [directory] = recorded
@@ -50,7 +49,8 @@ export function findNamesake(
     return `${subject}, which has none of these services; ${OTHER_NAME}, or delete that project first`
 
   const isNamedByDirectory = toObjectName(basename(project.directory)) === toObjectName(project.name)
-  if (options.namespace !== undefined || !isNamedByDirectory) return undefined
+  const isConfirmed = namespaceName(chosenNamespace) === state.namespace
+  if (isConfirmed || !isNamedByDirectory) return undefined
   const alike = common.filter((workload) => hasSameRepository(project, workload))
   const isDissimilar = deployed.length > 0 && alike.length <= deployed.length / 2
   if (!isDissimilar && !existsSync(directory)) return undefined

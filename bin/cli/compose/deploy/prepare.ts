@@ -54,7 +54,8 @@ export async function prepareProject(
   const problems = checkPlan(plan)
   const objections = foreignOwner === undefined ? await dryRunProject(transaction, { ...plan, manifests }) : []
   const owner =
-    foreignOwner ?? (hasChanges(transaction, project, plan) ? findNamesake(project, state, options) : undefined)
+    foreignOwner ??
+    (hasChanges(transaction, project, plan) ? findNamesake(project, state, session.api.namespace) : undefined)
   const errors = [...(owner ? [owner] : []), ...mapped.refusals, ...problems].map((problem) => `error: ${problem}`)
   const closedNetworks = writesNamespace ? [] : listClosedNetworks(project, state)
   const warnings = [
