@@ -4,12 +4,11 @@
  */
 import { createHash } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
-import * as z from 'zod'
-import { IMAGE_OWNER_LABEL } from '../../crds/image/loaded-image.ts'
 import { shortImageId } from '../../crds/image/reference.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
 import { END_OF_ARCHIVE, readTar, tarHeader, tarPadding } from '../../lib/images/tar.ts'
 import type { LoadRequest } from '../../lib/server-api/namespace-images.ts'
+import { addOwner, ImageConfig } from './config.ts'
 import { detectLayerFormat, MIN_FILE_BYTES, measureLayer, peek } from './layer.ts'
 import { type ImageLimits, requireWithin } from './limits.ts'
 
@@ -37,21 +36,7 @@ type Write = (chunk: Buffer) => Promise<void>
 
 const MAX_CONFIG_BYTES = 1024 * 1024
 const MAX_ENTRIES = 10_000
-const MAX_LAYERS = 256
 const FILE_MODE = 0o644
-
-/** Drops unknown keys, because Docker ignores their case, and would take the layers from `RootFS`. */
-const ImageConfig = z.object({
-  architecture: z.string(),
-  variant: z.string().nullish(),
-  os: z.literal('linux'),
-  created: z.string().nullish(),
-  author: z.string().nullish(),
-  history: z.array(z.unknown()).nullish(),
-  config: z.looseObject({ Labels: z.record(z.string(), z.string()).nullish() }).nullish(),
-  rootfs: z.object({ type: z.literal('layers'), diff_ids: z.array(z.string()).max(MAX_LAYERS).nullish() }),
-})
-type ImageConfig = z.infer<typeof ImageConfig>
 
 /** Rejects if an image is incomplete or too large. The names in `request` must be the namespace's. */
 export async function checkArchive(
@@ -146,12 +131,6 @@ async function collectConfig(
   const bytes = await buffer(content)
   const digest = computeDigest(bytes)
   if (images.some(({ id }) => id === digest)) configs.set(digest, bytes)
-}
-
-/** `Labels` comes last, so that it overrides any other spelling of that key. */
-function addOwner(image: ImageConfig, namespace: string): ImageConfig {
-  const { Labels, ...settings } = image.config ?? {}
-  return { ...image, config: { ...settings, Labels: { ...Labels, [IMAGE_OWNER_LABEL]: namespace } } }
 }
 
 function computeDigest(content: Buffer): string {

@@ -44,8 +44,7 @@ export interface ImageInfo {
   readonly user: string
   readonly architecture: string
   readonly healthCheck?: ImageHealthCheck | undefined
-  /** The only namespace whose pods may run it. */
-  readonly owner?: string | undefined
+  readonly ownerNamespace?: string | undefined
   /** Its `VOLUME` paths. */
   readonly volumes?: readonly string[]
 }
@@ -342,15 +341,8 @@ async function inspectImage(docker: Dockerode, reference: string): Promise<Image
     // Docker reports null for an image without a run configuration.
     const config: Partial<typeof Config> = Config ?? {}
     const healthCheck = parseImageHealthCheck(config as ImageHealthConfig)
-    const volumes = Object.keys(config.Volumes ?? {})
-    return {
-      id,
-      architecture,
-      user: config.User ?? '',
-      healthCheck,
-      volumes,
-      owner: config.Labels?.[IMAGE_OWNER_LABEL],
-    }
+    const [volumes, ownerNamespace] = [Object.keys(config.Volumes ?? {}), config.Labels?.[IMAGE_OWNER_LABEL]]
+    return { id, architecture, user: config.User ?? '', healthCheck, volumes, ownerNamespace }
   } catch (error) {
     // Docker keeps the name of an image whose layer it could not load at its start, but neither lists nor runs it.
     if (isStatus(error, 500) && String(error).includes('layer does not exist')) return undefined

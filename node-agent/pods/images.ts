@@ -71,7 +71,7 @@ export async function ensureImage(
 }
 
 function isForeign(image: ImageInfo | undefined, { namespace }: ImageCallbacks): boolean {
-  return image?.owner !== undefined && image.owner !== namespace
+  return image?.ownerNamespace !== undefined && image.ownerNamespace !== namespace
 }
 
 async function pullByPolicy(

@@ -68,7 +68,7 @@ test('the image of a namespace keeps its owner when it is copied to the other st
   const name = 'flotilla.invalid/default/own:1'
   await runImageCommand(['load', '-', '-n', 'default'], buildImageArchive('own:1', 'own').bytes)
   await classic.dockerd.engine.docker.getImage(name).remove()
-  assert.is((await classic.loadedImages.resolve(name, () => {}))?.owner, 'default')
+  assert.is((await classic.loadedImages.resolve(name, () => {}))?.ownerNamespace, 'default')
 })
 
 test.run()

@@ -1,13 +1,16 @@
 /** The images of a namespace, as its tenant loads, runs and removes them. */
+import { createHash } from 'node:crypto'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
 import { CronJob, LoadedImage, Machine, Namespace, type Pod, Unit } from '../../crds/index.ts'
 import type { FleetImage } from '../../lib/images/listing.ts'
+import { machineArchitecture } from '../../node-agent/machine/facts.ts'
 import { type CommandResult, runCommand } from '../support/cli.ts'
+import { writeImageArchive } from '../support/image-archive.ts'
 import { BUSYBOX, type DockerdOptions } from '../support/pods/dockerd.ts'
-import { buildImageArchive } from '../support/pods/image-archive.ts'
+import { buildImageArchive, packFiles } from '../support/pods/image-archive.ts'
 import { isReady, type PodMachine, startPodMachine } from '../support/pods/pod-machine.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { createTenant, createUser, type TestUser } from '../support/team.ts'
@@ -51,6 +54,13 @@ async function fails(command: Promise<CommandResult>, message: string): Promise<
 async function listNames(tenant: TestUser): Promise<string[]> {
   const images: FleetImage[] = JSON.parse((await succeeds(image(tenant, 'list', '-o', 'json'))).stdout)
   return images.map(({ name }) => name.replace(`flotilla.invalid/${tenant.name}/`, ''))
+}
+
+/** The tenant's names in the machine's Docker. */
+async function listTags({ name }: TestUser): Promise<string[]> {
+  const prefix = `flotilla.invalid/${name}/`
+  const tags = (await m1.dockerd.engine.docker.listImages()).flatMap(({ RepoTags }) => RepoTags ?? [])
+  return tags.flatMap((tag) => (tag.startsWith(prefix) ? tag.slice(prefix.length) : [])).toSorted()
 }
 
 async function findLocalId(name: string): Promise<string> {
@@ -124,6 +134,32 @@ test('an archive of "docker save" is loaded without its own tag', async () => {
   assert.is(await findLocalId(BUSYBOX), idBefore)
 })
 
+test('an archive that Docker loads only in part leaves no image that escapes the limits', async () => {
+  const tenant = await createTenant(m1.server, 'broken')
+  const undecodable = writeImageArchive([{ name: 'undecodable:1', files: {}, config: { Cmd: 5 } }])
+  await fails(image(tenant, 'load', undecodable.path), 'no valid configuration')
+
+  const content = Buffer.from('1')
+  const layers = { good: packFiles({ file: content }), bad: packFiles({ file: content, 'file/below': content }) }
+  const files: Record<string, Buffer> = { ...layers }
+  for (const [name, layer] of Object.entries(layers)) {
+    const rootfs = { type: 'layers', diff_ids: [`sha256:${createHash('sha256').update(layer).digest('hex')}`] }
+    files[`${name}.json`] = Buffer.from(JSON.stringify({ architecture: machineArchitecture(), os: 'linux', rootfs }))
+  }
+  const manifest = Object.keys(layers).map((name) => ({
+    Config: `${name}.json`,
+    RepoTags: [`${name}:1`],
+    Layers: [name],
+  }))
+  const { stdout, stderr } = await load(
+    tenant,
+    packFiles({ ...files, 'manifest.json': Buffer.from(JSON.stringify(manifest)) }),
+  )
+  // The containerd store accepts an image that it cannot unpack.
+  assert.match(stdout + stderr, /m1: loaded|not a directory/, stderr)
+  assert.equal(await listTags(tenant), await listNames(tenant))
+})
+
 test('the limits hold for concurrent loads, until an administrator raises them', async () => {
   const tenant = await createTenant(m1.server, 'limited')
   await limit(tenant, { 'flotilla.dev/max-image-size': '2M', 'flotilla.dev/max-image-storage': '2500k' })
@@ -132,8 +168,7 @@ test('the limits hold for concurrent loads, until an administrator raises them',
   const archives = ['a', 'b', 'c'].map((name) => buildImageArchive(`${name}:1`, name, ONE_MEGABYTE))
   const results = await Promise.all(archives.map(({ bytes }) => load(tenant, bytes)))
   assert.equal(results.map(({ code }) => code).toSorted(), [0, 0, 1])
-  const stored = await m1.dockerd.engine.docker.listImages({ filters: { reference: ['flotilla.invalid/limited/*'] } })
-  assert.is(stored.length, 2)
+  assert.is((await listTags(tenant)).length, 2)
   await limit(tenant, { 'flotilla.dev/max-image-size': '1G', 'flotilla.dev/max-image-storage': '1G' })
   await succeeds(load(tenant, large))
 })
