@@ -2,7 +2,7 @@
  * Rewrites the archive of a namespace while it streams to the machines. Only layers pass, and an image may use only
  * those. The archive's own manifests and file names are ignored, so they can neither set a tag nor claim a digest.
  */
-import { createHash } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
 import { shortImageId } from '../../crds/image/reference.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
@@ -62,7 +62,7 @@ export async function checkArchive(
     const labeled = Buffer.from(JSON.stringify(addOwner(config, limits.namespace)))
     const sizeBytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, labeled.length)
     requireWithin(limits, 'imageBytes', sizeBytes, `the image ${name}`)
-    const configName = `config-${images.length}.json`
+    const configName = uniqueName('json')
     images.push({ id: computeDigest(labeled), references, sizeBytes })
     configFiles.push(packFile(configName, labeled))
     manifest.push({ Config: configName, RepoTags: references, Layers: layers.map(({ file }) => file) })
@@ -96,7 +96,7 @@ async function forwardLayers(
       await collectConfig(content, entry.size, request, contents)
       continue
     }
-    const file = `layer-${entryCount}.tar`
+    const file = uniqueName('tar')
     let writtenBytes = 0
     async function* forward(): AsyncGenerator<Buffer> {
       for await (const chunk of content) {
@@ -131,6 +131,11 @@ async function collectConfig(
   const bytes = await buffer(content)
   const digest = computeDigest(bytes)
   if (images.some(({ id }) => id === digest)) configs.set(digest, bytes)
+}
+
+/** containerd locks and resumes a partial import by its file name, so no two loads may share one. */
+function uniqueName(extension: string): string {
+  return `${randomUUID()}.${extension}`
 }
 
 function computeDigest(content: Buffer): string {

@@ -366,7 +366,9 @@ async function load(docker: Dockerode, archive: Readable, signal: AbortSignal): 
   const stop = () => archive.destroy(signal.reason)
   signal.addEventListener('abort', stop, { once: true })
   try {
-    const progressEvents = await awaitProgress(docker, await docker.loadImage(archive, { quiet: true }))
+    // Docker keeps a partial archive for as long as the request is open.
+    const options = { quiet: true, abortSignal: signal }
+    const progressEvents = await awaitProgress(docker, await docker.loadImage(archive, options))
     return progressEvents.flatMap(({ stream = '' }) => /^Loaded image(?: ID)?: (.+)$/m.exec(stream)?.[1] ?? [])
   } finally {
     signal.removeEventListener('abort', stop)

@@ -49,7 +49,7 @@ test('no file or key of the archive sets a tag, a layer or the owner', async () 
   const files = { layer: gzipSync(LAYER), 'manifest.json': tags, 'index.json': tags, repositories: tags }
   const keys = { RootFS: { diff_ids: ['foreign'] }, config: { Labels: { [IMAGE_OWNER_LABEL]: 'foreign' } } }
   const received = await check([LAYER], files, keys)
-  assert.equal([...received.keys()], ['layer-1.tar', 'config-0.json', 'manifest.json'])
+  assert.match([...received.keys()].join(), /^[\w-]{36}\.tar,[\w-]{36}\.json,manifest\.json$/)
   assert.not.match([...received.values()].join(), 'foreign')
   assert.equal(JSON.parse(received.get('manifest.json') ?? '')[0].RepoTags, [NAME])
 })
@@ -57,7 +57,8 @@ test('no file or key of the archive sets a tag, a layer or the owner', async () 
 test('empty and repeated layers are accepted', async () => {
   const empty = packFiles({})
   const received = await check([empty, LAYER, empty], { empty: gzipSync(empty), layer: LAYER })
-  assert.equal(JSON.parse(received.get('manifest.json') ?? '')[0].Layers, ['layer-1.tar', 'layer-2.tar', 'layer-1.tar'])
+  const [first, second] = received.keys()
+  assert.equal(JSON.parse(received.get('manifest.json') ?? '')[0].Layers, [first, second, first])
 })
 
 test('a digest counts only with its content', async () => {
