@@ -1,13 +1,18 @@
-/** Protects loaded images from deletion, and from the pods of other namespaces. */
+/** Protects loaded images from deletion and from the pods of other namespaces, and their limits from tenants. */
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild, isNamespaceReference } from '../../crds/image/reference.ts'
-import { Pod } from '../../crds/index.ts'
+import { Namespace, Pod } from '../../crds/index.ts'
+import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { describeImageNeed, toImageUser } from '../../lib/images/usage.ts'
 import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
+import { LIMIT_SETTINGS } from '../images/limits.ts'
 import { type AdmissionPlugin, type AdmissionTarget, rejection } from '../registry/admission.ts'
+import { invalid, invalidValue } from '../registry/errors.ts'
 import { listImageUsers } from '../registry/image-users.ts'
 import { listLoadedImages } from '../registry/loaded-images.ts'
 import type { Registry } from '../registry/registry.ts'
+import type { PluginContext } from './dynamic/context.ts'
+import { isAdministrator } from './ports/permission.ts'
 
 /** Refuses to delete a LoadedImage that a workload or its rollback needs, because no registry may have the image. */
 export function loadedImageProtection(registry: Registry): AdmissionPlugin {
@@ -49,6 +54,30 @@ export function imageOwnership(registry: Registry): AdmissionPlugin {
         if (isUnchanged || isFleetWide(reference)) continue
         const remedy = `load the image with "flotilla image load -n ${namespace}"`
         throw rejection(kind, pod, `the image name ${reference} belongs to another namespace; ${remedy}`)
+      }
+    },
+  }
+}
+
+/** RBAC is not enough, because a RoleBinding can let a user edit the Namespace that contains it. */
+export function imageLimitProtection({ authorizer }: PluginContext): AdmissionPlugin {
+  return {
+    handles: (kind, { operation }) => kind.key === Namespace.key && (operation === 'CREATE' || operation === 'UPDATE'),
+    // A status update can change annotations too.
+    seesAllRequests: true,
+    validate: (namespace, { kind, previous, author }) => {
+      const { name, annotations } = namespace.metadata
+      for (const { annotation, initial } of Object.values(LIMIT_SETTINGS)) {
+        const size = annotations?.[annotation] ?? initial
+        const previousSize = previous?.metadata.annotations?.[annotation] ?? initial
+        if (size === previousSize) continue
+        const bytes = quantityNumber(size)
+        if (Number.isNaN(bytes) || bytes < 0) {
+          const expected = `must be a size, such as ${initial}`
+          throw invalid(kind, name, [invalidValue(`metadata.annotations[${annotation}]`, size, expected)])
+        }
+        if (bytes <= quantityNumber(previousSize) || isAdministrator(author, authorizer)) continue
+        throw rejection(kind, namespace, `only an administrator who may create Units can raise ${annotation}`)
       }
     },
   }

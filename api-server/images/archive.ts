@@ -7,7 +7,7 @@ import { buffer } from 'node:stream/consumers'
 import { shortImageId } from '../../crds/image/reference.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
 import { END_OF_ARCHIVE, readTar, tarHeader, tarPadding } from '../../lib/images/tar.ts'
-import type { LoadRequest } from '../../lib/server-api/namespace-images.ts'
+import { ImageRestrictionError, type LoadRequest } from '../../lib/server-api/namespace-images.ts'
 import { addOwner, ImageConfig } from './config.ts'
 import { detectLayerFormat, MIN_FILE_BYTES, measureLayer, peek } from './layer.ts'
 import { type ImageLimits, requireWithin } from './limits.ts'
@@ -35,6 +35,8 @@ interface Contents {
 type Write = (chunk: Buffer) => Promise<void>
 
 const MAX_CONFIG_BYTES = 1024 * 1024
+/** The server keeps all configurations of a load in memory, and parses them without yielding. */
+const MAX_TOTAL_CONFIG_BYTES = 2 * MAX_CONFIG_BYTES
 const MAX_ENTRIES = 10_000
 const FILE_MODE = 0o644
 
@@ -131,6 +133,9 @@ async function collectConfig(
   const bytes = await buffer(content)
   const digest = computeDigest(bytes)
   if (images.some(({ id }) => id === digest)) configs.set(digest, bytes)
+  const totalBytes = images.reduce((sum, { id }) => sum + (configs.get(id)?.length ?? 0), 0)
+  if (totalBytes > MAX_TOTAL_CONFIG_BYTES)
+    throw new ImageRestrictionError('the configurations of the images are too large; load fewer images at a time')
 }
 
 /** containerd locks and resumes a partial import by its file name, so no two loads may share one. */

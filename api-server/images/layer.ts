@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import { BLOCK_BYTES, readTar } from '../../lib/images/tar.ts'
+import { ImageRestrictionError } from '../../lib/server-api/namespace-images.ts'
 
 export interface MeasuredLayer {
   /** The digest of the uncompressed layer, by which a configuration names it. */
@@ -42,7 +43,9 @@ export function detectLayerFormat(head: Buffer): 'gzip' | 'tar' | undefined {
   const magic = head.toString('hex', 0, 6)
   if (magic.startsWith('1f8b08')) return 'gzip'
   if (OTHER_COMPRESSION.test(magic))
-    throw new Error('a layer is compressed with zstd, xz or bzip2; build the image with gzip or uncompressed layers')
+    throw new ImageRestrictionError(
+      'a layer is compressed with zstd, xz or bzip2; build the image with gzip or uncompressed layers',
+    )
   if (head.length < BLOCK_BYTES) return undefined
   return isEmptyTar(head) || head.toString('latin1', 257, 262) === 'ustar' ? 'tar' : undefined
 }
@@ -73,7 +76,8 @@ export async function measureLayer(
     const chunks = count(tar.content)
     const entries = isEmptyTar(tar.head) ? [] : readTar(chunks)
     for await (const { size, mayExpand } of entries) {
-      if (mayExpand) throw new Error('a layer has a sparse or malformed file; build the image with "docker build"')
+      if (mayExpand)
+        throw new ImageRestrictionError('a layer has a sparse or malformed file; build the image with "docker build"')
       sizeBytes += Math.max(0, MIN_FILE_BYTES - size)
     }
     // The digest also covers the bytes after the end marker.

@@ -3,6 +3,7 @@ import type { LoadedImage, LoadedImageSpec } from '../../crds/image/loaded-image
 import { isComposeBuild, splitReference } from '../../crds/image/reference.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { findImageUsers, type ImageUser } from '../../lib/images/usage.ts'
+import { ImageRestrictionError } from '../../lib/server-api/namespace-images.ts'
 import { formatBytes } from '../../lib/util/quantities.ts'
 
 export interface ImageLimits {
@@ -19,11 +20,11 @@ export interface RoomRequest {
   readonly keep: readonly string[]
 }
 
-const SETTINGS = {
+export const LIMIT_SETTINGS = {
   imageBytes: { annotation: 'flotilla.dev/max-image-size', initial: '4Gi', scope: 'one image' },
   totalBytes: { annotation: 'flotilla.dev/max-image-storage', initial: '16Gi', scope: 'all images' },
 } as const
-type Limit = keyof typeof SETTINGS
+type Limit = keyof typeof LIMIT_SETTINGS
 
 /** Each name is an object that every machine watches. */
 const MAX_NAMES = 200
@@ -33,7 +34,7 @@ const FRESH_MS = 10 * 60_000
 /** Throws if an annotation is invalid. */
 export function parseLimits(namespace: string, annotations: Readonly<Record<string, string>> = {}): ImageLimits {
   const parse = (limit: Limit): number => {
-    const { annotation, initial } = SETTINGS[limit]
+    const { annotation, initial } = LIMIT_SETTINGS[limit]
     const bytes = quantityNumber(annotations[annotation] ?? initial)
     if (bytes >= 0) return bytes
     throw new Error(`the annotation ${annotation} of the namespace ${namespace} must be a size, such as ${initial}`)
@@ -42,11 +43,11 @@ export function parseLimits(namespace: string, annotations: Readonly<Record<stri
 }
 
 export function requireWithin(limits: ImageLimits, limit: Limit, bytes: number, subject: string): void {
-  if (bytes > limits[limit]) throw new Error(`${subject} exceeds ${describeLimit(limits, limit)}`)
+  if (bytes > limits[limit]) throw new ImageRestrictionError(`${subject} exceeds ${describeLimit(limits, limit)}`)
 }
 
 function describeLimit(limits: ImageLimits, limit: Limit): string {
-  const { annotation, scope } = SETTINGS[limit]
+  const { annotation, scope } = LIMIT_SETTINGS[limit]
   const command = `kubectl annotate --overwrite namespace ${limits.namespace} ${annotation}=SIZE`
   return `the namespace's limit of ${formatBytes(limits[limit])} for ${scope}; an administrator can raise it with "${command}"`
 }
@@ -65,7 +66,7 @@ export function planRoom(request: RoomRequest, limits: ImageLimits, now: Date): 
     if (next === undefined) {
       const limit = specs.length > MAX_NAMES ? `the limit of ${MAX_NAMES} names` : describeLimit(limits, 'totalBytes')
       const remedy = `To free space, run "flotilla image remove -n ${limits.namespace} IMAGE"`
-      throw new Error(`the new and the current images together exceed ${limit}. ${remedy}`)
+      throw new ImageRestrictionError(`the new and the current images together exceed ${limit}. ${remedy}`)
     }
     removed.push(next)
   }

@@ -3,6 +3,7 @@ import { DEFAULT_COPIES, LoadedImage, type LoadedImageSpec } from '../../crds/im
 import { isValidNamespaceReference, toNamespaceReference } from '../../crds/image/reference.ts'
 import { hasAgentFeature, NAMESPACE_IMAGES } from '../../crds/machine/agent-features.ts'
 import { Machine } from '../../crds/machine/machine.ts'
+import { childController } from '../../lib/async/abort.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { holdsImage, lacksDocker } from '../../lib/images/holders.ts'
 import { recordName } from '../../lib/images/record-name.ts'
@@ -53,8 +54,13 @@ export async function loadForNamespace(
   const limits = parseLimits(namespace, objectOf(registry.get(namespaceLocation(namespace))).metadata.annotations)
 
   const candidates = rankMachines(listMachines(registry), architecture)
-  const receivers = await openReceivers(openSocket, candidates, namespace, signal)
+  // A machine that has stopped reading must not keep the lock after the client has given up.
+  const sessions = childController(signal)
+  const cancel = (): void => sessions.abort()
+  load.disconnected.addEventListener('abort', cancel)
+  const receivers = await openReceivers(openSocket, candidates, namespace, sessions.signal)
   const { images, trailer } = await checkArchive(load.archive, request, limits, receivers.write)
+  load.disconnected.removeEventListener('abort', cancel)
   const common = { namespace, architecture, loadedAt: new Date().toISOString(), copies: DEFAULT_COPIES }
   const specs = images.flatMap(({ references, ...image }) =>
     references.map((reference): LoadedImageSpec => ({ reference, ...image, ...common })),

@@ -33,7 +33,7 @@ interface EndStatus {
 
 export const STDIN = 0
 export const STDOUT = 1
-const STDERR = 2
+export const STDERR = 2
 export const STATUS = 3
 const RESIZE = 4
 export const CLOSE = 255

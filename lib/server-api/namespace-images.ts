@@ -27,6 +27,11 @@ export const LoadRequest = z.object({
 })
 export type LoadRequest = z.infer<typeof LoadRequest>
 
+/** The archive breaks a rule that does not apply to fleet-wide images, such as a size limit. */
+export class ImageRestrictionError extends Error {}
+/** The exit code of a load that has failed with an `ImageRestrictionError`, whose message is on stderr. */
+export const RESTRICTION_EXIT_CODE = 2
+
 export interface MachineProblem {
   readonly machine: string
   readonly reason: string

@@ -121,7 +121,9 @@ async function useOwnBuild(
 }
 
 function describeReload(reference: string): string {
-  if (isGeneratedBuild(reference))
-    return 'build it again with "flotilla apply -f compose.yaml", or load it with "flotilla image load -n NAMESPACE"'
+  if (isGeneratedBuild(reference)) {
+    const [, namespace] = reference.split('/')
+    return `build it again with "flotilla apply -f compose.yaml", or load it with "flotilla image load FILE.tar -n ${namespace}"`
+  }
   return `load it again with "docker save ${reference} | flotilla image load -", or run "flotilla image remove ${reference} --force" to use a registry`
 }

@@ -1,6 +1,7 @@
 /** Explains a pod's state from its scheduling, its machine and its containers. */
 
 import type { Diagnosis } from '../../../controllers/scheduler/simulate.ts'
+import { isNamespaceReference } from '../../../crds/image/reference.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -42,7 +43,7 @@ export function explainPod({ pod, machine, isMachineHidden, diagnosis, localVolu
   // With --all-containers, kubectl stops at the first container that has not started.
   const init = findBlockingInitContainer(pod)
   const logs = `kubectl logs ${where.name} -n ${where.namespace} ${init ? `-c ${init.name}` : '--all-containers'}`
-  return onMachine(pod, [...remedies(pod), describe, logs])
+  return onMachine(pod, [...remedies(pod, isMachineHidden), describe, logs])
 }
 
 function onLostMachine(
@@ -91,11 +92,13 @@ function onMachine(pod: Readonly<Pod>, next: readonly string[]): Explanation {
 }
 
 /** Keyed by the container's waiting reason. */
+const LOAD_REMEDIES: Readonly<Record<string, string>> = {
+  ErrImagePull: 'correct the image name, or load the image',
+  ImagePullBackOff: 'correct the image name, or load the image',
+  ImageDamaged: 'load the image again',
+  ErrImageNeverPull: 'load the image',
+}
 const REMEDIES: Readonly<Record<string, string>> = {
-  ErrImagePull: 'correct the image name, or load the image: flotilla image load FILE.tar',
-  ImagePullBackOff: 'correct the image name, or load the image: flotilla image load FILE.tar',
-  ImageDamaged: 'load the image again: flotilla image load FILE.tar',
-  ErrImageNeverPull: 'load the image: flotilla image load FILE.tar',
   ImageArchitectureMismatch:
     'load a build for this machine (docker build --platform), or give the pod a nodeSelector for kubernetes.io/arch',
   CreateContainerConfigError: 'create the missing ConfigMap or Secret; the container then starts automatically',
@@ -103,13 +106,19 @@ const REMEDIES: Readonly<Record<string, string>> = {
     'create the object that the volume references, or use another type: emptyDir, hostPath, configMap, secret',
 }
 
-function remedies(pod: Readonly<Pod>): string[] {
+function remedies(pod: Readonly<Pod>, isMachineHidden = false): string[] {
   const { name, namespace = 'default' } = pod.metadata
-  const steps = listContainerStatuses(pod).flatMap(({ name: container, state }) =>
-    state?.waiting?.reason === 'CrashLoopBackOff'
-      ? `read the log of the crashed container: kubectl logs ${name} -n ${namespace} -c ${container} --previous`
-      : (REMEDIES[state?.waiting?.reason ?? ''] ?? []),
-  )
+  const steps = listContainerStatuses(pod).flatMap(({ name: container, image = '', state }) => {
+    const reason = state?.waiting?.reason ?? ''
+    if (reason === 'CrashLoopBackOff')
+      return `read the log of the crashed container: kubectl logs ${name} -n ${namespace} -c ${container} --previous`
+    const load = LOAD_REMEDIES[reason]
+    if (load === undefined) return REMEDIES[reason] ?? []
+    const command = 'flotilla image load FILE.tar'
+    if (isNamespaceReference(namespace, image)) return `${load}: ${command} -n ${namespace}`
+    // A caller who may not read machines cannot load an image for the whole fleet.
+    return isMachineHidden ? `${load} and use its new name: ${command} -n ${namespace}` : `${load}: ${command}`
+  })
   return [...new Set(steps)]
 }
 

@@ -2,9 +2,9 @@
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws'
-import { CLOSE, STATUS, STDIN, STDOUT } from '../../../lib/client/exec.ts'
+import { CLOSE, STATUS, STDERR, STDIN, STDOUT } from '../../../lib/client/exec.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
-import { LoadRequest } from '../../../lib/server-api/namespace-images.ts'
+import { ImageRestrictionError, LoadRequest, RESTRICTION_EXIT_CODE } from '../../../lib/server-api/namespace-images.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { loadForNamespace } from '../../images/load.ts'
@@ -24,6 +24,7 @@ const PING_MS = 15_000
 /** A client that has lost its connection would otherwise block the other loads of its namespace. */
 const SILENCE_MS = 60_000
 const LOAD_TIMEOUT_MS = 3 * 3_600_000
+const RESTRICTION_DETAILS = { causes: [{ reason: 'ExitCode', message: String(RESTRICTION_EXIT_CODE) }] }
 
 /** Resolves after the handshake. Rejects with 400 if the request is invalid. */
 export async function acceptImageUpload(
@@ -52,16 +53,19 @@ async function serveUpload(upload: Upload, request: LoadRequest, client: WebSock
   const session = new AbortController()
   client.once('close', () => connection.abort())
   const messages = createWebSocketStream(client, { readableObjectMode: true }).on('error', () => client.terminate())
-  const send = (channel: number, value: object): void =>
-    client.send(Buffer.concat([Buffer.from([channel]), Buffer.from(JSON.stringify(value))]))
+  const send = (channel: number, text: string): void =>
+    client.send(Buffer.concat([Buffer.from([channel]), Buffer.from(text)]))
   const pings = setInterval(() => client.ping(), PING_MS)
   const deadline = setTimeout(() => session.abort(new Error('the load timed out')), LOAD_TIMEOUT_MS)
   try {
     const load = { namespace, request, archive: readInput(messages), disconnected: connection.signal }
-    send(STDOUT, await loadForNamespace(registry, openSocket, load, session.signal))
-    send(STATUS, { status: 'Success' })
+    send(STDOUT, JSON.stringify(await loadForNamespace(registry, openSocket, load, session.signal)))
+    send(STATUS, JSON.stringify({ status: 'Success' }))
   } catch (error) {
-    send(STATUS, { status: 'Failure', message: errorMessage(error) })
+    const message = errorMessage(error)
+    const details = error instanceof ImageRestrictionError ? RESTRICTION_DETAILS : undefined
+    send(STDERR, message)
+    send(STATUS, JSON.stringify({ status: 'Failure', message, details }))
   }
   session.abort()
   clearInterval(pings)

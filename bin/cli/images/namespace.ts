@@ -1,14 +1,16 @@
 /** The images of one namespace. The server checks, distributes and records them. */
 import type { Readable } from 'node:stream'
 import { shortImageId } from '../../../crds/image/reference.ts'
-import { attachImageSession } from '../../../lib/agent-api/images.ts'
+import { attachImageSession, RESEND_ARCHIVE } from '../../../lib/agent-api/images.ts'
 import { captureOutput } from '../../../lib/client/exec.ts'
 import {
   IMAGES_SUBRESOURCE,
+  ImageRestrictionError,
   type LoadRequest,
   type LoadResult,
   type NamespaceImageList,
   namespaceImagesPath,
+  RESTRICTION_EXIT_CODE,
 } from '../../../lib/server-api/namespace-images.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 import { requireFeature } from '../client/fleet-info.ts'
@@ -78,7 +80,7 @@ export async function sendToNamespace(
   try {
     for (const [architecture = 'unknown', images] of groupBy(archive.images, (image) => image.architecture)) {
       const request = { architecture, images: images.map(({ id, references }) => ({ id, references })), keep }
-      results.push(await sendUntilIntact(() => upload(session, namespace, request, archive.decompress(readCounted()))))
+      results.push(await sendAndRepair(() => upload(session, namespace, request, archive.decompress(readCounted()))))
     }
   } finally {
     stopProgress()
@@ -92,6 +94,14 @@ export async function sendToNamespace(
   }
 }
 
+/** A load succeeds if any machine has received it, so one that has removed a damaged copy needs a second load. */
+async function sendAndRepair(send: () => Promise<LoadResult>): Promise<LoadResult> {
+  const first = await sendUntilIntact(send)
+  if (!first.failed.some(({ reason }) => reason.includes(RESEND_ARCHIVE))) return first
+  const { loaded, skipped, failed } = await sendUntilIntact(send)
+  return { ...first, loaded, skipped, failed }
+}
+
 async function upload(
   { api, signal }: Session,
   namespace: string,
@@ -103,7 +113,10 @@ async function upload(
   try {
     const query = new URLSearchParams({ request: JSON.stringify(request) })
     const socket = await api.openSocket(`${namespaceImagesPath(namespace)}?${query}`, signal)
-    const { stdout } = await captureOutput((output) => attachImageSession(socket, { ...output, stdin }, signal))
+    const { code, stdout, stderr } = await captureOutput((output) =>
+      attachImageSession(socket, { ...output, stdin }, signal),
+    )
+    if (code === RESTRICTION_EXIT_CODE) throw new ImageRestrictionError(stderr)
     return JSON.parse(stdout)
   } finally {
     stdin.destroy()

@@ -1,9 +1,9 @@
 /** Where the builds of a Compose project go: to its namespace, or to the whole fleet if the server is of release 0.4.0. */
 import type { Readable } from 'node:stream'
-import type { LoadResult } from '../../../lib/server-api/namespace-images.ts'
+import { ImageRestrictionError, type LoadResult } from '../../../lib/server-api/namespace-images.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
-import { spoolArchive } from './archive-file.ts'
+import { type ArchiveFile, spoolArchive } from './archive-file.ts'
 import { listFleetImages } from './list.ts'
 import { listNamespaceImages, requireNamespaceLoad, sendToNamespace } from './namespace.ts'
 import { requireFleetLoad, sendArchiveFile } from './send.ts'
@@ -31,11 +31,22 @@ export async function openProjectStore(session: Session, namespace: string): Pro
     send: async (archive, keep) => {
       await using file = await spoolArchive(session, archive)
       const result = isNamespaced
-        ? await sendToNamespace(session, file, namespace, keep)
+        ? await sendToNamespace(session, file, namespace, keep).catch((error: unknown) =>
+            retryFleetWide(session, file, error),
+          )
         : await sendArchiveFile(session, file)
       if (result.loaded.length > 0) return result
       const reasons = [...result.failed, ...result.skipped].map(({ machine, reason }) => `${machine}: ${reason}`)
       throw new Error(['no machine received the image:', ...reasons].join('\n  '))
     },
   }
+}
+
+/** The restrictions of a namespace do not stop a user who may load any image. Otherwise rejects with `refusal`. */
+async function retryFleetWide(session: Session, file: ArchiveFile, refusal: unknown): Promise<LoadResult> {
+  if (!(refusal instanceof ImageRestrictionError)) throw refusal
+  await requireFleetLoad(session).catch(() => Promise.reject(refusal))
+  const result = await sendArchiveFile(session, file)
+  const warning = `the build was loaded for the whole fleet, where any namespace can run it, because ${refusal.message}`
+  return { ...result, warnings: [...result.warnings, warning] }
 }

@@ -2,7 +2,7 @@
 /** Which images `flotilla apply` builds and sends, with real Compose and Docker. test/faults/compose runs them. */
 import { basename, join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { Machine } from '../../../crds/index.ts'
+import { Machine, Namespace } from '../../../crds/index.ts'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type CommandResult, runCommand } from '../../support/cli.ts'
@@ -120,6 +120,24 @@ test('a build reaches the machine once, and not in a dry run', async () => {
   const successor = await createUser(machine.server, 'successor', { role: 'edit', namespace: 'handed' })
   for (const flags of [[], ['--no-build']]) {
     const { code, stdout, stderr } = await runCommand(['apply', '-f', other, ...flags], successor)
+    assert.is(code, 0, stderr)
+    assert.not.match(stdout + stderr, /sending|configured/)
+  }
+})
+
+test("only an administrator's build may exceed the limit, and the tenant then keeps that fleet-wide build", async () => {
+  await using machine = await startPodMachine()
+  const directory = createProject('large', { web: { build: 'app' } })
+  const args = ['apply', '-f', join(directory, 'compose.yaml')]
+  const tenant = await tenantOf(directory, machine.server)
+  const body = { metadata: { annotations: { 'flotilla.dev/max-image-size': '1k' } } }
+  await machine.admin.patch(Namespace, 'large', { type: 'merge', body })
+  const refused = await runCommand(args, tenant)
+  assert.equal([refused.code, refused.stderr.includes('max-image-size')], [1, true], refused.stderr)
+  const loaded = await runCommand(args, machine.server)
+  assert.equal([loaded.code, loaded.stderr.includes('for the whole fleet')], [0, true], loaded.stderr)
+  for (const flags of [[], ['--no-build']]) {
+    const { code, stdout, stderr } = await runCommand([...args, ...flags], tenant)
     assert.is(code, 0, stderr)
     assert.not.match(stdout + stderr, /sending|configured/)
   }

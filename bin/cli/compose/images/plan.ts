@@ -68,7 +68,7 @@ export function findPlanWarnings(image: ProjectImage, plan: ImagePlan, { noBuild
   if (plan.source === 'registry' && isRenamed)
     warnings.push(
       `service ${service}: ${name} is your Docker's name for an image from ${origins[0]}, and pulled images are not ` +
-        'sent; name that repository in "image", or use "flotilla image load"',
+        'sent; name that repository in "image", or the name that "flotilla image load -n NAMESPACE" prints',
     )
   return warnings
 }

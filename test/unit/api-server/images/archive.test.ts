@@ -90,4 +90,12 @@ test('a layer that cannot be measured is refused', async () => {
   }
 })
 
+test('the configurations of one load are bounded together', async () => {
+  const config = Buffer.from(JSON.stringify({ author: 'a'.repeat(900_000) }))
+  const images = ['a', 'b', 'c'].map((suffix) => ({ id: digest(config), references: [NAME + suffix] }))
+  const request = { architecture: 'amd64', images, keep: [] }
+  const checking = checkArchive(Readable.from([packFiles({ config })]), request, LIMITS, async () => {})
+  assert.match(await checking.then(() => 'accepted', String), 'load fewer images')
+})
+
 test.run()

@@ -1,0 +1,72 @@
+/** The rules for loaded images, as tenants and administrators meet them with kubectl. */
+import * as assert from 'uvu/assert'
+import { LoadedImage, Pod } from '../../../crds/index.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { runCommand } from '../../support/cli.ts'
+import { type Kubectl, kubectls } from '../../support/kubectl.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { createTenant, type TestUser } from '../../support/team.ts'
+
+const test = suiteOf('the rules for loaded images', { needs: ['kubectl'] })
+const LIMIT = 'flotilla.dev/max-image-size'
+let server: TestServer
+let kubectl: Kubectl
+let tenant: TestUser
+
+test.before(async () => {
+  server = await startTestServer()
+  kubectl = (await kubectls()).at(-1) as Kubectl
+  tenant = await createTenant(server, 'shop')
+})
+test.after(async () => server[Symbol.asyncDispose]())
+
+/** Expects success, unless `refusal` is given. */
+async function run({ kubeconfig }: Pick<TestUser, 'kubeconfig'>, command: string, refusal = ''): Promise<void> {
+  const { code, stderr } = await kubectl.run(command.split(' '), { kubeconfig })
+  assert.equal([code, stderr.includes(refusal)], [refusal ? 1 : 0, true], stderr)
+}
+
+async function record(name: string, reference: string, namespace?: string): Promise<void> {
+  const content = { id: `sha256:${'0'.repeat(64)}`, sizeBytes: 1, loadedAt: new Date().toISOString() }
+  await server.admin.create(LoadedImage, { metadata: { name }, spec: { reference, namespace, ...content } })
+}
+
+test("a pod may name another namespace's build only if it is fleet-wide, as in release 0.4.0", async () => {
+  await record('private', 'flotilla.invalid/default/private:1', 'default')
+  await record('shared', 'flotilla.invalid/default/shared:1')
+  await run(tenant, 'run borrower --image flotilla.invalid/default/private:1', 'another namespace')
+  await run(tenant, 'run borrower --image flotilla.invalid/default/shared:1')
+  await run(tenant, 'set image pod/borrower borrower=flotilla.invalid/default/private:1', 'another namespace')
+})
+
+test('an image in use is deleted only by force', async () => {
+  await record('web', 'flotilla.invalid/shop/web:1', 'shop')
+  await run(tenant, 'create deployment web --image flotilla.invalid/shop/web:1')
+  await run(tenant, 'delete --raw /api/v1/namespaces/shop/images?images=web:1', 'in use by deployment/shop/web')
+  await run(server, 'delete loadedimage web', 'in use by deployment/shop/web')
+  await run(server, 'delete loadedimage web --force')
+})
+
+test('"why" gives a tenant a command that it may run', async () => {
+  for (const [name, image] of Object.entries({ own: 'flotilla.invalid/shop/lost:1', plain: 'lost:1' })) {
+    const spec = { nodeName: 'm1', containers: [{ name, image }] }
+    await run(tenant, `run ${name} --image ${image} --overrides ${JSON.stringify({ spec })}`)
+    const state = { waiting: { reason: 'ErrImagePull' } }
+    const body = { status: { containerStatuses: [{ name, image, imageID: '', ready: false, restartCount: 0, state }] } }
+    await server.admin.patch(Pod, name, { namespace: 'shop', type: 'merge', subresource: 'status', body })
+    const { stdout, stderr } = await runCommand(['why', `pod/${name}`], tenant)
+    assert.match(stdout, 'flotilla image load FILE.tar -n shop', stdout + stderr)
+  }
+})
+
+test('a tenant who may edit its Namespace cannot raise a limit', async () => {
+  const annotate = `annotate --overwrite namespace shop ${LIMIT}`
+  await run(server, 'create rolebinding owner -n shop --clusterrole cluster-admin --group system:authenticated')
+  await run(tenant, `${annotate}=5Gi`, 'only an administrator')
+  await run(tenant, `${annotate}=1Gi`)
+  await run(tenant, `${annotate}-`, 'only an administrator')
+  await run(server, `${annotate}=5GB`, 'must be a size')
+  await run(server, `${annotate}=5Gi`)
+})
+
+test.run()
