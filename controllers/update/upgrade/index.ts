@@ -11,23 +11,21 @@ import {
   UPGRADE_FINALIZER,
   UPGRADE_NAME,
   Upgrade,
-  type UpgradeBackup,
   type UpgradeStatus,
 } from '../../../crds/upgrade/upgrade.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
 import { distinctChanges, type Informer } from '../../../lib/client/informer.ts'
 import { createController, createTrigger, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
-import { UPGRADE_BACKUP_PATH, UPGRADE_BACKUP_TIMEOUT_MS } from '../../../lib/server-api/backup.ts'
+import { UPGRADE_BACKUP_TIMEOUT_MS } from '../../../lib/server-api/backup.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import { findDownMember, readCheckSettings } from '../../../lib/upgrade/checks.ts'
 import { explainUnavailable } from '../../../lib/upgrade/eligibility.ts'
 import { createHosts } from '../../../lib/upgrade/hosts.ts'
-import { errorMessage } from '../../../lib/util/errors.ts'
 import type { UpdateOptions } from '../options.ts'
+import { createBackupPlanner } from './backup.ts'
 import { applyHostChange, type HostCalls, type HostChange, type HostTask, hasWork, runHostStep } from './host-step.ts'
 import { CONCURRENT_HOSTS } from './order.ts'
-import { BACKUP, type Observed, planUpgrade } from './plan.ts'
 
 export interface UpgraderOptions extends UpdateOptions {
   readonly upgrades: Pick<Informer<Upgrade>, 'get' | 'subscribe'>
@@ -89,6 +87,7 @@ function connectToHosts(client: UpdateOptions['client']): HostCalls {
 
 function createPlanner(options: UpgraderOptions, calls: HostCalls): Reconcile {
   const { client, machines, listServers, clock = systemClock } = options
+  const planWithBackup = createBackupPlanner(client, clock)
   return async (_, { signal }) => {
     if (isIdle(options)) return DONE
     // Uncached and in this order, so that a lock is never released because of an Upgrade older than the policy.
@@ -103,31 +102,10 @@ function createPlanner(options: UpgraderOptions, calls: HostCalls): Reconcile {
     const isServerNext = !isInstalling && hosts.some(({ server, phase }) => server && phase === 'Staged')
     const downMember = isServerNext ? await calls.findDownMember(signal) : undefined
     const fleet = { policies, machines: machines.list(), servers: listServers(), leaderHostname: hostname() }
-    const status = await planWithBackup(options, { ...fleet, upgrade, downMember, now: clock.now() }, signal)
+    const status = await planWithBackup({ ...fleet, upgrade, downMember, now: clock.now() }, signal)
     if (!isDeepStrictEqual(status, upgrade.status)) await writeStatus(options, upgrade, status, signal)
     if (status.phase === 'RollingOut') return { requeueAfterMs: POLL_MS }
     return status.phase === 'Incomplete' ? { requeueAfterMs: SLOW_POLL_MS } : DONE
-  }
-}
-
-/** Has a server take the backup if nothing else holds up the first host. */
-async function planWithBackup(
-  { client }: UpgraderOptions,
-  observed: Observed,
-  signal: AbortSignal,
-): Promise<UpgradeStatus> {
-  const status = planUpgrade(observed)
-  if (status.waitingFor !== BACKUP) return status
-  try {
-    const { value } = await client.request('POST', UPGRADE_BACKUP_PATH, {
-      timeoutMs: UPGRADE_BACKUP_TIMEOUT_MS,
-      signal,
-    })
-    // The observation is stale by now, so only the next plan starts a host.
-    return { ...status, phase: 'RollingOut', backup: value as UpgradeBackup }
-  } catch (error) {
-    signal.throwIfAborted()
-    return planUpgrade({ ...observed, backupFailure: errorMessage(error) })
   }
 }
 
