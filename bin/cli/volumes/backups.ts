@@ -45,13 +45,12 @@ export async function list<T>({ api, signal }: Session, type: ResourceType, name
   return (await listObjects(api, type, { namespace, signal })).items as T[]
 }
 
-/** Includes the records of deleted namespaces, which a tenant may not list. */
+/**
+ * Includes the records of deleted namespaces. A tenant may not list them, but misses nothing: a namespace in which
+ * they have a role exists, so the controllers keep its records there.
+ */
 export async function listRelocated<T>(session: Session, type: ResourceType): Promise<T[]> {
   const records = await list<T>(session, type, UNIT_BACKUP_NAMESPACE).catch(ignoreApiError(403))
-  if (records === undefined)
-    session.out.warn(
-      `the data of deleted namespaces is left out, because you may not list it in ${UNIT_BACKUP_NAMESPACE}`,
-    )
   return records ?? []
 }
 

@@ -163,7 +163,7 @@ test('a schedule without a repository gets a warning', async () => {
 
 test('a list of volumes says what it could not check', async () => {
   assert.match((await flotilla('volume list', tenant)).stderr, /only the namespace default.*overdue backups/s)
-  assert.match((await flotilla('volume list pvc/data', tenant)).stderr, 'deleted namespaces is left out')
+  assert.not.match((await flotilla('volume list pvc/data', tenant)).stderr, 'may not list')
 })
 
 test('a role without DataCopies still drains and restores, and learns what was not checked', async () => {
