@@ -16,6 +16,7 @@ import { errorMessage } from '../../lib/util/errors.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { SIMULATION_PATH, type SimulationReport } from '../../lib/workloads/simulation.ts'
 import { assess } from '../cli/client/diagnosis.ts'
+import { requireSupportedServer } from '../cli/client/fleet-info.ts'
 import type { Session } from '../cli/client/session.ts'
 import { isDenialStored } from '../cli/etcd-v2/legacy-clients.ts'
 import type { RunScript } from '../install/live-restore/enable.ts'
@@ -73,6 +74,7 @@ const READERS: Readers = {
 export async function observe(session: Session, names: readonly FactName[]): Promise<Observations> {
   const { api, signal } = session
   await api.request('GET', '/api', { signal })
+  await requireSupportedServer(session)
   const read = (name: FactName): Promise<unknown> =>
     isListName(name) ? list<Kind>(session, LISTED_KINDS[name]) : READERS[name](session)
   return Object.fromEntries(await observeEach(names, read, signal))

@@ -18,6 +18,7 @@ import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import { printable } from '../terminal/output.ts'
+import { explainOldServer } from './fleet-info.ts'
 import type { Reference } from './reference.ts'
 import type { Session } from './session.ts'
 
@@ -28,7 +29,8 @@ const MAX_EVIDENCE_BYTES = 2 ** 20
 
 export async function readFleetReport({ api, signal }: Reader, isServerReady = true): Promise<FleetReport> {
   const query = isServerReady ? {} : { unready: 'true' }
-  return (await api.request('GET', DIAGNOSIS_PATH, { query, signal })).value as FleetReport
+  const { value } = await api.request('GET', DIAGNOSIS_PATH, { query, signal }).catch(explainOldServer({ api, signal }))
+  return value as FleetReport
 }
 
 /** Returns one assessment for each target, in order. An `ObjectRef` names a control plane check. */
@@ -45,7 +47,9 @@ export async function assess(
   const assessments: Assessment[] = []
   for (const batch of batches(objects, MAX_QUERIED_OBJECTS)) {
     const body = { ...options, objects: batch }
-    const { value } = await api.request('POST', DIAGNOSIS_PATH, { body, signal })
+    const { value } = await api
+      .request('POST', DIAGNOSIS_PATH, { body, signal })
+      .catch(explainOldServer({ api, signal }))
     assessments.push(...(value as ObjectReport).assessments)
   }
   return assessments

@@ -3,6 +3,7 @@ import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { INGRESS_CLASSES, MACHINES, type ResourceType } from '../../../lib/client/resources.ts'
 import type { IngressClass } from '../../../lib/ingress/class.ts'
+import { CLIENT_CONFIG_PATH } from '../../../lib/server-api/client-config.ts'
 import {
   FLEET_INFO_PATH,
   type FleetInfo,
@@ -38,6 +39,22 @@ export async function hasFeature(session: Reader, name: ServerFeature): Promise<
 export async function requireFeature(session: Reader, name: ServerFeature): Promise<void> {
   if (!(await hasFeature(session, name)))
     throw new Error(`the server is too old for this command (it lacks the feature ${name}); run "flotilla upgrade"`)
+}
+
+/** For a request that a server older than 0.4.0 would accept, but not carry out. */
+export async function requireSupportedServer({ api, signal }: Reader): Promise<void> {
+  // Since 0.4.0, every user may get this path.
+  const response = await api.request('GET', CLIENT_CONFIG_PATH, { signal }).catch(ignoreApiError(403, 404))
+  if (response === undefined)
+    throw new Error('the server is too old for this command (it is older than 0.4.0); run "flotilla upgrade"')
+}
+
+/** Returns a `catch` handler for a request that a server older than 0.4.0 may not know. It rethrows other errors. */
+export function explainOldServer(session: Reader): (error: unknown) => Promise<never> {
+  return async (error) => {
+    if (isApiError(error, 400, 403, 404, 405)) await requireSupportedServer(session)
+    throw error
+  }
 }
 
 export async function readMachineInfo(session: Reader): Promise<readonly MachineInfo[]> {

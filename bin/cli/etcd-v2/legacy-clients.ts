@@ -7,7 +7,7 @@ import {
 import { Namespace } from '../../../crds/kubernetes/index.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
 import { LEGACY_CLIENTS_WARNING } from '../../../lib/server-api/legacy-access.ts'
-import { hasFeature } from '../client/fleet-info.ts'
+import { hasFeature, requireSupportedServer } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 
@@ -15,6 +15,7 @@ const ALLOWED = 'legacy clients are allowed'
 const DENIED = 'legacy clients are denied'
 
 export async function showLegacyClients(session: Session, { output }: OutputOptions): Promise<void> {
+  await requireSupportedServer(session)
   const isDenied = await isDenialStored(session)
   if (output === 'json') await session.out.json({ allowed: !isDenied })
   else await session.out.line(isDenied ? DENIED : ALLOWED)
@@ -27,8 +28,11 @@ export async function allowLegacyClients(session: Session): Promise<void> {
 }
 
 export async function denyLegacyClients(session: Session): Promise<void> {
+  await requireSupportedServer(session)
   await storeSetting(session, 'denied')
   await session.out.line(DENIED)
+  if (!(await hasFeature(session, 'LegacyAccessAdmission')))
+    session.out.warn('the server is too old to check its peers; a server older than 0.4.0 still allows legacy clients')
   session.out.note('etcdctl, fleetctl, locksmith and FleetLock clients now get 403; "lock" and "elect" require root')
 }
 

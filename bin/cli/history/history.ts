@@ -1,7 +1,7 @@
 /** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
 
 import { age } from '../../../crds/kind/age.ts'
-import { ApiError, isApiError } from '../../../lib/client/api-error.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
 import { objectPath, STATEFUL_SETS } from '../../../lib/client/resources.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
@@ -14,6 +14,7 @@ import {
   UNDO,
   type UndoResult,
 } from '../../../lib/history/api.ts'
+import { requireSupportedServer } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import { formatReference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
@@ -33,7 +34,9 @@ export async function showHistory(
   const { api, out, signal } = session
   const { path, subject } = await locate(session, word, options)
   const query = { revision: options.revision?.toString() }
-  const response = await api.request('GET', `${path}/${REVISIONS}`, { query, signal }).catch(explainUnsupported)
+  const response = await api
+    .request('GET', `${path}/${REVISIONS}`, { query, signal })
+    .catch((error: unknown) => explainUnsupported(session, error))
   const history = response.value as History
   if (options.output) return out.write(serialize(history, options))
   const now = new Date()
@@ -51,7 +54,7 @@ export async function undo(
   const { reference, path, subject } = await locate(session, word, options)
   const request = { body: { to: options.to }, query: { dryRun: options.dryRun ? 'All' : undefined }, signal }
   const { value } = await api.request('POST', `${path}/${UNDO}`, request).catch((error: unknown) => {
-    if (!isApiError(error, 422) || !isImmutableFieldChange(error)) return explainUnsupported(error)
+    if (!isApiError(error, 422) || !isImmutableFieldChange(error)) return explainUnsupported(session, error)
     throw new Error(
       `nothing was changed: ${error.message}\nOnly a new object can have the earlier value. To find it, run: flotilla history ${subject}`,
     )
@@ -86,10 +89,10 @@ async function locate({ api, signal }: Session, word: string, { namespace = api.
 }
 
 /** Aggregated APIs do not have these subresources. */
-function explainUnsupported(error: unknown): never {
-  if (error instanceof ApiError && error.code === 404 && isUnknownPath(error))
-    throw new Error('the server keeps no history of this kind')
-  throw error
+async function explainUnsupported(session: Session, error: unknown): Promise<never> {
+  if (!isApiError(error, 404) || !isUnknownPath(error)) throw error
+  await requireSupportedServer(session)
+  throw new Error('the server keeps no history of this kind')
 }
 
 const serialize = (value: object, { output }: Options) => (output === 'yaml' ? toYaml(value) : `${toJson(value, 2)}\n`)

@@ -6,7 +6,7 @@ import { LOADED_IMAGES, MACHINES, PODS, UNITS, WORKLOAD_TYPES } from '../../../l
 import { type ImageUser, toImageUser } from '../../../lib/images/usage.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { readMachineInfo } from '../client/fleet-info.ts'
+import { readMachineInfo, requireSupportedServer } from '../client/fleet-info.ts'
 import { listObjects } from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
@@ -34,6 +34,7 @@ export async function requireFleetImages(
   verbs: readonly string[],
   more: readonly Permission[] = [],
 ): Promise<void> {
+  await requireSupportedServer(session)
   const { group, plural: resource } = LOADED_IMAGES
   const permissions = [
     ...['list', ...verbs].map((verb) => ({ verb, group, resource })),

@@ -6,9 +6,9 @@ import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/vo
 import { CLAIMS, PODS, VOLUMES } from '../../../lib/client/resources.ts'
 import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { hasFeature } from '../client/fleet-info.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import type { Session } from '../client/session.ts'
 import { list } from '../volumes/backups.ts'
-import { warnIfForbidden } from '../volumes/unchecked.ts'
 
 /** Throws if draining the machine would erase the data of a claim. */
 export async function checkDeletedClaims(session: Session, machine: string): Promise<void> {

@@ -10,11 +10,12 @@ import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
 import type { MovableData } from '../../../lib/data-copies/movable.ts'
 import { drainOperation } from '../../../lib/diagnosis/drain.ts'
 import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
+import { requireSupportedServer } from '../client/fleet-info.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import { readObject } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { warnIfForbidden } from '../volumes/unchecked.ts'
 import { checkDeletedClaims } from './deleted-claims.ts'
 import { trackUnits, warnOfUnavailableUnits } from './drain-progress.ts'
 import { followDrain } from './follow-drain.ts'
@@ -81,6 +82,7 @@ async function requestAndFollow(session: Session, name: string, options: Options
     if (!isJson) await out.line(printable(line))
   }
 
+  if (remove || moveVolumes) await requireSupportedServer(session)
   await checkDeletedClaims(session, name)
   const units = await trackUnits(session, name)
   const joined = activeRequest((await readObject(api, MACHINES, name, { signal })) as Machine)

@@ -7,11 +7,12 @@ import { findMovableData, type MovableData } from '../../../lib/data-copies/mova
 import { MAX_NAMED, type SoleCopy } from '../../../lib/data-copies/on-machine.ts'
 import { findStayingCopies, findStayingState, listStatePaths } from '../../../lib/data-copies/staying.ts'
 import { hasFeature } from '../client/fleet-info.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { list } from '../volumes/backups.ts'
 import { listCopies } from '../volumes/copies.ts'
-import { warnIfForbidden, warnIfUnchecked } from '../volumes/unchecked.ts'
+import { warnIfUnchecked } from '../volumes/unchecked.ts'
 
 interface LocalVolume {
   readonly name: string

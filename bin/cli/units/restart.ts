@@ -19,7 +19,7 @@ import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { isBetweenRuns } from '../../../lib/workloads/periodic-units.ts'
 import { findRestartRefusal } from '../../../lib/workloads/unit-restart.ts'
 import { isExitedOrSkipped, isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
-import { hasFeature } from '../client/fleet-info.ts'
+import { explainOldServer, hasFeature } from '../client/fleet-info.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -39,7 +39,9 @@ export async function restartUnit(session: Session, name: string, timeoutMs: num
     return await restartDirectly(session, unit, targets, timeoutMs)
 
   if (isRestartAdvancing(unit)) out.note(`${name} is already restarting: ${describeRestartProgress(unit)}`)
-  const requested = isRestartAdvancing(unit) ? unit : await postAction(session, name, 'restart')
+  const requested = isRestartAdvancing(unit)
+    ? unit
+    : await postAction(session, name, 'restart').catch(explainOldServer(session))
   try {
     return await follow(session, requested, targets, timeoutMs)
   } catch (error) {

@@ -1,3 +1,4 @@
+/** Actions that a unit's agent performs on request: `flotilla reload`, `kill`, and `restart` of a single unit. */
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { READY } from '../../../crds/unit/unit-conditions.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'

@@ -6,6 +6,7 @@ import { MACHINES, UPGRADES } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { summarizeUpdate } from '../../../lib/diagnosis/update.ts'
 import { assignMachines } from '../../../lib/update/reboot-membership.ts'
+import { explainOldServer } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import { listObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
@@ -61,9 +62,9 @@ export async function updateStatus(
 }
 
 async function printUpgrade({ api, out, signal }: Session): Promise<void> {
-  const list = await listObjects(api, UPGRADES, { signal }).catch(
-    warnIfForbidden({ out }, 'upgrades of Flotilla are not shown'),
-  )
+  const list = await listObjects(api, UPGRADES, { signal })
+    .catch(explainOldServer({ api, signal }))
+    .catch(warnIfForbidden({ out }, 'upgrades of Flotilla are not shown'))
   const upgrade = list?.items[0] as Upgrade | undefined
   if (upgrade?.status === undefined || isFinished(upgrade)) return
   const { phase, message } = upgrade.status

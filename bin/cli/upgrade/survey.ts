@@ -9,6 +9,7 @@ import type { Kind, ObjectOf } from '../../../crds/kind/kind.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
+import { DIAGNOSIS_PATH, type FleetReport } from '../../../lib/diagnosis/report.ts'
 import { DATA_DIR } from '../../../lib/os/installation.ts'
 import { hasCommonCa } from '../../../lib/pki/certificates.ts'
 import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../../lib/server-api/server-status.ts'
@@ -16,7 +17,6 @@ import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { explainUnavailable, mayRunPackage } from '../../../lib/upgrade/eligibility.ts'
 import { type HostName, type Hosts, LOCAL_HOST } from '../../../lib/upgrade/hosts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { readFleetReport } from '../client/diagnosis.ts'
 import type { Session } from '../client/session.ts'
 import { type Host, runsServer, type Server } from './plan.ts'
 import type { Reporter } from './reporter.ts'
@@ -95,7 +95,10 @@ export async function listServers(session: Session): Promise<Server[]> {
   const serverLeases = leases.filter(({ metadata }) => metadata.name.startsWith('flotilla-server-'))
   if (serverLeases.length > 0) return serverLeases.map(toServer)
   // A server on the embedded store has no Lease, and release 0.2.0 has no report either.
-  const report = await readFleetReport(session).catch(ignoreApiError(404))
+  const response = await session.api
+    .request('GET', DIAGNOSIS_PATH, { signal: session.signal })
+    .catch(ignoreApiError(404))
+  const report = response?.value as FleetReport | undefined
   return [{ address: 'the server', version: report?.serverVersion }]
 }
 

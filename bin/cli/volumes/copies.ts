@@ -5,10 +5,10 @@ import { DATA_COPIES, objectPath } from '../../../lib/client/resources.ts'
 import { type Copy, copiesOf } from '../../../lib/data-copies/copies.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { hasFeature, requireFeature } from '../client/fleet-info.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { list, listRelocated } from './backups.ts'
-import { warnIfForbidden } from './unchecked.ts'
 
 /** How long the controller may take to update the records after a change. */
 export const RECORD_WAIT_MS = 15_000

@@ -11,6 +11,7 @@ import { CLAIMS, objectPath } from '../../../lib/client/resources.ts'
 import { countRelayedBytes } from '../../../lib/http/relayed-buffers.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
+import { requireSupportedServer } from '../client/fleet-info.ts'
 import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -30,6 +31,7 @@ export async function exportVolume(session: Session, word: string, options: Expo
   const { api, out, signal } = session
   const claim = parseClaim(word, options.namespace ?? api.namespace, 'exported')
   const query = buildQuery(options)
+  await requireSupportedServer(session)
   await readObject(api, CLAIMS, claim.name, { namespace: claim.namespace, signal })
   const destination = await openDestination(session, options.to)
   const path = `${objectPath(CLAIMS, claim.name, claim.namespace)}/${EXPORT_SUBRESOURCE}?${query}`

@@ -21,6 +21,7 @@ import { CLAIMS, collectionPath, objectPath, TRANSFERS } from '../../../lib/clie
 import { countRelayedBytes } from '../../../lib/http/relayed-buffers.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { requireSupportedServer } from '../client/fleet-info.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
@@ -51,6 +52,7 @@ export async function importVolume(outer: Session, word: string, options: Import
   const claim = parseClaim(word, options.namespace ?? outer.api.namespace, 'imported')
   checkArguments(claim, options)
   const timeoutMs = parseTimeoutMs(options.timeout)
+  await requireSupportedServer(outer)
   // Closes the source, which would otherwise keep the process alive.
   const closing = childController(outer.signal)
   const session: Session = { ...outer, signal: closing.signal }

@@ -18,6 +18,7 @@ import {
   withScratchDirectory,
 } from '../../../lib/restic/repository.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { explainOldServer } from '../client/fleet-info.ts'
 import { listObjects, patchWithRetry, readObject, readObjectIfExists } from '../client/objects.ts'
 import { type Permission, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
@@ -153,7 +154,9 @@ async function requestKey(
   path: string,
   body?: object,
 ): Promise<KeyResponse> {
-  const { value } = await api.request(method, path, { body, timeoutMs: REQUEST_TIMEOUT_MS, signal })
+  const { value } = await api
+    .request(method, path, { body, timeoutMs: REQUEST_TIMEOUT_MS, signal })
+    .catch(explainOldServer({ api, signal }))
   return value as KeyResponse
 }
 

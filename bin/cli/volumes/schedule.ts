@@ -3,6 +3,7 @@
 import { BackupPolicy } from '../../../crds/backup/backup-policy.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
+import { requireSupportedServer } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import { warnIfUnchecked } from './unchecked.ts'
 
@@ -19,6 +20,7 @@ export async function setSchedule(session: Session, name: string, options: Sched
   const { api, out, signal } = session
   const { backups, restoreTests, all } = options
   if (!backups && !restoreTests && !all) throw new Error('pass --backups, --restore-tests or --all')
+  await requireSupportedServer(session)
   const client = typedClient(api)
   const schedules = {
     ...(backups && { schedule: backups }),
