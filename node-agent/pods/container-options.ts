@@ -21,6 +21,7 @@ import {
 import { securityOptions } from './sandbox/security.ts'
 import { podNetworkSysctls, sysctlsOf } from './sandbox/sysctls.ts'
 import { SANDBOX_IMAGE } from './sandbox-image.ts'
+import { withoutExpandedArguments } from './secret-arguments.ts'
 import { ContainerError } from './start-failure.ts'
 import { sandboxMemoryMounts } from './volumes/in-memory.ts'
 
@@ -158,7 +159,7 @@ export function containerOptions(
       [OOM_GROUP_LABEL]: 'true',
       ...healthCheckLabels(pod, healthCheck),
     },
-    Env: [...contents.environment],
+    Env: withoutExpandedArguments(contents.environment),
     ...(command && command.length > 0 && { Entrypoint: expand(command) }),
     // Overriding the entry point also drops the image's arguments.
     ...(args && args.length > 0 ? { Cmd: expand(args) } : command && command.length > 0 && { Cmd: [] }),

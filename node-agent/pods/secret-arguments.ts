@@ -3,6 +3,14 @@ import { isSecretArgumentName } from '../../crds/kubernetes/secret-arguments.ts'
 
 const START_CAUSES = ['executable file not found', 'no such file or directory', 'permission denied', 'is a directory']
 
+/** The first word is left out, because a start error is masked by looking its program up in the environment. */
+const LATER_ARGUMENT = /^FLOTILLA_(?:COMMAND|ENTRYPOINT)_[1-9]\d*=/
+
+/** Removes the variables that only carried the container's arguments, so that its environment is as under Compose. */
+export function withoutExpandedArguments(environment: readonly string[]): string[] {
+  return environment.filter((line) => !LATER_ARGUMENT.test(line))
+}
+
 /** The values in a container's `NAME=value` lines, by the word `$(NAME)` that stands for each. */
 export function readSecretArguments(environment: readonly string[] | null): Map<string, string> {
   const values = new Map<string, string>()
