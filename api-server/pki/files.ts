@@ -133,8 +133,12 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
   let state: State = { authorities: await openAuthorities(directory, now()), signs: 'nothing' }
   const serialized = limiter(1)
 
-  const signClientKey = async (publicKey: KeyObject, template: Template, days = leafDays): Promise<string> => {
-    const authority = signerOf(state, template)
+  const signClientKey = async (
+    publicKey: KeyObject,
+    template: Template,
+    days = leafDays,
+    authority = signerOf(state, template),
+  ): Promise<string> => {
     const period = validity(days, now(), days < LEAF_DAYS ? undefined : UNIX_EPOCH_MS)
     const certificate = await signLeaf(authority, { ...template, publicKey, ...period })
     return template.serverAuth ? certificate + authority.chain : certificate
@@ -142,16 +146,16 @@ export async function openPki(dataDir: string, options: PkiOptions = {}): Promis
   const stored = (file: string, template: Template, days: number): Promise<KeyPair> =>
     serialized(async () => {
       const found = await readPair(directory, file)
-      const signer = signerOf(state, template)
-      if (found && isCurrent(found, template, [signer, state.authorities[0]], now())) return found
+      // etcd starts before the rotation's stage is known, and its peers may have dropped the old CA by then.
+      const [newest] = state.authorities
+      const signer = found && isSignedBy(found, newest) ? newest : signerOf(state, template)
+      if (found && isCurrent(found, template, signer, now())) return found
       // A renewal reuses the key, so that a concurrent reader gets a matching pair. A new CA must not certify it again,
       // because it may have been exposed together with the old CA's key.
-      const isRenewal =
-        found && isSignedBy(new X509Certificate(found.certificate), new X509Certificate(signer.certificate))
-      const key = isRenewal ? found.key : await generatePrivateKey()
+      const key = found && isSignedBy(found, signer) ? found.key : await generatePrivateKey()
       return writePair(directory, file, {
         key,
-        certificate: await signClientKey(publicKeyOf(key), template, days),
+        certificate: await signClientKey(publicKeyOf(key), template, days, signer),
       })
     })
   const storedClient = async (file: string, request: ClientRequest): Promise<ClientCredentials> =>
@@ -292,13 +296,12 @@ function withKeyHash(pair: KeyPair): ClientCredentials {
 
 const FIRST_END = '-----END CERTIFICATE-----\n'
 
-/** Whether a stored pair matches the template, is signed by one of `signers`, and is not due for renewal. */
-function isCurrent(pair: KeyPair, template: Template, signers: readonly Authority[], nowMs: number): boolean {
+/** Whether a stored pair matches the template, is signed by `signer`, and is not due for renewal. */
+function isCurrent(pair: KeyPair, template: Template, signer: Authority, nowMs: number): boolean {
   const leaf = new X509Certificate(pair.certificate)
-  const signer = signers.find(({ certificate }) => isSignedBy(leaf, new X509Certificate(certificate)))
   const chain = pair.certificate.slice(pair.certificate.indexOf(FIRST_END) + FIRST_END.length)
   return (
-    signer !== undefined &&
+    isSignedBy(pair, signer) &&
     chain === (template.serverAuth ? signer.chain : '') &&
     nowMs < renewalDueMs(leaf) &&
     nowMs >= Date.parse(leaf.validFrom) && // false if the clock was set back
@@ -307,7 +310,9 @@ function isCurrent(pair: KeyPair, template: Template, signers: readonly Authorit
   )
 }
 
-function isSignedBy(leaf: X509Certificate, authority: X509Certificate): boolean {
+function isSignedBy(pair: KeyPair, signer: Authority): boolean {
+  const leaf = new X509Certificate(pair.certificate)
+  const authority = new X509Certificate(signer.certificate)
   return leaf.checkIssued(authority) && leaf.verify(authority.publicKey)
 }
 

@@ -6,8 +6,9 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { newAuthority } from '../../../../api-server/pki/authorities.ts'
 import { openPki } from '../../../../api-server/pki/files.ts'
-import { renewalDueMs } from '../../../../lib/pki/certificates.ts'
+import { generatePrivateKey, keyMatchesCertificate, renewalDueMs } from '../../../../lib/pki/certificates.ts'
 import { readSubject } from '../../../../lib/pki/subject.ts'
 
 const DAY_MS = 86_400_000
@@ -31,6 +32,33 @@ test('reopening loads the same CA, server and admin certificates', async ({ data
   assert.is(again.caHash, first.caHash)
   assert.equal(await again.serverCredentials(NAMES), server)
   assert.equal(await again.adminCredentials(), admin)
+})
+
+test('a rotation survives a power cut between a new key and its certificate', async ({ dataDir, pki }) => {
+  const step = { next: await newAuthority(Date.now()), signs: 'everything', dropsOldCa: false } as const
+  const first = await openPki(dataDir)
+  const old = await first.serverCredentials(NAMES)
+  await first.applyRotationStep(step)
+  await writeFile(join(pki, 'server.key'), await generatePrivateKey())
+
+  const restarted = await openPki(dataDir)
+  assert.ok(keyMatchesCertificate(await restarted.serverCredentials(NAMES)))
+  await restarted.applyRotationStep(step)
+  const { certificate, key } = await restarted.serverCredentials(NAMES)
+  assert.ok(new X509Certificate(certificate).verify(new X509Certificate(step.next.certificate).publicKey))
+  assert.is.not(key, old.key)
+})
+
+test('a restart with another address during a rotation does not return to the old CA', async ({ dataDir }) => {
+  const next = await newAuthority(Date.now())
+  const first = await openPki(dataDir)
+  await first.applyRotationStep({ next, signs: 'everything', dropsOldCa: false })
+  const before = await first.serverCredentials(NAMES)
+
+  const restarted = await openPki(dataDir)
+  const { certificate, key } = await restarted.serverCredentials([...NAMES, '192.0.2.1'])
+  assert.ok(new X509Certificate(certificate).verify(new X509Certificate(next.certificate).publicKey))
+  assert.is(key, before.key)
 })
 
 test('private keys are readable by their owner alone', async ({ dataDir, pki }) => {
