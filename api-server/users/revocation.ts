@@ -8,6 +8,7 @@ import { creatorOf, holderOf, REVOCATION_FINALIZER } from '../../crds/access/use
 import { ClusterRoleBinding, RoleBinding, Secret } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { objectOf } from '../registry/entry.ts'
 import { ignoreStatus } from '../registry/errors.ts'
 import { startReconciler } from '../registry/reconciler.ts'
 import type { ObjectLocation, Registry } from '../registry/registry.ts'
@@ -26,11 +27,18 @@ export function startUserRevocation(registry: Registry, log: Logger): () => Prom
   const reconcile = async (): Promise<Result> => {
     const revoked = listUserTokens(registry).filter(isRevocationPending)
     await deleteRevokedJoinTokens(registry)
-    for (const secret of revoked) await completeRevocation(registry, secret, log)
+    await attemptAll(revoked, (secret) => completeRevocation(registry, secret, log))
     return DONE
   }
   const watch = registry.feed.cache(Secret)
   return startReconciler({ name: 'user-revocation', log, watch, keyPrefix: `${TOKEN_NAMESPACE}/`, reconcile })
+}
+
+/** Rejects only at the end, so that one write that a webhook or policy refuses does not preserve other access. */
+async function attemptAll<T>(items: readonly T[], attempt: (item: T) => Promise<void>): Promise<void> {
+  const errors: unknown[] = []
+  for (const item of items) await attempt(item).catch((error: unknown) => errors.push(error))
+  if (errors.length > 0) throw errors[0]
 }
 
 function isRevocationPending({ metadata: { deletionTimestamp, finalizers = [] } }: ApiObject): boolean {
@@ -38,22 +46,23 @@ function isRevocationPending({ metadata: { deletionTimestamp, finalizers = [] } 
 }
 
 async function deleteRevokedJoinTokens(registry: Registry): Promise<void> {
-  for (const secret of listJoinTokens(registry)) {
+  await attemptAll(listJoinTokens(registry), async (secret) => {
     const creator = creatorOf(secret)
     if (creator && isRevoked(registry, creator)) await registry.delete(locateSecret(secret)).catch(ignoreStatus(404))
-  }
+  })
 }
 
 async function completeRevocation(registry: Registry, secret: ApiObject, log: Logger): Promise<void> {
   // If another server has finished meanwhile, the bindings may be those of a new user with the same name.
-  if (registry.find(locateSecret(secret)) === undefined) return
+  const current = registry.find(locateSecret(secret))
+  if (current === undefined || !isRevocationPending(objectOf(current))) return
   const holder = holderOf(secret)
   if (holder && !hasOtherToken(registry, holder)) {
-    for (const binding of listBindingsOf(registry, holder.user)) {
+    await attemptAll(listBindingsOf(registry, holder.user), async (binding) => {
       await removeSubject(registry, binding, holder.user).catch(ignoreStatus(404))
       const { namespace, name } = binding.metadata
       log.info({ user: holder.user, namespace, binding: name }, 'removed a deleted user from a binding')
-    }
+    })
   }
   await registry.update(locateSecret(secret), withoutFinalizer, undefined).catch(ignoreStatus(404))
 }

@@ -46,9 +46,10 @@ export function isValid({ metadata }: UserToken): boolean {
 /** Reads all that a kubeconfig needs, so that a failure precedes the first write. */
 export async function prepareIssuer(session: Session): Promise<Issuer> {
   const { api, signal } = session
-  const caCertificate = requireCaCertificate(session)
   const server = await reachableServer(session)
   const fleet = await api.refreshServers()
+  // A kubeconfig that was copied during a rotation still trusts the old CA.
+  const caCertificate = fleet?.caCertificate ?? requireCaCertificate(session)
   const annotations = { [CA_EXPIRY_ANNOTATION]: formatTime(new Date(bundleExpiryMs(caCertificate))) }
   return async (user, namespace) => {
     const token = newUserToken()

@@ -1,7 +1,7 @@
 /** `flotilla user`: manages users and their roles. */
 
 import { mkdir } from 'node:fs/promises'
-import { join } from 'node:path'
+import { resolve } from 'node:path'
 import { isUserName, userBindingName } from '../../../crds/access/user-token.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
@@ -168,12 +168,18 @@ export async function rotateUsers(
   for (const user of users) {
     const kubeconfig = await issue(user, bindingsOf(bindings, user)[0]?.metadata.namespace)
     if (outputDir === undefined) await out.write(kubeconfig)
-    else await writeDurable(join(outputDir, `${user}.kubeconfig`), kubeconfig, 0o600)
+    else await writeDurable(kubeconfigPath(outputDir, user), kubeconfig, 0o600)
   }
   // The caller's own token must work until the others are deleted.
   const ownLast = tokens.toSorted((a, b) => Number(a.user === caller) - Number(b.user === caller))
   await revokeTokens(session, ownLast)
   out.note(`replaced the kubeconfig of ${users.join(', ')}; their roles are unchanged`)
+  if (outputDir !== undefined && users.includes(caller))
+    out.note(`to continue as ${caller}, set KUBECONFIG to ${kubeconfigPath(outputDir, caller)}`)
+}
+
+function kubeconfigPath(directory: string, user: string): string {
+  return resolve(directory, `${user}.kubeconfig`)
 }
 
 async function readOwnUserName({ api, signal }: Session): Promise<string> {

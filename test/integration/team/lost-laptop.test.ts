@@ -28,6 +28,8 @@ const directory = tempDir()
 const backupFile = join(directory, 'fleet.backup')
 /** The content of the laptop's backup. */
 const extracted = join(directory, 'extracted')
+const namedAdmin = join(directory, 'named-admin')
+const copiedDuringRotation = join(directory, 'copied-during-rotation')
 const credentials = new Map<string, string | KeyPair>()
 let server: TestServer
 let storage: Storage
@@ -43,8 +45,8 @@ test.after(async () => {
   await storage?.[Symbol.asyncDispose]()
 })
 
-async function flotilla(command: string): Promise<string> {
-  const { code, stdout, stderr } = await runCommand(command.split(' '), server)
+async function flotilla(command: string, kubeconfig = server.kubeconfig): Promise<string> {
+  const { code, stdout, stderr } = await runCommand(command.split(' '), { kubeconfig })
   assert.is(code, 0, `${command}: ${stderr}`)
   if (command === 'ca finish') assert.match(stderr, /user tokens stay valid.*: anna, ci\n/)
   return stdout
@@ -62,7 +64,8 @@ function opensRepository(url: string, key: string): Promise<boolean> {
 step('the credentials on the laptop work, including those made with the keys in its backup', async () => {
   const { metadata } = await server.admin.create(ServiceAccount, { metadata: { name: 'robot', namespace: 'default' } })
   credentials.set("administrator's certificate", await server.pki.adminCredentials())
-  credentials.set('named administrator', findToken(await flotilla('user create anna --role cluster-admin')))
+  writeFileSync(namedAdmin, await flotilla('user create anna --role cluster-admin'))
+  credentials.set('named administrator', findToken(readFileSync(namedAdmin, 'utf8')))
   credentials.set('tenant', findToken(await flotilla('user create ci --role edit -n default')))
   credentials.set('join token', findToken(await flotilla('token create --ttl 0')))
   credentials.set('requested token', (await recentKubectl().run(['create', 'token', 'robot'], server)).stdout.trim())
@@ -97,7 +100,8 @@ step('a client keeps working while its key is replaced and its certificate is no
   await client.close()
 })
 
-step('the commands of the manual succeed', async () => {
+step('the commands of the manual succeed for a named administrator', async () => {
+  let kubeconfig = namedAdmin
   for (const { text } of commandsBelow('operations/security.md', 'After a compromise')) {
     const [command = '', outputFile] = text
       .replace('flotilla ', '')
@@ -105,7 +109,9 @@ step('the commands of the manual succeed', async () => {
       .replace(/s3:\S+/, `${storage.url}-new`)
       .replace('new-s3.env', storage.flags.at(-1) ?? '')
       .split(' > ')
-    const output = await flotilla(command)
+    const output = await flotilla(command, kubeconfig)
+    if (command === 'ca rotate') cpSync(server.kubeconfig, copiedDuringRotation)
+    if (command.startsWith('user rotate')) kubeconfig = join(directory, 'anna.kubeconfig')
     if (outputFile) writeFileSync(join(directory, outputFile), output)
   }
 })
@@ -132,6 +138,12 @@ step('the new kubeconfigs and the new backup key work', async () => {
     assert.is(code, 0, stderr)
   }
   assert.ok(await opensRepository(`${storage.url}-new`, readFileSync(join(directory, 'new-backup.key'), 'utf8')))
+})
+
+step("a new kubeconfig does not inherit the issuer's trust in the old CA", async () => {
+  const kubeconfig = await flotilla('user rotate ci', copiedDuringRotation)
+  const [, bundle = ''] = /certificate-authority-data: (\S+)/.exec(kubeconfig) ?? []
+  assert.is(atob(bundle), server.pki.caCertificate)
 })
 
 step('restoring the old backup names the access that returns', async () => {

@@ -2,6 +2,7 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import type { AdmissionPlugin } from '../../../api-server/registry/admission.ts'
 import {
   CA_ROTATION_SECRET,
   encodeCaRotation,
@@ -10,6 +11,7 @@ import {
   type Stage,
 } from '../../../crds/access/ca-rotation.ts'
 import { ClusterRoleBinding, Machine, Namespace, RoleBinding, Secret, ServiceAccount } from '../../../crds/index.ts'
+import type { Kind } from '../../../crds/kind/kind.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
@@ -145,11 +147,40 @@ test('a named administrator can replace all kubeconfigs, including their own', a
   const finn = await issue('user create finn --role cluster-admin')
   const gina = await issue('user create gina --role view')
   const directory = join(tempDir(), 'new')
-  await flotilla(`user rotate --all --output-dir ${directory}`, finn)
+  const { stderr } = await flotilla(`user rotate --all --output-dir ${directory}`, finn)
+  assert.match(stderr, `set KUBECONFIG to ${directory}/finn.kubeconfig`)
   const file = join(directory, 'gina.kubeconfig')
   assert.equal(await accepted(finn.token, gina.token, findToken(readFileSync(file, 'utf8'))), [false, false, true])
   assert.is(statSync(file).mode & 0o777, 0o600)
   await flotilla('user remove finn', { kubeconfig: join(directory, 'finn.kubeconfig') })
+})
+
+test('a refused write delays no other revocation, and a restarted server completes the rest', async () => {
+  const options = { store: 'embedded', dataDir: tempDir() } as const
+  const refusal: AdmissionPlugin = {
+    handles: (_, { name }) => name === 'flotilla:user:jan',
+    validateDelete: () => Promise.reject(new Error('refused')),
+  }
+  const bindsJan = async ({ admin }: TestServer, kind: Kind): Promise<boolean> =>
+    JSON.stringify(await admin.list(kind)).includes('"jan"')
+  let token: string
+  {
+    await using first = await startTestServer(options)
+    const jan = await issue('user create jan --role view', first)
+    token = jan.token
+    await issue('user create kim --role view', first)
+    await kubectl('create rolebinding extra --clusterrole=view --user=jan', first)
+    assert.ok(await bindsJan(first, RoleBinding))
+    first.registry.plugins = [...first.registry.plugins, refusal]
+    await first.admin.delete(Secret, jan.secretName, IN_SYSTEM)
+    await flotilla('user remove kim', first)
+    await until(async () => !(await bindsJan(first, RoleBinding)), { what: 'the removal of the RoleBinding' })
+    assert.ok(await bindsJan(first, ClusterRoleBinding))
+  }
+  await using restarted = await startTestServer(options)
+  assert.not(await isAccepted(restarted, token))
+  await until(async () => !(await bindsJan(restarted, ClusterRoleBinding)), { what: 'the rest of the revocation' })
+  await flotilla('get units', await issue('user create jan --role view', restarted))
 })
 
 test('the server warns of inherited bindings, and of a RoleBinding that grants root', async () => {
