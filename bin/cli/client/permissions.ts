@@ -1,4 +1,5 @@
 /** Checks permissions in advance, so that a command with several writes is not refused halfway. */
+import { limiter } from '../../../lib/async/limiter.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ResourceType } from '../../../lib/client/resources.ts'
 import { findSmallestRole } from '../../../lib/rbac/built-in-roles.ts'
@@ -27,6 +28,7 @@ export type Permission = ResourcePermission | PathPermission
 
 type Client = Pick<Session, 'api' | 'signal'>
 
+const CONCURRENCY = 16
 const ACCESS_REVIEWS = '/apis/authorization.k8s.io/v1/selfsubjectaccessreviews'
 
 export function permissionFor(
@@ -43,7 +45,8 @@ export async function requirePermissions(
   permissions: readonly Permission[],
   alternative?: string,
 ): Promise<void> {
-  const allowed = await Promise.all(permissions.map((each) => hasPermission(client, each)))
+  const limit = limiter(CONCURRENCY)
+  const allowed = await Promise.all(permissions.map((each) => limit(() => hasPermission(client, each))))
   const missing = permissions.filter((_, index) => !allowed[index])
   if (missing.length === 0) return
   const lines = new Set(missing.map((each) => `  ${describePermission(each)} (${describeGrant(each)})`))

@@ -10,6 +10,7 @@ import { describeFailure } from '../client/api.ts'
 import { isObjectFormat, renderName, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
+import { findRestricted } from './permissions.ts'
 
 export interface ApplyCommandOptions {
   readonly filename: readonly string[]
@@ -47,6 +48,7 @@ export async function apply(session: Session, items: readonly Item[], options: A
     session,
     items.some((item) => 'object' in item),
   )
+  if (items.length > 1 && !isDryRun(options.dryRun)) await requireApplicable(session, types, items, options)
   const applied: ApiObject[] = []
   let failures = 0
   for (const wave of splitIntoBatches(items)) {
@@ -63,6 +65,34 @@ export async function apply(session: Session, items: readonly Item[], options: A
   }
   await printObjects(session, applied, options)
   return failures > 0 ? 1 : 0
+}
+
+/** The verbs that an object needs depend on its stored state, so a dry run decides for those that are in doubt. */
+async function requireApplicable(
+  session: Session,
+  types: TypeLookup,
+  items: readonly Item[],
+  options: ApplyCommandOptions,
+): Promise<void> {
+  const manifests = items.filter((item) => 'object' in item)
+  const targets = manifests.flatMap((item) => {
+    // An unknown kind is reported later, unless an earlier manifest defines it.
+    const type = types.findKnown(item.object.apiVersion, item.object.kind)
+    const namespace = item.object.metadata.namespace || options.namespace || session.api.namespace
+    return type ? [{ item, type, namespace: type.namespaced ? namespace : undefined }] : []
+  })
+  let isForbidden = false
+  await mapConcurrentlyInOrder(
+    await findRestricted(session, ['get', 'create', 'patch'], targets),
+    CONCURRENCY,
+    ({ item }) => applyItem(session, types, item, { ...options, dryRun: true }),
+    async (outcome) => {
+      if (!isApiError(outcome.error, 403)) return
+      isForbidden = true
+      await printOutcome(session, outcome, options)
+    },
+  )
+  if (isForbidden) throw new Error('nothing was applied, because some objects are forbidden')
 }
 
 export async function printOutcome(
@@ -122,19 +152,27 @@ function keyOf(item: Item): string {
   return JSON.stringify([apiVersion, kind, metadata.namespace, metadata.name])
 }
 
-export type TypeLookup = (apiVersion: string, kind: string) => Promise<ResourceType>
+export interface TypeLookup {
+  (apiVersion: string, kind: string): Promise<ResourceType>
+  /** Does not repeat discovery. */
+  findKnown(apiVersion: string, kind: string): ResourceType | undefined
+}
 
 /** Repeats discovery for an unknown kind, because an earlier manifest may have just defined it. */
 export async function createTypeLookup({ api, signal }: Session, isNeeded = true): Promise<TypeLookup> {
   let types = isNeeded ? await discover(api, { signal }) : []
-  return async (apiVersion, kind) => {
+  const findKnown: TypeLookup['findKnown'] = (apiVersion, kind) => {
     try {
       return typeOfObject(types, apiVersion, kind)
     } catch {
-      types = await discover(api, { signal })
-      return typeOfObject(types, apiVersion, kind)
+      return undefined
     }
   }
+  const lookUp = async (apiVersion: string, kind: string): Promise<ResourceType> => {
+    if (findKnown(apiVersion, kind) === undefined) types = await discover(api, { signal })
+    return typeOfObject(types, apiVersion, kind)
+  }
+  return Object.assign(lookUp, { findKnown })
 }
 
 export async function applyItem(

@@ -16,8 +16,10 @@ import type { Manifest, ManifestError } from '../../../lib/manifests/manifest-te
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { describeFailure } from '../client/api.ts'
 import { listObjects, readObjectIfExists } from '../client/objects.ts'
+import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
+import { findRestricted } from './permissions.ts'
 
 export interface DeleteOptions {
   readonly filename?: readonly string[]
@@ -50,7 +52,18 @@ export async function deleteObjects(
     ? fromFiles(session, types, items, options)
     : await selectTargets(session, types, words, options)
   if (targets.length === 0) session.out.note('No resources found')
+  if (targets.length > 1) await requireDeletable(session, targets)
   return await deleteTargets(session, targets, options)
+}
+
+async function requireDeletable(session: Session, targets: readonly Reference[]): Promise<void> {
+  const restricted = await findRestricted(session, ['delete'], targets)
+  const permissions = restricted.map(({ type, name, namespace }) => {
+    // A RoleBinding can grant access to its own Namespace.
+    const isNamespace = type.group === '' && type.plural === 'namespaces'
+    return permissionFor('delete', type, { name, namespace: isNamespace ? name : namespace })
+  })
+  await requirePermissions(session, permissions)
 }
 
 /** Returns the exit code. With `Foreground`, the wait also covers the pods of a workload. */

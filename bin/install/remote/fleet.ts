@@ -1,11 +1,14 @@
 /** Access to the fleet that hosts are added to: with the local kubeconfig, or through SSH to one of its servers. */
 import { existsSync } from 'node:fs'
 import * as z from 'zod'
+import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { run } from '../../../lib/os/command.ts'
 import { hasCommonCa } from '../../../lib/pki/certificates.ts'
+import { MEMBERS_PATH } from '../../../lib/server-api/control-plane.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { openApi } from '../../cli/client/api.ts'
+import { requirePermissions } from '../../cli/client/permissions.ts'
 import { ADMIN_KUBECONFIG, type Host } from './host.ts'
 import { fetchKubeconfig } from './kubeconfig.ts'
 import { compareReleases } from './packages.ts'
@@ -27,6 +30,8 @@ const MachineList = z.object({
   items: z.array(z.object({ status: z.object({ agentVersion: z.string().optional() }).optional() })),
 })
 
+type FleetContext = SshContext & { readonly serverCount: number }
+
 const LOCAL_COMMAND_TIMEOUT_MS = 120_000
 
 /**
@@ -36,7 +41,7 @@ const LOCAL_COMMAND_TIMEOUT_MS = 120_000
 export async function findFleet(
   kubeconfig: string,
   hosts: readonly Host[],
-  context: SshContext,
+  context: FleetContext,
 ): Promise<Fleet | undefined> {
   if (existsSync(kubeconfig)) return openWithKubeconfig(kubeconfig, hosts, context)
   const server = hosts.find((host) => host.hasAdminKubeconfig)
@@ -66,17 +71,31 @@ function decodeBundle(base64 = ''): string {
 }
 
 /** Falls back to a server among `hosts`. Rejects, without a write, if the kubeconfig is for another kind of cluster. */
-async function openWithKubeconfig(path: string, hosts: readonly Host[], context: SshContext): Promise<Fleet> {
+async function openWithKubeconfig(path: string, hosts: readonly Host[], context: FleetContext): Promise<Fleet> {
   const flotilla: RunFlotilla = (...args) => runThisProgram(['--kubeconfig', path, ...args], context)
   let ca: string | undefined
   try {
     ca = btoa(openApi({ kubeconfig: path }, context.env).caCertificate ?? '')
-    return { ca, version: await readNewestAgentVersion(flotilla), flotilla }
+    const version = await readNewestAgentVersion(flotilla)
+    await requireJoinPermissions(path, context)
+    return { ca, version, flotilla }
   } catch (cause) {
     const server = hosts.find((host) => host.hasAdminKubeconfig && isSameFleet(host.ca, ca))
     if (server) return openThroughServer(server)
     const next = 'List one of its servers too, or pass --kubeconfig with a new file name to create a fleet.'
     throw new Error(`cannot add hosts to the fleet in ${path}:\n${errorMessage(cause)}\n${next}`, { cause })
+  }
+}
+
+/** The join token is created only after the package has been installed on the hosts. */
+async function requireJoinPermissions(kubeconfig: string, { env, signal, serverCount }: FleetContext): Promise<void> {
+  const tokens = ['create', 'delete'].map((verb) => ({ verb, resource: 'secrets', namespace: TOKEN_NAMESPACE }))
+  const members = serverCount > 0 ? [{ verb: 'get', path: MEMBERS_PATH }] : []
+  const api = openApi({ kubeconfig }, env)
+  try {
+    await requirePermissions({ api, signal }, [...tokens, ...members])
+  } finally {
+    await api.close()
   }
 }
 
