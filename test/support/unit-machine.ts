@@ -27,7 +27,9 @@ export async function startUnitMachine(server: TestServer, name: string): Promis
   })
   const stopping = new AbortController()
   const serve = { host: '127.0.0.1', port: 0, tls }
-  const running = runAgent({ client, name, driver, dataDir, serve, log, signal: stopping.signal })
+  // The agent must not manage the containers of the host's own Docker.
+  const dockerSocket = join(dataDir, 'no-docker.sock')
+  const running = runAgent({ client, name, driver, dataDir, dockerSocket, serve, log, signal: stopping.signal })
   const isReady = async () => {
     const { status } = await server.admin.get(Machine, name)
     return findCondition(status?.conditions, 'Ready')?.status === 'True'
