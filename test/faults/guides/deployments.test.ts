@@ -81,7 +81,7 @@ test('no request to a replicated Unit fails during a rollout, or while a broken 
 })
 
 test("no request fails during Helm's upgrade, failed upgrade and rollback", async () => {
-  const guide = openGuide('guides/helm.md', fleet.hosts.directory, await fleet.createTenantRunner('docs'))
+  const guide = openGuide('guides/helm.md', fleet.hosts.directory, await fleet.createTenantRunner('website'))
   const site = { url: 'http://docs.example/' }
   await guide.follow('Install')
 
@@ -90,10 +90,10 @@ test("no request fails during Helm's upgrade, failed upgrade and rollback", asyn
 
   const rollback = await expectNoFailedRequest(fleet, site, () => guide.follow('Roll back'))
   assert.is(rollback.at(-1)?.headers['x-release'], '1.28')
-  assert.not.match(await fleet.run('kubectl get deployments -n docs -o yaml'), '/missing')
+  assert.not.match(await fleet.run('kubectl get deployments -n website -o yaml'), '/missing')
 
   await guide.follow('Uninstall')
-  assert.is(await fleet.run('kubectl get deployments,services,ingresses -n docs -o name'), '')
+  assert.is(await fleet.run('kubectl get deployments,services,ingresses -n website -o name'), '')
   guide.assertComplete()
 })
 
