@@ -16,7 +16,7 @@ import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
 import { listJoinTokens, listValidUserTokens } from '../users/lookup.ts'
-import { listing } from '../users/warnings.ts'
+import { listing } from './user-warnings.ts'
 
 export function caRotationAdmission(registry: Registry): AdmissionPlugin {
   return {

@@ -5,7 +5,7 @@ import { RoleBinding, Secret } from '../../crds/index.ts'
 import { ACCOUNT_TOKEN_TYPE } from '../auth/account-tokens.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import { type Binding, isUserSubject, listValidUserTokens } from '../users/lookup.ts'
-import { describeNewUser, describeRevocation, describeRootAccess, type UserContext } from '../users/warnings.ts'
+import { describeNewUser, describeRevocation, describeRootAccess, type UserContext } from './user-warnings.ts'
 
 const CREDENTIAL_TYPES: ReadonlySet<unknown> = new Set([USER_TOKEN_TYPE, TOKEN_TYPE, ACCOUNT_TOKEN_TYPE])
 

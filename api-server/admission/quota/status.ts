@@ -5,15 +5,15 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import { formatAmount } from '../../crds/kind/amounts.ts'
-import type { ApiObject } from '../../crds/kind/kind.ts'
-import { recordAt } from '../../crds/kind/record.ts'
-import { ResourceQuota } from '../../crds/kubernetes/quota.ts'
-import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
-import { findNextRelease, parseQuota, quotaNamespace, resourceOf, totalUsage } from '../admission/quota/usage.ts'
-import { objectOf } from '../registry/entry.ts'
-import { ignoreStatus } from '../registry/errors.ts'
-import type { Registry } from '../registry/registry.ts'
+import { formatAmount } from '../../../crds/kind/amounts.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { recordAt } from '../../../crds/kind/record.ts'
+import { ResourceQuota } from '../../../crds/kubernetes/quota.ts'
+import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
+import { objectOf } from '../../registry/entry.ts'
+import { ignoreStatus } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+import { findNextRelease, parseQuota, quotaNamespace, resourceOf, totalUsage } from './usage.ts'
 
 /** Batches the changes of a busy namespace. */
 const DEBOUNCE_MS = 200

@@ -7,12 +7,12 @@ import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { ENFORCE_LABEL } from '../../crds/kubernetes/pod-security.ts'
 import { missingRules } from '../../lib/rbac/policy.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import { policyOf } from '../admission/pod-security/policy.ts'
 import type { ResourceAttributes } from '../auth/authorize.ts'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'
 import { type Entry, objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
-import { type Binding, hasOtherToken, listBindingsOf, listJoinTokens, listValidUserTokens } from './lookup.ts'
+import { type Binding, hasOtherToken, listBindingsOf, listJoinTokens, listValidUserTokens } from '../users/lookup.ts'
+import { policyOf } from './pod-security/policy.ts'
 
 export interface UserContext {
   readonly registry: Registry
