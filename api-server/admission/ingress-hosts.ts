@@ -12,14 +12,14 @@ import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
 import type { PluginContext } from './dynamic/context.ts'
-import { isAdministrator } from './ports/permission.ts'
+import { hasRootAccess } from './root-access.ts'
 
 /** Relies on `ingressAdmission`, which has synchronized the cache and recorded the claims. */
 export function ingressHostProtection({ registry, authorizer }: PluginContext): AdmissionPlugin {
   return {
     handles: (kind, { operation }) => kind.key === Ingress.key && (operation === 'CREATE' || operation === 'UPDATE'),
     validate: (object, { kind, previous, author }) => {
-      if (author === undefined || author.user === CONTROLLERS_USER || isAdministrator(author, authorizer)) return
+      if (author === undefined || author.user === CONTROLLERS_USER || hasRootAccess(author, authorizer)) return
       const ingress = object as builtIn.Ingress
       const classes = createRelatedLookup(registry, undefined).list(IngressClass) as builtIn.IngressClass[]
       const neighbors = listNeighbors(registry, ingress)

@@ -1,8 +1,12 @@
 /** Protects loaded images from deletion and from the pods of other namespaces, and their limits from tenants. */
+
+import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild, isNamespaceReference } from '../../crds/image/reference.ts'
 import { Namespace, Pod } from '../../crds/index.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
+import { STAND_IN_NAMESPACE } from '../../crds/kubernetes/compose-labels.ts'
+import { hasTemplate } from '../../crds/kubernetes/pod/template.ts'
 import { describeImageNeed, toImageUser } from '../../lib/images/usage.ts'
 import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
 import { LIMIT_SETTINGS } from '../images/limits.ts'
@@ -12,7 +16,7 @@ import { listImageUsers } from '../registry/image-users.ts'
 import { listLoadedImages } from '../registry/loaded-images.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { PluginContext } from './dynamic/context.ts'
-import { isAdministrator } from './ports/permission.ts'
+import { hasRootAccess } from './root-access.ts'
 
 /** Refuses to delete a LoadedImage that a workload or its rollback needs, because no registry may have the image. */
 export function loadedImageProtection(registry: Registry): AdmissionPlugin {
@@ -39,21 +43,27 @@ function isForced({ graceSeconds, client, propagation }: AdmissionTarget['option
 }
 
 /**
- * Refuses a pod that names the image of another namespace, with the same message whether or not it exists. Only the
- * agent can tell which image an ID stands for, so it checks the owner again.
+ * Refuses a pod or workload that names the image of another namespace, with the same message whether or not it exists.
+ * Only the agent can tell which image an ID stands for, so it checks the owner again.
  */
 export function imageOwnership(registry: Registry): AdmissionPlugin {
   const isFleetWide = (reference: string): boolean =>
     listLoadedImages(registry).some(({ spec }) => spec.reference === reference && spec.namespace === undefined)
   return {
-    handles: (kind, { operation }) => kind.key === Pod.key && operation !== 'DELETE',
-    validate: (pod, { kind, namespace = '', previous }) => {
-      for (const reference of toImageUser(pod).references) {
+    handles: (kind, { operation, options }) => {
+      // Controllers copy templates that are already stored.
+      const isNewTemplate = hasTemplate(kind) && options.author?.user !== CONTROLLERS_USER
+      return operation !== 'DELETE' && (kind.key === Pod.key || isNewTemplate)
+    },
+    validate: (object, { kind, namespace = '', previous, options }) => {
+      // Compose checks a project whose namespace does not exist yet with a dry run in another one.
+      if (options.dryRun && namespace === STAND_IN_NAMESPACE) return
+      for (const reference of toImageUser(object).references) {
         if (!isGeneratedBuild(reference) || isNamespaceReference(namespace, reference)) continue
         const isUnchanged = previous !== undefined && toImageUser(previous).references.has(reference)
         if (isUnchanged || isFleetWide(reference)) continue
         const remedy = `load the image with "flotilla image load -n ${namespace}"`
-        throw rejection(kind, pod, `the image name ${reference} belongs to another namespace; ${remedy}`)
+        throw rejection(kind, object, `the image name ${reference} belongs to another namespace; ${remedy}`)
       }
     },
   }
@@ -76,7 +86,7 @@ export function imageLimitProtection({ authorizer }: PluginContext): AdmissionPl
           const expected = `must be a size, such as ${initial}`
           throw invalid(kind, name, [invalidValue(`metadata.annotations[${annotation}]`, size, expected)])
         }
-        if (bytes <= quantityNumber(previousSize) || isAdministrator(author, authorizer)) continue
+        if (bytes <= quantityNumber(previousSize) || hasRootAccess(author, authorizer)) continue
         throw rejection(kind, namespace, `only an administrator who may create Units can raise ${annotation}`)
       }
     },

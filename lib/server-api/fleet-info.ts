@@ -21,6 +21,8 @@ export const SERVER_FEATURES = [
   'NamespaceImages',
   // Deleting a user's token ends their bindings and requested tokens; admission checks users and CA rotations.
   'AccessRevocation',
+  // Every user with the role cluster-admin may take a backup.
+  'NamedAdministrators',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

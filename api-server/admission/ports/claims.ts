@@ -3,7 +3,7 @@ import { Service } from '../../../crds/kubernetes/index.ts'
 import { PORT_CLAIMS, recordPortClaims } from '../../../crds/kubernetes/port-claims.ts'
 import type { AdmissionPlugin } from '../../registry/admission.ts'
 import type { PluginContext } from '../dynamic/context.ts'
-import { isAdministrator } from './permission.ts'
+import { hasRootAccess } from '../root-access.ts'
 
 export function portClaimRecords(authorizer: PluginContext['authorizer']): AdmissionPlugin {
   return {
@@ -12,7 +12,7 @@ export function portClaimRecords(authorizer: PluginContext['authorizer']): Admis
     seesAllRequests: true,
     stamp: (object, { previous, author }) => {
       const { metadata } = object
-      const isPrivileged = isAdministrator(author, authorizer)
+      const isPrivileged = hasRootAccess(author, authorizer)
       const claims = recordPortClaims(object as Service, previous as Service | undefined, new Date(), isPrivileged)
       if (claims === metadata.annotations?.[PORT_CLAIMS]) return
       const { [PORT_CLAIMS]: _, ...annotations } = metadata.annotations ?? {}

@@ -8,9 +8,10 @@ import { listAddedBindings } from '../../../lib/ports/bindings.ts'
 import { type AdmissionPlugin, rejection } from '../../registry/admission.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
 import type { PluginContext } from '../dynamic/context.ts'
+import { hasRootAccess } from '../root-access.ts'
 import { portClaimRecords } from './claims.ts'
 import { closedSocketRecords } from './closed-sockets.ts'
-import { allowedPortsProtection, isAdministrator } from './permission.ts'
+import { allowedPortsProtection } from './permission.ts'
 import { reviewPorts } from './review.ts'
 import { readPortUsage } from './usage.ts'
 
@@ -33,7 +34,7 @@ function portChecks({ registry, authorizer }: PluginContext): AdmissionPlugin {
       // The port may have been taken or allowed through another server a moment ago.
       await registry.cacheSync.ensure()
       const allowed = readAllowedPorts(createRelatedLookup(registry, undefined).find(Namespace, namespace))
-      const request = { object, added, allowed, isAdministrator: isAdministrator(author, authorizer) }
+      const request = { object, added, allowed, isAdministrator: hasRootAccess(author, authorizer) }
       const { refusal, warning } = reviewPorts(request, readPortUsage(registry, object, added))
       if (refusal !== undefined) throw rejection(kind, object, refusal)
       if (warning !== undefined) warn(warning)

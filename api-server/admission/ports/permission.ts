@@ -1,19 +1,10 @@
-/** Decides who may use reserved ports, and who may allow a namespace to. */
-import { Namespace, Unit } from '../../../crds/index.ts'
-import type { Author } from '../../../crds/kind/kind.ts'
+/** Guards the annotation that allows a namespace to use reserved ports. */
+import { Namespace } from '../../../crds/index.ts'
 import { ALLOWED_PORTS, findInvalidItem, readAllowedPorts } from '../../../lib/ports/allowed-ports.ts'
 import { type AdmissionPlugin, rejection } from '../../registry/admission.ts'
 import { invalid, invalidValue } from '../../registry/errors.ts'
 import type { PluginContext } from '../dynamic/context.ts'
-
-const CREATE_UNITS = { verb: 'create', group: Unit.group, resource: Unit.plural }
-
-/** A user who may create Units is root on the machines, and can already open any port. */
-export function isAdministrator(author: Author | undefined, authorizer: PluginContext['authorizer']): boolean {
-  if (author === undefined) return false
-  const decision = authorizer.decide(author, CREATE_UNITS)
-  return decision.allowed && decision.condition === undefined
-}
+import { hasRootAccess } from '../root-access.ts'
 
 /** RBAC is not enough, because a RoleBinding can let a user edit the Namespace that contains it. */
 export function allowedPortsProtection(authorizer: PluginContext['authorizer']): AdmissionPlugin {
@@ -31,7 +22,7 @@ export function allowedPortsProtection(authorizer: PluginContext['authorizer']):
       }
       const existing = new Set(readAllowedPorts(previous))
       const isExtended = readAllowedPorts(namespace).some((item) => !existing.has(item))
-      if (isExtended && !isAdministrator(author, authorizer))
+      if (isExtended && !hasRootAccess(author, authorizer))
         throw rejection(kind, namespace, `only an administrator who may create Units can add to ${ALLOWED_PORTS}`)
     },
   }

@@ -45,7 +45,9 @@ export function reviewPorts(request: PortRequest, usage: PortUsage): Verdict {
       ...allowed,
       ...missing.map(({ item }) => item),
     ])
-    return { refusal: `${causes}; ${remedy}, or ask an administrator to run: ${command}` }
+    return {
+      refusal: `${causes}; ${remedy}, or ask an administrator to let this namespace take that traffic: ${command}`,
+    }
   }
 
   const conflicts = findConflicts(request, usage)

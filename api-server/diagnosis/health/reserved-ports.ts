@@ -50,7 +50,8 @@ export async function findReservedPortNotices(view: View): Promise<Notice[]> {
       if (missing.length === 0) continue
       const object = toObjectRef(findTopOwner(publisher, view))
       const causes = abbreviateList([...new Set(missing.map(({ message }) => message))], MAX_NAMED, '; ')
-      notices.set(formatRef(object), { object, message: `${causes}; stop publishing it, or allow it: ${command}` })
+      const remedy = `stop publishing it, or let its namespace take that traffic whenever the port is free: ${command}`
+      notices.set(formatRef(object), { object, message: `${causes}; ${remedy}` })
     }
   }
   return [...notices.values()]

@@ -9,7 +9,7 @@ import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { RBAC_GROUP } from '../../../lib/rbac/policy.ts'
 import { hasFeature } from '../client/fleet-info.ts'
-import { type Permission, requirePermissions } from '../client/permissions.ts'
+import { type Permission, readOwnIdentity, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
@@ -163,7 +163,7 @@ export async function rotateUsers(
   const users = [...new Set(tokens.map(({ user }) => user))].sort()
   const bindings = await listBindings(session)
   const issue = await prepareIssuer(session)
-  const caller = await readOwnUserName(session)
+  const caller = (await readOwnIdentity(session)).username
   if (outputDir !== undefined) await mkdir(outputDir, { recursive: true, mode: 0o700 })
   for (const user of users) {
     const kubeconfig = await issue(user, bindingsOf(bindings, user)[0]?.metadata.namespace)
@@ -180,10 +180,4 @@ export async function rotateUsers(
 
 function kubeconfigPath(directory: string, user: string): string {
   return resolve(directory, `${user}.kubeconfig`)
-}
-
-async function readOwnUserName({ api, signal }: Session): Promise<string> {
-  const body = { apiVersion: 'authentication.k8s.io/v1', kind: 'SelfSubjectReview' }
-  const { value } = await api.request('POST', `/apis/${body.apiVersion}/selfsubjectreviews`, { body, signal })
-  return (value as { status: { userInfo: { username: string } } }).status.userInfo.username
 }

@@ -26,6 +26,11 @@ export interface PathPermission {
 
 export type Permission = ResourcePermission | PathPermission
 
+interface UserInfo {
+  readonly username: string
+  readonly groups?: readonly string[]
+}
+
 type Client = Pick<Session, 'api' | 'signal'>
 
 const CONCURRENCY = 16
@@ -65,6 +70,12 @@ export async function hasPermission({ api, signal }: Client, permission: Permiss
     if (isApiError(error, 403, 404)) return true
     throw error
   }
+}
+
+export async function readOwnIdentity({ api, signal }: Client): Promise<UserInfo> {
+  const body = { apiVersion: 'authentication.k8s.io/v1', kind: 'SelfSubjectReview' }
+  const { value } = await api.request('POST', `/apis/${body.apiVersion}/selfsubjectreviews`, { body, signal })
+  return (value as { status: { userInfo: UserInfo } }).status.userInfo
 }
 
 function describePermission(permission: Permission): string {

@@ -1,9 +1,11 @@
 /** `flotilla image list` */
 import { shortImageId } from '../../../crds/image/reference.ts'
 import { age } from '../../../crds/kind/age.ts'
+import { LOADED_IMAGES } from '../../../lib/client/resources.ts'
 import { describeImages, type FleetImage } from '../../../lib/images/listing.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
+import { hasPermission, permissionFor } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { listMachines, listRecords, requireFleetImages } from './fleet.ts'
@@ -19,12 +21,13 @@ export async function listFleetImages(session: Session): Promise<FleetImage[]> {
 
 export async function printImages(
   session: Session,
-  { output, namespace }: { readonly output?: string; readonly namespace?: string },
+  options: { readonly output?: string; readonly namespace?: string },
 ): Promise<void> {
   const { out } = session
+  const namespace = options.namespace ?? (await findConfinedNamespace(session))
   if (!namespace) await requireFleetImages(session, [])
   const images = namespace ? (await listNamespaceImages(session, namespace)).items : await listFleetImages(session)
-  if (output === 'json') return await out.json(images)
+  if (options.output === 'json') return await out.json(images)
   const scope = namespace ? ` -n ${namespace}` : ''
   if (images.length === 0)
     return out.note(`no images are loaded; run "docker save IMAGE | flotilla image load -${scope}"`)
@@ -33,6 +36,14 @@ export async function printImages(
   await out.write(tablePrinter(COLUMNS, { paint: out.paint }).print(rows))
   const lost = images.filter(({ machines, offlineMachines }) => machines.length + offlineMachines.length === 0)
   if (lost.length > 0) out.note(`warning: no machine has ${lost.map(({ name }) => name).join(', ')}; load it again`)
+}
+
+/** The kubeconfig's namespace, for a user who may not list the images of the whole fleet. */
+async function findConfinedNamespace(session: Session): Promise<string | undefined> {
+  const { namespace } = session.api
+  if (namespace === 'default' || (await hasPermission(session, permissionFor('list', LOADED_IMAGES)))) return undefined
+  session.out.note(`showing only the images of the namespace ${namespace}`)
+  return namespace
 }
 
 function formatCells(image: FleetImage, now: Date): string[] {

@@ -46,6 +46,7 @@ interface FleetSummary extends ScopedReport {
 
 /** Also the number of causes whose logs and changes are read. */
 const MAX_SHOWN = 20
+const MAX_UNCHECKED_KINDS = 5
 const MAX_NAMED = 5
 
 /** Returns whether there is a problem. */
@@ -165,7 +166,10 @@ function summaryLines(summary: FleetSummary, isAll: boolean, paint: Paint): stri
   if (groups.length > shown.length) lines.push('', `and ${groups.length - shown.length} more: flotilla status --all`)
   lines.push(...noticeLines('In progress', progressing, isAll, paint), ...noticeLines('Notices', notices, isAll, paint))
   for (const { object, text, activate } of inactive) lines.push('', `${object}: ${text}`, `  ${activate}`)
-  if (notChecked.length > 0) lines.push('', `not checked, or only in some namespaces: ${notChecked.join(', ')}`)
+  if (notChecked.length > 0) {
+    const kinds = abbreviateList(notChecked, isAll ? notChecked.length : MAX_UNCHECKED_KINDS)
+    lines.push('', `checked only where you may list them: ${kinds}`)
+  }
   const unlisted = findUnlistedFailure(summary)
   if (unlisted) lines.push('', paint('bad', unlisted))
   else if (machines.total === 0 && !notChecked.includes('Machine'))

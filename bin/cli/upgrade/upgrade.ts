@@ -1,14 +1,16 @@
 /** `flotilla upgrade`: checks the hosts, takes a backup, hands the packages to the fleet and follows the rollout. */
 
+import { MASTERS_GROUP } from '../../../crds/access/identity.ts'
 import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import { isOlder } from '../../../crds/update-policy/release.ts'
 import { isCanceled, isFinished, type Upgrade, upgradePhase } from '../../../crds/upgrade/upgrade.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { readPackage } from '../../../lib/os/debian-package.ts'
 import { STORE_MIGRATION } from '../../../lib/upgrade/eligibility.ts'
 import { createHosts } from '../../../lib/upgrade/hosts.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { KubeconfigChoice } from '../client/kubeconfig.ts'
-import { requirePermissions } from '../client/permissions.ts'
+import { readOwnIdentity, requirePermissions } from '../client/permissions.ts'
 import type { CommandContext, Session } from '../client/session.ts'
 import { bootstrap, RECOVERY_MS, type Timing, waitForBusyHost } from './bootstrap.ts'
 import { followUpgrade, hasSamePackages, INCOMPLETE, reportResult } from './follow.ts'
@@ -61,12 +63,22 @@ export async function upgrade(base: Session, files: readonly string[], options: 
   if (files.length > 0) {
     const request = await readRequest(session, files, options)
     if (!options.dryRun) await requirePermissions(session, UPGRADE_PERMISSIONS)
+    await warnOfRefusedBackup(session)
     return start(session, request)
   }
   const existing = await readUpgrade(session)
   if (existing === undefined)
     throw new Error('there is no upgrade to follow; to start one: flotilla upgrade PACKAGE.deb')
   return attach(session, existing)
+}
+
+async function warnOfRefusedBackup(session: Session): Promise<void> {
+  if (await hasFeature(session, 'NamedAdministrators')) return
+  const identity = await readOwnIdentity(session).catch(ignoreApiError(404))
+  if (identity === undefined || identity.groups?.includes(MASTERS_GROUP)) return
+  session.out.warn(
+    `the installed release will refuse a backup by ${identity.username}; for this upgrade, use /var/lib/flotilla/kubeconfig from a server`,
+  )
 }
 
 async function attach(session: UpgradeSession, existing: Upgrade): Promise<number> {

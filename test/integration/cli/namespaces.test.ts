@@ -33,6 +33,11 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: old, namespace: shop}
+---
+apiVersion: flotilla.dev/v1
+kind: LoadedImage
+metadata: {name: shared}
+spec: {reference: 'shared:1', id: 'sha256:${'0'.repeat(64)}', sizeBytes: 1, loadedAt: '${new Date().toISOString()}'}
 `
 const CONFIG_MAP = '{apiVersion: v1, kind: ConfigMap, metadata: {name: new}}'
 const CLAIM = /pvc\/shop\/data/
@@ -76,6 +81,8 @@ const CASES: readonly (readonly [command: string, args: string, found: RegExp])[
   ['volume import', `pvc/data --from ${tempDir()}`, CLAIM],
   ['volume export', `pvc/data --to ${join(tempDir(), 'data.tar')}`, CLAIM],
   ['volume check', 'pvc/data', CLAIM],
+  ['image list', '--output=json', /^\[\]/],
+  ['image remove', 'web:1', /shop/],
 ]
 
 test.before(async () => {
@@ -87,8 +94,9 @@ test.before(async () => {
 test.after(() => fleet[Symbol.asyncDispose]())
 
 test('every command with the option has a case', () => {
+  // `image load` needs Docker, and has its case in test/suites/namespace-images-suite.ts.
   assert.equal(
-    ['watch', 'user create', ...CASES.map(([command]) => command)].toSorted(),
+    ['watch', 'user create', 'image load', ...CASES.map(([command]) => command)].toSorted(),
     NAMESPACED_COMMANDS.toSorted(),
   )
 })

@@ -35,12 +35,14 @@ test("a pod may name another namespace's build only if it is fleet-wide, as in r
   await record('private', 'flotilla.invalid/default/private:1', 'default')
   await record('shared', 'flotilla.invalid/default/shared:1')
   await run(tenant, 'run borrower --image flotilla.invalid/default/private:1', 'another namespace')
+  await run(tenant, 'create deployment borrower --image flotilla.invalid/default/private:1', 'another namespace')
   await run(tenant, 'run borrower --image flotilla.invalid/default/shared:1')
   await run(tenant, 'set image pod/borrower borrower=flotilla.invalid/default/private:1', 'another namespace')
 })
 
 test('an image in use is deleted only by force', async () => {
   await record('web', 'flotilla.invalid/shop/web:1', 'shop')
+  assert.match((await runCommand(['image', 'list'], tenant)).stdout, 'flotilla.invalid/shop/web:1')
   await run(tenant, 'create deployment web --image flotilla.invalid/shop/web:1')
   await run(tenant, 'delete --raw /api/v1/namespaces/shop/images?images=web:1', 'in use by deployment/shop/web')
   await run(server, 'delete loadedimage web', 'in use by deployment/shop/web')

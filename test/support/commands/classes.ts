@@ -4,11 +4,21 @@
  */
 
 /** They only report, and their objects may have a namespace. */
-export const NAMESPACED_READS = ['get', 'watch', 'history', 'status', 'why', 'journal', 'top', 'volume list']
+export const NAMESPACED_READS = [
+  'get',
+  'watch',
+  'history',
+  'status',
+  'why',
+  'journal',
+  'top',
+  'volume list',
+  'image list',
+]
 
 /** They only report, at least when they get no option, and their objects have no namespace. */
 export const FLEET_READS = [
-  ...['version', 'cat', 'machine list', 'image list', 'token list', 'user list', 'notify list', 'certs', 'backups key'],
+  ...['version', 'cat', 'machine list', 'token list', 'user list', 'notify list', 'certs', 'backups key'],
   ...['ca status', 'secrets status', 'network status', 'update status', 'legacy-clients status'],
   ...['acme status', 'acme zone list', 'ingress trust', 'etcd members', 'etcd status'],
   ...['simulate failure', 'simulate update', 'cloud-config validate'],
@@ -16,7 +26,7 @@ export const FLEET_READS = [
 
 /** They change or run something, and their objects may have a namespace. */
 export const NAMESPACED_ACTIONS = [
-  ...['apply', 'delete', 'undo', 'restart', 'exec', 'expose', 'user create'],
+  ...['apply', 'delete', 'undo', 'restart', 'exec', 'expose', 'user create', 'image load', 'image remove'],
   ...['set requests', 'set probe', 'set replicas', 'set spread', 'set budget'],
   ...['volume backup', 'volume restore', 'volume revert', 'volume discard', 'volume move'],
   ...['volume import', 'volume export', 'volume check', 'volume reset', 'volume accept'],
@@ -25,18 +35,7 @@ export const NAMESPACED_ACTIONS = [
 /** They change or run something, and their objects have no namespace. */
 export const FLEET_ACTIONS = [
   ...['up', 'down', 'console', 'server', 'controllers', 'agent', 'dns'],
-  ...[
-    'start',
-    'stop',
-    'load',
-    'unload',
-    'reload',
-    'kill',
-    'set failover',
-    'set isolation',
-    'image load',
-    'image remove',
-  ],
+  ...['start', 'stop', 'load', 'unload', 'reload', 'kill', 'set failover', 'set isolation'],
   ...['ingress add-class', 'ingress exclude', 'ingress include'],
   ...['acme enable', 'acme disable', 'acme zone set', 'acme zone remove', 'notify add', 'notify test', 'notify remove'],
   ...['cordon', 'uncordon', 'drain', 'rebalance', 'reboot', 'upgrade', 'network set'],

@@ -1,12 +1,11 @@
 /** Validates a project on the server, including the objects that cannot be written yet. */
+
+import { STAND_IN_NAMESPACE } from '../../../../crds/kubernetes/compose-labels.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
 import { isForeignRouteConflict, isPermissionDenied } from '../../../../lib/client/message-compat.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import { dryRun, type Transaction } from '../../objects/atomic/transaction.ts'
 import type { ProjectPlan } from './plan.ts'
-
-/** Exists in every fleet and is empty, so it stands in for a namespace that must not be created before the checks. */
-const STAND_IN_NAMESPACE = 'kube-public'
 
 /**
  * Fills `transaction.planned`, and returns the server's objections. A manifest stays unplanned without an objection if
