@@ -65,8 +65,9 @@ export function planRoom(request: RoomRequest, limits: ImageLimits, now: Date): 
     const next = candidates.shift()
     if (next === undefined) {
       const limit = specs.length > MAX_NAMES ? `the limit of ${MAX_NAMES} names` : describeLimit(limits, 'totalBytes')
-      const remedy = `To free space, run "flotilla image remove -n ${limits.namespace} IMAGE"`
-      throw new ImageRestrictionError(`the new and the current images together exceed ${limit}. ${remedy}`)
+      const subject = `with ${formatBytes(totalBytes)}, the new and the current images together`
+      const remedy = `"flotilla image list -n ${limits.namespace}" shows what uses them`
+      throw new ImageRestrictionError(`${subject} exceed ${limit}. ${remedy}`)
     }
     removed.push(next)
   }
