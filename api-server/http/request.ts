@@ -136,8 +136,8 @@ export class RequestRecord {
   target: ResourceRequest | undefined
   /** A resource request to an aggregated API. It has no `target`, because its kind is unknown here. */
   isAggregated = false
-  /** Audited as a write although it writes no object, such as a key rotation or an exec session. */
-  changesState = false
+  /** Audited as a write although it writes no object, such as a key rotation, an exec session or a backup. */
+  isAudited = false
   caller: Caller | undefined
   writtenObject: WrittenObject | undefined
   /** The objects removed by a deletecollection, as `name` or `namespace/name`. */

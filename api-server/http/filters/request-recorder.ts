@@ -106,8 +106,8 @@ export class InFlightRequests {
 const WRITES: ReadonlySet<string> = new Set(['create', 'update', 'patch', 'delete', 'deletecollection'])
 
 /** Reviews have no target, so they are not writes. */
-function isWrite({ target, isAggregated, changesState, verb }: RequestRecord): boolean {
-  return changesState || ((target !== undefined || isAggregated) && WRITES.has(verb))
+function isWrite({ target, isAggregated, isAudited, verb }: RequestRecord): boolean {
+  return isAudited || ((target !== undefined || isAggregated) && WRITES.has(verb))
 }
 
 const MAX_NAMES = 100

@@ -37,6 +37,7 @@ export async function backupRepositoryRoutes(
       authorize: ({ raw, record }) => {
         requireAdministrator(access.authorizer, access.caller(raw), 'manage the backup repository and its key')
         record.isLongRunning = true
+        record.isAudited = true
       },
       serve: async ({ body }, reply) => {
         const result = await handle(body)

@@ -30,6 +30,7 @@ export async function backupRoutes(
       requireAdministrator(access.authorizer, { identity }, 'take a backup')
       if (method !== 'GET') throw methodNotAllowed()
       record.isLongRunning = true
+      record.isAudited = true
     },
     serve: (_, reply) => backups.send(reply),
   })

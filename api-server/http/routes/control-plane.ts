@@ -66,7 +66,9 @@ export async function controlPlaneRoutes(app: FastifyInstance, { access, control
       serve: async (request, reply, plane) =>
         sendBytes(reply, 200, JSON.stringify(await call(plane, request)), { 'cache-control': 'no-store' }),
     })
-  add('GET', 'credentials', (plane, { record: { caller, source } }) => {
+  add('GET', 'credentials', (plane, { record }) => {
+    const { caller, source } = record
+    record.isAudited = true
     log.warn({ user: caller?.identity.user, source }, 'sending the CA key to a client')
     return plane.credentials()
   })

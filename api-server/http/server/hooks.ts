@@ -77,7 +77,7 @@ function resolveTarget({ registry, findRelay }: HookDeps): onRequestHookHandler 
   return (request, reply, done) => {
     const { path, method, record } = request
     record.verb = method.toLowerCase()
-    record.changesState = method !== 'GET' && method !== 'HEAD' && request.routeOptions.config.isAdministrative === true
+    record.isAudited = method !== 'GET' && method !== 'HEAD' && request.routeOptions.config.isAdministrative === true
     request.relay = findRelay(request.raw, path, record.query)
     if (request.relay) {
       assignAuditId(Object.assign(record, request.relay.record), reply.raw)

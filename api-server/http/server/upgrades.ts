@@ -78,7 +78,7 @@ async function dispatch(
   const isSession = proxy.handles(target)
   if (!isSession && !(isWebSocket(request) && verbOf('GET', target, query) === 'watch')) throw noSuchPath()
   const verb: Verb = isSession ? proxy.upgradeVerb(target, query, request) : 'watch'
-  Object.assign(record, { target, verb, id: nextRequestId(), changesState: isSession && target.subresource !== 'log' })
+  Object.assign(record, { target, verb, id: nextRequestId(), isAudited: isSession && target.subresource !== 'log' })
   record.caller = access.caller(request)
   const guard = access.authorize(request, verb, target, query)
   // A machine may read only the volume that it receives.
