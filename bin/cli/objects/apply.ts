@@ -10,7 +10,7 @@ import { describeFailure } from '../client/api.ts'
 import { isObjectFormat, renderName, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { findRestricted } from './permissions.ts'
+import { findRestricted, isMissingPermission, takeUntilEscalation } from './permissions.ts'
 
 export interface ApplyCommandOptions {
   readonly filename: readonly string[]
@@ -81,13 +81,16 @@ async function requireApplicable(
     const namespace = item.object.metadata.namespace || options.namespace || session.api.namespace
     return type ? [{ item, type, namespace: type.namespaced ? namespace : undefined }] : []
   })
+  const restricted = await findRestricted(session, ['get', 'create', 'patch'], targets)
+  if (restricted.length === 0) return
+  const predictable = new Set(await takeUntilEscalation(session, targets))
   let isForbidden = false
   await mapConcurrentlyInOrder(
-    await findRestricted(session, ['get', 'create', 'patch'], targets),
+    restricted.filter((target) => predictable.has(target)),
     CONCURRENCY,
     ({ item }) => applyItem(session, types, item, { ...options, dryRun: true }),
     async (outcome) => {
-      if (!isApiError(outcome.error, 403)) return
+      if (!isMissingPermission(outcome.error)) return
       isForbidden = true
       await printOutcome(session, outcome, options)
     },

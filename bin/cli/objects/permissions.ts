@@ -1,12 +1,20 @@
 /** Checks the permissions for many objects with few requests. */
+import { recordAt } from '../../../crds/kind/record.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ResourceType } from '../../../lib/client/resources.ts'
+import type { Manifest } from '../../../lib/manifests/manifest-text.ts'
+import { RBAC_GROUP } from '../../../lib/rbac/policy.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
-import { hasPermission, permissionFor } from '../client/permissions.ts'
+import { hasPermission, type Permission, permissionFor } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
 interface Target {
   readonly type: ResourceType
   readonly namespace?: string | undefined
+}
+
+interface ManifestTarget extends Target {
+  readonly item: Manifest
 }
 
 /** The targets for whose kind and namespace the user lacks one of the verbs. A rule may still allow them by name. */
@@ -26,4 +34,28 @@ export async function findRestricted<T extends Target>(
     if (allowed.includes(false)) restricted.push(members)
   }
   return restricted.flat()
+}
+
+/** Omits the targets after the first role or binding that may give the user more permissions. */
+export async function takeUntilEscalation<T extends ManifestTarget>(
+  session: Session,
+  targets: readonly T[],
+): Promise<readonly T[]> {
+  for (const [index, target] of targets.entries()) {
+    const mayEscalate = target.type.group === RBAC_GROUP && (await hasPermission(session, escalationPermission(target)))
+    if (mayEscalate) return targets.slice(0, index + 1)
+  }
+  return targets
+}
+
+function escalationPermission({ type, namespace, item: { object } }: ManifestTarget): Permission {
+  if (!type.kind.endsWith('Binding')) return permissionFor('escalate', type, { namespace, name: object.metadata.name })
+  const role = recordAt(object, 'roleRef') ?? {}
+  const resource = role.kind === 'Role' ? 'roles' : 'clusterroles'
+  return { verb: 'bind', group: RBAC_GROUP, resource, namespace, name: String(role.name) }
+}
+
+/** Admission also returns 403, for example for a pod whose ServiceAccount an earlier manifest has yet to create. */
+export function isMissingPermission(error: unknown): boolean {
+  return isApiError(error, 403) && / cannot \w+ resource "/.test(error.message)
 }

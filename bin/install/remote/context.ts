@@ -52,6 +52,7 @@ export interface SetupRequest {
 }
 
 export interface SetupInputs {
+  readonly dryRun?: true | undefined
   readonly advertiseHost: string | undefined
   readonly kubeconfig: string
   readonly packages: readonly DebianPackage[]
@@ -71,6 +72,7 @@ export const CONCURRENT_HOSTS = 10
 /** Validates the local inputs before any host is contacted. */
 export async function readSetupInputs(options: SetupOptions, { env, signal }: CommandContext): Promise<SetupInputs> {
   return {
+    dryRun: options.dryRun,
     advertiseHost: options.advertiseHost,
     leaseDurationMs: options.leaseDuration,
     lockTimeoutMs: parseDurationMs(options.lockTimeout),

@@ -30,7 +30,7 @@ const MachineList = z.object({
   items: z.array(z.object({ status: z.object({ agentVersion: z.string().optional() }).optional() })),
 })
 
-type FleetContext = SshContext & { readonly serverCount: number }
+type FleetContext = SshContext & { readonly serverCount: number; readonly dryRun?: true | undefined }
 
 const LOCAL_COMMAND_TIMEOUT_MS = 120_000
 
@@ -77,7 +77,9 @@ async function openWithKubeconfig(path: string, hosts: readonly Host[], context:
   try {
     ca = btoa(openApi({ kubeconfig: path }, context.env).caCertificate ?? '')
     const version = await readNewestAgentVersion(flotilla)
-    await requireJoinPermissions(path, context)
+    const hasNewHost = hosts.some((host) => !isSameFleet(host.ca, ca))
+    const needsToken = !context.dryRun && (hasNewHost || context.serverCount > 0)
+    if (needsToken) await requireJoinPermissions(path, context)
     return { ca, version, flotilla }
   } catch (cause) {
     const server = hosts.find((host) => host.hasAdminKubeconfig && isSameFleet(host.ca, ca))
@@ -89,11 +91,11 @@ async function openWithKubeconfig(path: string, hosts: readonly Host[], context:
 
 /** The join token is created only after the package has been installed on the hosts. */
 async function requireJoinPermissions(kubeconfig: string, { env, signal, serverCount }: FleetContext): Promise<void> {
-  const tokens = ['create', 'delete'].map((verb) => ({ verb, resource: 'secrets', namespace: TOKEN_NAMESPACE }))
+  const token = { verb: 'create', resource: 'secrets', namespace: TOKEN_NAMESPACE }
   const members = serverCount > 0 ? [{ verb: 'get', path: MEMBERS_PATH }] : []
   const api = openApi({ kubeconfig }, env)
   try {
-    await requirePermissions({ api, signal }, [...tokens, ...members])
+    await requirePermissions({ api, signal }, [token, ...members])
   } finally {
     await api.close()
   }
