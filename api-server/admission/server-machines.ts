@@ -70,5 +70,5 @@ function describeStayingMember(
   if (member === undefined) return undefined
   if (!members.some((other) => other !== member && isVoter(other)))
     return `the fleet's only server keeps running on the host of ${name}; erasing it destroys the fleet`
-  return `the host of ${name} stays an etcd member; before you erase it, a cluster-admin must run "flotilla etcd remove ${displayName(member)}"`
+  return `the host of ${name} stays an etcd member; before you erase it, a fleet-wide admin must run "flotilla etcd remove ${displayName(member)}"`
 }

@@ -4,7 +4,7 @@
  */
 import { type Identity, machineOf } from '../../crds/access/identity.ts'
 import { changesOnlyTestResult } from '../../crds/backup/restore-test.ts'
-import { changesOnlyReport } from '../../crds/machine/data-copy.ts'
+import { changesOnlyReport, isCheckRequest } from '../../crds/machine/data-copy.ts'
 import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/machine/volume-directories.ts'
 import { changesOnlyProgress } from '../../crds/machine/volume-transfer.ts'
 import { type Condition, type PathRule, type ResourceRule, rolesOf, SUPERUSER } from './fixed-roles.ts'
@@ -96,6 +96,7 @@ export function decideByRole(identity: Identity, attributes: Attributes): Allowe
  * submitted object for a create.
  */
 export function meetsCondition(identity: Identity, condition: Condition, object: ConditionSubject): boolean {
+  if (condition === 'requests-check') return true
   if (condition === 'holds-unit') return ownsUnit(identity, object)
   if (condition === 'own-subnet') return ownsSubnet(identity, object)
   const machine = machineOf(identity)
@@ -137,6 +138,7 @@ export function isTransitionAllowed(
   if (condition === 'receives-transfer') return changesOnlyProgress(current, next)
   // The controller creates the records of claims.
   if (condition === 'stores-copy') return next === current ? !next.spec?.volumeName : changesOnlyReport(current, next)
+  if (condition === 'requests-check') return isCheckRequest(current.status, next.status)
   if (condition === 'runs-test') return changesOnlyTestResult(current.status, next.status)
   if (condition === 'own-mirror') return isAllowedMirror(machineOf(identity) ?? '', next)
   if (condition !== 'own-subnet') return true

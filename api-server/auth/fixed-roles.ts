@@ -29,6 +29,7 @@ export type Condition =
   | 'holds-volume'
   | 'ends-volume'
   | 'receives-transfer'
+  | 'requests-check'
   | 'runs-test'
   | 'stores-copy'
   | 'own-mirror'

@@ -148,3 +148,10 @@ export function changesOnlyReport(...versions: readonly { readonly status?: obje
   const [current, next] = versions.map(({ status }) => ({ ...status, report: undefined }))
   return isDeepStrictEqual(current, next)
 }
+
+/** Whether a status only gets an unanswered `checkID`. A UUID cannot pass for the controller's check before a deletion. */
+export function isCheckRequest(current: object = {}, next: object = {}): boolean {
+  const { checkID, report } = next as CopyStatus
+  const isUnanswered = z.uuid().safeParse(checkID).success && checkID !== report?.checkID
+  return isUnanswered && isDeepStrictEqual({ ...current, checkID }, { ...next })
+}

@@ -1,9 +1,10 @@
-/** Combines the fixed component roles, the machine authorizer and RBAC, in that order. */
+/** Combines the fixed component roles, the machine authorizer, RBAC and the implied permissions, in that order. */
 
 import { API_SERVER_USER, type Identity, MASTERS_GROUP } from '../../../crds/access/identity.ts'
 import { compactRules, type PolicyRule, type RoleRef } from '../../../lib/rbac/policy.ts'
 import { type Attributes, type Decision, decideByRole, forbiddenMessage } from '../authorize.ts'
 import { type ResourceRule, rolesOf } from '../fixed-roles.ts'
+import { decideByImplication } from '../implied-permissions.ts'
 import type { MachineSources } from '../machine-sources.ts'
 import type { Grant, Grants } from './grants.ts'
 
@@ -33,7 +34,8 @@ export function createAuthorizer(grants: Grants, sources: Pick<MachineSources, '
         return { allowed: true, reason: 'a unit or pod of this machine names it' }
       const grant = grants.find(identity, attributes)
       if (grant !== undefined) return { allowed: true, reason: reasonOf(grant) }
-      return fixed ?? { allowed: false, reason: refusal(grants, identity, attributes) }
+      const implied = decideByImplication(attributes, (other) => grants.find(identity, other) !== undefined)
+      return fixed ?? implied ?? { allowed: false, reason: refusal(grants, identity, attributes) }
     },
     rulesFor: (identity, namespace) => {
       const fixed = fixedRules(identity, namespace)

@@ -3,10 +3,12 @@ import { randomUUID } from 'node:crypto'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { DATA_COPIES, objectPath } from '../../../lib/client/resources.ts'
+import { DATA_COPIES, objectPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import { type Copy, isAvailable, isAwaitingCheck, ownerKey } from '../../../lib/data-copies/copies.ts'
+import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { listRecords, pollCopies } from './copies.ts'
+import type { RestoreOptions } from './restore.ts'
 
 export interface CheckedCopies {
   readonly copies: readonly Copy[]
@@ -20,20 +22,28 @@ const CHECK_TIMEOUT_MS = 30_000
 /** A report can be a minute old, so this requests a new one for each current copy, and waits for the results. */
 export async function checkCopies(
   session: Session,
-  namespace: string | undefined,
+  { namespace, dryRun }: Pick<RestoreOptions, 'namespace' | 'dryRun'>,
   machines: readonly Machine[],
 ): Promise<CheckedCopies> {
-  const before = await listRecords(session, namespace)
+  const toCheck = (await listRecords(session, namespace)).filter(canBeChecked)
+  if (!dryRun) await requireCheckPermissions(session, toCheck)
   try {
-    await forEachConcurrently(before.filter(canBeChecked), AT_ONCE, (copy) => requestCheck(session, copy))
+    await forEachConcurrently(toCheck, AT_ONCE, (copy) => requestCheck(session, copy))
   } catch (error) {
-    if (!isApiError(error, 403)) throw error
-    session.out.note('warning: you may not patch datacopies/status, so a loss in the last minute is not detected')
+    if (!dryRun || !isApiError(error, 403)) throw error
+    session.out.note('warning: you may not request new reports, so this dry run can miss a loss in the last minute')
   }
   const machineNames = new Set(machines.map(({ metadata }) => metadata.name))
   const listOutdated = (copies: readonly Copy[]): Copy[] => copies.filter((copy) => isOutdated(copy, machineNames))
   const copies = await pollCopies(session, namespace, (all) => listOutdated(all).length === 0, CHECK_TIMEOUT_MS)
   return { copies, unconfirmed: new Set(listOutdated(copies).map(ownerKey)) }
+}
+
+/** The server accepts the request for a report from a user who may restore the data. */
+async function requireCheckPermissions(session: Session, copies: readonly Copy[]): Promise<void> {
+  const namespaces = new Set(copies.map(({ metadata }) => metadata.namespace))
+  const permissions = [...namespaces].map((namespace) => permissionFor('create', TRANSFERS, { namespace }))
+  await requirePermissions(session, permissions, 'for the volumes of one namespace, pass -n NAMESPACE')
 }
 
 /** An older agent writes no reports. */

@@ -29,7 +29,7 @@ export async function restoreAll(session: Session, options: RestoreOptions): Pro
   const { out } = session
   const timeoutMs = parseTimeoutMs(options.timeout)
   await checkCatalog(session)
-  const inventory = await loadInventory(session, options.namespace)
+  const inventory = await loadInventory(session, options)
   const decisions = planRecovery(inventory)
   const targets = [...decisions.values()].flatMap((decision) => (decision.do === 'restore' ? decision.target : []))
   if (!options.dryRun) await requirePermissions(session, targets.flatMap(transferPermissions))
@@ -102,11 +102,12 @@ function explainForbidden(error: unknown): never {
   )
 }
 
-async function loadInventory(session: Session, namespace: string | undefined): Promise<Inventory> {
+async function loadInventory(session: Session, options: RestoreOptions): Promise<Inventory> {
+  const { namespace } = options
   const includesUnits = namespace === undefined || namespace === UNIT_BACKUP_NAMESPACE
   const machines = await list<Machine>(session, MACHINES)
   return {
-    ...(await checkCopies(session, namespace, machines)),
+    ...(await checkCopies(session, options, machines)),
     backups: await list(session, VOLUME_BACKUPS, namespace),
     claims: await list(session, CLAIMS, namespace),
     units: includesUnits ? await list(session, UNITS) : [],

@@ -13,6 +13,7 @@ import type { RunningProcess } from '../../support/process.ts'
 import { flotilla, type Product, startFlotilla, startProduct } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
+import { createUser } from '../../support/team.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
@@ -113,7 +114,8 @@ step('a join fails while a member is dead, and --force removes that member witho
   const refused = await flotilla([...joinLine, '--config-dir', tempDir()], server(0))
   assert.is(refused.code, 1)
   assert.match(refused.stderr, 'flotilla machine remove m3')
-  const { stdout, stderr } = await run('machine remove m3 --force', server(0))
+  const admin = await createUser(server(0), 'carla', { role: 'admin' })
+  const { stdout, stderr } = await run('machine remove m3 --force', admin)
   assert.match(stdout, `etcd member ${memberNotes(server(3).dataDir).name} removed`, stderr)
   assert.is(await countMembers(server(0)), 3)
 })
@@ -141,26 +143,18 @@ step('a user who may only delete Machines removes no member, and is warned', asy
   await createMachine(1)
 })
 
-step('the role admin removes the Machine of a server, and is told that the member stays', async () => {
-  const admin = { kubeconfig: join(tempDir(), 'kubeconfig') }
-  writeFileSync(admin.kubeconfig, (await run('user create ben --role admin', server(0))).stdout)
-  for (const command of ['machine remove m1', 'machine remove m1 --force']) {
-    const { code, stderr } = await run(command, admin)
+step(
+  'the role admin removes the server that created the cluster, leads the controllers and serves the command',
+  async () => {
+    for (const index of [1, 2]) await startControllers(server(index))
+    const admin = await createUser(server(0), 'ben', { role: 'admin' })
+    const { code, stderr } = await run('machine remove m0 --timeout 2m', admin)
     assert.is(code, 0, stderr)
-    assert.match(stderr, /m1 stays an etcd member.*cluster-admin/)
-    await createMachine(1)
-  }
-  assert.is(await countMembers(server(0)), 3)
-})
-
-step('the server that created the cluster, leads the controllers and serves the command is removed', async () => {
-  for (const index of [1, 2]) await startControllers(server(index))
-  const { code, stderr } = await run('machine remove m0 --timeout 2m', server(0))
-  assert.is(code, 0, stderr)
-  for (const { exited } of [server(0).process, ...controllers.slice(0, 1)])
-    assert.is((await within(60_000, exited, 'the exit of the removed server')).code, EXIT_REMOVED)
-  assert.is(await countMembers(server(1)), 2)
-})
+    for (const { exited } of [server(0).process, ...controllers.slice(0, 1)])
+      assert.is((await within(60_000, exited, 'the exit of the removed server')).code, EXIT_REMOVED)
+    assert.is(await countMembers(server(1)), 2)
+  },
+)
 
 step('of two simultaneous removals of the last two servers, one is refused before its drain', async () => {
   const results = await Promise.all([1, 2].map((index) => run(`machine remove m${index} --timeout 2m`, server(index))))

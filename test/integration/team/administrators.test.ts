@@ -1,15 +1,19 @@
 // deadline: 60 s
 /** A named user with the role cluster-admin needs no shared kubeconfig. `commands.test.ts` covers the other commands. */
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { loadKubeconfig, readCaBundle } from '../../../bin/cli/client/kubeconfig.ts'
 import { ClusterRole } from '../../../crds/index.ts'
 import { KEY_PATH } from '../../../lib/restic/repository.ts'
 import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
+import { MEMBERS_PATH } from '../../../lib/server-api/control-plane.ts'
 import { SECRET_KEYS_PATH } from '../../../lib/server-api/secret-keys.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
 import { createUser, type TestUser } from '../../support/team.ts'
+import { until } from '../../support/until.ts'
 
 const test = suite('named administrators')
 let server: TestServer
@@ -51,6 +55,26 @@ test('reading everything, writing every path, or the role in one namespace does 
       assert.is(await statusOf(user, path), 403, `${user.name}: ${path}`)
     assert.is(await statusOf(user, '/v2/keys'), 401)
   }
+})
+
+test('the audit log names the user who downloads a backup', async () => {
+  await statusOf(await createUser(server, 'ben', { role: 'cluster-admin' }), BACKUP_PATH)
+  const isLogged = async (): Promise<boolean> => {
+    const lines = (await readFile(join(server.dataDir, 'audit.log'), 'utf8')).split('\n')
+    return lines.some((line) => line.includes('"user":"ben"') && line.includes(`"path":"${BACKUP_PATH}"`))
+  }
+  await until(isLogged, { what: 'the record of the download' })
+})
+
+test('the role admin covers the etcd members only if it is fleet-wide', async () => {
+  // This server has no etcd, so it returns 404 to an authorized user.
+  const cases = [
+    [{ role: 'admin' }, 404],
+    [{ role: 'admin', namespace: 'default' }, 403],
+    [{ role: 'edit' }, 403],
+  ] as const
+  for (const [index, [grant, code]] of cases.entries())
+    assert.is(await statusOf(await createUser(server, `user-${index}`, grant), MEMBERS_PATH), code)
 })
 
 test('kubeconfigs with a token follow a CA rotation, and then trust only the new CA', async () => {
