@@ -14,6 +14,8 @@ const SET_UP = `set -e; OUT=$PWD npm run package
 flotilla machine add --server root@a --lease-duration 2m --package flotilla_*.deb
 dpkg-deb --raw-extract flotilla_*.deb tree; echo 1 >tree/usr/lib/flotilla/rebuilt
 dpkg-deb --build --root-owner-group -Zzstd -z1 tree rebuilt.deb`
+/** A member is named after its host, with a random suffix. The lookup uses the shared kubeconfig. */
+const DEFINE_MEMBER_OF = 'member_of() { flotilla etcd members | grep -o "^$1-[0-9a-f]*"; }'
 let hosts: SshHosts
 let admin: ApiClient
 let table: RoleTable
@@ -31,7 +33,10 @@ test.before(async () => {
     admin,
     variables: { archive: archive.path, package: './rebuilt.deb' },
     readAuditLog: () => hosts.on('a', 'cat /var/lib/flotilla/audit.log'),
-    run: (command, file) => hosts.workstation(`KUBECONFIG=${file} flotilla ${command}`),
+    run: (command, file, role) => {
+      const host = role === 'admin' ? 'c' : 'b'
+      return hosts.workstation(`${DEFINE_MEMBER_OF}; HOST=${host}; KUBECONFIG=${file} flotilla ${command}`)
+    },
   })
   await table.createUsers()
 })

@@ -1,8 +1,11 @@
 /** The role that each writing command needs, grouped by the fleet that it takes to succeed. A group runs in order. */
 
+import { rm } from 'node:fs/promises'
+import { setTimeout as delay } from 'node:timers/promises'
 import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
 import { DataCopy, Machine, Secret, UpdatePolicy } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
+import { until } from '../until.ts'
 import { deployment, inNamespace, listOf, manifest, podSpec, service, serviceUnit } from '../workload-objects.ts'
 import { NAMESPACE, type Row, type Step } from './table.ts'
 
@@ -151,7 +154,33 @@ export const MACHINE_ROWS: readonly Row[] = [
   { command: 'machine remove host-{n} --force', needs: 'admin', prepare: [[machine]] },
 ]
 
+const PROJECT = '-f {project} -n shop'
+
+/** They need the controllers, and the Compose file `{project}` with the service web. */
+export const COMPOSE_ROWS: readonly Row[] = [
+  {
+    command: `apply ${PROJECT}`,
+    needs: 'tenant',
+    prepare: [`delete ${PROJECT} --volumes --ignore-not-found`],
+    result: 'statefulset/web -n shop',
+    // Only an administrator labels the Namespace. A project that depends on that label is refused without it.
+    optionalResource: 'namespaces',
+  },
+  { command: `delete ${PROJECT} --volumes`, needs: 'tenant', prepare: [`apply ${PROJECT}`], prints: /"web" deleted/ },
+]
+
 const BACK_UP = `volume backup ${CLAIM}`
+/** The agent notices the loss only at its next check. */
+const loseData: Step = async (admin, expand) => {
+  const findDirectory = async (): Promise<string | undefined> => {
+    const { items } = await admin.list(DataCopy, { namespace: NAMESPACE })
+    const current = items.find(
+      ({ spec, status }) => spec.owner.name === expand('data-{n}') && status?.role === 'Current',
+    )
+    return current?.status?.report?.paths?.[0]
+  }
+  await rm(await until(findDirectory, { what: 'the report of the copy' }), { recursive: true })
+}
 const backupPolicy = manifest(FLOTILLA, 'BackupPolicy', 'policy-{n}', { spec: { units: {} } })
 const unitSet = serviceUnit('set-{n}@.service', 'ExecStart=/bin/sleep infinity', {
   replicas: 2,
@@ -178,13 +207,22 @@ export const DATA_ROWS: readonly Row[] = [
   { command: BACK_UP, needs: 'tenant', prepare: [IMPORT] },
   { command: `volume check ${CLAIM} --files-only`, needs: 'tenant', prepare: [IMPORT, BACK_UP] },
   { command: `volume restore ${CLAIM}`, needs: 'tenant', prepare: [IMPORT, BACK_UP] },
+  {
+    command: 'volume restore --all -n shop',
+    needs: 'edit',
+    prepare: [IMPORT, BACK_UP, loseData],
+    prints: /^1 restored/m,
+  },
   { command: 'volume schedule policy-{n} --backups @yearly', needs: 'admin', prepare: [[backupPolicy]] },
   { command: 'backups restic snapshots', needs: 'edit' },
   { command: 'backups rotate-key', needs: 'cluster-admin' },
   { command: 'backups disable', needs: 'cluster-admin' },
 ]
 
-/** They need the installed server a, the fresh hosts b and c, an image `{archive}` and a `{package}` of another build. */
+/** etcd refuses to change its members for this long after one has connected, and does not report that state. */
+const ETCD_SETTLE_MS = 5_000
+
+/** They need the installed server a, a fresh `$HOST` for each role, an image `{archive}` and a `{package}` of another build. */
 export const HOST_ROWS: readonly Row[] = [
   { command: 'image load {archive}', needs: 'admin', prepare: ['image load {archive}', 'image remove app:1'] },
   { command: 'image load {archive} -n shop', needs: 'tenant' },
@@ -196,8 +234,8 @@ export const HOST_ROWS: readonly Row[] = [
   { command: 'etcd defrag', needs: 'cluster-admin' },
   { command: 'etcd disarm', needs: 'cluster-admin' },
   { command: 'upgrade {package} --soak 2s', needs: 'cluster-admin' },
-  { command: 'machine add --server root@b root@c --package {package}', needs: 'cluster-admin' },
-  { command: 'etcd remove c', needs: 'cluster-admin' },
+  { command: 'machine add --server root@$HOST --lease-duration 2m --package {package}', needs: 'admin' },
+  { command: 'etcd remove $(member_of $HOST)', needs: 'admin', prepare: [() => delay(ETCD_SETTLE_MS)] },
 ]
 
 /** The writing commands without a row, by the reason. */

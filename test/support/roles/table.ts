@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto'
 import * as assert from 'uvu/assert'
 import type { AuditRecord } from '../../../api-server/audit/record.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
+import { MEMBERS_PATH } from '../../../lib/server-api/control-plane.ts'
 import { runCommand } from '../cli.ts'
 import { createTenant, createUser, type TestUser } from '../team.ts'
 import { until } from '../until.ts'
@@ -16,7 +17,7 @@ type Role = (typeof ROLES)[number]
 export type Step =
   | string
   | readonly object[]
-  | ((admin: ApiClient) => Promise<unknown>)
+  | ((admin: ApiClient, expand: (text: string) => string) => Promise<unknown>)
   | { readonly everyUser: string }
 
 /** In command lines and objects, `{n}` is a number that is new for each preparation, and `{NAME}` is a variable. */
@@ -29,6 +30,10 @@ export interface Row {
   readonly prepare?: readonly Step[]
   /** The arguments of `get` for an object whose spec and annotations must not depend on the user. */
   readonly result?: string
+  /** For a command that also succeeds if it finds nothing to do. */
+  readonly prints?: RegExp
+  /** A resource that the command writes, by design, only if the user may. */
+  readonly optionalResource?: string
 }
 
 export interface Outcome {
@@ -42,7 +47,7 @@ export interface TableFleet {
   readonly variables: Readonly<Record<string, string>>
   readAuditLog(): Promise<string>
   /** Runs the command of a row. By default, that happens in this process. */
-  readonly run?: (command: string, kubeconfig: string) => Promise<Outcome>
+  readonly run?: (command: string, kubeconfig: string, role: Role) => Promise<Outcome>
 }
 
 interface Member extends TestUser {
@@ -90,7 +95,7 @@ export class RoleTable {
     for (const [index, member] of allowed.entries()) {
       if (index > 0) await this.#prepare(row.prepare)
       const { code, output } = await this.#run(row, member)
-      if (code !== 0) problems.push(`${member.name} failed: ${output}`)
+      if (code !== 0 || row.prints?.test(output) === false) problems.push(`${member.name} failed: ${output}`)
       else if (row.result) results.set(member.name, await this.#readResult(row.result))
     }
 
@@ -99,7 +104,8 @@ export class RoleTable {
       const writes = describeWrites(records, name)
       if (writes !== '') problems.push(`${name} wrote without the required role: ${writes}`)
     }
-    const effectOf = (user: string): string => `${describeWrites(records, user)} ${results.get(user) ?? ''}`
+    const compared = records.filter(({ resource = '' }) => resource !== row.optionalResource)
+    const effectOf = (user: string): string => `${describeWrites(compared, user)} ${results.get(user) ?? ''}`
     for (const { name } of allowed)
       if (effectOf(name) !== effectOf(REFERENCE_USER))
         problems.push(`${name} caused [${effectOf(name)}] instead of [${effectOf(REFERENCE_USER)}]`)
@@ -109,7 +115,7 @@ export class RoleTable {
   async #prepare(steps: readonly Step[] = []): Promise<void> {
     this.#round++
     for (const step of steps) {
-      if (typeof step === 'function') await step(this.#fleet.admin)
+      if (typeof step === 'function') await step(this.#fleet.admin, (text) => this.#expand(text))
       else if (typeof step === 'string') await this.#administer(step)
       else if ('everyUser' in step)
         await Promise.all(this.#members.map(({ kubeconfig }) => this.#runHere(step.everyUser, kubeconfig)))
@@ -122,8 +128,8 @@ export class RoleTable {
     return text.replace(/\{(\w+)\}/g, (placeholder, name: string) => variables[name] ?? placeholder)
   }
 
-  async #run({ command, stdin }: Row, { kubeconfig }: Member): Promise<Outcome> {
-    return this.#fleet.run?.(this.#expand(command), kubeconfig) ?? this.#runHere(command, kubeconfig, stdin)
+  async #run({ command, stdin }: Row, { kubeconfig, role }: Member): Promise<Outcome> {
+    return this.#fleet.run?.(this.#expand(command), kubeconfig, role) ?? this.#runHere(command, kubeconfig, stdin)
   }
 
   async #runHere(command: string, kubeconfig: string, stdin = ''): Promise<Outcome> {
@@ -169,7 +175,9 @@ function isAllowed({ role, isFleetWide }: Member, { needs }: Row): boolean {
 function describeWrites(records: readonly AuditRecord[], name: string): string {
   const writes = records.filter(({ user, dryRun, code = 0 }) => user === name && !dryRun && code < 300)
   const texts = writes.map(({ verb, path, resource, subresource, namespace }) =>
-    [verb, path, resource, subresource, namespace].filter(Boolean).join(' '),
+    [verb, path?.startsWith(MEMBERS_PATH) ? MEMBERS_PATH : path, resource, subresource, namespace]
+      .filter(Boolean)
+      .join(' '),
   )
   return [...new Set(texts)].sort().join(', ')
 }
