@@ -15,7 +15,7 @@ import { ingressHostProtection } from './ingress-hosts.ts'
 import { ingressClassWarnings, ingressExclusionWarnings } from './ingress-settings.ts'
 import { legacyAccessAdmission } from './legacy-access.ts'
 import { limitRange } from './limit-range.ts'
-import { imageLimitProtection, imageOwnership, loadedImageProtection } from './loaded-images.ts'
+import { imageLimitProtection, imageOwnership, loadedImageProtection, removedBuildProtection } from './loaded-images.ts'
 import { machineDataWarnings } from './machine-data.ts'
 import { podResourcesSupport } from './pod-resources.ts'
 import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index.ts'
@@ -79,6 +79,7 @@ export async function startAdmission(
     machineDataWarnings(context),
     loadedImageProtection(registry),
     imageOwnership(registry),
+    removedBuildProtection(registry),
     imageLimitProtection(context),
     podResourcesSupport(registry),
     podSecurity(registry, namespaceMarking),

@@ -2,7 +2,7 @@
 
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
-import { isGeneratedBuild, isNamespaceReference } from '../../crds/image/reference.ts'
+import { isComposeBuild, isGeneratedBuild, isNamespaceReference } from '../../crds/image/reference.ts'
 import { Namespace, Pod } from '../../crds/index.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { STAND_IN_NAMESPACE } from '../../crds/kubernetes/compose-labels.ts'
@@ -65,6 +65,33 @@ export function imageOwnership(registry: Registry): AdmissionPlugin {
         const remedy = `load the image with "flotilla image load -n ${namespace}"`
         throw rejection(kind, object, `the image name ${reference} belongs to another namespace; ${remedy}`)
       }
+    },
+  }
+}
+
+/** Refuses to return a workload to a Compose build that was removed, which would stop its pods and start none. */
+export function removedBuildProtection(registry: Registry): AdmissionPlugin {
+  return {
+    handles: (kind, { operation }) => hasTemplate(kind) && operation === 'UPDATE',
+    validate: async (workload, { kind, namespace, previous, options }) => {
+      // Compose sends its images after the dry run.
+      if (options.dryRun || previous === undefined) return
+      const existing = toImageUser(previous).references
+      const added = [...toImageUser(workload).references].filter((reference) => !existing.has(reference))
+      const builds = added.filter(
+        (reference) => isGeneratedBuild(reference) && isComposeBuild({ reference, namespace }),
+      )
+      if (builds.length === 0) return
+      // The image may have been loaded through another server a moment ago.
+      await registry.cacheSync.ensure()
+      const loaded = new Set(listLoadedImages(registry).map(({ spec }) => spec.reference))
+      const missing = builds.find((reference) => !loaded.has(reference))
+      if (missing !== undefined)
+        throw rejection(
+          kind,
+          workload,
+          `the build ${missing} is not loaded; apply the project from that version's source`,
+        )
     },
   }
 }

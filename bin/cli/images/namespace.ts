@@ -76,7 +76,11 @@ export async function sendToNamespace(
     }
   }
   const results: LoadResult[] = []
-  const stopProgress = showProgress(session, () => `sent ${Math.floor((sentBytes / file.sizeBytes) * 100)} %`)
+  const stopProgress = showProgress(session, () =>
+    sentBytes < file.sizeBytes
+      ? `sent ${Math.floor((sentBytes / file.sizeBytes) * 100)} %`
+      : 'waiting for the machines',
+  )
   try {
     for (const [architecture = 'unknown', images] of groupBy(archive.images, (image) => image.architecture)) {
       const request = { architecture, images: images.map(({ id, references }) => ({ id, references })), keep }

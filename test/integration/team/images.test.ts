@@ -49,6 +49,14 @@ test('an image in use is deleted only by force', async () => {
   await run(server, 'delete loadedimage web --force')
 })
 
+test('a workload is changed to a build only while that build is loaded', async () => {
+  const build = 'flotilla.invalid/shop/shop-app:0123456789abcdef'
+  await run(tenant, 'create deployment app --image app:1')
+  await run(tenant, `set image deployment/app app=${build}`, 'is not loaded')
+  await record('build', build, 'shop')
+  await run(tenant, `set image deployment/app app=${build}`)
+})
+
 test('"why" gives a tenant a command that it may run', async () => {
   for (const [name, image] of Object.entries({ own: 'flotilla.invalid/shop/lost:1', plain: 'lost:1' })) {
     const spec = { nodeName: 'm1', containers: [{ name, image }] }

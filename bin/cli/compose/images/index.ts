@@ -116,8 +116,9 @@ async function sendBuilds(
   const tags = new Map(builds.map(({ image, reference }) => [reference, image.local.Id]))
   const send = () => sendArchive(saveImages([...tags.keys()], platform, signal))
   const title = `sending ${listNames(builds)}`
-  const { loaded, failed, warnings } = await step(out, title, () => withTags(tags, send, signal))
+  const { loaded, skipped, failed, warnings } = await step(out, title, () => withTags(tags, send, signal))
   out.note(`loaded on ${loaded.map(({ machine }) => machine).join(', ')}`)
+  for (const { machine, reason } of skipped) out.note(`skipped ${machine}: ${reason}`)
   for (const { machine, reason } of failed)
     out.note(`Warning: ${machine} will copy the image from another machine when it needs it: ${reason}`)
   for (const warning of warnings) out.note(`Warning: ${warning}`)
