@@ -63,7 +63,7 @@ function describeRemainingTokens(registry: Registry): string[] {
     .map(({ id }) => id)
   return [
     ...listing(
-      'user tokens stay valid; after a compromise, run "flotilla user rotate" or "flotilla user remove" for',
+      'user tokens stay valid; after a compromise, run "flotilla user rotate --all --output-dir DIR" to replace those of',
       users.sort(),
     ),
     ...listing('join tokens stay valid; after a compromise, run "flotilla token delete" for', joinTokens),

@@ -22,6 +22,9 @@ export interface UserContext {
 /** All warnings of a response share 4 KiB. */
 const MAX_NAMES = 12
 const CREATE_PODS = { verbs: ['create'], apiGroups: [''], resources: ['pods'] }
+/** The same for every user, so that a rotation of all users prints it once. */
+const ROTATION_WARNING =
+  'if a replaced kubeconfig was stolen, also change the Secrets and keys that its user could read'
 
 export function describeNewUser(context: UserContext, holder: TokenHolder): string[] {
   if (hasOtherToken(context.registry, holder)) return []
@@ -48,7 +51,8 @@ export function describeRevocation(context: UserContext, holder: TokenHolder): s
   const { registry } = context
   const { user } = holder
   const isCreatedByHolder = (secret: ApiObject): boolean => creatorOf(secret)?.secretName === holder.secretName
-  const bindings = hasOtherToken(registry, holder) ? [] : listBindingsOf(registry, user)
+  const isRotation = hasOtherToken(registry, holder)
+  const bindings = isRotation ? [] : listBindingsOf(registry, user)
   const additional = bindings.filter(({ metadata }) => metadata.name !== userBindingName(user))
   const joinTokens = listJoinTokens(registry)
     .filter(isCreatedByHolder)
@@ -60,7 +64,7 @@ export function describeRevocation(context: UserContext, holder: TokenHolder): s
     ...listing(`${user} is also removed from`, additional.map(formatBinding)),
     ...listing(`the join tokens that ${user} created are deleted, but hosts that used them stay`, joinTokens),
     ...listing(`not revoked: the kubeconfigs that ${user} issued; run "flotilla user rotate" for`, createdUsers),
-    ...describeExposure(context, user),
+    ...(isRotation ? [ROTATION_WARNING] : describeExposure(context, user)),
   ]
 }
 

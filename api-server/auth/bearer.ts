@@ -39,7 +39,7 @@ export function identifyToken(token: string, { secret }: BearerDeps, nowMs: numb
       return { identity, expiresAtMs: Number.POSITIVE_INFINITY }
     }
     throw new InvalidTokenError(
-      'Unauthorized: this user token is not valid or was revoked; ask an administrator to run flotilla user create',
+      'Unauthorized: this user token is not valid or was revoked; ask an administrator for a new kubeconfig',
     )
   }
   const parts = parseToken(token)

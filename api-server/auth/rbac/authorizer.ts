@@ -63,6 +63,7 @@ const ALL_PERMISSIONS: readonly Attributes[] = [
 
 /** Whether a user has every permission in the whole fleet, as `cluster-admin` and `system:masters` do. */
 export function isAdministrator(authorizer: Authorizer, identity: Identity): boolean {
+  if (identity.groups.includes(MASTERS_GROUP)) return true
   // That certificate identifies a server to the agents, and is not meant for administration.
   if (identity.user === API_SERVER_USER) return false
   return ALL_PERMISSIONS.every((permission) => authorizer.decide(identity, permission).allowed)

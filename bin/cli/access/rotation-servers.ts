@@ -14,6 +14,9 @@ export interface RotationServer {
   readonly reachable: boolean | null
 }
 
+/** The rotation itself restarts each etcd member, so a shorter silence is no reason to suggest its removal. */
+const MEMBER_RESTART_MS = 30_000
+
 const warnedSessions = new WeakSet<Session>()
 
 /** The rotation lists no server until one has applied a stage, and none does while an etcd member is down. */
@@ -59,13 +62,12 @@ export function describeUnreachable(name: string): string {
 /** Returns a function to call periodically, which prints each reason to wait once. */
 export function createWaitReporter(session: Session): (rotation: CaRotation) => Promise<void> {
   const printed = new Set<string>()
-  let unreachableBefore: readonly string[] = []
+  let silentSinceMs = new Map<string, number>()
   return async (rotation) => {
     const servers = await readRotationServers(session, rotation)
-    const unreachable = findUnreachable(servers)
-    // The rotation itself restarts each member, so one missed probe is no reason to suggest its removal.
-    const lost = unreachable.filter((name) => unreachableBefore.includes(name))
-    unreachableBefore = unreachable
+    const nowMs = performance.now()
+    silentSinceMs = new Map(findUnreachable(servers).map((name) => [name, silentSinceMs.get(name) ?? nowMs]))
+    const lost = [...silentSinceMs].filter(([, sinceMs]) => nowMs - sinceMs >= MEMBER_RESTART_MS).map(([name]) => name)
     const waiting = `waiting for ${formatLagging(servers)}; the rotation continues after Ctrl-C`
     const notes = printed.size === 0 ? [waiting] : lost.map(describeUnreachable)
     for (const note of notes.filter((each) => !printed.has(each))) {

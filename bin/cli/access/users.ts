@@ -174,6 +174,7 @@ export async function rotateUsers(
   const ownLast = tokens.toSorted((a, b) => Number(a.user === caller) - Number(b.user === caller))
   await revokeTokens(session, ownLast)
   out.note(`replaced the kubeconfig of ${users.join(', ')}; their roles are unchanged`)
+  if (outputDir !== undefined) out.note(`the new files are in ${resolve(outputDir)}`)
   if (outputDir !== undefined && users.includes(caller))
     out.note(`to continue as ${caller}, set KUBECONFIG to ${kubeconfigPath(outputDir, caller)}`)
 }

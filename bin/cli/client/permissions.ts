@@ -56,7 +56,7 @@ export async function requirePermissions(
   if (missing.length === 0) return
   const lines = new Set(missing.map((each) => `  ${describePermission(each)} (${describeGrant(each)})`))
   if (alternative) lines.add(alternative)
-  throw new Error(['this command is forbidden, because you lack these permissions:', ...lines].join('\n'))
+  throw new Error(['Forbidden: you lack these permissions:', ...lines].join('\n'))
 }
 
 /** Also true if the user may not create access reviews. The server still authorizes the request itself. */

@@ -44,7 +44,7 @@ step('an unsuitable package is refused before anything changes', async () => {
 
 step('a user who may not run commands on machines is refused', async () => {
   await hosts.on('server', 'flotilla user create viewer --role view >/tmp/viewer')
-  await fails('newer', /forbidden[\s\S]*create machines\/exec/, '--kubeconfig /tmp/viewer')
+  await fails('newer', /Forbidden[\s\S]*create machines\/exec/, '--kubeconfig /tmp/viewer')
 })
 
 step('a server that migrates its store is not rolled back', async () => {

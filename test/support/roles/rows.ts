@@ -16,7 +16,9 @@ const web = inNamespace(NAMESPACE, deployment('web-{n}', podSpec(), { replicas: 
 const idleWeb = inNamespace(NAMESPACE, deployment('web-{n}', podSpec(), { replicas: 0 }))
 const webService = inNamespace(NAMESPACE, service('web-{n}'))
 const machine = manifest(FLOTILLA, 'Machine', 'host-{n}', {})
-const unit = (name: string) => serviceUnit(name, 'ExecStart=/bin/sleep infinity\nExecReload=/bin/true')
+/** Each role starts it in turn, which would exceed the default start limit. */
+const unit = (name: string) =>
+  serviceUnit(name, 'ExecStart=/bin/sleep infinity\nExecReload=/bin/true\n[Unit]\nStartLimitBurst=1000')
 const application = listOf([web, webService])
 const applicationWithUnit = listOf([web, unit('job-{n}.service')])
 
