@@ -25,6 +25,11 @@ export function isReady({ status }: Readonly<Pod>): boolean {
   return status?.conditions?.some(({ type, status: value }) => type === 'Ready' && value === 'True') ?? false
 }
 
+/** The pod's machine has stopped reporting, so its containers may or may not run. */
+export function isOnLostMachine({ status }: Readonly<Pod>): boolean {
+  return status?.conditions?.some(({ type, reason }) => type === 'Ready' && reason === 'NodeLost') ?? false
+}
+
 /** The agent cannot manage the pod's containers, but knows that they do not run. */
 export function hasLostContainers({ status }: Readonly<Pod>): boolean {
   return status?.conditions?.some(({ type, reason }) => type === 'Ready' && reason === CONTAINERS_LOST) ?? false

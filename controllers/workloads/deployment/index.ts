@@ -2,11 +2,12 @@
 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Selector } from '../../../crds/kind/label-selector.ts'
+import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { Deployment, type Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { controllerUid } from '../../../lib/workloads/owner-references.ts'
-import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isOnLostMachine, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import { bySelector, type Source, watch } from '../shared/dependents.ts'
 import { isSameTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
@@ -23,11 +24,11 @@ export interface DeploymentOptions extends WorkloadOptions {
 export function createDeployments(options: DeploymentOptions): Runnable {
   const { deployments, pods } = options
   const remainingPods = (set: Readonly<ReplicaSet>): number =>
-    pods.inGroup(controllerUid, set.metadata.uid ?? '').filter((pod) => !isTerminal(pod)).length
+    pods.inGroup(controllerUid, set.metadata.uid ?? '').filter(delaysRecreate).length
   /** Recreate waits for terminating pods, which a ReplicaSet's status does not count. */
   const waitingForPod = (key: string, previous?: Readonly<Pod>): string[] => {
     const pod = pods.get(key)
-    const isGone = !pod || isTerminal(pod) || pod.metadata.uid !== previous?.metadata.uid
+    const isGone = !pod || !delaysRecreate(pod) || pod.metadata.uid !== previous?.metadata.uid
     const deployment = isGone ? findController(findController(previous, options.sets), deployments) : undefined
     return deployment?.spec.strategy?.type === 'Recreate' ? [keyOf(deployment)] : []
   }
@@ -47,6 +48,11 @@ export function createDeployments(options: DeploymentOptions): Runnable {
       }
     },
   })
+}
+
+/** A Compose service with data is a StatefulSet, so one that is a Deployment need not wait for a lost machine. */
+function delaysRecreate(pod: Readonly<Pod>): boolean {
+  return !isTerminal(pod) && !(isComposeObject(pod) && isOnLostMachine(pod))
 }
 
 /** A selector copied from a ReplicaSet may name the hash label, whose value the controller replaces. */

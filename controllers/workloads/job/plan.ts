@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { backoffMs } from '../../../lib/async/backoff.ts'
-import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { finishedAt, sortForDeletion } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
 import { decideOutcome, type Outcome } from './completion.ts'
@@ -46,6 +46,7 @@ export function plan(observed: Observed): Plan {
     terminating: terminating.length + surplus.length,
     conditions: conditionsOf(observed, outcome),
   }
+  // A Job finishes without waiting for a lost machine to return.
   const isSettled = surplus.length + terminating.filter((pod) => !isOnLostMachine(pod)).length === 0
   const isFinished = outcome.kind !== undefined && isSettled && isDeepStrictEqual(status.uncountedTerminatedPods, {})
   return {
@@ -133,11 +134,6 @@ function missingIndexes(
     else missing.push(index)
   }
   return { missing, ...(backoffs.length > 0 && { requeueAfterMs: Math.min(...backoffs) }) }
-}
-
-/** A Job finishes without waiting for a lost machine to return. */
-function isOnLostMachine({ status }: Readonly<Pod>): boolean {
-  return status?.conditions?.some(({ type, reason }) => type === 'Ready' && reason === 'NodeLost') ?? false
 }
 
 function timesOf({ job: { spec, status }, nowMs }: Observed): Pick<Status, 'startTime'> {

@@ -1,6 +1,7 @@
 /** `kubectl rollout` for Deployments, with the real API server and machines that start every pod immediately. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { Deployment, Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
@@ -124,6 +125,26 @@ test('Recreate never runs old and new pods at the same time', async () => {
     seen.some((images) => images.includes('+')),
     seen.join(' '),
   )
+})
+
+test('the update of a Compose service does not wait for its pod on a lost machine', async () => {
+  const metadata = { labels: { app: 'composed', [MANAGED_BY_LABEL]: MANAGED_BY } }
+  const first = { ...template('composed', 'web:1'), metadata }
+  await createDeployment('composed', { replicas: 1, strategy: { type: 'Recreate' }, template: first } as Spec)
+  await rolledOut('composed')
+  const { items } = await fleet.admin.list(Pod, { ...NAMESPACE, labelSelector: 'app=composed' })
+  const name = items[0]?.metadata.name ?? ''
+  const merge = { ...NAMESPACE, type: 'merge' } as const
+  // The finalizer keeps the pod terminating, as a lost machine does.
+  await fleet.admin.patch(Pod, name, { ...merge, body: { metadata: { finalizers: ['example.com/hold'] } } })
+  await change('composed', { template: template('composed', 'web:2') })
+  await until(async () => (await imagesOf('composed')).length === 0, { what: 'the old pod is terminating' })
+
+  const conditions = [{ type: 'Ready', status: 'False', reason: 'NodeLost' }]
+  await fleet.admin.patch(Pod, name, { ...merge, subresource: 'status', body: { status: { conditions } } })
+  await rolledOut('composed')
+  assert.equal(await imagesOf('composed'), ['web:2'])
+  await fleet.admin.patch(Pod, name, { ...merge, body: { metadata: { finalizers: null } } })
 })
 
 test('a ReplicationController counts all pods with its labels, regardless of their creator', async () => {
