@@ -131,7 +131,8 @@ function certificateOf(kubeconfig: KubeConfig): ServeSettings['tls'] | undefined
   const cert = pem(user?.certData, user?.certFile)
   const key = pem(user?.keyData, user?.keyFile)
   const ca = pem(cluster?.caData, cluster?.caFile)
-  if (!cert || !key || !ca || !claimsToBeMachine({ user: user?.name ?? '', groups: [] })) return undefined
+  if (cert === undefined || key === undefined || ca === undefined) return undefined
+  if (!claimsToBeMachine({ user: user?.name ?? '', groups: [] })) return undefined
   return { cert, key, ca }
 }
 
