@@ -1,14 +1,14 @@
 /** Determines how a Service selects a unit or workload, and what must change on the unit for that. Pure. */
 
 import { createHash } from 'node:crypto'
-import { MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { isComposeObject, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Deployment } from '../../../crds/kubernetes/index.ts'
 import { checkLabelValue } from '../../../crds/kubernetes/shared/names.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { INSTANCE_OF, isParent } from '../../../crds/unit/unit-set.ts'
-import { isComposeManaged, PROJECT_LABEL, SERVICE_LABEL } from '../compose/mapping/names.ts'
+import { PROJECT_LABEL, SERVICE_LABEL } from '../compose/mapping/names.ts'
 
 type Labels = Readonly<Record<string, string>>
 
@@ -68,7 +68,7 @@ export function unitTarget(unit: Readonly<Unit>, wantedPort: string | undefined)
 }
 
 export function workloadTarget(kind: string, { metadata, spec }: Workload, wantedPort: string | undefined): Target {
-  const isComposeService = isComposeManaged(metadata.labels)
+  const isComposeService = isComposeObject({ metadata })
   const reference = `${isComposeService ? 'service' : kind}/${metadata.name}`
   const { matchLabels = {}, matchExpressions = [] } = spec.selector
   if (matchExpressions.length > 0)

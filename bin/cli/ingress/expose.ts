@@ -2,6 +2,7 @@
 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { selects } from '../../../crds/kind/label-selector.ts'
+import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Service } from '../../../crds/kubernetes/index.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
@@ -21,7 +22,7 @@ import {
 import { applyObject } from '../../../lib/manifests/apply-object.ts'
 import { readObject, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { isComposeManaged, workloadName } from '../compose/mapping/names.ts'
+import { workloadName } from '../compose/mapping/names.ts'
 import { asUnit, unitNameOf } from '../units/units.ts'
 import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, type Workload, workloadTarget } from './expose-target.ts'
 import { findObject, type Routing, readRouting } from './objects.ts'
@@ -72,7 +73,8 @@ export async function expose(session: Session, word: string, options: ExposeOpti
   checkRouteIsServed(ingress, routing, reference)
   const objects: [ResourceType, ApiObject][] = [[INGRESSES, ingress]]
   // The policies of other pods are the user's own decision, and are left alone.
-  if (isComposeManaged(target.labels)) objects.unshift([NETWORK_POLICIES, await planPolicy(session, route, target)])
+  if (isComposeObject({ metadata: target }))
+    objects.unshift([NETWORK_POLICIES, await planPolicy(session, route, target)])
   if (reusedPort === undefined) objects.unshift([SERVICES, buildRouteService(route)])
 
   // A dry run comes first, so that a rejected object leaves nothing half done.
@@ -128,7 +130,7 @@ async function readComposeTarget(
 ): Promise<Target> {
   for (const type of [DEPLOYMENTS, STATEFUL_SETS, JOBS]) {
     const workload = await findObject<Workload>(session, type, workloadName(serviceName), namespace)
-    if (workload && isComposeManaged(workload.metadata.labels)) return workloadTarget(type.singular, workload, port)
+    if (workload && isComposeObject(workload)) return workloadTarget(type.singular, workload, port)
   }
   throw new Error(
     `the namespace "${namespace}" has no Compose service "${serviceName}"; name its project with --namespace, or specify deployment/NAME or statefulset/NAME`,
@@ -167,7 +169,7 @@ function findReusablePort(service: Readonly<Service> | undefined, target: Target
 /** Throws if the Ingress would replace other routes. */
 function checkExistingIngress({ namespace, name, hosts, path }: Route, target: Target, routing: Routing): void {
   const existing = findIngress(routing, namespace, name)
-  if (isComposeManaged(existing?.metadata.labels))
+  if (existing && isComposeObject(existing))
     throw new Error(
       `Ingress ${name} comes from "x-flotilla" in the Compose file; change it there, or choose another name with --name`,
     )

@@ -1,4 +1,5 @@
 /** Maps a project, plans its changes and runs every check, without writing to the fleet. */
+import { isComposeObject } from '../../../../crds/kubernetes/compose-labels.ts'
 import { NAMESPACES } from '../../../../lib/client/resources.ts'
 import { run } from '../../../../lib/os/command.ts'
 import { hasPermission, permissionFor } from '../../client/permissions.ts'
@@ -6,7 +7,6 @@ import type { Session } from '../../client/session.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
-import { isComposeManaged } from '../mapping/names.ts'
 import { describeClosedNetwork, listFleetWideNetworks } from '../mapping/networks.ts'
 import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject } from '../schema.ts'
@@ -68,7 +68,7 @@ export async function prepareProject(
 
 /** The external networks that the project cannot join until its namespace is labeled. */
 function listClosedNetworks(project: ComposeProject, { namespaceObject }: ProjectState): string[] {
-  return isComposeManaged(namespaceObject?.metadata.labels) ? [] : listFleetWideNetworks(project)
+  return namespaceObject && isComposeObject(namespaceObject) ? [] : listFleetWideNetworks(project)
 }
 
 /** The project's directory is recorded only along with another change, so that a second checkout writes nothing. */

@@ -1,5 +1,7 @@
 /** Maps `x-flotilla.host` to the objects that `flotilla expose` would create. Pure. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { isComposeObject } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Ingress } from '../../../../lib/ingress/class.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import type { Routing } from '../../ingress/objects.ts'
@@ -16,7 +18,6 @@ import {
 } from '../../ingress/route.ts'
 import type { ServiceContext } from './context.ts'
 import { EXTENSION } from './extension.ts'
-import { isComposeManaged } from './names.ts'
 import { listContainerPorts, readinessSettings } from './ports.ts'
 
 /** Of an Ingress that is about to be created: after the existing ones, and before the one that is being checked. */
@@ -34,7 +35,7 @@ export function mapHttps(contexts: readonly ServiceContext[]): Map<string, ApiOb
     }
     // The project's current Ingresses are about to be replaced.
     const foreign = fleet.routing.ingresses.filter(
-      ({ metadata }) => metadata.namespace !== namespace || !isComposeManaged(metadata.labels),
+      (ingress) => ingress.metadata.namespace !== namespace || !isComposeObject(ingress),
     )
     const routing = { ...fleet.routing, ingresses: [...planned, ...foreign] }
     try {

@@ -42,10 +42,6 @@ export function serviceLabels(projectName: string, serviceName: string): Labels 
   return { ...projectLabels(projectName), [SERVICE_LABEL]: toLabelValue(serviceName) }
 }
 
-export function isComposeManaged(labels: Labels | undefined): boolean {
-  return labels?.[MANAGED_BY_LABEL] === MANAGED_BY
-}
-
 function toLabelValue(name: string): string {
   return checkLabelValue(name).length === 0 ? name : toObjectName(name)
 }
