@@ -3,7 +3,7 @@
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isComposeBuild, isGeneratedBuild, isNamespaceReference } from '../../crds/image/reference.ts'
-import { Namespace, Pod } from '../../crds/index.ts'
+import { Pod } from '../../crds/index.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { STAND_IN_NAMESPACE } from '../../crds/kubernetes/compose-labels.ts'
 import { hasTemplate } from '../../crds/kubernetes/pod/template.ts'
@@ -16,6 +16,7 @@ import { listImageUsers } from '../registry/image-users.ts'
 import { listLoadedImages } from '../registry/loaded-images.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { PluginContext } from './dynamic/context.ts'
+import { NAMESPACE_WRITES } from './namespace-writes.ts'
 import { hasRootAccess } from './root-access.ts'
 
 /** Refuses to delete a LoadedImage that a workload or its rollback needs, because no registry may have the image. */
@@ -96,12 +97,9 @@ export function removedBuildProtection(registry: Registry): AdmissionPlugin {
   }
 }
 
-/** RBAC is not enough, because a RoleBinding can let a user edit the Namespace that contains it. */
 export function imageLimitProtection({ authorizer }: PluginContext): AdmissionPlugin {
   return {
-    handles: (kind, { operation }) => kind.key === Namespace.key && (operation === 'CREATE' || operation === 'UPDATE'),
-    // A status update can change annotations too.
-    seesAllRequests: true,
+    ...NAMESPACE_WRITES,
     validate: (namespace, { kind, previous, author }) => {
       const { name, annotations } = namespace.metadata
       for (const { annotation, initial } of Object.values(LIMIT_SETTINGS)) {

@@ -1,17 +1,14 @@
 /** Guards the annotation that allows a namespace to use reserved ports. */
-import { Namespace } from '../../../crds/index.ts'
 import { ALLOWED_PORTS, findInvalidItem, readAllowedPorts } from '../../../lib/ports/allowed-ports.ts'
 import { type AdmissionPlugin, rejection } from '../../registry/admission.ts'
 import { invalid, invalidValue } from '../../registry/errors.ts'
 import type { PluginContext } from '../dynamic/context.ts'
+import { NAMESPACE_WRITES } from '../namespace-writes.ts'
 import { hasRootAccess } from '../root-access.ts'
 
-/** RBAC is not enough, because a RoleBinding can let a user edit the Namespace that contains it. */
 export function allowedPortsProtection(authorizer: PluginContext['authorizer']): AdmissionPlugin {
   return {
-    handles: (kind, { operation }) => kind.key === Namespace.key && (operation === 'CREATE' || operation === 'UPDATE'),
-    // A status update can change annotations too.
-    seesAllRequests: true,
+    ...NAMESPACE_WRITES,
     validate: (namespace, { kind, previous, author }) => {
       const { name, annotations } = namespace.metadata
       if (annotations?.[ALLOWED_PORTS] === previous?.metadata.annotations?.[ALLOWED_PORTS]) return
