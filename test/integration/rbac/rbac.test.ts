@@ -9,6 +9,8 @@ import { type Answers, RECORDED } from './recorded.ts'
 type Recording = { readonly version: string } & Readonly<Record<Part, Answers>>
 const kubernetes: Recording = JSON.parse(readFileSync(RECORDED, 'utf8'))
 
+const ADMIN_READS_VOLUMES = 'admin drains machines, and so reads where data is stored'
+
 /** Intentional differences from Kubernetes, with their reasons. */
 const MEANT: readonly (readonly [part: Part, question: RegExp, why: string])[] = [
   ['ruleReviews', /^(?:view|edit|admin) in team: .*\.flotilla\.dev$/, 'the roles for people include our own kinds'],
@@ -23,6 +25,11 @@ const MEANT: readonly (readonly [part: Part, question: RegExp, why: string])[] =
   ['ruleReviews', /in team: ingresses\/log\.networking\.k8s\.io$/, 'an Ingress has an access log'],
   ['ruleReviews', /^(?:edit|admin) in team: persistentvolumeclaims\/export$/, 'an editor can export a volume'],
   ['ruleReviews', /^(?:edit|admin) in team: pods\/resize$/, 'an editor can resize a pod, as it can replace one'],
+  ['ruleReviews', /^(?:view|edit|admin) in team: namespaces\/images$/, 'a namespace has images of its own'],
+  ['ruleReviews', /^admin in team: (?:persistentvolumes|storageclasses\.storage\.k8s\.io)$/, ADMIN_READS_VOLUMES],
+  ['subjectReviews', /^admin: get persistentvolumes -n team$/, ADMIN_READS_VOLUMES],
+  ['localReviews', /^admin: get persistentvolumes -n team$/, ADMIN_READS_VOLUMES],
+  ['attempts', /^admin: a role for volumes by the administrator of a namespace$/, ADMIN_READS_VOLUMES],
   ['localReviews', /: get \/logs$/, 'a refused question is called by its kind'],
   ['impersonations', /^sven as (?:Group|Uid|Extra)/, 'headers without a user are a bad request, not an error of ours'],
 ]
@@ -68,5 +75,13 @@ for (const [part, request] of Object.entries(PARTS) as [Part, (typeof PARTS)[Par
         `no difference any more: ${why}`,
       )
   })
+
+test("a namespace's admin can neither list the fleet's volumes nor grant more than it holds", async () => {
+  const request = await target.requestAs('admin')
+  assert.is((await request('GET', '/api/v1/persistentvolumes')).status, 403)
+  const rules = [{ verbs: ['delete'], apiGroups: [''], resources: ['persistentvolumes'] }]
+  const body = { metadata: { name: 'more' }, rules }
+  assert.is((await request('POST', '/apis/rbac.authorization.k8s.io/v1/namespaces/team/roles', { body })).status, 403)
+})
 
 test.run()
