@@ -78,10 +78,10 @@ for (const [part, request] of Object.entries(PARTS) as [Part, (typeof PARTS)[Par
 
 test("a namespace's admin can neither list the fleet's volumes nor grant more than it holds", async () => {
   const request = await target.requestAs('admin')
-  assert.is((await request('GET', '/api/v1/persistentvolumes')).status, 403)
+  assert.is((await request('GET', '/api/v1/persistentvolumes')).code, 403)
   const rules = [{ verbs: ['delete'], apiGroups: [''], resources: ['persistentvolumes'] }]
   const body = { metadata: { name: 'more' }, rules }
-  assert.is((await request('POST', '/apis/rbac.authorization.k8s.io/v1/namespaces/team/roles', { body })).status, 403)
+  assert.is((await request('POST', '/apis/rbac.authorization.k8s.io/v1/namespaces/team/roles', { body })).code, 403)
 })
 
 test.run()
