@@ -5,6 +5,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { loadConfig } from '../../../bin/os/build/config.ts'
+import { Namespace } from '../../../crds/index.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
 import { flotilla } from '../../support/product.ts'
@@ -17,6 +18,8 @@ const YAML_BLOCK = /^```yaml\n([\s\S]*?)^```$/gm
 let api: TestServer
 test.before(async () => {
   api = await startTestServer()
+  // A guide uses an image that belongs to this namespace.
+  await api.admin.create(Namespace, { metadata: { name: 'shop' } })
 })
 test.after(async () => api[Symbol.asyncDispose]())
 
