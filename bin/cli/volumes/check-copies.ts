@@ -8,7 +8,11 @@ import { type Copy, isAvailable, isAwaitingCheck, ownerKey } from '../../../lib/
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { listRecords, pollCopies } from './copies.ts'
-import type { RestoreOptions } from './restore.ts'
+
+interface CheckOptions {
+  readonly namespace?: string | undefined
+  readonly dryRun?: boolean | undefined
+}
 
 export interface CheckedCopies {
   readonly copies: readonly Copy[]
@@ -22,7 +26,7 @@ const CHECK_TIMEOUT_MS = 30_000
 /** A report can be a minute old, so this requests a new one for each current copy, and waits for the results. */
 export async function checkCopies(
   session: Session,
-  { namespace, dryRun }: Pick<RestoreOptions, 'namespace' | 'dryRun'>,
+  { namespace, dryRun }: CheckOptions,
   machines: readonly Machine[],
 ): Promise<CheckedCopies> {
   const toCheck = (await listRecords(session, namespace)).filter(canBeChecked)

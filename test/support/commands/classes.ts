@@ -14,13 +14,14 @@ export const NAMESPACED_READS = [
   'top',
   'volume list',
   'image list',
+  'acme status',
 ]
 
 /** They only report, at least when they get no option, and their objects have no namespace. */
 export const FLEET_READS = [
   ...['version', 'cat', 'machine list', 'token list', 'user list', 'notify list', 'certs', 'backups key'],
   ...['ca status', 'secrets status', 'network status', 'update status', 'legacy-clients status'],
-  ...['acme status', 'acme zone list', 'ingress trust', 'etcd members', 'etcd status'],
+  ...['acme zone list', 'ingress trust', 'etcd members', 'etcd status'],
   ...['simulate failure', 'simulate update', 'cloud-config validate'],
 ]
 
