@@ -4,7 +4,6 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer } from '../../support/api-server.ts'
 import { type CommandResult, runCommand, startCommand } from '../../support/cli.ts'
 import { NAMESPACED_COMMANDS } from '../../support/commands/classes.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
@@ -95,7 +94,7 @@ test.before(async () => {
 test.after(() => fleet[Symbol.asyncDispose]())
 
 test('every command with the option has a case', () => {
-  // `image load` needs Docker, and has its case in test/suites/namespace-images-suite.ts.
+  // For `image load` and `acme status`, see suites/namespace-images-suite.ts and team/fleet-facts.test.ts.
   assert.equal(
     ['watch', 'user create', 'acme status', 'image load', ...CASES.map(([command]) => command)].toSorted(),
     NAMESPACED_COMMANDS.toSorted(),
@@ -214,16 +213,6 @@ test('completion offers the objects of the namespace on the line', async () => {
   assert.is(await outputOf('__complete -- logs -n shop -n 5 deployment/w'), 'deployment/web\n')
   assert.is(await outputOf('__complete -- exec deployment/w'), '')
   assert.is(await outputOf('__complete -- authority r'), 'rotate\n')
-})
-
-test('acme status shows only the certificates of the namespace', async () => {
-  await using server = await startTestServer()
-  const run = async (line: string) => (await runCommand(line.split(' '), { ...server, stdin: MANIFESTS })).stdout
-  await run('apply -f -')
-  await run(`acme enable --directory ${server.url}/directory`)
-  await run('expose deployment/web -n shop --host shop.example')
-  assert.match(await run('acme status -n shop'), 'shop.example')
-  assert.not.match(await run('acme status -n default'), 'shop.example')
 })
 
 test.run()

@@ -121,4 +121,10 @@ test('kubectl shows the warnings about the ingress settings', async () => {
   assert.match((await kubectl(server, `label node/m1 ${EXCLUDE_LABEL}=true`)).stderr, 'every machine is excluded')
 })
 
+test('"acme status -n" shows only the certificates of that namespace', async () => {
+  const readStatus = async (namespace: string) => (await runCommand(['acme', 'status', '-n', namespace], server)).stdout
+  assert.match(await readStatus('default'), '(held.example)')
+  assert.not.match(await readStatus('kube-public'), '(held.example)')
+})
+
 test.run()
