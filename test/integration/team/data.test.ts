@@ -130,7 +130,11 @@ test('the removal of a server keeps the quorum, and names a member that stays', 
   const removal = { remove: true, etcdMember: '1' }
   assert.match(await tryDrain('m1', removal, server), 'one more failure loses its quorum')
   assert.match(await dryRun('delete machine m1', admin), 'flotilla etcd remove m1-abcdef')
-  assert.match(await tryDrain('m1', removal, admin), 'requires a further permission')
+  assert.match(await tryDrain('m1', removal, admin), 'one more failure loses its quorum')
+  const rules = [{ verbs: ['get', 'patch', 'delete'], apiGroups: [Machine.group], resources: [Machine.plural] }]
+  await server.admin.create(ClusterRole, { metadata: { name: 'machine-remover' }, rules })
+  const remover = await createUser('machine-remover --role machine-remover')
+  assert.match(await tryDrain('m1', removal, remover), 'requires a further permission')
   assert.match((await flotilla('cluster members', tenant)).stderr, /forbidden/i)
   members = etcdMembers('++-')
   assert.match(await tryDrain('m1', removal, server), /was not removed.*m3-abcdef does not/)
