@@ -4,8 +4,9 @@ import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isComposeBuild, isGeneratedBuild, isNamespaceReference } from '../../crds/image/reference.ts'
 import { Pod } from '../../crds/index.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
-import { STAND_IN_NAMESPACE } from '../../crds/kubernetes/compose-labels.ts'
+import { isComposeObject, STAND_IN_NAMESPACE } from '../../crds/kubernetes/compose-labels.ts'
 import { hasTemplate } from '../../crds/kubernetes/pod/template.ts'
 import { describeImageNeed, toImageUser } from '../../lib/images/usage.ts'
 import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
@@ -43,6 +44,17 @@ function isForced({ graceSeconds, client, propagation }: AdmissionTarget['option
   return graceSeconds === 0 || (client === COMMAND_USER_AGENT && propagation === undefined)
 }
 
+function listAddedBuilds(object: ApiObject, previous: ApiObject | undefined): string[] {
+  const existing = previous && toImageUser(previous).references
+  const builds = [...toImageUser(object).references].filter(isGeneratedBuild)
+  return builds.filter((reference) => !existing?.has(reference))
+}
+
+/** `flotilla apply` checks a Compose project before it creates the namespace and sends the images. */
+function isComposeDryRun(object: ApiObject, { dryRun, client, restored }: AdmissionTarget['options']): boolean {
+  return dryRun === true && client === COMMAND_USER_AGENT && restored === undefined && isComposeObject(object)
+}
+
 /**
  * Refuses a pod or workload that names the image of another namespace, with the same message whether or not it exists.
  * Only the agent can tell which image an ID stands for, so it checks the owner again.
@@ -57,12 +69,9 @@ export function imageOwnership(registry: Registry): AdmissionPlugin {
       return operation !== 'DELETE' && (kind.key === Pod.key || isNewTemplate)
     },
     validate: (object, { kind, namespace = '', previous, options }) => {
-      // Compose checks a project whose namespace does not exist yet with a dry run in another one.
-      if (options.dryRun && namespace === STAND_IN_NAMESPACE) return
-      for (const reference of toImageUser(object).references) {
-        if (!isGeneratedBuild(reference) || isNamespaceReference(namespace, reference)) continue
-        const isUnchanged = previous !== undefined && toImageUser(previous).references.has(reference)
-        if (isUnchanged || isFleetWide(reference)) continue
+      if (namespace === STAND_IN_NAMESPACE && isComposeDryRun(object, options)) return
+      for (const reference of listAddedBuilds(object, previous)) {
+        if (isNamespaceReference(namespace, reference) || isFleetWide(reference)) continue
         const remedy = `load the image with "flotilla image load -n ${namespace}"`
         throw rejection(kind, object, `the image name ${reference} belongs to another namespace; ${remedy}`)
       }
@@ -75,13 +84,8 @@ export function removedBuildProtection(registry: Registry): AdmissionPlugin {
   return {
     handles: (kind, { operation }) => hasTemplate(kind) && operation === 'UPDATE',
     validate: async (workload, { kind, namespace, previous, options }) => {
-      // Compose sends its images after the dry run.
-      if (options.dryRun || previous === undefined) return
-      const existing = toImageUser(previous).references
-      const added = [...toImageUser(workload).references].filter((reference) => !existing.has(reference))
-      const builds = added.filter(
-        (reference) => isGeneratedBuild(reference) && isComposeBuild({ reference, namespace }),
-      )
+      if (isComposeDryRun(workload, options)) return
+      const builds = listAddedBuilds(workload, previous).filter((reference) => isComposeBuild({ reference, namespace }))
       if (builds.length === 0) return
       // The image may have been loaded through another server a moment ago.
       await registry.cacheSync.ensure()

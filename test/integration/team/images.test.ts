@@ -1,6 +1,7 @@
 /** The rules for loaded images, as tenants and administrators meet them with kubectl. */
 import * as assert from 'uvu/assert'
 import { LoadedImage, Pod } from '../../../crds/index.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL, STAND_IN_NAMESPACE } from '../../../crds/kubernetes/compose-labels.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
 import { type Kubectl, kubectls } from '../../support/kubectl.ts'
@@ -55,6 +56,16 @@ test('a workload is changed to a build only while that build is loaded', async (
   await run(tenant, `set image deployment/app app=${build}`, 'is not loaded')
   await record('build', build, 'shop')
   await run(tenant, `set image deployment/app app=${build}`)
+})
+
+test('a dry run is refused like the write, also for the workload of a Compose project', async () => {
+  const build = 'flotilla.invalid/shop/shop-api:0123456789abcdef'
+  await run(server, `run api -n ${STAND_IN_NAMESPACE} --image ${build} --dry-run=server`, 'another namespace')
+  await run(tenant, `create deployment api --image ${build}`)
+  await run(tenant, `label deployment/api ${MANAGED_BY_LABEL}=${MANAGED_BY}`)
+  await run(tenant, 'set image deployment/api *=api:2')
+  await run(tenant, `set image deployment/api *=${build} --dry-run=server`, 'is not loaded')
+  assert.match((await runCommand(['undo', 'deployment/api', '--dry-run'], tenant)).stderr, 'is not loaded')
 })
 
 test('"why" gives a tenant a command that it may run', async () => {
