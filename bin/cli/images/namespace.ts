@@ -76,6 +76,8 @@ export async function sendToNamespace(
     }
   }
   const results: LoadResult[] = []
+  // A repeated load does not report again which images the first one replaced or removed.
+  const attempts: LoadResult[] = []
   const stopProgress = showProgress(session, () =>
     sentBytes < file.sizeBytes
       ? `sent ${Math.floor((sentBytes / file.sizeBytes) * 100)} %`
@@ -84,7 +86,12 @@ export async function sendToNamespace(
   try {
     for (const [architecture = 'unknown', images] of groupBy(archive.images, (image) => image.architecture)) {
       const request = { architecture, images: images.map(({ id, references }) => ({ id, references })), keep }
-      results.push(await sendAndRepair(() => upload(session, namespace, request, archive.decompress(readCounted()))))
+      const send = async (): Promise<LoadResult> => {
+        const result = await upload(session, namespace, request, archive.decompress(readCounted()))
+        attempts.push(result)
+        return result
+      }
+      results.push(await sendUntilIntact(send, hasDamagedCopy))
     }
   } finally {
     stopProgress()
@@ -93,17 +100,14 @@ export async function sendToNamespace(
     loaded: results.flatMap(({ loaded }) => loaded),
     skipped: results.flatMap(({ skipped }) => skipped),
     failed: results.flatMap(({ failed }) => failed),
-    replaced: [...new Set(results.flatMap(({ replaced }) => replaced))],
-    warnings: [...new Set(results.flatMap(({ warnings }) => warnings))],
+    replaced: [...new Set(attempts.flatMap(({ replaced }) => replaced))],
+    warnings: [...new Set(attempts.flatMap(({ warnings }) => warnings))],
   }
 }
 
-/** A load succeeds if any machine has received it, so one that has removed a damaged copy needs a second load. */
-async function sendAndRepair(send: () => Promise<LoadResult>): Promise<LoadResult> {
-  const first = await sendUntilIntact(send)
-  if (!first.failed.some(({ reason }) => reason.includes(RESEND_ARCHIVE))) return first
-  const { loaded, skipped, failed } = await sendUntilIntact(send)
-  return { ...first, loaded, skipped, failed }
+/** A load succeeds if any machine has received it, even if another one needs the archive again. */
+function hasDamagedCopy({ failed }: LoadResult): boolean {
+  return failed.some(({ reason }) => reason.includes(RESEND_ARCHIVE))
 }
 
 async function upload(

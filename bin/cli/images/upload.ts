@@ -60,11 +60,15 @@ export async function uploadArchive(
   return outcomes
 }
 
-/** A machine that finds its copy damaged removes it, and needs the archive again. */
-export async function sendUntilIntact<T>(send: () => Promise<T>): Promise<T> {
-  for (let count = 0; count < MAX_SENDS; count++) {
+/**
+ * A machine that finds its copy damaged removes it, and needs the archive again. It reports that as an error, or in a
+ * result for which `needsResend` is true. After the last attempt, such a result is returned.
+ */
+export async function sendUntilIntact<T>(send: () => Promise<T>, needsResend?: (result: T) => boolean): Promise<T> {
+  for (let count = 1; count <= MAX_SENDS; count++) {
     try {
-      return await send()
+      const result = await send()
+      if (count === MAX_SENDS || !needsResend?.(result)) return result
     } catch (error) {
       if (!errorMessage(error).includes(RESEND_ARCHIVE)) throw error
     }
