@@ -43,7 +43,8 @@ export async function requireFeature(session: Reader, name: ServerFeature): Prom
 
 /** For a request that a server older than 0.4.0 would accept, but not carry out. */
 export async function requireSupportedServer({ api, signal }: Reader): Promise<void> {
-  // Since 0.4.0, every user may get this path.
+  if ((await readFleetInfo({ api, signal })) !== VERSION_0_4_0) return
+  // Neither 0.4.0 nor its predecessors publish fleet info, but since 0.4.0, every user may get this path.
   const response = await api.request('GET', CLIENT_CONFIG_PATH, { signal }).catch(ignoreApiError(403, 404))
   if (response === undefined)
     throw new Error('the server is too old for this command (it is older than 0.4.0); run "flotilla upgrade"')
