@@ -43,6 +43,11 @@ export class View {
     return new View(this.#shared, this.#canRead, time)
   }
 
+  /** The same objects without permission checks. Report only conclusions that every user may know. */
+  unrestricted(): View {
+    return new View(this.#shared, () => true, this.now)
+  }
+
   /** Empty if a client has cleared the object's `managedFields`. */
   listWrites({ apiVersion, kind, metadata }: PartialObject): readonly Write[] {
     const { source } = this.#shared

@@ -24,21 +24,21 @@ const byPublishing: Indexer = (handle, source, kind) => {
   return markers.some((marker) => source.contains(handle, marker)) ? [PUBLISHING] : []
 }
 
-/** Empty for a caller who cannot list Machines, on which the reservations depend. */
+/** Covers the objects that the caller may list, and reveals only what admission reports when it refuses a port. */
 export async function findReservedPortNotices(view: View): Promise<Notice[]> {
-  if (!view.canList(Machine)) return []
   const services = await view.listGroup<Service>(Service, byPublishing, PUBLISHING)
   const pods = await view.listGroup<Pod>(Pod, byPublishing, PUBLISHING)
   const publishers: ApiObject[] = [...services, ...pods.filter((pod) => !isTerminal(pod))]
   if (publishers.length === 0) return []
 
-  const machines = view.list<Machine>(Machine)
-  const servers = view.get<EndpointSlice>(EndpointSlice, 'default', SERVER_SLICES)
-  const fleet = { machines, subnets: view.list<Subnet>(Subnet), serverSlices: servers ? [servers] : [] }
+  const fleetView = view.unrestricted()
+  const machines = fleetView.list<Machine>(Machine)
+  const servers = fleetView.get<EndpointSlice>(EndpointSlice, 'default', SERVER_SLICES)
+  const fleet = { machines, subnets: fleetView.list<Subnet>(Subnet), serverSlices: servers ? [servers] : [] }
   const listRestrictions = createRestrictionLookup(listReservations(fleet, view.now), machines)
   const notices = new Map<string, Notice>()
   for (const [namespace, objects] of groupBy(publishers, ({ metadata }) => metadata.namespace ?? '')) {
-    const allowed = readAllowedPorts(view.get(Namespace, undefined, namespace))
+    const allowed = readAllowedPorts(fleetView.get(Namespace, undefined, namespace))
     const findings = objects.map((publisher) => {
       const needed = listUnprivilegedBindings(publisher).flatMap(listRestrictions)
       return { publisher, missing: needed.filter(({ item }) => !allowed.includes(item)) }
@@ -50,7 +50,7 @@ export async function findReservedPortNotices(view: View): Promise<Notice[]> {
       if (missing.length === 0) continue
       const object = toObjectRef(findTopOwner(publisher, view))
       const causes = abbreviateList([...new Set(missing.map(({ message }) => message))], MAX_NAMED, '; ')
-      const remedy = `stop publishing it, or let its namespace take that traffic whenever the port is free: ${command}`
+      const remedy = `stop publishing it, or have an administrator let its namespace take that traffic whenever the port is free: ${command}`
       notices.set(formatRef(object), { object, message: `${causes}; ${remedy}` })
     }
   }

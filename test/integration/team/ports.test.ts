@@ -52,8 +52,8 @@ async function reportSockets(unitsByPort: Readonly<Record<number, string>>): Pro
   await server.admin.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body: { status } })
 }
 
-async function readNotice(name: string): Promise<string | undefined> {
-  const report: FleetReport = JSON.parse((await runCommand(['status', '-o', 'json'], server)).stdout)
+async function readNotice(name: string, user: User = server): Promise<string | undefined> {
+  const report: FleetReport = JSON.parse((await runCommand(['status', '-o', 'json'], user)).stdout)
   return report.notices.find(({ object }) => object.name === name)?.message
 }
 
@@ -143,8 +143,13 @@ test('a holder that 0.4.0 stored stays updatable, and is reported until its port
     metadata.annotations[PORT_CLAIMS] = '{"53/TCP":"2026-01-01T00:00:00.000Z"}'
   })
   await apply(tenant, 0, service('stored', 53, { sessionAffinity: 'ClientIP' }))
+  assert.match(String(await readNotice('stored', tenant)), '53/TCP is reserved for DNS')
+  const neighbor = await createTenant(server, 'neighbor')
+  await apply(neighbor, 0, service('unreserved', 8953))
+  assert.is(await readNotice('stored', neighbor), undefined)
   await run(server, 0, /kubectl (annotate .*)/.exec(String(await readNotice('stored')))?.[1] ?? 'no-notice')
   assert.is(await readNotice('stored'), undefined)
+  assert.is(await readNotice('stored', tenant), undefined)
 })
 
 test.run()
