@@ -11,7 +11,7 @@ import { discardAdmission } from './discards.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
-import { ingressHostProtection } from './ingress-hosts.ts'
+import { adoptedHostWarnings, ingressHostProtection } from './ingress-hosts.ts'
 import { ingressClassWarnings, ingressExclusionWarnings } from './ingress-settings.ts'
 import { legacyAccessAdmission } from './legacy-access.ts'
 import { limitRange } from './limit-range.ts'
@@ -63,6 +63,7 @@ export async function startAdmission(
     runtimeClass(registry),
     ingressAdmission(registry, ingressMarking),
     ingressHostProtection(context),
+    adoptedHostWarnings(context),
     legacyAccessAdmission(registry),
     unitRestartAdmission(registry),
     ingressClassWarnings(registry),

@@ -89,6 +89,7 @@ test("only an administrator can add a claim on another namespace's host, unless 
     assert.match((await kubectl(tenant, create('late', flags), 1)).stderr, /forbidden: .* in another namespace claimed/)
   await kubectl(tenant, create('own', `${rule('b.one.test')} ${fallback}`))
 
+  await server.admin.create(IngressClass, { metadata: { name: 'other' }, spec: { controller: 'other.test/proxy' } })
   await kubectl(tenant, `create ingress other --class other ${rule('a.one.test')}`)
   const patch = `patch ingress/other -p {"spec":{"ingressClassName":"${CLASS_NAME}"}}`
   assert.match((await kubectl(tenant, patch, 1)).stderr, 'claimed it first')
@@ -97,6 +98,23 @@ test("only an administrator can add a claim on another namespace's host, unless 
 
   await kubectl(server, `annotate ingress/owner ${SHARE_HOSTS}=shop`)
   await kubectl(tenant, create('late', `${rule('*.one.test')} ${rule('a.two.test')}`))
+})
+
+test('host ownership applies to an Ingress whose class is created later', async () => {
+  await kubectl(tenant, 'create ingress early --class later --rule a.three.test/=web:80')
+  await kubectl(tenant, 'create ingress wide --class later --rule *.three.test/=web:80')
+  await kubectl(tenant, 'create ingress unrelated --class later --rule a.four.test/=web:80')
+  await kubectl(server, `create ingress site --class ${CLASS_NAME} --rule a.three.test/=web:80`)
+  const refused = [
+    'create ingress waiting --class later --rule a.three.test/=web:80',
+    'create ingress classless --rule a.three.test/=web:80',
+    `patch ingress/early -p {"spec":{"ingressClassName":"${CLASS_NAME}"}}`,
+  ]
+  for (const line of refused) assert.match((await kubectl(tenant, line, 1)).stderr, 'claimed it first')
+  await kubectl(tenant, 'label ingress/early still=updatable')
+
+  const { stderr } = await runCommand(['ingress', 'add-class', 'later'], server)
+  assert.match(stderr, 'can take it over: shop/early, shop/wide;')
 })
 
 test('a Compose service gets a second writer only with the annotation, and can always scale down', async () => {
