@@ -1,7 +1,6 @@
 /** The node agent: sends heartbeats, reports the Machine's status, and runs the units and pods scheduled to it. */
 
 import { join } from 'node:path'
-import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { AUTHORITIES_ANNOTATION } from '../crds/access/ca-rotation.ts'
 import type { Machine } from '../crds/machine/machine.ts'
@@ -232,11 +231,9 @@ function createServicesRunnable(
     network,
     hasDnsService,
     onDnsState,
-    onPortConflicts: (conflicts) => {
-      // A host service may have started, and its port must be reserved before it stops again.
-      if (!isDeepStrictEqual(conflicts, manager.portConflicts ?? [])) manager.requestSocketScan?.()
-      reportConflicts(conflicts)
-    },
+    onPortConflicts: reportConflicts,
+    // A host service may have started, and its port must be reserved before it stops again.
+    onListenersChange: () => manager.requestSocketScan?.(),
   })
 }
 

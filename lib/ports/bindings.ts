@@ -30,7 +30,7 @@ export function listBindings(object: ApiObject): Binding[] {
   })
 }
 
-function listServiceBindings({ spec }: Readonly<Service>): Binding[] {
+export function listServiceBindings({ spec }: Readonly<Service>): Binding[] {
   const addresses = [...(opensLoadBalancerPorts(spec) ? [undefined] : []), ...(spec.externalIPs ?? [])]
   return (spec.ports ?? []).flatMap(({ port, nodePort, protocol }) => [
     ...addresses.map((address) => ({ port: formatClaim({ port, protocol }), address })),

@@ -51,6 +51,8 @@ export type ListensAt = (protocol: Protocol, port: number, preferred?: string) =
 export interface ReservedPorts {
   /** The sockets of the machine's own services, including stopped ones. */
   readonly sockets: MachineSockets
+  /** The Machine's creation time. */
+  readonly joinedAt?: string | undefined
   /** The namespaces that may use reserved ports, such as `80/TCP`. */
   readonly allowed: readonly { readonly namespace: string; readonly ports: readonly string[] }[]
 }

@@ -38,7 +38,7 @@ import { buildElements } from './elements.ts'
 import { type HostPort, isLoopback } from './endpoints.ts'
 import { createFrontendIndex, type MachineFacts } from './frontend-index.ts'
 import { type Objects, type ServiceCache, watchServices } from './known-services.ts'
-import { createListeners } from './listeners.ts'
+import { createListenerCache } from './listener-cache.ts'
 import { findPortConflicts } from './port-conflicts.ts'
 
 export interface ServicesOptions {
@@ -55,6 +55,8 @@ export interface ServicesOptions {
   readonly onDnsState?: (state: DnsState | undefined) => void
   /** Called after each update with the LoadBalancer ports that the machine cannot open. */
   readonly onPortConflicts?: (conflicts: readonly PortConflict[]) => void
+  /** Called when a process opens or closes a port that a Service wants. */
+  readonly onListenersChange?: () => void
   readonly events?: Pick<EventRecorder, 'record'>
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
@@ -62,8 +64,6 @@ export interface ServicesOptions {
 
 /** Resync interval: no event signals a new listener or a changed machine address. */
 const RESYNC_MS = 10_000
-/** How long the list of listening sockets is cached. */
-const LISTENERS_MS = 1_000
 /** Retry delay for a ready unit that is not listening yet, and after a failure. */
 const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 /** Changes are batched for this long. */
@@ -172,7 +172,7 @@ async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Prom
 }
 
 function createProxier(
-  { client, machineName, network, hostPorts, onPortConflicts, events }: RunOptions,
+  { client, machineName, network, hostPorts, onPortConflicts, onListenersChange, events }: RunOptions,
   warnOnce: WarnOnce,
   signal: AbortSignal,
 ) {
@@ -187,18 +187,13 @@ function createProxier(
   let appliedSlices: Objects['slices'] = []
   const departingPorts = trackDepartingPorts(systemClock.monotonicMs)
   const updateFrontends = createFrontendIndex(departingPorts)
-  let listensAt = createListeners()
-  let checkedAtMs = systemClock.monotonicMs()
-  let isAwaitingListener = false
+  const listeners = createListenerCache(systemClock.monotonicMs)
   const apply = async (known: ServiceCache, own: OwnRange): Promise<Result> => {
     const { slices, unitPorts = [], zone, reserved } = known.objects()
-    const nowMs = systemClock.monotonicMs()
-    if (isAwaitingListener || nowMs - checkedAtMs > LISTENERS_MS) {
-      listensAt = createListeners()
-      checkedAtMs = nowMs
-    }
     const machine = { ...describeMachine(machineName, own, network), zone, reserved, hostPorts: hostPorts() }
-    const { context, frontends } = updateFrontends(known.takeChanges(), { machine, unitPorts, listensAt })
+    const changes = known.takeChanges()
+    const listensAt = listeners.read(changes)
+    const { context, frontends } = updateFrontends(changes, { machine, unitPorts, listensAt })
     let before: Elements = new Map()
     const onRejected = (frontend: string, cause: string): void => {
       const message = `${machineName} does not forward ${frontend}, because nft rejected its rules: ${cause}`
@@ -218,6 +213,7 @@ function createProxier(
     const machinePorts = { address: network.machines().get(machineName) ?? '', context, listensAt }
     const conflicts = known.loadBalancers()?.flatMap((state) => findPortConflicts(state, machinePorts))
     if (conflicts) onPortConflicts?.(conflicts.slice(0, MAX_PORT_CONFLICTS))
+    if (listeners.takeChange()) onListenersChange?.()
     await allowLoopback(
       machine.hostPorts.length > 0 || context.units.some(({ endpoint }) => isLoopback(endpoint)),
       own.docker !== undefined,
@@ -232,9 +228,12 @@ function createProxier(
       isLost(client, machineOf(previousSlices, address), machineName, signal),
     )
     appliedSlices = slices
-    isAwaitingListener = context.units.some(({ protocol, port }) => !listensAt(protocol, port))
+    const isAwaitingListener = context.units.some(({ protocol, port }) => !listensAt(protocol, port))
     const expiryMs = departingPorts.nextExpiryMs()
-    if (isAwaitingListener) return { requeueAfterMs: Math.min(listenerBackoff.nextMs(), expiryMs ?? RESYNC_MS) }
+    if (isAwaitingListener) {
+      listeners.expire()
+      return { requeueAfterMs: Math.min(listenerBackoff.nextMs(), expiryMs ?? RESYNC_MS) }
+    }
     listenerBackoff.reset()
     return expiryMs === undefined ? DONE : { requeueAfterMs: expiryMs }
   }

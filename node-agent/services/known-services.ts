@@ -187,7 +187,8 @@ function watchSettings({ client, machineName, log }: ServiceCacheOptions, onChan
     const allowed = namespaces
       .inGroup(groupByAllowedPorts, ALLOWED_PORTS)
       .map((namespace) => ({ namespace: namespace.metadata.name, ports: readAllowedPorts(namespace) }))
-    return { zone: machine ? zoneOf(machine) : '', reserved: { sockets, allowed } }
+    const joinedAt = machine?.metadata.creationTimestamp ?? undefined
+    return { zone: machine ? zoneOf(machine) : '', reserved: { sockets, joinedAt, allowed } }
   }
   const update = (): void => {
     const next = read()

@@ -1,9 +1,11 @@
 /**
- * Keeps a Service off the port of a host service that is stopped. Admission cannot do that for a Service that is older
- * than the host service, or than the machine. Pure.
+ * Keeps a Service off the port of a host service or Ingress proxy that is not running. Admission cannot do that for a
+ * Service that is older than the host service, or than the machine. Pure.
  */
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { formatClaim, readPrivilegedClaims } from '../../crds/kubernetes/port-claims.ts'
+import { isWaitingForProxy } from '../../crds/kubernetes/load-balancer.ts'
+import { findClaimTimeMs, formatClaim, readPrivilegedClaims } from '../../crds/kubernetes/port-claims.ts'
+import { INGRESS_PORTS } from '../../lib/ingress/class.ts'
 import { isWildcard } from '../../lib/ports/bindings.ts'
 import type { ListensAt, ReservedPorts } from './endpoints.ts'
 
@@ -19,10 +21,20 @@ export function withReservedPorts(
     const isReserved = reserved.sockets.some(
       (socket) => formatClaim(socket) === claim && (isWildcard(socket.address) || socket.address === address),
     )
-    if (!isReserved) return listensAt(protocol, port, address)
+    if (!isReserved && !isReservedForProxy(claim, service, reserved)) return listensAt(protocol, port, address)
     const ofNamespace = reserved.allowed.find(({ namespace }) => namespace === service.metadata.namespace)
     const granted = [...(ofNamespace?.ports ?? []), ...readPrivilegedClaims(service)]
     const isGranted = granted.includes(claim) || granted.includes(formatClaim({ protocol, port }, address))
     return isGranted ? listensAt(protocol, port, address) : address
   }
+}
+
+/**
+ * A Service that waits for the proxy's ports does not gain them on a machine that joins later. On an older machine
+ * without the proxy, it is the existing holder.
+ */
+function isReservedForProxy(claim: string, service: Readonly<Service>, { joinedAt }: ReservedPorts): boolean {
+  const isProxyPort = INGRESS_PORTS.some((port) => formatClaim({ port }) === claim)
+  if (!isProxyPort || !isWaitingForProxy(service)) return false
+  return joinedAt === undefined || Date.parse(joinedAt) >= findClaimTimeMs(service, [claim])
 }

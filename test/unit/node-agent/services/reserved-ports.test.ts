@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Service } from '../../../../crds/kubernetes/index.ts'
+import { PORT_IN_USE, PORTS_ERROR, PROXY_HOLDER } from '../../../../crds/kubernetes/load-balancer.ts'
 import { PORT_CLAIMS, recordPortClaims } from '../../../../crds/kubernetes/port-claims.ts'
 import { statesOf } from '../../../../node-agent/services/endpoints.ts'
 import { createFrontendIndex } from '../../../../node-agent/services/frontend-index.ts'
@@ -35,6 +36,33 @@ test('a Service gets it only through an administrator', () => {
 
 test('a loopback socket reserves no external port', () => {
   assert.ok(isForwarded({ address: '127.0.0.1' }))
+})
+
+/** Returns the ports that a machine without the proxy forwards to a Service that version 0.4 stored. */
+function listForwardedPorts({
+  holder = PROXY_HOLDER,
+  joinedAt = '2026-03-01T00:00:00Z',
+  namespace = 'shop',
+}): number[] {
+  const metadata = { name: 'web', namespace, creationTimestamp: '2026-02-01T00:00:00Z' }
+  const spec = { type: 'LoadBalancer', ports: [80, 443, 8080].map((port) => ({ port, protocol: 'TCP' })) }
+  const message = `port 80/TCP is in use by ${holder} on m2`
+  const status = { conditions: [{ type: PORTS_ERROR, status: 'True', reason: PORT_IN_USE, message }] }
+  const service = { apiVersion: 'v1', kind: 'Service', metadata, spec, status } as Service
+  const reserved = { sockets: [], joinedAt, allowed: [{ namespace: 'edge', ports: ['80/TCP'] }] }
+  const facts = { machine: { ...MACHINE, reserved }, unitPorts: [], listensAt: () => undefined }
+  const { frontends } = createFrontendIndex()(statesOf([service], []), facts)
+  return [...frontends.values()].map(({ port }) => port)
+}
+
+test('a Service that waits for the proxy gets its ports on a new machine only if they are allowed', () => {
+  assert.equal(listForwardedPorts({}), [8080])
+  assert.equal(listForwardedPorts({ namespace: 'edge' }), [80, 8080])
+})
+
+test("an existing holder keeps the proxy's ports", () => {
+  assert.equal(listForwardedPorts({ holder: 'a program' }), [80, 443, 8080])
+  assert.equal(listForwardedPorts({ joinedAt: '2026-01-01T00:00:00Z' }), [80, 443, 8080])
 })
 
 test.run()
