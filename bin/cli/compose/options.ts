@@ -5,6 +5,9 @@ import { type ComposeProject, loadProject } from './project.ts'
 export interface ComposeOptions {
   /** The project's name. */
   readonly namespace?: string
+  readonly projectDirectory?: string | undefined
+  /** Set by `apply` and `delete`, for which `-f compose.yaml` means the files that `docker compose up` reads. */
+  readonly expandsDefaultFile?: boolean
   readonly profile?: readonly string[]
   readonly envFile?: readonly string[]
   /** False with `--no-build`. */
@@ -17,9 +20,12 @@ export interface ComposeOptions {
 export async function loadSelectedProject(
   { out, signal }: Session,
   files: readonly string[],
-  { namespace, profile, envFile }: ComposeOptions,
+  { namespace, profile, envFile, projectDirectory, expandsDefaultFile }: ComposeOptions,
 ): Promise<ComposeProject> {
-  const project = await loadProject({ files, projectName: namespace, profiles: profile, envFiles: envFile }, signal)
+  const project = await loadProject(
+    { files, projectName: namespace, profiles: profile, envFiles: envFile, projectDirectory, expandsDefaultFile },
+    signal,
+  )
   for (const note of project.notes) out.note(note)
   return project
 }

@@ -1,5 +1,5 @@
 /** Decides whether the files of `apply` and `delete` are manifests or a Compose project, and loads the code for them. */
-import { basename, dirname, resolve } from 'node:path'
+import { dirname, resolve } from 'node:path'
 import type { Manifest, ManifestError } from '../../../lib/manifests/manifest-text.ts'
 import type { Session } from '../client/session.ts'
 import type { ComposeOptions } from '../compose/options.ts'
@@ -9,14 +9,15 @@ import { ComposeFileError, readManifests, STANDARD_INPUT } from './manifests.ts'
 
 type Item = Manifest | ManifestError
 
-/** In Compose's order of preference. */
-const DEFAULT_COMPOSE_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
-
 export async function applyFiles(session: Session, options: ApplyCommandOptions & ComposeOptions): Promise<number> {
   checkOptions(options)
   const items = await readManifests(options.filename, { recursive: options.recursive, stdin: session.io.stdin })
   const composeFiles = selectComposeFiles(options.filename, items)
-  if (composeFiles) return await (await import('../compose/apply.ts')).applyProject(session, composeFiles, options)
+  if (composeFiles)
+    return await (await import('../compose/apply.ts')).applyProject(session, composeFiles, {
+      ...options,
+      expandsDefaultFile: true,
+    })
 
   if (items.length === 0) throw new Error('no objects to apply')
   if (items.some(isManifest)) refuseComposeOptions(options)
@@ -37,14 +38,17 @@ export async function deleteSelected(
   if (composeFiles) {
     if (words.length > 0 || options.selector !== undefined)
       throw new Error('a Compose project is deleted as a whole; omit the names and -l, or omit -f')
-    return await (await import('../compose/delete.ts')).deleteProject(session, composeFiles, options)
+    return await (await import('../compose/delete.ts')).deleteProject(session, composeFiles, {
+      ...options,
+      expandsDefaultFile: true,
+    })
   }
   if (items === undefined || items.some(isManifest)) refuseComposeOptions(options)
   return await (await import('./delete.ts')).deleteObjects(session, words, items, options)
 }
 
 /**
- * Returns the files of the Compose project that the arguments name, or undefined if they name manifests. A directory is
+ * Returns the paths of the Compose project that the arguments name, or undefined if they name manifests. A directory is
  * a project only if it has no manifests. Throws if the arguments mix both. Pure.
  */
 export function selectComposeFiles(paths: readonly string[], items: readonly Item[]): string[] | undefined {
@@ -61,9 +65,7 @@ export function selectComposeFiles(paths: readonly string[], items: readonly Ite
   if (named !== undefined) return [...paths]
   const [directory, ...others] = paths
   if (manifest !== undefined || directory === undefined || others.length > 0) return undefined
-  const topLevel = composeFiles.filter((file) => resolve(dirname(file)) === resolve(directory))
-  const [preferred] = DEFAULT_COMPOSE_FILES.flatMap((name) => topLevel.filter((file) => basename(file) === name))
-  return preferred === undefined ? undefined : [preferred]
+  return composeFiles.some((file) => resolve(dirname(file)) === resolve(directory)) ? [directory] : undefined
 }
 
 function isManifest(item: Item): item is Manifest {

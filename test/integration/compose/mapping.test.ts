@@ -94,7 +94,8 @@ test('the override file is read unless several files are given', async () => {
     'compose.override.yaml': 'services: {web: {image: override}}',
     'production.yaml': 'services: {web: {user: app}}',
   })
-  const withFiles = (...names: string[]) => loadProject({ files: names.map((name) => join(directory, name)) }, signal)
+  const withFiles = (...names: string[]) =>
+    loadProject({ files: names.map((name) => join(directory, name)), expandsDefaultFile: true }, signal)
   const [single, several] = await Promise.all([withFiles('compose.yaml'), withFiles('compose.yaml', 'production.yaml')])
   assert.is(single.services.web?.image, 'override')
   assert.match(single.notes.join(), 'compose.override.yaml')

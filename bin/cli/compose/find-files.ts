@@ -1,0 +1,134 @@
+/** Finds the files of a project by Compose's rules. Compose itself does not print which files it has read. */
+import { existsSync } from 'node:fs'
+import { readFile, stat } from 'node:fs/promises'
+import { basename, delimiter, dirname, join, relative, resolve } from 'node:path'
+import { readVariables } from './config.ts'
+import { isWithin } from './mapping/names.ts'
+import type { ComposeCommand } from './program.ts'
+
+export interface FileOptions {
+  /** Later files override earlier ones. If there is none, they are found as Compose finds them. */
+  readonly files: readonly string[]
+  /** Whether a single directory, or file with a default name, stands for what `docker compose up` reads there. */
+  readonly expandsDefaultFile?: boolean | undefined
+  readonly projectDirectory?: string | undefined
+  readonly envFiles?: readonly string[] | undefined
+}
+
+/** All paths are absolute. */
+export interface FoundFiles {
+  readonly files: readonly string[]
+  readonly directory: string
+  /** Empty if Compose's default applies. */
+  readonly envFiles: readonly string[]
+  readonly notes: readonly string[]
+}
+
+type Selection = Pick<FoundFiles, 'files' | 'notes'>
+
+/** Both lists are in Compose's order of preference. */
+const DEFAULT_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
+const OVERRIDE_FILES = [
+  'compose.override.yml',
+  'compose.override.yaml',
+  'docker-compose.override.yml',
+  'docker-compose.override.yaml',
+]
+const FILE_VARIABLES = ['COMPOSE_FILE', 'COMPOSE_PATH_SEPARATOR']
+
+export async function findFiles(
+  compose: ComposeCommand,
+  options: FileOptions,
+  signal: AbortSignal,
+): Promise<FoundFiles> {
+  const given = options.files.map((file) => resolve(file))
+  const envNames = options.envFiles?.length ? options.envFiles : (process.env.COMPOSE_ENV_FILES?.split(',') ?? [])
+  const namedEnvFiles = envNames.filter((file) => file !== '').map((file) => resolve(file))
+  const directoryOf = ([first = '']: readonly string[]): string => resolve(options.projectDirectory ?? dirname(first))
+  const workingDirectory = await findWorkingDirectory(given, options)
+  if (workingDirectory === undefined)
+    return { files: given, directory: directoryOf(given), envFiles: namedEnvFiles, notes: [] }
+
+  const start = resolve(options.projectDirectory ?? workingDirectory)
+  const envFilesIn = async (...directories: string[]): Promise<string[]> =>
+    namedEnvFiles.length > 0 ? namedEnvFiles : await listDefaultEnvFiles(directories)
+  const names = await readFileVariable(compose, await envFilesIn(start), signal)
+  const listed = names.map((name) => resolve(workingDirectory, name))
+  const [path] = given
+  const { files, notes } = path === undefined ? searchFrom(start, listed) : expand(path, workingDirectory, listed)
+  const directory = directoryOf(files)
+  return { files, directory, envFiles: await envFilesIn(directory, start), notes }
+}
+
+/** Where `docker compose up` would run. Undefined if exactly the given files are to be read. */
+async function findWorkingDirectory(
+  [path, ...others]: readonly string[],
+  { expandsDefaultFile }: FileOptions,
+): Promise<string | undefined> {
+  if (path === undefined) return process.cwd()
+  if (!expandsDefaultFile || others.length > 0) return undefined
+  if (DEFAULT_FILES.includes(basename(path))) return dirname(path)
+  return (await stat(path)).isDirectory() ? path : undefined
+}
+
+/** A Python environment is often a directory named `.env`, which Compose skips. */
+async function listDefaultEnvFiles(directories: readonly string[]): Promise<string[]> {
+  if (/^(?:1|t|true)$/i.test(process.env.COMPOSE_DISABLE_ENV_FILE ?? '')) return []
+  const files: string[] = []
+  for (const directory of new Set(directories)) {
+    const file = join(directory, '.env')
+    if (existsSync(file) && !(await stat(file)).isDirectory()) files.push(file)
+  }
+  return files
+}
+
+/** The entries of COMPOSE_FILE. Compose is run only if it has to parse them from a file. */
+async function readFileVariable(
+  compose: ComposeCommand,
+  envFiles: readonly string[],
+  signal: AbortSignal,
+): Promise<string[]> {
+  // Compose reports an unreadable file when it loads the project.
+  const texts = await Promise.all(envFiles.map((file) => readFile(file, 'utf8').catch(() => '')))
+  const isInFile = texts.some((text) => FILE_VARIABLES.some((name) => text.includes(name)))
+  const command: ComposeCommand = [...compose, ...envFiles.flatMap((file) => ['--env-file', file])]
+  const variables = isInFile ? Object.fromEntries(await readVariables(command, FILE_VARIABLES, signal)) : process.env
+  return (variables.COMPOSE_FILE ?? '')
+    .split(variables.COMPOSE_PATH_SEPARATOR || delimiter)
+    .filter((name) => name !== '')
+}
+
+function searchFrom(start: string, listed: readonly string[]): Selection {
+  if (listed.length > 0) return { files: listed, notes: [] }
+  for (let directory = start; ; directory = dirname(directory)) {
+    const file = findFirst(directory, DEFAULT_FILES)
+    if (file !== undefined) return { files: withOverride(file), notes: [] }
+    if (directory === dirname(directory))
+      throw new Error(
+        `no compose.yaml was found in ${start} or its parents; change to the project's directory, or use -f`,
+      )
+  }
+}
+
+/** A COMPOSE_FILE that the shell has exported for another project must not redirect an apply or a delete. */
+function expand(path: string, directory: string, listed: readonly string[]): Selection {
+  if (listed.some((file) => isWithin(file, directory))) {
+    const shown = listed.map((file) => relative('', file)).join(', ')
+    return { files: listed, notes: [`reading ${shown} from COMPOSE_FILE, as "docker compose up" does`] }
+  }
+  const main = path === directory ? findFirst(directory, DEFAULT_FILES) : path
+  if (main === undefined) throw new Error(`${directory} has no compose.yaml; pass the Compose file to -f by itself`)
+  const files = withOverride(main)
+  const notes = files.slice(1).map((file) => `also reading ${relative('', file)}, as "docker compose up" does`)
+  if (listed.length > 0) notes.push(`COMPOSE_FILE is ignored, because it names no file in ${directory}`)
+  return { files, notes }
+}
+
+function withOverride(file: string): string[] {
+  const override = findFirst(dirname(file), OVERRIDE_FILES)
+  return override === undefined ? [file] : [file, override]
+}
+
+function findFirst(directory: string, names: readonly string[]): string | undefined {
+  return names.map((name) => join(directory, name)).find((path) => existsSync(path))
+}
