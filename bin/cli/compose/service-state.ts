@@ -1,0 +1,135 @@
+/** The state of a service's containers, and the changes that stop, start and scale its workload of any kind. Pure. */
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { controllerOf } from '../../../crds/kind/owners.ts'
+import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
+import { specOf } from '../../../lib/history/content.ts'
+import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
+import { listExits, type ReplicaExit, startExitedPatch, toReplicaExit } from '../../../lib/workloads/exits.ts'
+import { isActive, isOnLostMachine, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { resultOf } from '../objects/atomic/targets.ts'
+import { SERVICE_LABEL } from './mapping/names.ts'
+
+export interface ServiceContainer {
+  /** `unknown`: its machine is lost. */
+  readonly state: 'starting' | 'running' | 'restarting' | 'stopping' | 'unknown' | 'exited' | 'stopped'
+  /** The pod's name, or the workload's if there is none. */
+  readonly name: string
+  /** A stopped service has no pod, and that of an exited container may have been deleted. */
+  readonly pod?: Pod | undefined
+  /** Of an exited or restarting container. */
+  readonly exitCode?: number | undefined
+  /** When it started or exited. */
+  readonly since?: string | undefined
+}
+
+export type WorkloadChange =
+  /** A merge patch of the workload. */
+  | { readonly do: 'patch'; readonly patch: object }
+  /** Delete the Job, wait until its pods are gone, and create `object`. */
+  | { readonly do: 'recreate'; readonly object: ApiObject }
+
+/** On a stopped Deployment or StatefulSet: the number of replicas that a start restores. */
+const STOPPED_REPLICAS = 'flotilla.dev/compose-stopped-replicas'
+/** The server adds these to a Job's template. */
+const GENERATED_JOB_LABEL = /^(batch\.kubernetes\.io\/)?(controller-uid|job-name)$/
+
+/** Selects the workload's pods from those of its namespace. One-off pods have no controller. */
+export function listServicePods({ kind, metadata }: ApiObject, pods: readonly Pod[]): Pod[] {
+  return pods.filter((pod) => {
+    const owner = controllerOf(pod.metadata)
+    if (kind !== 'Deployment') return owner !== undefined && owner.uid === metadata.uid
+    return owner?.kind === 'ReplicaSet' && pod.metadata.labels?.[SERVICE_LABEL] === metadata.labels?.[SERVICE_LABEL]
+  })
+}
+
+/** Never empty. Here and below, `pods` may be all pods of the namespace. */
+export function listContainers(workload: ApiObject, pods: readonly Pod[]): ServiceContainer[] {
+  const own = listServicePods(workload, pods)
+  const live = own.filter((pod) => !isTerminal(pod)).map(describeLivePod)
+  const exited = listServiceExits(workload, own).map(({ podName, uid, exitCode, finishedAt }): ServiceContainer => {
+    const pod = own.find(({ metadata }) => metadata.uid === uid)
+    return { state: 'exited', name: podName, pod, exitCode, since: finishedAt }
+  })
+  if (live.length + exited.length > 0) return [...live, ...exited]
+  return [{ state: isStopped(workload) ? 'stopped' : 'starting', name: workload.metadata.name }]
+}
+
+function describeLivePod(pod: Pod): ServiceContainer {
+  const common = { name: pod.metadata.name, pod }
+  if (isOnLostMachine(pod)) return { ...common, state: 'unknown' }
+  if (!isActive(pod)) return { ...common, state: 'stopping' }
+  const { state, lastState } = pod.status?.containerStatuses?.[0] ?? {}
+  if (state?.running) return { ...common, state: 'running', since: state.running.startedAt ?? undefined }
+  const exit = state?.terminated ?? lastState?.terminated
+  if (exit === undefined) return { ...common, state: 'starting' }
+  return { ...common, state: 'restarting', exitCode: exit.exitCode, since: exit.finishedAt ?? undefined }
+}
+
+/** The containers that have ended by themselves, and that nothing restarts. */
+export function listServiceExits(workload: ApiObject, pods: readonly Pod[]): ReplicaExit[] {
+  const own = listServicePods(workload, pods)
+  if (workload.kind !== 'Job') return listExits(workload, own)
+  const ended = own.filter(
+    (pod) => isTerminal(pod) && !pod.metadata.deletionTimestamp && !findDisruptionTarget(pod.status),
+  )
+  const result = resultOf(workload)
+  if (ended.length > 0 || result === undefined) return ended.map(toReplicaExit)
+  // Without its pods, a Job knows only whether it has succeeded.
+  const { metadata, status } = workload as Job
+  const finishedAt = status?.conditions?.at(-1)?.lastTransitionTime ?? undefined
+  return [{ podName: metadata.name, uid: '', exitCode: result.isComplete ? 0 : 1, finishedAt }]
+}
+
+export function isStopped(workload: ApiObject): boolean {
+  return specOf(workload).suspend === true || countReplicas(workload) === 0
+}
+
+export function countReplicas(workload: ApiObject): number {
+  const { replicas, parallelism } = specOf(workload)
+  return Number(replicas ?? parallelism ?? 1)
+}
+
+/** Undefined if there is nothing to stop. A service that has exited with 0 thus keeps its logs. */
+export function planStop(workload: ApiObject, pods: readonly Pod[]): WorkloadChange | undefined {
+  const isComplete = listContainers(workload, pods).every(({ state, exitCode }) => state === 'exited' && exitCode === 0)
+  if (isStopped(workload) || isComplete) return undefined
+  if (workload.kind === 'Job') return { do: 'patch', patch: { spec: { suspend: true } } }
+  return setReplicas(0, String(countReplicas(workload)))
+}
+
+/** Starts the stopped and exited containers. Undefined if there are none. */
+export function planStart(workload: ApiObject, pods: readonly Pod[]): WorkloadChange | undefined {
+  const exits = listServiceExits(workload, pods)
+  if (workload.kind === 'Job')
+    return exits.length > 0 || isStopped(workload) ? recreateJob(workload, countReplicas(workload)) : undefined
+  if (!isStopped(workload)) return exits.length > 0 ? { do: 'patch', patch: startExitedPatch(exits) } : undefined
+  const replicas = Number(workload.metadata.annotations?.[STOPPED_REPLICAS] ?? 1)
+  return replicas > 0 ? setReplicas(replicas, null) : undefined
+}
+
+/** Undefined if the service has that size. A service that was scaled to zero has no container to start. */
+export function planScale(workload: ApiObject, replicas: number): WorkloadChange | undefined {
+  if (replicas === countReplicas(workload) && !isStopped(workload)) return undefined
+  if (workload.kind === 'Job') return recreateJob(workload, replicas)
+  return setReplicas(replicas, replicas === 0 ? '0' : null)
+}
+
+function setReplicas(replicas: number, stoppedReplicas: string | null): WorkloadChange {
+  const metadata = { annotations: { [STOPPED_REPLICAS]: stoppedReplicas } }
+  return { do: 'patch', patch: { metadata, spec: { replicas } } }
+}
+
+/** Also restarts a Job, whose template and completions are immutable. */
+export function recreateJob(job: ApiObject, replicas: number): WorkloadChange {
+  const { name, namespace, labels, annotations } = job.metadata
+  const { selector: _selector, suspend: _suspend, template, ...rest } = (job as Job).spec
+  const podLabels = Object.entries(template.metadata?.labels ?? {}).filter(([key]) => !GENERATED_JOB_LABEL.test(key))
+  const spec = {
+    ...rest,
+    completions: replicas,
+    parallelism: replicas,
+    template: { ...template, metadata: { ...template.metadata, labels: Object.fromEntries(podLabels) } },
+  }
+  const metadata = { name, namespace, labels, annotations } as ApiObject['metadata']
+  return { do: 'recreate', object: { apiVersion: job.apiVersion, kind: job.kind, metadata, spec } }
+}
