@@ -166,6 +166,7 @@ export const REPLICA_SETS = builtIn('apps', 'ReplicaSet', 'replicasets', 'rs')
 export const STATEFUL_SETS = builtIn('apps', 'StatefulSet', 'statefulsets', 'sts')
 export const DAEMON_SETS = builtIn('apps', 'DaemonSet', 'daemonsets', 'ds')
 export const JOBS = builtIn('batch', 'Job', 'jobs')
+export const LEASES = builtIn('coordination.k8s.io', 'Lease', 'leases')
 export const CRON_JOBS = builtIn('batch', 'CronJob', 'cronjobs', 'cj')
 
 /** The kinds that own pods. */

@@ -1,4 +1,5 @@
 /** The CLI's view of the shared transport: untyped paths, kubeconfig discovery, and errors worded for a terminal. */
+
 import type WebSocket from 'ws'
 import { childController } from '../../../lib/async/abort.ts'
 import {
@@ -19,6 +20,7 @@ import { isInstalled } from '../../../lib/os/installation.ts'
 import type { ClientConfig } from '../../../lib/server-api/client-config.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { CommandFailure } from '../terminal/failure.ts'
 import { type KubeconfigChoice, kubeconfigPaths, ownServerAddresses, readCaBundle } from './kubeconfig.ts'
 import { mergeKubeconfigs, readKubeconfigFile } from './kubeconfig-files.ts'
 import { loadManagedKubeconfig } from './managed-kubeconfig.ts'
@@ -175,6 +177,7 @@ interface StatusLike {
 
 /** Formats an error for a terminal, in kubectl's format if it came from the server. */
 export function describeFailure(error: unknown): string {
+  if (error instanceof CommandFailure) return error.messages.join('\n')
   if (error instanceof ApiError) return describeRefusal(error)
   if (error instanceof UnreachableError) return error.message
   return `error: ${errorMessage(error)}`

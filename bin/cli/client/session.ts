@@ -1,6 +1,8 @@
 /** Runs a command: sets up the client and output, prints errors and sets the exit code. */
+
 import { setMaxListeners } from 'node:events'
 import type { Command } from 'commander'
+import { CommandFailure } from '../terminal/failure.ts'
 import { INTERRUPTED_EXIT_CODE, type Io } from '../terminal/io.ts'
 import { createOutput, type Output } from '../terminal/output.ts'
 import type { Api } from './api.ts'
@@ -67,6 +69,11 @@ export async function runClient(io: Io, choice: KubeconfigChoice, work: CommandH
 }
 
 async function exitCodeOf(error: unknown, out: Output, interrupted: AbortSignal): Promise<number> {
+  // It may describe a partial change, which also matters after an interruption or a closed pipe.
+  if (error instanceof CommandFailure) {
+    for (const message of error.messages) out.note(message)
+    return interrupted.aborted ? INTERRUPTED_EXIT_CODE : 1
+  }
   if (out.isBroken) return 0
   if (interrupted.aborted) return INTERRUPTED_EXIT_CODE
   const { describeFailure } = await import('./api.ts')

@@ -1,4 +1,5 @@
 /** `flotilla delete -f compose.yaml`: deletes a project's objects by their label, and its volumes only on request. */
+
 import { CLAIMS, NAMESPACES } from '../../../lib/client/resources.ts'
 import { hasPermission, permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
@@ -7,26 +8,28 @@ import type { Listed } from '../objects/atomic/references.ts'
 import { type DeleteOptions, deleteTargets } from '../objects/delete.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
+import { ProjectError } from './error.ts'
 import { describeClaims } from './fleet-facts.ts'
 import { EMPTY_FLEET } from './mapping/input.ts'
 import { PROJECT_LABEL } from './mapping/names.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
+import { createReporter } from './report.ts'
 import type { ComposeProject } from './schema.ts'
 import { translateProject } from './translate.ts'
 
 type Options = DeleteOptions & ComposeOptions
 
-export async function deleteProject(session: Session, files: readonly string[], options: Options): Promise<number> {
-  const { out } = session
+export async function deleteProject(session: Session, files: readonly string[], options: Options): Promise<void> {
+  const report = createReporter(session)
   const project = await loadSelectedProject(session, files, options)
   const state = await readProjectState(session, project.name)
   const ownsNamespace = state.namespaceObject?.metadata.labels?.[PROJECT_LABEL] === state.label
   if (!ownsNamespace && state.own.length === 0) {
-    if (options.ignoreNotFound) return 0
-    throw new Error(`the project ${project.name} is not deployed; if it was applied with -n, pass the same name`)
+    if (options.ignoreNotFound) return
+    throw new ProjectError(`the project ${project.name} is not deployed; if it was applied with -n, pass the same name`)
   }
   const owner = findForeignOwner(state) ?? findNamesake(project, state, session.api.namespace)
-  if (owner !== undefined) throw new Error(`${owner}; nothing was deleted`)
+  if (owner !== undefined) throw new ProjectError(`${owner}; nothing was deleted`)
 
   const deleteOptions = { ...options, ignoreNotFound: true }
   const claims = state.own.filter(({ type }) => type === CLAIMS)
@@ -38,20 +41,20 @@ export async function deleteProject(session: Session, files: readonly string[], 
   )
   // The pods need their names, policies and Secrets until they have stopped.
   for (const workloads of groupInStopOrder(project, state.own.filter(isServiceWorkload)))
-    if ((await deleteTargets(session, workloads, deleteOptions, 'Foreground')) !== 0) return 1
+    await deleteTargets(session, workloads, deleteOptions, 'Foreground')
   const rest = deleted.filter((each) => !isServiceWorkload(each))
-  if ((await deleteTargets(session, rest, deleteOptions)) !== 0) return 1
+  await deleteTargets(session, rest, deleteOptions)
 
   if (keptClaims.length > 0) {
     const names = keptClaims.map(({ name }) => `pvc/${name}`).join(', ')
-    out.note(`kept the namespace ${state.namespace} and its volumes: ${names}`)
+    report.note(`kept the namespace ${state.namespace} and its volumes: ${names}`)
     const remedy = options.volumes
       ? `the project's active services do not use them; to delete one, run: flotilla delete pvc/NAME -n ${state.namespace}`
       : 'the next apply uses their data again; --volumes deletes them'
-    out.note(remedy)
-    return 0
+    report.note(remedy)
+    return
   }
-  return ownsNamespace ? await deleteNamespaceIfEmpty(session, state, deleteOptions) : 0
+  if (ownsNamespace) await deleteNamespaceIfEmpty(session, state, deleteOptions)
 }
 
 /** As with Compose, `--volumes` does not delete a volume that has left the file. */
@@ -87,13 +90,12 @@ function groupInStopOrder(project: ComposeProject, workloads: readonly Listed[])
 }
 
 /** The namespace may also hold external volumes, backups, or objects that the user has added. */
-async function deleteNamespaceIfEmpty(session: Session, state: ProjectState, options: Options): Promise<number> {
+async function deleteNamespaceIfEmpty(session: Session, state: ProjectState, options: Options): Promise<void> {
   const { namespace: name, namespaceObject } = state
-  if (namespaceObject === undefined) return 0
+  if (namespaceObject === undefined) return
   const mayDelete = await hasPermission(session, permissionFor('delete', NAMESPACES, { namespace: name, name }))
   const reason = mayDelete ? await findDependents(session, namespaceObject) : 'you may not delete namespaces'
   if (reason === undefined)
     return await deleteTargets(session, [{ type: NAMESPACES, namespace: undefined, name }], options)
-  session.out.note(`kept the namespace ${name}, because ${reason}`)
-  return 0
+  createReporter(session).note(`kept the namespace ${name}, because ${reason}`)
 }

@@ -1,6 +1,8 @@
 /** The flags of `apply` and `delete` that only concern Compose projects. */
+
 import type { Session } from '../client/session.ts'
 import { type ComposeProject, loadProject } from './project.ts'
+import { createReporter } from './report.ts'
 
 export interface ComposeOptions {
   /** The project's name. */
@@ -14,18 +16,33 @@ export interface ComposeOptions {
   readonly build?: boolean
   readonly removeOrphans?: boolean
   readonly volumes?: boolean
+  /** Limits the command to these services. Empty means all. */
+  readonly services?: readonly string[] | undefined
+  /** Leaves out the dependencies of `services`. */
+  readonly noDeps?: boolean | undefined
+  /** Replaces the containers of `services` even if they are unchanged. */
+  readonly forceRecreate?: boolean | undefined
+  /** Keeps the configuration of the services that are deployed. */
+  readonly noRecreate?: boolean | undefined
+  /** By service, the number of containers, which overrides the file's. */
+  readonly scale?: ReadonlyMap<string, number> | undefined
+  /** Overrides `pull_policy`. */
+  readonly pull?: 'always' | 'missing' | 'never' | undefined
+  /** Starts the services that have exited again, as `docker compose up` does. */
+  readonly rerunsTasks?: boolean | undefined
 }
 
 /** Loads the project that the command line selects, and prints which further files were read. */
 export async function loadSelectedProject(
-  { out, signal }: Session,
+  session: Session,
   files: readonly string[],
   { namespace, profile, envFile, projectDirectory, expandsDefaultFile }: ComposeOptions,
 ): Promise<ComposeProject> {
   const project = await loadProject(
     { files, projectName: namespace, profiles: profile, envFiles: envFile, projectDirectory, expandsDefaultFile },
-    signal,
+    session.signal,
   )
-  for (const note of project.notes) out.note(note)
+  const report = createReporter(session)
+  for (const note of project.notes) report.note(note)
   return project
 }

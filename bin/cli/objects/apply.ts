@@ -27,6 +27,8 @@ export interface ApplyCommandOptions {
   readonly minReady?: string
 }
 
+export type OutputOption = Pick<ApplyCommandOptions, 'output'>
+
 type Item = Manifest | ManifestError
 export interface ApplyOutcome {
   readonly line?: string
@@ -101,7 +103,7 @@ async function requireApplicable(
 export async function printOutcome(
   { out }: Session,
   { line, type, object, notes }: ApplyOutcome,
-  { output }: ApplyCommandOptions,
+  { output }: OutputOption,
 ): Promise<void> {
   for (const note of notes) out.note(note)
   if (output === 'name' && type && object) await out.write(renderName(type, object))
@@ -112,7 +114,7 @@ export async function printOutcome(
 export async function printObjects(
   { out }: Session,
   objects: readonly ApiObject[],
-  { output }: ApplyCommandOptions,
+  { output }: OutputOption,
 ): Promise<void> {
   if ((output === 'json' || output === 'yaml') && objects.length > 0)
     await out.write(renderObjects(objects, output, objects.length > 1))

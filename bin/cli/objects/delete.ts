@@ -19,6 +19,7 @@ import { listObjects, readObjectIfExists } from '../client/objects.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
+import { CommandFailure } from '../terminal/failure.ts'
 import { findRestricted } from './permissions.ts'
 
 export interface DeleteOptions {
@@ -46,14 +47,14 @@ export async function deleteObjects(
   words: readonly string[],
   items: readonly Item[] | undefined,
   options: DeleteOptions,
-): Promise<number> {
+): Promise<void> {
   const types = await discover(session.api, { signal: session.signal })
   const targets = items
     ? fromFiles(session, types, items, options)
     : await selectTargets(session, types, words, options)
   if (targets.length === 0) session.out.note('No resources found')
   if (targets.length > 1) await requireDeletable(session, targets)
-  return await deleteTargets(session, targets, options)
+  await deleteTargets(session, targets, options)
 }
 
 async function requireDeletable(session: Session, targets: readonly Reference[]): Promise<void> {
@@ -66,16 +67,16 @@ async function requireDeletable(session: Session, targets: readonly Reference[])
   await requirePermissions(session, permissions)
 }
 
-/** Returns the exit code. With `Foreground`, the wait also covers the pods of a workload. */
+/** Tries every target before it rejects. With `Foreground`, the wait also covers the pods of a workload. */
 export async function deleteTargets(
   session: Session,
   targets: readonly Reference[],
   options: DeleteOptions,
   propagationPolicy: PropagationPolicy = 'Background',
-): Promise<number> {
+): Promise<void> {
   const { out, signal } = session
   const timeoutMs = parseDurationMs(options.timeout)
-  let failures = 0
+  const failures: string[] = []
   const deleting: { readonly target: Reference; readonly uid?: string | undefined }[] = []
   await mapConcurrentlyInOrder(
     targets,
@@ -87,13 +88,12 @@ export async function deleteTargets(
         await out.line(`${qualifiedName(outcome.target.type, '').slice(0, -1)} "${outcome.target.name}" deleted`)
       } else if (!(options.ignoreNotFound && isApiError(outcome.failure, 404))) {
         signal.throwIfAborted()
-        out.note(describeFailure(outcome.failure))
-        failures++
+        failures.push(describeFailure(outcome.failure))
       }
     },
   )
-  if (shouldWait(options)) failures += await waitForAll(session, deleting, timeoutMs)
-  return failures > 0 ? 1 : 0
+  if (shouldWait(options)) failures.push(...(await waitForAll(session, deleting, timeoutMs)))
+  if (failures.length > 0) throw new CommandFailure(failures)
 }
 
 function shouldWait({ wait }: DeleteOptions): boolean {
@@ -159,15 +159,15 @@ async function deleteOne(
   }
 }
 
-/** Returns the number of objects left at the timeout, and prints the finalizers of each. */
+/** Describes the objects that are left at the timeout, with their finalizers. */
 async function waitForAll(
   session: Session,
   deleting: readonly { readonly target: Reference; readonly uid?: string | undefined }[],
   timeoutMs: number,
-): Promise<number> {
+): Promise<string[]> {
   // As in kubectl, 0 means no limit.
   const endMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + timeoutMs
-  let remaining = 0
+  const remaining: string[] = []
   await mapConcurrentlyInOrder(
     deleting,
     CONCURRENCY,
@@ -180,9 +180,7 @@ async function waitForAll(
     },
     async (problem) => {
       session.signal.throwIfAborted()
-      if (problem === undefined) return
-      remaining++
-      session.out.note(problem)
+      if (problem !== undefined) remaining.push(problem)
     },
   )
   return remaining

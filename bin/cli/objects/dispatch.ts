@@ -13,16 +13,18 @@ export async function applyFiles(session: Session, options: ApplyCommandOptions 
   checkOptions(options)
   const items = await readManifests(options.filename, { recursive: options.recursive, stdin: session.io.stdin })
   const composeFiles = selectComposeFiles(options.filename, items)
-  if (composeFiles)
-    return await (await import('../compose/apply.ts')).applyProject(session, composeFiles, {
-      ...options,
-      expandsDefaultFile: true,
-    })
+  if (composeFiles) {
+    const { applyProject } = await import('../compose/apply.ts')
+    await applyProject(session, composeFiles, { ...options, expandsDefaultFile: true })
+    return 0
+  }
 
   if (items.length === 0) throw new Error('no objects to apply')
   if (items.some(isManifest)) refuseComposeOptions(options)
-  if (options.atomic || options.wait)
-    return await (await import('./atomic/apply-and-wait.ts')).applyAndWait(session, items, options)
+  if (options.atomic || options.wait) {
+    await (await import('./atomic/apply-and-wait.ts')).applyAndWait(session, items, options)
+    return 0
+  }
   if (options.timeout !== undefined && items.some(isManifest)) throw new Error(NEEDS_WAIT)
   return await apply(session, items, options)
 }
@@ -31,7 +33,7 @@ export async function deleteSelected(
   session: Session,
   words: readonly string[],
   options: DeleteOptions & ComposeOptions,
-): Promise<number> {
+): Promise<void> {
   const { filename, recursive } = options
   const items = filename && (await readManifests(filename, { recursive, stdin: session.io.stdin }))
   const composeFiles = filename && items && selectComposeFiles(filename, items)

@@ -27,3 +27,13 @@ export function describeFileError(error: unknown): string {
   const { code = '', message } = error as NodeJS.ErrnoException
   return REASONS[code] ?? message
 }
+
+/** A failure whose messages are complete, so that the command prints them as they are. */
+export class CommandFailure extends Error {
+  readonly messages: readonly string[]
+
+  constructor(messages: readonly string[], options?: ErrorOptions) {
+    super(messages.join('\n'), options)
+    this.messages = messages
+  }
+}

@@ -272,15 +272,17 @@ function describeState({ target, assessment }: Checked): string {
   )
 }
 
-/** Prints the root causes with their last log lines. Call it before the failed pods are replaced. Never rejects. */
-export async function printFailure(session: Session, { summary, unhealthy }: WaitFailure): Promise<void> {
-  const { out } = session
+export async function printFailure(session: Session, failure: WaitFailure): Promise<void> {
+  session.out.note(await explainFailure(session, failure))
+}
+
+/** Describes the root causes with their last log lines. Call it before the failed pods are replaced. Never rejects. */
+export async function explainFailure(session: Session, { summary, unhealthy }: WaitFailure): Promise<string> {
   const isFailed = ({ assessment }: Checked): number => Number(assessment.health === 'failed')
   const ordered = unhealthy.toSorted((one, other) => isFailed(other) - isFailed(one))
   const details = await Promise.all(ordered.slice(0, MAX_EXPLAINED).map((each) => explain(session, each)))
-  out.note(`error: ${summary}`)
-  for (const [at, each] of ordered.entries())
-    out.note([describeState(each), ...(details[at] ?? []).map((line) => `  ${line}`)].join('\n'))
+  const lines = ordered.flatMap((each, at) => [describeState(each), ...(details[at] ?? []).map((line) => `  ${line}`)])
+  return [`error: ${summary}`, ...lines].join('\n')
 }
 
 async function explain(session: Session, { assessment: { cause, because } }: Checked): Promise<readonly string[]> {

@@ -1,12 +1,12 @@
 /** Deletes the project's superseded Secrets. Each is named after its content, so every change leaves one behind. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
-import { objectPath, PODS, qualifiedName, REPLICA_SETS, WORKLOAD_TYPES } from '../../../../lib/client/resources.ts'
+import { objectPath, PODS, REPLICA_SETS, WORKLOAD_TYPES } from '../../../../lib/client/resources.ts'
 import { listObjects } from '../../client/objects.ts'
-import { printOutcome } from '../../objects/apply.ts'
-import type { Transaction } from '../../objects/atomic/transaction.ts'
+import type { Operation } from './operation.ts'
 import type { ProjectPlan } from './plan.ts'
 import { objectKey } from './state.ts'
 
@@ -21,8 +21,11 @@ const REVISIONS = {
  * Keeps those of pods, of workloads, of the revisions that a rollback uses, and of what this apply has replaced, for
  * `flotilla undo`. Considers only the Secrets that predate the plan, because a concurrent apply may need a newer one.
  */
-export async function collectSecrets(transaction: Transaction, { state, manifests }: ProjectPlan): Promise<void> {
-  const { session, options, changes, deletions } = transaction
+export async function collectSecrets(
+  { transaction, report }: Operation,
+  { state, manifests }: ProjectPlan,
+): Promise<void> {
+  const { session, changes, deletions } = transaction
   const { api, signal } = session
   const { namespace } = state
   const wanted = new Set(manifests.map(({ object }) => objectKey(object)))
@@ -37,7 +40,7 @@ export async function collectSecrets(transaction: Transaction, { state, manifest
   for (const { type, name, object } of superseded.filter((secret) => !used.has(secret.name))) {
     const body = { preconditions: { uid: object.metadata.uid } }
     await api.request('DELETE', objectPath(type, name, namespace), { body, signal }).catch(ignoreApiError(404, 409))
-    await printOutcome(session, { line: `${qualifiedName(type, name)} deleted`, notes: [], isFailed: false }, options)
+    await report.outcome({ type, namespace, name }, 'deleted')
   }
 }
 

@@ -1,4 +1,5 @@
 /** Follows the pods, Jobs and endpoints of a namespace, so that a dependent service starts without a polling delay. */
+
 import { EventEmitter, once } from 'node:events'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { EndpointSlice, Pod } from '../../../../crds/kubernetes/index.ts'
@@ -9,6 +10,7 @@ import { listObjects } from '../../client/objects.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
 import { followChanges } from '../../client/watch.ts'
+import type { Reporter } from '../report.ts'
 
 export interface Observed {
   readonly pods: readonly Pod[]
@@ -24,7 +26,7 @@ export interface NamespaceWatch {
 }
 
 /** Runs until the session's signal aborts. */
-export function watchNamespace({ api, out, signal }: Session, namespace: string): NamespaceWatch {
+export function watchNamespace({ api, signal }: Session, report: Reporter, namespace: string): NamespaceWatch {
   const changes = new EventEmitter().setMaxListeners(0)
   const caches = new Map<ResourceType, Map<string, ApiObject>>()
   let failure: unknown
@@ -38,7 +40,7 @@ export function watchNamespace({ api, out, signal }: Session, namespace: string)
       return list.resourceVersion
     }
     const onConnection = (isUp: boolean): void => {
-      if (!isUp && type === PODS) out.note('the connection to the server was lost (retrying)')
+      if (!isUp && type === PODS) report.note('the connection to the server was lost (retrying)')
     }
     const options = { namespace, accept: 'application/json', relist, onConnection, signal }
     for await (const change of followChanges(api, type, { ...options, resourceVersion: await relist() })) {

@@ -2,12 +2,12 @@
 import { ENDPOINT_SLICES, JOBS, PODS } from '../../../../lib/client/resources.ts'
 import { type Permission, permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Transaction } from '../../objects/atomic/transaction.ts'
-import type { ProjectPlan } from './plan.ts'
+import { listDeletions, type ProjectPlan } from './plan.ts'
 
 export async function requireApplyPermissions(transaction: Transaction, plan: ProjectPlan): Promise<void> {
-  const { session, interrupted, types, planned, options } = transaction
+  const { session, types, planned, options } = transaction
   const { namespace } = plan.state
-  const deleted = [...plan.obsolete, ...plan.services.flatMap(({ replaced }) => replaced)]
+  const deleted = listDeletions(plan)
   const permissions: Permission[] = deleted.map(({ type, name }) => permissionFor('delete', type, { namespace, name }))
 
   for (const { object } of plan.manifests.filter((manifest) => !planned.has(manifest)))
@@ -16,5 +16,5 @@ export async function requireApplyPermissions(transaction: Transaction, plan: Pr
   const isWaiting = options.wait || options.atomic || plan.services.some(({ dependsOn }) => dependsOn.length > 0)
   for (const type of isWaiting ? [PODS, JOBS, ENDPOINT_SLICES] : [])
     permissions.push(permissionFor('list', type, { namespace }), permissionFor('watch', type, { namespace }))
-  await requirePermissions({ api: session.api, signal: interrupted }, permissions)
+  await requirePermissions(session, permissions)
 }

@@ -64,6 +64,10 @@ export function planProject(mapped: MappedProject, state: ProjectState, options:
   return { state, manifests, shared, services, obsolete, orphans: remaining.filter(isOrphan) }
 }
 
+export function listDeletions({ obsolete, services }: ProjectPlan): Listed[] {
+  return [...obsolete, ...services.flatMap(({ replaced }) => replaced)]
+}
+
 function planService({ name, workload, objects, dependsOn }: MappedService, state: ProjectState): ServicePlan {
   const source = `service ${name}`
   const deployed = state.own.filter((each) => isServiceWorkload(each) && each.name === workload.metadata.name)

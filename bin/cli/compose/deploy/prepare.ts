@@ -1,4 +1,5 @@
 /** Maps a project, plans its changes and runs every check, without writing to the fleet. */
+
 import { isComposeObject } from '../../../../crds/kubernetes/compose-labels.ts'
 import { NAMESPACES } from '../../../../lib/client/resources.ts'
 import { run } from '../../../../lib/os/command.ts'
@@ -6,36 +7,36 @@ import { hasPermission, permissionFor } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
+import { type Problem, ProjectError } from '../error.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
 import { describeClosedNetwork, listFleetWideNetworks } from '../mapping/networks.ts'
-import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject } from '../schema.ts'
 import { translateProject } from '../translate.ts'
 import { checkPlan } from './checks.ts'
 import { withDirectory, withoutDirectory } from './directory-record.ts'
 import { dryRunProject } from './dry-run.ts'
+import type { Operation } from './operation.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './ownership.ts'
 import { type ProjectPlan, planProject } from './plan.ts'
 import { isPublishingService, warnOfUncheckedPorts } from './ports.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './state.ts'
 
+/** A plan that has passed its checks. The transaction has its dry-run results. */
 export interface Prepared {
   readonly plan: ProjectPlan
   readonly warnings: readonly string[]
-  /** Complete messages. If there is none, the transaction has the dry-run results. */
-  readonly errors: readonly string[]
+  readonly isChanging: boolean
 }
 
 const LIST_SERVICES_TIMEOUT_MS = 120_000
 
-/** `images` replace the images of the services that are built. */
+/** `images` replace the images of the services that are built. Rejects with all problems at once. */
 export async function prepareProject(
-  transaction: Transaction,
+  { transaction, options }: Operation,
   project: ComposeProject,
   images: ReadonlyMap<string, string>,
-  options: ComposeOptions,
 ): Promise<Prepared> {
-  const session = { ...transaction.session, signal: transaction.interrupted }
+  const { session } = transaction
   const state = await readProjectState(session, project.name)
   const fleet = await readFleetFacts(session, project, state)
   const mapped = await translateProject(project, { images, fleet })
@@ -49,21 +50,32 @@ export async function prepareProject(
   const plan = planProject({ ...mapped, objects }, state, planOptions)
 
   const foreignOwner = findForeignOwner(state)
-  // The other objects of a refused project are incomplete, and those in a foreign namespace are not the project's.
-  const manifests = plan.manifests.filter((each) => mapped.refusals.length === 0 || isPublishingService(each))
-  const problems = checkPlan(plan)
-  const objections = foreignOwner === undefined ? await dryRunProject(transaction, { ...plan, manifests }) : []
-  const owner =
-    foreignOwner ??
-    (hasChanges(transaction, project, plan) ? findNamesake(project, state, session.api.namespace) : undefined)
-  const errors = [...(owner ? [owner] : []), ...mapped.refusals, ...problems].map((problem) => `error: ${problem}`)
+  if (foreignOwner !== undefined) throw new ProjectError([foreignOwner, ...mapped.refusals, ...checkPlan(plan)])
+  const problems = await findProblems(transaction, plan, mapped.refusals)
+  const isChanging = hasChanges(transaction, plan, listClosedNetworks(project, state).length > 0)
+  const namesake = isChanging ? findNamesake(project, state, session.api.namespace) : undefined
+  if (namesake !== undefined) problems.unshift(namesake)
+  if (problems.length > 0) throw new ProjectError(problems)
+
   const closedNetworks = writesNamespace ? [] : listClosedNetworks(project, state)
   const warnings = [
     ...mapped.warnings,
     ...(await warnOfUncheckedPorts(session, plan)),
     ...closedNetworks.map((key) => describeClosedNetwork(key, state.namespace)),
   ]
-  return { plan, warnings, errors: [...errors, ...objections] }
+  return { plan, warnings, isChanging }
+}
+
+/** Runs the checks that need no Compose file, so that a rollback passes them too. */
+export async function findProblems(
+  transaction: Transaction,
+  plan: ProjectPlan,
+  refusals: readonly string[] = [],
+): Promise<Problem[]> {
+  // The other objects of a refused project are incomplete.
+  const manifests = plan.manifests.filter((each) => refusals.length === 0 || isPublishingService(each))
+  const objections = await dryRunProject(transaction, { ...plan, manifests })
+  return [...refusals, ...checkPlan(plan), ...objections.map((formatted) => ({ formatted }))]
 }
 
 /** The external networks that the project cannot join until its namespace is labeled. */
@@ -72,9 +84,8 @@ function listClosedNetworks(project: ComposeProject, { namespaceObject }: Projec
 }
 
 /** The project's directory is recorded only along with another change, so that a second checkout writes nothing. */
-export function hasChanges({ planned }: Transaction, project: ComposeProject, plan: ProjectPlan): boolean {
-  const { state, manifests, obsolete, services } = plan
-  const needsLabel = listClosedNetworks(project, state).length > 0
+export function hasChanges({ planned }: Transaction, plan: ProjectPlan, needsLabel = false): boolean {
+  const { manifests, obsolete, services } = plan
   const relevant = manifests.filter(({ object }) => object.kind !== 'Namespace' || needsLabel)
   const isWritten = relevant.some((each) => changesContent(planned.get(each)))
   return isWritten || obsolete.length > 0 || services.some(({ replaced }) => replaced.length > 0)
@@ -104,6 +115,6 @@ async function listDeclaredServices(
     what: 'docker compose config',
     signal,
   })
-  if (code !== 0) throw new Error(`Compose cannot list the services of all profiles: ${stderr.trim()}`)
+  if (code !== 0) throw new ProjectError(`Compose cannot list the services of all profiles: ${stderr.trim()}`)
   return new Set([...active, ...toLabels(stdout.split('\n').filter((name) => name !== ''))])
 }

@@ -1,34 +1,27 @@
 /** Writes a checked plan: each service as soon as its dependencies allow, and independent ones concurrently. */
-import { setMaxListeners } from 'node:events'
+
 import { controllerOf } from '../../../../crds/kind/owners.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
-import { childController } from '../../../../lib/async/abort.ts'
 import { PODS } from '../../../../lib/client/resources.ts'
-import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { isTerminal } from '../../../../lib/workloads/pod-state.ts'
 import { listObjects } from '../../client/objects.ts'
-import type { Session } from '../../client/session.ts'
-import type { Run } from '../../objects/atomic/apply-and-wait.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { deleteAndWait } from '../../objects/atomic/deletions.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
-import { applyAll, type Transaction } from '../../objects/atomic/transaction.ts'
-import { checkHealth, deadlineAfter, printFailure } from '../../workloads/wait.ts'
+import { applyAll } from '../../objects/atomic/transaction.ts'
+import { checkHealth, deadlineAfter, explainFailure } from '../../workloads/wait.ts'
+import { ProjectError } from '../error.ts'
 import { PROJECT_LABEL, SERVICE_LABEL } from '../mapping/names.ts'
 import type { ServiceDependency } from '../mapping/result.ts'
 import type { ComposeProject, DependencyCondition } from '../schema.ts'
 import { type NamespaceWatch, watchNamespace } from './namespace-watch.ts'
+import type { Operation } from './operation.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
 import { serviceName } from './state.ts'
 import { type ServiceWait, waitForService } from './wait-for-service.ts'
 
-interface Context {
-  readonly run: Run
-  /** Its `interrupted` also aborts after the first failure, as does the session's signal. */
-  readonly transaction: Transaction
-  readonly session: Session
-  readonly stop: AbortController
+interface Context extends Operation {
   readonly project: ComposeProject
   readonly plan: ProjectPlan
   readonly watch: NamespaceWatch
@@ -46,60 +39,35 @@ const MAX_RESTARTS_WITHOUT_POLICY = 2
 const HOLD_MS = 500
 const POLL_MS = 200
 
-/** The cause has been printed. */
-class WriteFailure extends Error {}
-
-class ServiceFailure extends Error {
-  readonly workload: Change
-
-  constructor(summary: string, workload: Change) {
-    super(summary)
-    this.workload = workload
-  }
-}
-
 /**
  * Skips the manifests in `transaction.applied`. With `--wait` or `--atomic`, also waits until every service is up.
- * Returns the deadline that is left for further checks, or undefined after it has printed why it failed.
+ * Returns the deadline that is left for further checks.
  */
 export async function rollOutProject(
-  run: Run,
-  project: ComposeProject,
+  operation: Operation,
   plan: ProjectPlan,
-): Promise<number | undefined> {
-  const { interrupted, applied, options } = run.transaction
-  const stop = childController(interrupted)
-  setMaxListeners(0, stop.signal)
-  const session = { ...run.transaction.session, signal: stop.signal }
+  project: ComposeProject,
+): Promise<number> {
+  const { transaction, options, report } = operation
+  const { session, applied } = transaction
   const context: Context = {
-    run,
-    transaction: { ...run.transaction, interrupted: stop.signal },
-    session,
-    stop,
+    ...operation,
     project,
     plan,
-    watch: watchNamespace(session, plan.state.namespace),
+    watch: watchNamespace(session, report, plan.state.namespace),
     changed: new Set(plan.services.filter(({ workload }) => !applied.has(workload)).map(({ name }) => name)),
     waits: new Map(),
-    untilMs: deadlineAfter(run.timeoutMs),
+    untilMs: deadlineAfter(transaction.timeoutMs),
   }
-  try {
-    await writeProject(context)
-    if (options.wait || options.atomic) await waitUntilUp(context)
-    return context.untilMs
-  } catch (error) {
-    if (error instanceof ServiceFailure) await reportFailure(run, error)
-    else if (!(error instanceof WriteFailure)) throw error
-    return undefined
-  } finally {
-    stop.abort()
-  }
+  await writeProject(context)
+  if (options.wait || options.atomic) await waitUntilUp(context)
+  return context.untilMs
 }
 
 async function writeProject(context: Context): Promise<void> {
-  const { plan } = context
+  const { transaction, plan } = context
   const isShared = ({ object }: Listed): boolean => serviceName(object) === undefined
-  await write(context, plan.shared)
+  await applyAll(transaction, plan.shared)
   // Another service may need their ports, host names or volumes.
   await remove(
     context,
@@ -132,13 +100,9 @@ function findOrderedServices(services: readonly ServicePlan[], changed: Readonly
 }
 
 /** The first failure stops the other tasks. Their writes in flight still finish, so that a revert knows of them. */
-async function settle({ stop }: Context, tasks: readonly Promise<void>[]): Promise<void> {
-  await Promise.all(tasks.map((task) => task.catch((error: unknown) => stop.abort(error))))
-  stop.signal.throwIfAborted()
-}
-
-async function write({ transaction }: Context, manifests: readonly Manifest[]): Promise<void> {
-  if (!(await applyAll(transaction, manifests))) throw new WriteFailure()
+async function settle({ transaction }: Context, tasks: readonly Promise<void>[]): Promise<void> {
+  await Promise.all(tasks.map((task) => task.catch(transaction.stop)))
+  transaction.session.signal.throwIfAborted()
 }
 
 function remove(context: Context, targets: readonly Listed[]): Promise<void> {
@@ -150,16 +114,19 @@ function remove(context: Context, targets: readonly Listed[]): Promise<void> {
 
 async function writeService(context: Context, service: ServicePlan): Promise<void> {
   const { transaction, plan } = context
-  await write(context, service.resources)
+  await applyAll(transaction, service.resources)
   await remove(context, service.replaced)
   const isNew = transaction.planned.get(service.workload)?.before === undefined
   if (isNew && !plan.state.isNamespaceMissing) await waitForEarlierPods(context, service)
-  await write(context, [service.workload])
+  await applyAll(transaction, [service.workload])
 }
 
 /** A workload that was deleted in the background leaves pods that still write to the volumes. */
-async function waitForEarlierPods({ session, plan, untilMs }: Context, service: ServicePlan): Promise<void> {
-  const { api, out, signal } = session
+async function waitForEarlierPods(
+  { transaction, report, plan, untilMs }: Context,
+  service: ServicePlan,
+): Promise<void> {
+  const { api, signal } = transaction.session
   const { namespace, label } = plan.state
   const labelSelector = `${PROJECT_LABEL}=${label},${SERVICE_LABEL}=${serviceName(service.workload.object)}`
   for (let checks = 0; ; checks++) {
@@ -168,41 +135,45 @@ async function waitForEarlierPods({ session, plan, untilMs }: Context, service: 
     if (earlier === undefined) return
     const pod = `pod/${namespace}/${earlier.metadata.name}`
     if (performance.now() >= untilMs)
-      throw new Error(
+      throw new ProjectError(
         `service ${service.name} was not started, because ${pod} has not stopped; run "flotilla why ${pod}"`,
       )
-    if (checks === 0) out.note(`  waiting until ${pod} has stopped`)
+    if (checks === 0) report.note(`  waiting until ${pod} has stopped`)
     await sleep(systemClock, POLL_MS, signal)
     signal.throwIfAborted()
   }
 }
 
 async function waitForDependency(context: Context, dependent: ServicePlan, dependency: ServiceDependency) {
-  const { run, session, watch, waits } = context
+  const { transaction, report, watch, waits } = context
   const { service, condition, required } = dependency
   const wait = describeWait(context, service, condition)
   const key = `${service} ${condition}`
-  if (!waits.has(key)) waits.set(key, waitForService(session, watch, wait))
+  if (!waits.has(key)) waits.set(key, waitForService(context, watch, wait))
   const failure = await waits.get(key)
   if (failure === undefined) return
   if (required)
-    throw new ServiceFailure(`service ${dependent.name} was not applied, because ${service} ${failure}`, wait.workload)
-  session.out.note(`Warning: service ${dependent.name}: its optional dependency ${service} ${failure}`)
+    throw await diagnose(
+      context,
+      `service ${dependent.name} was not applied, because ${service} ${failure}`,
+      wait.workload,
+    )
+  report.warn(`service ${dependent.name}: its optional dependency ${service} ${failure}`)
   // The wait may have used up the time of the services that follow.
-  context.untilMs = deadlineAfter(run.timeoutMs)
+  context.untilMs = deadlineAfter(transaction.timeoutMs)
 }
 
 /** Only a task that another service waits for is known not to be a server. */
 async function waitUntilUp(context: Context): Promise<void> {
-  const { session, watch, plan, changed } = context
+  const { watch, plan, changed } = context
   const dependencies = plan.services.flatMap(({ dependsOn }) => dependsOn)
   const completed: DependencyCondition = 'service_completed_successfully'
   const waitUntilServiceIsUp = async ({ name }: ServicePlan): Promise<void> => {
     const isTask = dependencies.some(({ service, condition }) => service === name && condition === completed)
     const wait = describeWait(context, name, isTask ? completed : 'service_healthy')
     const holdMs = changed.has(name) && wait.healthcheck?.test === undefined ? HOLD_MS : 0
-    const failure = await waitForService(session, watch, { ...wait, holdMs })
-    if (failure !== undefined) throw new ServiceFailure(`service ${name} ${failure}`, wait.workload)
+    const failure = await waitForService(context, watch, { ...wait, holdMs })
+    if (failure !== undefined) throw await diagnose(context, `service ${name} ${failure}`, wait.workload)
   }
   await settle(context, plan.services.map(waitUntilServiceIsUp))
 }
@@ -217,9 +188,10 @@ function describeWait(context: Context, name: string, condition: DependencyCondi
   return { name, workload, condition, healthcheck, holdMs: 0, maxRestarts, untilMs }
 }
 
-async function reportFailure(run: Run, { message, workload }: ServiceFailure): Promise<void> {
-  const session = { ...run.transaction.session, signal: run.transaction.interrupted }
-  run.unhealthyObjects = [workload]
+/** Adds the root cause and the last log lines to the failure of a service. */
+async function diagnose({ transaction }: Context, summary: string, workload: Change): Promise<ProjectError> {
+  const { session } = transaction
+  transaction.unhealthyObjects = [...transaction.unhealthyObjects, workload]
   const unhealthy = await checkHealth(session, [workload]).catch(() => [])
-  await printFailure(session, { summary: message, unhealthy })
+  return new ProjectError([{ formatted: await explainFailure(session, { summary, unhealthy }) }])
 }

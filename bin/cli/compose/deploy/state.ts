@@ -1,4 +1,5 @@
 /** Reads what the fleet has in a project's namespace. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
 import {
@@ -17,6 +18,7 @@ import {
   STATEFUL_SETS,
   TRANSFERS,
 } from '../../../../lib/client/resources.ts'
+import { hasSameContent } from '../../../../lib/history/content.ts'
 import { listObjects, readObjectIfExists } from '../../client/objects.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
 import type { Client } from '../../workloads/members.ts'
@@ -58,6 +60,16 @@ export async function readProjectState({ api, signal }: Client, projectName: str
     PROJECT_TYPES.includes(type) && object.metadata.labels?.[PROJECT_LABEL] === label
   const all = lists.flat()
   return { ...state, own: all.filter(isOwn), others: all.filter((each) => !isOwn(each)) }
+}
+
+/** Whether no object of the project was created, edited or deleted between two reads. */
+export function hasSameObjects(earlier: ProjectState, later: ProjectState): boolean {
+  const byUid = new Map(earlier.own.map(({ object }) => [object.metadata.uid, object]))
+  const isUnchanged = ({ object }: Listed): boolean => {
+    const before = byUid.get(object.metadata.uid)
+    return before !== undefined && hasSameContent(before, object)
+  }
+  return earlier.own.length === later.own.length && later.own.every(isUnchanged)
 }
 
 /** Whether the object is of a kind that runs a Compose service. */

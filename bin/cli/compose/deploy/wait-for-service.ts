@@ -1,8 +1,8 @@
 /** Waits until a service meets a condition, shows its progress, and gives up when Compose would. */
+
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { isReady } from '../../../../lib/workloads/pod-state.ts'
 import { formatCause } from '../../client/diagnosis.ts'
-import type { Session } from '../../client/session.ts'
 import { isTransientError } from '../../client/watch.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { printable } from '../../terminal/output.ts'
@@ -11,6 +11,7 @@ import { parseDurationMs } from '../mapping/duration.ts'
 import type { ComposeService, DependencyCondition } from '../schema.ts'
 import { evaluateCondition, listCurrentPods } from './conditions.ts'
 import type { NamespaceWatch } from './namespace-watch.ts'
+import type { Operation } from './operation.ts'
 
 export interface ServiceWait {
   readonly name: string
@@ -39,13 +40,13 @@ const DOCKER_RETRIES = 3
 
 /** Resolves to undefined on success, and otherwise to a phrase that follows the service's name. Rejects on abort. */
 export async function waitForService(
-  session: Session,
+  operation: Operation,
   watch: NamespaceWatch,
   wait: ServiceWait,
 ): Promise<string | undefined> {
   const { workload, condition, holdMs, untilMs } = wait
   const findFailure = createFailureDetector(wait)
-  const reportProgress = createProgress(session, wait)
+  const reportProgress = createProgress(operation, wait)
   let nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
   let held: { readonly runs: string; readonly endMs: number } | undefined
   for (;;) {
@@ -112,18 +113,21 @@ function runId(pod: Pod): string {
   return `${pod.metadata.uid} ${countRestarts(pod)}`
 }
 
-/** Prints the diagnosis whenever it changes. */
-function createProgress(session: Session, { name, workload, condition }: ServiceWait): () => Promise<void> {
+/** Reports the diagnosis whenever it changes. */
+function createProgress(
+  { transaction, report }: Operation,
+  { name, workload, condition }: ServiceWait,
+): () => Promise<void> {
   let shown: string | undefined
   return async () => {
-    const [checked] = await checkHealth(session, [workload]).catch((error: unknown) => {
+    const [checked] = await checkHealth(transaction.session, [workload]).catch((error: unknown) => {
       if (isTransientError(error)) return []
       throw error
     })
     if (checked === undefined) return
     const { cause, because, verdict } = checked.assessment
     const detail = cause ? formatCause(cause) : printable(because[0] ?? `it ${verdict}`)
-    if (detail !== shown) session.out.note(`  waiting for ${name} to ${GOALS[condition]}: ${detail}`)
+    if (detail !== shown) report.note(`  waiting for ${name} to ${GOALS[condition]}: ${detail}`)
     shown = detail
   }
 }

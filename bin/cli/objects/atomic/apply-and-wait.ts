@@ -4,6 +4,7 @@ import { setMaxListeners } from 'node:events'
 import { parseDurationMs } from '../../../../crds/kind/duration.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { LAST_APPLIED } from '../../../../crds/kubernetes/well-known-keys.ts'
+import { childController } from '../../../../lib/async/abort.ts'
 import { filterKeys } from '../../../../lib/history/content.ts'
 import type { Manifest, ManifestError } from '../../../../lib/manifests/manifest-text.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
@@ -11,37 +12,28 @@ import { errorMessage } from '../../../../lib/util/errors.ts'
 import { describeFailure } from '../../client/api.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
-import { INTERRUPTED_EXIT_CODE } from '../../terminal/io.ts'
+import { CommandFailure } from '../../terminal/failure.ts'
 import { readInstances } from '../../workloads/instances.ts'
-import { checkHealth, deadlineAfter, printFailure, type WaitTarget, waitUntilHealthy } from '../../workloads/wait.ts'
+import { checkHealth, deadlineAfter, explainFailure, type WaitTarget, waitUntilHealthy } from '../../workloads/wait.ts'
 import { type ApplyCommandOptions, createTypeLookup, printObjects } from '../apply.ts'
 import { type Change, isWorkload } from './change.ts'
 import { changesValues, findReaders, isConfiguration, type Reader } from './readers.ts'
 import { trackRegressions } from './regressions.ts'
-import { type Baseline, CONFIGURATION_DELAY_MS, rollBack } from './roll-back.ts'
+import { CONFIGURATION_DELAY_MS, rollBack } from './roll-back.ts'
 import { findWorkingServices, requireListener } from './service-connections.ts'
 import { isAwaited, mayKeepRunning, targetOf, untestedReason } from './targets.ts'
-import { applyAll, dryRunAll, hasWritten, type Transaction } from './transaction.ts'
+import { applyAll, type Baseline, dryRunAll, hasWritten, type Transaction } from './transaction.ts'
 
 export const DEFAULT_TIMEOUT_MS = 300_000
 const DEFAULT_MIN_READY_MS = 10_000
 /** A status says nothing about the apply until the controllers have reacted to it. */
 const CONTROLLER_DELAY_MS = 1_000
 
-export interface Run {
-  readonly transaction: Transaction
-  readonly timeoutMs: number
-  readonly minReadyMs: number | undefined
-  baseline: Baseline
-  /** The edited Services that accepted connections before. */
-  workingServices: readonly Reference[]
-  /** The objects that were unhealthy when the wait failed. */
-  unhealthyObjects: readonly Reference[]
-}
-
 export interface Rollout {
-  /** Checks, writes and waits. Returns the manifests, or undefined after it has printed why it failed. */
-  readonly run: (run: Run) => Promise<readonly Manifest[] | undefined>
+  /** Checks, writes and waits. Returns the manifests. */
+  readonly run: (transaction: Transaction) => Promise<readonly Manifest[]>
+  /** Aborts when the caller may no longer write, not even to revert. */
+  readonly revoked?: AbortSignal
   /** The next step after a failure that is not reverted. */
   readonly remedy: string
   readonly defaultTimeoutMs: number
@@ -51,30 +43,37 @@ export async function applyAndWait(
   session: Session,
   items: readonly (Manifest | ManifestError)[],
   options: ApplyCommandOptions,
-): Promise<number> {
+): Promise<void> {
   const manifests = items.filter((item) => 'object' in item)
   for (const item of items) if ('error' in item) session.out.note(`error: ${item.source}: ${item.error.message}`)
   if (manifests.length < items.length) throw new Error('nothing was applied')
-  return await runTransaction(session, options, {
-    run: async (run) => ((await rollOut(run, manifests)) ? manifests : undefined),
+  await runTransaction(session, options, {
+    run: (transaction) => rollOut(transaction, manifests),
     remedy: '"flotilla undo" reverts a changed object, and "flotilla delete" a new one',
     defaultTimeoutMs: DEFAULT_TIMEOUT_MS,
   })
 }
 
-/** Returns 0 if the rollout succeeded, 130 if it was interrupted, and 1 otherwise. With `--atomic`, reverts a failure. */
-export async function runTransaction(outer: Session, options: ApplyCommandOptions, rollout: Rollout): Promise<number> {
+/** Rejects with a `CommandFailure` that says which changes remain. With `--atomic`, reverts a failure. */
+export async function runTransaction(outer: Session, options: ApplyCommandOptions, rollout: Rollout): Promise<void> {
   const timeoutMs = options.timeout === undefined ? rollout.defaultTimeoutMs : parseDurationMs(options.timeout)
   const minReadyMs = options.minReady === undefined ? undefined : parseDurationMs(options.minReady)
   // The session's own signal also aborts when standard output is closed, which must not end a rollout.
   const { signal: interrupted, release } = outer.io.interruption()
-  const session = { ...outer, signal: new AbortController().signal }
-  setMaxListeners(0, session.signal, interrupted)
+  const stop = childController(interrupted)
+  rollout.revoked?.addEventListener('abort', () => stop.abort(rollout.revoked?.reason))
+  const session = { ...outer, signal: stop.signal }
+  const writeSession = { ...outer, signal: new AbortController().signal }
+  setMaxListeners(0, session.signal, writeSession.signal, interrupted)
   try {
     outer.signal.throwIfAborted()
-    const transaction = {
+    const transaction: Transaction = {
       session,
+      writeSession,
       interrupted,
+      stop: (reason) => stop.abort(reason),
+      timeoutMs,
+      minReadyMs,
       types: await createTypeLookup(session),
       options,
       planned: new Map(),
@@ -82,82 +81,80 @@ export async function runTransaction(outer: Session, options: ApplyCommandOption
       changes: [],
       snapshots: [],
       deletions: [],
+      baseline: { healthy: [], unhealthy: [], readers: [], runIds: new Set() },
+      workingServices: [],
+      unhealthyObjects: [],
     }
-    const baseline = { healthy: [], unhealthy: [], readers: [], runIds: new Set<string>() }
-    const run = { transaction, timeoutMs, minReadyMs, baseline, workingServices: [], unhealthyObjects: [] }
-    return await applyOrRevert(run, rollout)
+    await applyOrRevert(transaction, rollout)
   } finally {
+    stop.abort()
     release()
   }
 }
 
-async function applyOrRevert(run: Run, rollout: Rollout): Promise<number> {
-  const { session, interrupted, options, applied } = run.transaction
+async function applyOrRevert(transaction: Transaction, { run, remedy, revoked }: Rollout): Promise<void> {
+  const { session, interrupted, options, applied } = transaction
   try {
-    const manifests = await rollout.run(run)
-    if (manifests) {
-      const objects = manifests.flatMap((manifest) => applied.get(manifest)?.after ?? [])
-      await printObjects(session, objects.map(withoutSecretValues), options)
-      return 0
-    }
+    const manifests = await run(transaction)
+    const objects = manifests.flatMap((manifest) => applied.get(manifest)?.after ?? [])
+    await printObjects(session, objects.map(withoutSecretValues), options)
   } catch (error) {
-    session.out.note(interrupted.aborted ? 'interrupted' : describeFailure(error))
+    transaction.stop(error)
+    const cause = interrupted.aborted ? 'interrupted' : describeFailure(error)
+    if (!hasWritten(transaction)) throw new CommandFailure([cause, 'nothing was changed'])
+    if (!options.atomic || revoked?.aborted) throw new CommandFailure([cause, `the changes remain applied; ${remedy}`])
+    // The revert can take minutes.
+    session.out.note(cause)
+    throw new CommandFailure([await rollBack(transaction)])
   }
-  if (!hasWritten(run.transaction)) session.out.note('nothing was changed')
-  else if (options.atomic) await rollBack(run.transaction, run.baseline, run.unhealthyObjects, run.timeoutMs)
-  else session.out.note(`the changes remain applied; ${rollout.remedy}`)
-  return interrupted.aborted ? INTERRUPTED_EXIT_CODE : 1
 }
 
-async function rollOut(run: Run, manifests: readonly Manifest[]): Promise<boolean> {
-  const { transaction } = run
-  const { interrupted, planned, changes } = transaction
+async function rollOut(transaction: Transaction, manifests: readonly Manifest[]): Promise<readonly Manifest[]> {
+  const { writeSession, interrupted, planned, changes } = transaction
   // The dry run may already apply a definition or a quota.
-  run.baseline = { ...run.baseline, regressions: await trackRegressions(transaction.session, changes) }
-  if (!(await dryRunAll(transaction, manifests))) return false
-  await recordBaseline(run)
+  transaction.baseline = { ...transaction.baseline, regressions: await trackRegressions(writeSession, changes) }
+  await dryRunAll(transaction, manifests)
+  await recordBaseline(transaction)
   // Workloads that restart must find the new values.
   const configuration = manifests.filter((manifest) => isConfiguration(planned.get(manifest) as Change))
-  if (!(await applyAll(transaction, configuration))) return false
+  await applyAll(transaction, configuration)
   if (changes.some(changesValues) && [...planned.values()].some(isWorkload))
     await sleep(systemClock, CONFIGURATION_DELAY_MS, interrupted)
-  if (!(await applyAll(transaction, manifests))) return false
-  return await confirmHealth(run, deadlineAfter(run.timeoutMs), stablePeriodMs(run))
+  await applyAll(transaction, manifests)
+  await confirmHealth(transaction, deadlineAfter(transaction.timeoutMs), stablePeriodMs(transaction))
+  return manifests
 }
 
 /** Records what works before the planned changes. `toDelete` are further objects that a revert must bring back. */
-export async function recordBaseline(run: Run, toDelete: readonly Change[] = []): Promise<void> {
-  const { transaction } = run
-  const session = { ...transaction.session, signal: transaction.interrupted }
+export async function recordBaseline(transaction: Transaction, toDelete: readonly Change[] = []): Promise<void> {
+  const { session } = transaction
   const plan = [...transaction.planned.values()]
   const readers = await findReaders(session, plan)
   const awaited = [...plan, ...toDelete].filter(isAwaited)
-  run.baseline = { ...run.baseline, ...(await observeBaseline(session, awaited, readers)) }
-  run.workingServices = await findWorkingServices(session, plan)
+  transaction.baseline = { ...transaction.baseline, ...(await observeBaseline(session, awaited, readers)) }
+  transaction.workingServices = await findWorkingServices(session, plan)
 }
 
 /** How long everything must stay healthy after a change. */
-export function stablePeriodMs({ baseline, minReadyMs }: Run): number {
+export function stablePeriodMs({ baseline, minReadyMs }: Transaction): number {
   const detectionMs = Math.max(DEFAULT_MIN_READY_MS, ...baseline.readers.map((reader) => reader.detectionMs))
   return Math.max(minReadyMs ?? detectionMs, CONTROLLER_DELAY_MS)
 }
 
 /** Waits until the applied objects are healthy and nothing else has broken, and prints the result. */
-export async function confirmHealth(run: Run, untilMs: number, stableMs: number): Promise<boolean> {
-  const session = { ...run.transaction.session, signal: run.transaction.interrupted }
-  const failure = await waitForApplied(run, session, untilMs, stableMs)
+export async function confirmHealth(transaction: Transaction, untilMs: number, stableMs: number): Promise<void> {
+  const { session } = transaction
+  const failure = await waitForApplied(transaction, untilMs, stableMs)
   if (failure !== undefined) {
-    await printFailure(session, failure)
-    run.unhealthyObjects = failure.unhealthy.map(({ target }) => target)
-    return false
+    transaction.unhealthyObjects = failure.unhealthy.map(({ target }) => target)
+    throw new CommandFailure([await explainFailure(session, failure)])
   }
-  for (const service of run.workingServices) await requireListener(session, service, untilMs)
-  await reportSuccess(run, session)
-  return true
+  for (const service of transaction.workingServices) await requireListener(session, service, untilMs)
+  await reportSuccess(transaction)
 }
 
-async function waitForApplied({ transaction, baseline }: Run, session: Session, untilMs: number, stableMs: number) {
-  const { applied, deletions } = transaction
+async function waitForApplied(transaction: Transaction, untilMs: number, stableMs: number) {
+  const { session, baseline, applied, deletions } = transaction
   const following = new AbortController()
   setMaxListeners(0, following.signal)
   const client = { api: session.api, signal: following.signal }
@@ -172,7 +169,7 @@ async function waitForApplied({ transaction, baseline }: Run, session: Session, 
 }
 
 /** Claims no more than was checked. */
-async function reportSuccess({ transaction: { applied, changes }, baseline }: Run, session: Session): Promise<void> {
+async function reportSuccess({ session, applied, changes, baseline }: Transaction): Promise<void> {
   const untested = changes.flatMap((change) => {
     const reason = untestedReason(change)
     return reason ? `the new template of ${formatReference(change)} was not tested, because ${reason}` : []

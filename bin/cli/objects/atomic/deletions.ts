@@ -28,21 +28,21 @@ export function toDeletion({ type, namespace, name, object }: Listed): Change {
  * monotonic clock.
  */
 export async function deleteAndWait(transaction: Transaction, target: Listed, untilMs: number): Promise<void> {
-  const { session, interrupted, options, deletions } = transaction
+  const { session, writeSession, options, deletions } = transaction
   const { type, namespace, name, object } = target
   const deletion = toDeletion(target)
-  interrupted.throwIfAborted()
+  session.signal.throwIfAborted()
   if (!object.metadata.deletionTimestamp) {
     // Recorded first, because the response may be lost.
     deletions.push(deletion)
     const propagationPolicy = isWorkload(deletion) ? 'Foreground' : 'Background'
     const body = { propagationPolicy, preconditions: { uid: object.metadata.uid } }
     await session.api
-      .request('DELETE', objectPath(type, name, namespace), { body, signal: session.signal })
+      .request('DELETE', objectPath(type, name, namespace), { body, signal: writeSession.signal })
       .catch(ignoreApiError(404))
     await printOutcome(session, { line: `${qualifiedName(type, name)} deleted`, notes: [], isFailed: false }, options)
   }
-  if (!(await waitUntilGone({ ...session, signal: interrupted }, target, untilMs)))
+  if (!(await waitUntilGone(session, target, untilMs)))
     throw new Error(`timed out waiting until ${formatReference(target)} is gone; "flotilla status" shows what holds it`)
 }
 
@@ -81,7 +81,7 @@ export async function recreateDeleted(
 }
 
 async function recreate(
-  { session, options }: Transaction,
+  { writeSession: session, options }: Transaction,
   deletion: Change,
   reverted: readonly Reverted[],
   untilMs: number,

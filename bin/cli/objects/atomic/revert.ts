@@ -79,7 +79,7 @@ export function createReverter(
   unhealthyObjects: readonly Reference[],
   untilMs: number,
 ): Reverter {
-  const { session, changes, snapshots } = transaction
+  const { writeSession: session, changes, snapshots } = transaction
   const open = new Set(withSnapshots(changes, snapshots).toReversed())
   const results = new Map<Change, Reverted>()
   const context: Context = {

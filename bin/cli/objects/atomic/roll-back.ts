@@ -12,22 +12,10 @@ import { deadlineAfter, printFailure, waitUntilHealthy } from '../../workloads/w
 import { type Change, isCustomGroup, isDefinition } from './change.ts'
 import { isRedefined } from './definitions.ts'
 import { recreateDeleted, waitUntilGone } from './deletions.ts'
-import { changesValues, isConfiguration, type Reader } from './readers.ts'
-import type { Regressions } from './regressions.ts'
+import { changesValues, isConfiguration } from './readers.ts'
 import { createRepair } from './repair.ts'
 import { createReverter, isAutoscaler, type Reverted } from './revert.ts'
-import type { Transaction } from './transaction.ts'
-
-/** The state before the apply. */
-export interface Baseline {
-  /** The objects that are in the apply or read its configuration. */
-  readonly healthy: readonly Reference[]
-  readonly unhealthy: readonly Reference[]
-  readonly readers: readonly Reader[]
-  /** Identifies the processes of the readers. */
-  readonly runIds: ReadonlySet<string>
-  readonly regressions?: Regressions
-}
+import type { Baseline, Transaction } from './transaction.ts'
 
 /** Time for the agents to receive a changed ConfigMap or Secret, and to report what they started just before. */
 export const CONFIGURATION_DELAY_MS = 1_000
@@ -45,14 +33,9 @@ const DELETION_ORDER = [
   ['Namespace'],
 ]
 
-/** Prints the outcome. Never rejects. `unhealthyObjects` are the objects that the apply has made unhealthy. */
-export async function rollBack(
-  transaction: Transaction,
-  baseline: Baseline,
-  unhealthyObjects: readonly Reference[],
-  timeoutMs: number,
-): Promise<void> {
-  const { session, interrupted, changes, deletions } = transaction
+/** Returns the message with the outcome. Never rejects. */
+export async function rollBack(transaction: Transaction): Promise<string> {
+  const { writeSession: session, interrupted, changes, deletions, baseline, unhealthyObjects, timeoutMs } = transaction
   const { out } = session
   const count = changes.length + deletions.length
   const limitMs = timeoutMs === 0 ? 0 : Math.max(timeoutMs, MIN_TIMEOUT_MS)
@@ -76,7 +59,7 @@ export async function rollBack(
     failed > 0
       ? `, and ${failed} of ${results.length} changes could not be reverted`
       : ` and was reverted${kept > 0 ? `, except for ${kept} kept as noted above` : ''}`
-  out.note(`error: the apply failed${outcome}${problems.length > 0 ? `; ${problems.join('; ')}` : ''}`)
+  return `error: the apply failed${outcome}${problems.length > 0 ? `; ${problems.join('; ')}` : ''}`
 }
 
 async function revertAll(
@@ -85,7 +68,7 @@ async function revertAll(
   unhealthyObjects: readonly Reference[],
   untilMs: number,
 ): Promise<{ readonly results: readonly Reverted[]; readonly stale: readonly Instance[] }> {
-  const { session, changes } = transaction
+  const { writeSession: session, changes } = transaction
   const { revert, finish } = createReverter(transaction, unhealthyObjects, untilMs)
   const isUpdate = ({ before }: Change): boolean => before !== undefined
   const isRedefinedObject = ({ type }: Change): boolean => isRedefined(type, changes)

@@ -14,6 +14,7 @@ import { hasPermission } from '../../client/permissions.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
 import type { Session } from '../../client/session.ts'
 import { isTransientError } from '../../client/watch.ts'
+import { CommandFailure } from '../../terminal/failure.ts'
 import type { Client } from '../../workloads/members.ts'
 import {
   type ApplyCommandOptions,
@@ -26,13 +27,32 @@ import {
 } from '../apply.ts'
 import { type Change, isDefinition } from './change.ts'
 import { snapshotObjects } from './definitions.ts'
+import type { Reader } from './readers.ts'
+import type { Regressions } from './regressions.ts'
 import { readRevision } from './remedy.ts'
 
+/** The state before the apply. */
+export interface Baseline {
+  /** The objects that are in the apply or read its configuration. */
+  readonly healthy: readonly Reference[]
+  readonly unhealthy: readonly Reference[]
+  readonly readers: readonly Reader[]
+  /** Identifies the processes of the readers. */
+  readonly runIds: ReadonlySet<string>
+  readonly regressions?: Regressions
+}
+
 export interface Transaction {
-  /** Its signal never aborts, so that an interruption cannot leave the outcome of a write unknown. */
+  /** For reads and waits. Its signal aborts on an interruption and on `stop`, after which no write starts. */
   readonly session: Session
-  /** Stops further writes. */
+  /** Its signal never aborts, so that an interruption cannot leave the outcome of a write unknown. */
+  readonly writeSession: Session
+  /** Aborts on Ctrl-C. */
   readonly interrupted: AbortSignal
+  /** Ends concurrent work after a failure. */
+  readonly stop: (reason: unknown) => void
+  readonly timeoutMs: number
+  readonly minReadyMs: number | undefined
   readonly types: TypeLookup
   readonly options: ApplyCommandOptions
   /** The dry-run results of the manifests that have passed. */
@@ -44,6 +64,11 @@ export interface Transaction {
   readonly snapshots: Change[]
   /** The deleted objects. Their `before` and `after` are both the last state. */
   readonly deletions: Change[]
+  baseline: Baseline
+  /** The edited Services that accepted connections before. */
+  workingServices: readonly Reference[]
+  /** The objects that were unhealthy when the wait failed. */
+  unhealthyObjects: readonly Reference[]
 }
 
 export function hasWritten({ changes, deletions }: Transaction): boolean {
@@ -51,17 +76,17 @@ export function hasWritten({ changes, deletions }: Transaction): boolean {
 }
 
 /**
- * Returns whether every manifest is valid and, with `--atomic`, can be reverted. One that cannot be checked without another object of the same apply, such as
- * its Namespace, is checked again after only that object is applied.
+ * Rejects unless every manifest is valid and, with `--atomic`, can be reverted. One that cannot be checked without
+ * another object of the same apply, such as its Namespace, is checked again after only that object is applied.
  */
-export async function dryRunAll(transaction: Transaction, manifests: readonly Manifest[]): Promise<boolean> {
+export async function dryRunAll(transaction: Transaction, manifests: readonly Manifest[]): Promise<void> {
   const { session, planned, applied } = transaction
   for (;;) {
     const rejected = await dryRun(
       transaction,
       manifests.filter((each) => !planned.has(each)),
     )
-    if (rejected.size === 0) return true
+    if (rejected.size === 0) return
     const pending = manifests.filter((each) => !applied.has(each) && Object.hasOwn(REQUIRED_BY, each.object.kind))
     const changing = pending.filter((each) => !isUnchanged(planned.get(each)))
     const namespaceOf = ({ object }: Manifest) =>
@@ -78,10 +103,10 @@ export async function dryRunAll(transaction: Transaction, manifests: readonly Ma
     const dependents = [...rejected.keys()]
     const needed = changing.filter((other) => planned.has(other) && dependents.some((each) => requires(each, other)))
     if (invalid.length > 0 || needed.length === 0) {
-      for (const [, { notes }] of invalid.length > 0 ? invalid : rejected) session.out.note(notes.join('\n'))
-      return false
+      const causes = invalid.length > 0 ? invalid : [...rejected]
+      throw new CommandFailure(causes.flatMap(([, { notes }]) => notes))
     }
-    if (!(await applyAll(transaction, needed))) return false
+    await applyAll(transaction, needed)
   }
 }
 
@@ -132,7 +157,7 @@ export async function dryRun(
   transaction: Transaction,
   manifests: readonly Manifest[],
 ): Promise<Map<Manifest, ApplyOutcome>> {
-  const { session, interrupted, types, options, planned, changes } = transaction
+  const { session, types, options, planned, changes } = transaction
   const rejected = new Map<Manifest, ApplyOutcome>()
   const check = async (manifest: Manifest): Promise<void> => {
     // The server would check the revert against the new definition, but the previous one is restored first.
@@ -153,21 +178,22 @@ export async function dryRun(
     if (reason !== undefined) return refuse(reason)
     planned.set(manifest, { ...change, revision: change.before && (await readRevision(session, change)) })
   }
-  await mapConcurrentlyInOrder(manifests, CONCURRENCY, check, async () => interrupted.throwIfAborted())
+  await mapConcurrentlyInOrder(manifests, CONCURRENCY, check, async () => session.signal.throwIfAborted())
   return rejected
 }
 
 const WITHOUT_REVERT = '  apply this object first without --atomic, or use --wait instead'
 
-/** Applies the manifests that are not applied yet. Stops at the first failure and returns false. Rejects on abort. */
-export async function applyAll(transaction: Transaction, manifests: readonly Manifest[]): Promise<boolean> {
-  const { session, interrupted, types, options, planned, applied, changes, snapshots } = transaction
+/** Applies the manifests that are not applied yet. Rejects after the first failure, and on abort. */
+export async function applyAll(transaction: Transaction, manifests: readonly Manifest[]): Promise<void> {
+  const { session, writeSession, types, options, planned, applied, changes, snapshots } = transaction
   let hasFailed = false
+  const failures: string[] = []
   const write = async (manifest: Manifest): Promise<ApplyOutcome | undefined> => {
-    if (hasFailed || interrupted.aborted) return undefined
+    if (hasFailed || session.signal.aborted) return undefined
     const plan = planned.get(manifest)
-    const affected = options.atomic && plan && isDefinition(plan) ? await snapshotObjects(session, plan) : []
-    const outcome = await applyItem(session, types, manifest, options)
+    const affected = options.atomic && plan && isDefinition(plan) ? await snapshotObjects(writeSession, plan) : []
+    const outcome = await applyItem(writeSession, types, manifest, options)
     const change = changeOf(outcome)
     hasFailed ||= outcome.isFailed
     if (change) applied.set(manifest, change)
@@ -181,10 +207,11 @@ export async function applyAll(transaction: Transaction, manifests: readonly Man
   }
   for (const batch of splitIntoBatches(manifests.filter((each) => !applied.has(each))))
     await mapConcurrentlyInOrder(batch, CONCURRENCY, write, async (outcome) => {
-      if (outcome) await printOutcome(session, outcome, options)
+      if (outcome?.isFailed) failures.push(...outcome.notes)
+      else if (outcome) await printOutcome(session, outcome, options)
     })
-  interrupted.throwIfAborted()
-  return !hasFailed
+  if (hasFailed) throw new CommandFailure(failures)
+  session.signal.throwIfAborted()
 }
 
 function changeOf({ type, before, object, notes }: ApplyOutcome): Change | undefined {

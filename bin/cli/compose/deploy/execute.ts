@@ -1,0 +1,48 @@
+/** Executes a checked plan: rolls it out, confirms the result, and cleans up. */
+
+import { errorMessage } from '../../../../lib/util/errors.ts'
+import { confirmHealth, recordBaseline, stablePeriodMs } from '../../objects/atomic/apply-and-wait.ts'
+import { toDeletion } from '../../objects/atomic/deletions.ts'
+import { trackRegressions } from '../../objects/atomic/regressions.ts'
+import { dryRunAll, hasWritten, isUnchanged } from '../../objects/atomic/transaction.ts'
+import type { ComposeProject } from '../schema.ts'
+import { collectSecrets } from './collect-secrets.ts'
+import type { Operation } from './operation.ts'
+import { listDeletions } from './plan.ts'
+import type { Prepared } from './prepare.ts'
+import { rollOutProject } from './roll-out.ts'
+
+export async function executePlan(operation: Operation, prepared: Prepared, project: ComposeProject): Promise<void> {
+  const { transaction, options, report } = operation
+  const { plan, isChanging } = prepared
+  const isWaiting = options.wait || options.atomic
+  // Only for a caller who could not check the objects without creating the namespace.
+  await dryRunAll(transaction, plan.manifests)
+  if (isWaiting && isChanging) {
+    const regressions = await trackRegressions(transaction.writeSession, transaction.changes)
+    transaction.baseline = { ...transaction.baseline, regressions }
+    if (!plan.state.isNamespaceMissing) await recordBaseline(transaction, listDeletions(plan).map(toDeletion))
+  }
+  await skipUnchanged(operation, prepared)
+
+  const untilMs = await rollOutProject(operation, plan, project)
+  const stableMs = options.atomic ? stablePeriodMs(transaction) : (transaction.minReadyMs ?? 0)
+  if (isWaiting) await confirmHealth(transaction, untilMs, stableMs)
+  if (!hasWritten(transaction)) return
+
+  // The apply has succeeded, and must not be reverted because of what follows.
+  await collectSecrets(operation, plan).catch((error: unknown) =>
+    report.warn(`superseded Secrets were not deleted: ${errorMessage(error)}`),
+  )
+}
+
+/** Counts the unchanged objects as applied, so that no request is sent for them. */
+async function skipUnchanged({ transaction, report }: Operation, { plan, isChanging }: Prepared): Promise<void> {
+  const { planned, applied } = transaction
+  for (const [manifest, change] of planned) {
+    if (applied.has(manifest) || (isChanging && !isUnchanged(change))) continue
+    applied.set(manifest, change)
+    await report.outcome(change, 'unchanged')
+  }
+  if (!isChanging) report.note(`the project in the namespace ${plan.state.namespace} is up to date`)
+}

@@ -1,0 +1,53 @@
+/** Selects what the user is told before and after a plan is executed. */
+import { recordsAt } from '../../../../crds/kind/record.ts'
+import { EVENTS } from '../../../../lib/client/resources.ts'
+import { fieldEquals } from '../../../../lib/http/query.ts'
+import { HTTPS_REDIRECT } from '../../../../lib/ingress/annotations.ts'
+import { listObjects } from '../../client/objects.ts'
+import type { Session } from '../../client/session.ts'
+import { hasWritten, isUnchanged } from '../../objects/atomic/transaction.ts'
+import { printable } from '../../terminal/output.ts'
+import type { Operation } from './operation.ts'
+import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
+import type { Prepared } from './prepare.ts'
+import { listPlanWarnings } from './warnings.ts'
+
+export function reportPlan({ report }: Operation, { plan, warnings }: Prepared): void {
+  for (const warning of [...warnings, ...listPlanWarnings(plan)]) report.warn(warning)
+}
+
+/** `-o yaml` prints the manifests and not the server's results, so that any tool can apply them. */
+export async function reportDryRun({ transaction, report }: Operation, plan: ProjectPlan): Promise<void> {
+  for (const target of listDeletions(plan)) await report.outcome(target, 'deleted (server dry run)')
+  for (const change of plan.manifests.flatMap((manifest) => transaction.planned.get(manifest) ?? [])) {
+    const outcome = change.before === undefined ? 'created' : isUnchanged(change) ? 'unchanged' : 'configured'
+    for (const warning of change.warnings ?? []) report.note(warning)
+    await report.outcome(change, `${outcome} (server dry run)`)
+  }
+  await report.objects(plan.manifests.map(({ object }) => object))
+}
+
+/** Never rejects, because a successful apply must not be reverted. */
+export async function reportResult({ transaction, options, report }: Operation, plan: ProjectPlan): Promise<void> {
+  if (!hasWritten(transaction)) return
+  const isWaiting = options.wait || options.atomic
+  const warnings = isWaiting ? await readImageVolumeWarnings(transaction.session, plan).catch(() => []) : []
+  for (const warning of warnings) report.warn(warning)
+  for (const route of plan.services.flatMap(describeRoutes)) report.note(route)
+  if (!isWaiting) report.note('the project was applied; --wait also waits until its services are healthy')
+}
+
+/** Only the agent knows which directories an image declares as volumes. */
+async function readImageVolumeWarnings({ api, signal }: Session, { state }: ProjectPlan): Promise<string[]> {
+  const fieldSelector = fieldEquals('reason', 'UnmountedImageVolume')
+  const { items } = await listObjects(api, EVENTS, { namespace: state.namespace, fieldSelector, signal })
+  return items.map((event) => printable(String(event.message)))
+}
+
+function describeRoutes({ name, resources }: ServicePlan): string[] {
+  const ingresses = resources.filter(({ object }) => object.kind === 'Ingress')
+  return ingresses.flatMap(({ object }) => {
+    const scheme = object.metadata.annotations?.[HTTPS_REDIRECT] === 'true' ? 'https' : 'http'
+    return recordsAt(object.spec, 'rules').map(({ host }) => `${scheme}://${host} is routed to ${name}`)
+  })
+}

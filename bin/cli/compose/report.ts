@@ -1,0 +1,41 @@
+/** Prints the output of the Compose commands: results to standard output, and everything else to standard error. */
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { qualifiedName } from '../../../lib/client/resources.ts'
+import type { Reference } from '../client/reference.ts'
+import type { Session } from '../client/session.ts'
+import { type OutputOption, printObjects, printOutcome } from '../objects/apply.ts'
+import { step } from '../terminal/progress.ts'
+
+export interface Reporter {
+  /** Progress, or a hint. */
+  note(text: string): void
+  /** Prints each text once, because a project can be planned several times. */
+  warn(text: string): void
+  /** Announces long work, and shows that it is still running. */
+  step<T>(title: string, work: () => Promise<T>): Promise<T>
+  /** A line of the command's result. */
+  line(text: string): Promise<void>
+  /** Reports what happened to an object. `-o name` lists only those with an `after`. */
+  outcome(target: Reference & { readonly after?: ApiObject }, outcome: string): Promise<void>
+  /** Prints only with `-o json` and `-o yaml`. */
+  objects(objects: readonly ApiObject[]): Promise<void>
+}
+
+export function createReporter(session: Session, options: OutputOption = {}): Reporter {
+  const { out } = session
+  const warned = new Set<string>()
+  return {
+    note: out.note,
+    warn: (text) => {
+      if (!warned.has(text)) out.note(`Warning: ${text}`)
+      warned.add(text)
+    },
+    step: (title, work) => step(out, title, work),
+    line: out.line,
+    outcome: ({ type, name, after }, outcome) => {
+      const line = `${qualifiedName(type, name)} ${outcome}`
+      return printOutcome(session, { line, type, ...(after && { object: after }), notes: [], isFailed: false }, options)
+    },
+    objects: (objects) => printObjects(session, objects, options),
+  }
+}
