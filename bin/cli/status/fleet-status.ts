@@ -12,6 +12,7 @@ import {
 } from '../../../lib/diagnosis/report.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { formatCause, formatEvidence, readEvidence } from '../client/diagnosis.ts'
+import { hasPermission } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { type Paint, printable } from '../terminal/output.ts'
 import type { InactivePolicy } from './inactive-policies.ts'
@@ -49,6 +50,11 @@ const MAX_SHOWN = 20
 const MAX_UNCHECKED_KINDS = 5
 const MAX_NAMED = 5
 
+/** Distinguishes a user whose namespace is still empty from one without a role. */
+function mayListPods(session: Session, namespace: string): Promise<boolean> {
+  return hasPermission(session, { verb: 'list', resource: 'pods', namespace })
+}
+
 /** Returns whether there is a problem. */
 export async function printFleetStatus(session: Session, options: FleetOptions): Promise<boolean> {
   const { isJson, isAll, lines, namespace } = options
@@ -59,7 +65,7 @@ export async function printFleetStatus(session: Session, options: FleetOptions):
   const isBlind = ['Machine', 'Unit', ...Object.keys(counts)].every(
     (kind) => notChecked.includes(kind) && !counts[kind],
   )
-  if (isBlind && problemCount === 0)
+  if (isBlind && problemCount === 0 && !(await mayListPods(session, namespace ?? api.namespace)))
     throw new Error(
       'nothing was checked, because you may not list any machine, unit or workload; ask for the role "view"',
     )

@@ -9,7 +9,7 @@ import { connect } from '../../../lib/client/client.ts'
 import { RBAC_GROUP } from '../../../lib/rbac/policy.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
-import { createUser, type TestUser } from '../../support/team.ts'
+import { createTenant, createUser, type TestUser } from '../../support/team.ts'
 import { listOf, manifest, podSpec } from '../../support/workload-objects.ts'
 
 const test = suite('narrow permissions')
@@ -112,6 +112,11 @@ test('the role edit can request a report on a copy, and change nothing else thro
     { checkID: '2030-01-01T00:00:00Z old' },
   ]
   for (const status of forgeries) assert.not.ok(await isAccepted(editor, { status }), JSON.stringify(status))
+})
+
+test('a tenant whose namespace is still empty gets a status report', async () => {
+  const { code, stderr } = await runCommand(['status'], await createTenant(server, 'empty'))
+  assert.is(code, 0, stderr)
 })
 
 test.run()
