@@ -82,7 +82,8 @@ export async function recordWrites<T>(admin: ApiClient, dataDir: string, action:
   return { result, writes: records.filter((record) => record.user === writer && isWrite(record)) }
 }
 
-async function listMachines({ admin, dataDir }: Product): Promise<FleetMachine[]> {
+/** The engines are those of the current boot. */
+export async function listMachines({ admin, dataDir }: Product): Promise<FleetMachine[]> {
   const { items } = await admin.list(Machine)
   const connect = async ({ metadata: { name }, status }: Machine): Promise<FleetMachine> => {
     const engine = await openEngine(`/proc/${await findInitPid(dataDir, name)}/root${DOCKER_SOCKET}`)

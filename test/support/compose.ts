@@ -23,6 +23,7 @@ interface CommandOptions extends StartOptions {
 export interface UserDocker extends AsyncDisposable {
   /** It starts with one image, `BUSYBOX`. */
   readonly engine: Engine
+  readonly pid: number
   /** Points `docker`, Compose and `flotilla` at this engine. */
   readonly env: Readonly<Record<string, string>>
   docker(args: readonly string[], options?: CommandOptions): Promise<string>
@@ -66,6 +67,7 @@ export async function startUserDocker(): Promise<UserDocker> {
 
   return {
     engine: dockerd.engine,
+    pid: dockerd.pid,
     env,
     docker: (args, options) => run(['docker', ...args], options),
     compose: (directory, args, options) => run([...compose, ...args], { ...options, cwd: directory }),
