@@ -227,20 +227,28 @@ async function renew(state: LeaseState, signal: AbortSignal, timeoutMs: number) 
 }
 
 async function release(state: LeaseState): Promise<void> {
-  const { client, name, log, clock, timing } = state.settings
-  if (!state.held) return
-  const spec = { ...state.held.spec, holderIdentity: '', renewTime: microTime(clock) }
+  const { client, name, identity, log, clock, timing } = state.settings
+  const clearHolder = (lease: Lease): Promise<Lease> => {
+    const spec = { ...lease.spec, holderIdentity: '', renewTime: microTime(clock) }
+    return client.update(Lease, { ...lease, spec }, { timeoutMs: timing.callTimeoutMs })
+  }
+  const { held } = state
+  if (!held) return
+  state.held = undefined
   try {
-    await client.update(Lease, { ...state.held, spec }, { timeoutMs: timing.callTimeoutMs })
+    const released = await clearHolder(held).catch(ignoreApiError(409))
+    if (released) return
+    // Stopping aborts the renewal in flight, which the server may have stored anyway.
+    const current = await read(state, undefined, timing.callTimeoutMs)
+    if (current?.spec?.holderIdentity === identity) await clearHolder(current)
   } catch (error) {
     log.debug({ lease: name, err: error }, 'could not give the leader lease back')
   }
-  state.held = undefined
 }
 
-async function read(state: LeaseState, signal: AbortSignal, timeoutMs: number): Promise<Lease | undefined> {
+async function read(state: LeaseState, signal: AbortSignal | undefined, timeoutMs: number): Promise<Lease | undefined> {
   const { client, name, namespace } = state.settings
-  return await client.get(Lease, name, { namespace, timeoutMs, signal }).catch(ignoreApiError(404))
+  return await client.get(Lease, name, { namespace, timeoutMs, ...(signal && { signal }) }).catch(ignoreApiError(404))
 }
 
 async function write(

@@ -62,7 +62,7 @@ function createWorld(machineLeaseMs?: number) {
     stop.abort()
     await Promise.all(running)
   }
-  return { clock, contend, [Symbol.asyncDispose]: close }
+  return { clock, contend, close, holder: () => stored?.spec?.holderIdentity, [Symbol.asyncDispose]: close }
 }
 
 for (const link of ['down', 'losing responses'] as const)
@@ -81,6 +81,30 @@ for (const link of ['down', 'losing responses'] as const)
     await writing
     assert.equal([leader.isLeader(), writes, leader.terms], [true, 1, 1])
   })
+
+test('a stopping leader releases its lease although its last renewal was not acknowledged', async () => {
+  const world = createWorld()
+  const leader = world.contend('a')
+  await world.clock.advance(0)
+  leader.link = 'losing responses'
+  await world.clock.advance(1_000)
+  leader.link = 'up'
+  await world.close()
+  assert.is(world.holder(), '')
+})
+
+test("a stopping leader does not release its successor's lease", async () => {
+  const world = createWorld()
+  const first = world.contend('a')
+  await world.clock.advance(0)
+  const second = world.contend('b')
+  first.link = 'down'
+  await world.clock.advance(4_000)
+  first.link = 'up'
+  second.link = 'down'
+  await world.close()
+  assert.is(world.holder(), 'b')
+})
 
 test('a leader that was replaced while paused never sends its deferred writes', async () => {
   await using world = createWorld()
