@@ -12,9 +12,13 @@ import { DIAGNOSIS_PATH, type FleetReport, formatRef, type ObjectReport } from '
 import { runCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { machine } from '../../support/objects.ts'
+import { tolerateSlowHost } from '../../support/slow-host.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { deployment, inNamespace, listOf, manifest, podSpec, service } from '../../support/workload-objects.ts'
+
+// A late renewal or release of the leader lease would change the report.
+tolerateSlowHost()
 
 const test = suite('diagnosis')
 const RBAC = 'rbac.authorization.k8s.io'

@@ -97,7 +97,10 @@ test('the volume is kept if the pod is gone before the binder sees the deletion'
 test('the volume of an unused claim is not kept', async () => {
   const namespace = 'unused'
   const app = await deploy(namespace)
+  // A binder whose cache still has the pod would keep the volume, to be safe.
+  await fleet.stopControllers()
   await app.deletePod()
+  fleet.startControllers()
   await fleet.admin.delete(PersistentVolumeClaim, 'db', { namespace })
   assert.equal(await app.retentionIn('Released'), { policy: 'Delete', hoursLeft: undefined })
 })

@@ -7,11 +7,12 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
-import { Machine } from '../../../crds/index.ts'
+import { ConfigMap, Machine } from '../../../crds/index.ts'
 import { type Kubectl, kubectls } from '../../support/kubectl.ts'
 import type { RunningProcess } from '../../support/process.ts'
 import { type Product, startFlotilla, startProduct } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { tolerateSlowHost } from '../../support/slow-host.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { parseTranscript, type Scene } from '../../support/transcript/parse.ts'
 import { runScene, type Stage } from '../../support/transcript/play.ts'
@@ -72,6 +73,8 @@ export async function runKubectlScript(
 }
 
 async function openEnvironment(): Promise<Environment> {
+  // The scenes expect the machine to stay Ready.
+  tolerateSlowHost()
   const product = await startProduct(['up', '--machines', '0'])
   const options = ['--driver', 'process', '--listen', '127.0.0.1:0', '--data-dir', tempDir()]
   const agent = ['agent', '--name', 'box', ...options, '--kubeconfig', product.kubeconfig]
@@ -96,5 +99,7 @@ async function issueDora(dataDir: string): Promise<string> {
 
 async function stageOf({ product, people }: Environment, namespace: string): Promise<Stage> {
   const { countFile, env } = await namespaceStage(product, namespace)
+  // Some scenes count the ConfigMaps, or expect a list that is not empty.
+  await until(() => product.admin.get(ConfigMap, 'kube-root-ca.crt', { namespace }), { what: 'the published CA' })
   return { countFile, env: { ...env, PEOPLE: people } }
 }

@@ -11,7 +11,11 @@ import type { ApiClient } from '../../../lib/client/client.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { tolerateSlowHost } from '../../support/slow-host.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+
+// Two servers and their clients share one process, in which 60 requests open their connections at once.
+tolerateSlowHost()
 
 const IN = { namespace: 'default' }
 

@@ -10,15 +10,14 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
-import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
-import { TIMEOUT_FACTOR } from '../../support/timeouts.ts'
+import { tolerateSlowHost } from '../../support/slow-host.ts'
 import { until } from '../../support/until.ts'
 
 // The server, the controllers and the test share one process, so a burst exceeds the default timeouts on a loaded host.
-configureTimeouts(TIMEOUT_FACTOR * DEFAULT_LEASE_DURATION_MS)
+tolerateSlowHost()
 
 const test = suite('endpoints of Services')
 const IN = { namespace: 'default' }

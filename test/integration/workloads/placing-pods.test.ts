@@ -6,14 +6,13 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
-import { TIMEOUT_FACTOR } from '../../support/timeouts.ts'
+import { tolerateSlowHost } from '../../support/slow-host.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 // The server, the scheduler and the test share one process, so bursts exceed the default timeouts on a loaded host.
-configureTimeouts(TIMEOUT_FACTOR * DEFAULT_LEASE_DURATION_MS)
+tolerateSlowHost()
 
 const test = suite('placing pods')
 

@@ -67,9 +67,13 @@ export async function call(from: NetworkNamespace | undefined, protocol: 'tcp' |
   const script = `exec 3<>/dev/${protocol}/${address}/${port} && echo >&3 && timeout ${CALL_TIMEOUT_S} head -n 1 <&3`
   const shell = ['timeout', String(2 * CALL_TIMEOUT_S), 'bash', '-c', script]
   const argv = from ? ['nsenter', '-t', String(from.pid), '-n', '--', ...shell] : shell
-  const { code, stdout, stderr } = await runProcess(argv, { timeoutMs: 20_000 })
+  const startMs = performance.now()
+  const { code, signal, stdout, stderr } = await runProcess(argv, { timeoutMs: 20_000 })
   if (code === 0 && stdout !== '') return stdout.trim()
-  return /refused|unreachable/i.test(stderr) ? 'refused' : `silence ${stderr.trim()}`
+  if (/refused|unreachable/i.test(stderr)) return 'refused'
+  // These distinguish a lost SYN, a lost reply, a closed connection and a starved client.
+  const elapsedMs = Math.round(performance.now() - startMs)
+  return `silence ${JSON.stringify({ elapsedMs, exit: code ?? signal, stdout, stderr })}`
 }
 
 async function ip(pid: number | undefined, ...lines: readonly string[]): Promise<void> {
