@@ -4,6 +4,7 @@
  * size. Concurrent instances are safe, because every write is conditional on the version that it was decided on.
  */
 
+import { selectsComposePods } from '../../crds/kubernetes/compose-labels.ts'
 import type { EndpointSlice, Endpoints, Pod, Service } from '../../crds/kubernetes/index.ts'
 import { zoneOf } from '../../crds/kubernetes/node-labels.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
@@ -17,10 +18,12 @@ import { type ControllerDeps, createController, createTrigger } from '../../lib/
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, systemClock } from '../../lib/time/clock.ts'
 import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { machineOfPod } from '../../lib/workloads/pod-state.ts'
 import { createMutationCache } from '../mutation-cache.ts'
 import { createSelectorIndex } from '../selector-index.ts'
 import { type Backend, backendOfPod, backendOfUnit } from './backends.ts'
+import { listComposeBackends } from './compose.ts'
 import { isOutOfRotation, withdrawIsolated } from './isolation.ts'
 import { createServiceReconciler, selectorOf, serviceOf } from './reconcile.ts'
 import { addTopology } from './topology.ts'
@@ -44,7 +47,11 @@ const UNIT = 'unit '
 
 const holderOf = ({ status }: Readonly<Unit>) => status?.machineName
 /** The parts of a Machine that its endpoints depend on. */
-const endpointFactsOf = (machine: Readonly<Machine>) => [isOutOfRotation(machine), zoneOf(machine)]
+const endpointFactsOf = (machine: Readonly<Machine>) => [
+  isMachineReady(machine),
+  isOutOfRotation(machine),
+  zoneOf(machine),
+]
 
 /** Must be started by the leader, after the informers have synced. */
 export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
@@ -56,6 +63,15 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
     const pod = unit ? undefined : pods.get(key)
     if (unit) return backendOfUnit(service, unit, addresses.get(unit.status?.machineName ?? ''))
     return pod && backendOfPod(service, pod)
+  }
+  const listBackends = (service: Readonly<Service>): readonly Backend[] => {
+    const keys = members.targetsOf(keyOf(service))
+    if (selectsComposePods(service.spec.selector)) {
+      const selected = keys.flatMap((key) => pods.get(key) ?? [])
+      return listComposeBackends(service, selected, machines.get)
+    }
+    const backends = keys.flatMap((key) => backendAt(service, key) ?? [])
+    return withdrawIsolated(service, backends, (name) => isOutOfRotation(machines.get(name)))
   }
   const findZone = (machineName: string): string => {
     const machine = machines.get(machineName)
@@ -70,11 +86,7 @@ export function createEndpointSlices(options: EndpointSliceOptions): Runnable {
     client,
     batching: createBatching(options.load, clock, (key) => controller.enqueue(key)),
     getService: services.get,
-    backendsOf: (service) => {
-      const backends = members.targetsOf(keyOf(service)).flatMap((key) => backendAt(service, key) ?? [])
-      const published = withdrawIsolated(service, backends, (name) => isOutOfRotation(machines.get(name)))
-      return addTopology(service, published, findZone)
-    },
+    backendsOf: (service) => addTopology(service, listBackends(service), findZone),
   })
   const warnings = { events: options.events, objectOf: services.get }
   const controller = createController({ name: 'endpoint-slices', reconcile, log, clock, workers: WORKERS, warnings })

@@ -1,6 +1,8 @@
 /** Marks the objects that were generated from a Compose project. */
 
 export const PROJECT_LABEL = 'flotilla.dev/compose-project'
+/** On the pod of a `compose run`. */
+export const ONE_OFF_LABEL = 'flotilla.dev/compose-one-off'
 export const MANAGED_BY_LABEL = 'app.kubernetes.io/managed-by'
 export const MANAGED_BY = 'flotilla-compose'
 /** Exists in every fleet and is empty, so it stands in for a namespace that must not be created before the checks. */
@@ -12,4 +14,9 @@ interface LabeledObject {
 
 export function isComposeObject({ metadata }: LabeledObject): boolean {
   return metadata.labels?.[MANAGED_BY_LABEL] === MANAGED_BY
+}
+
+/** Whether a selector matches only pods of Compose projects. Those of `flotilla expose service/NAME` do too. */
+export function selectsComposePods(matchLabels: Readonly<Record<string, string>> | undefined): boolean {
+  return matchLabels?.[MANAGED_BY_LABEL] === MANAGED_BY
 }

@@ -33,8 +33,8 @@ function listOwnNames({ name, service, objectName }: ServiceContext): string[] {
 }
 
 /**
- * The address outlives the pods, because proxies resolve a name only once. Most services declare no ports. An unhealthy
- * container keeps its name.
+ * The address outlives the pods, because proxies resolve a name only once. Most services declare no ports. Only 0.4.0
+ * servers need `publishNotReadyAddresses` to let an unhealthy container keep its name.
  */
 function buildService(context: ServiceContext): ApiObject {
   const aliases = listAliases(context)

@@ -155,7 +155,7 @@ function buildService(
   ]
 }
 
-/** Docker also forwards to an unhealthy container. Where another pod can take over, only the healthy ones get traffic. */
+/** For 0.4.0 servers. Later ones ignore it, and publish an unhealthy container only while there is no healthy one. */
 export function readinessSettings({ replicas, service }: ServiceContext): { publishNotReadyAddresses?: true } {
   const hasAlternative = replicas > 1 || service.deploy?.update_config?.order === 'start-first'
   return hasAlternative ? {} : { publishNotReadyAddresses: true }
