@@ -1,13 +1,14 @@
 /** Executes the steps from plan.ts in the background, one at a time per container. No pod blocks another. */
 
 import type { Logger } from 'pino'
+import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { mentionsSecretArgument } from '../../crds/kubernetes/secret-arguments.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { uidOf } from '../bound-objects.ts'
-import { type IsInRotation, waitForDeparture } from '../services/departures.ts'
+import { type IsInRotation, MAX_DEPARTURE_MS, waitForDeparture } from '../services/departures.ts'
 import type { ResolvedContents } from './contents.ts'
 import {
   type Engine,
@@ -313,13 +314,17 @@ export async function stopContainer(
   tools: StepDependencies,
   isStopRequested: boolean,
 ): Promise<void> {
+  const isDeparting = (): boolean => pod?.metadata.deletionTimestamp !== undefined && tools.isInRotation(uid)
+  // A Compose file allows no time for the departure, and its hook may already close the listener.
+  const departsFirst = pod !== undefined && isComposeObject(pod)
+  if (departsFirst && !isStopRequested) await waitForDeparture(isDeparting, MAX_DEPARTURE_MS, tools.signal)
   const begunMs = performance.now()
   const container = pod && containerOf(pod.spec, name)
   if (pod && container && !isStopRequested) {
     tools.onEvent(pod, 'Normal', 'Killing', message ?? `Stopping container ${name}`)
     const target = { id, container, address: addressOf(pod, sandbox, tools) }
-    const isDeparting = (): boolean => pod.metadata.deletionTimestamp !== undefined && tools.isInRotation(uid)
-    const departure = waitForDeparture(isDeparting, graceSeconds * 1_000, tools.signal)
+    // The process keeps half of the grace period to shut down.
+    const departure = waitForDeparture(isDeparting, departsFirst ? 0 : (graceSeconds * 1_000) / 2, tools.signal)
     await tools.hooks.preStop(target, graceSeconds).catch((error: Error) => {
       if (!tools.signal.aborted) tools.onEvent(pod, 'Warning', 'FailedPreStopHook', error.message)
     })

@@ -2,6 +2,7 @@
  * Tells when a pod or unit of this machine can stop without losing requests. Every machine programs its own Service
  * rules, so connections keep arriving for a moment after an endpoint has been withdrawn.
  */
+import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { EndpointSlice } from '../../crds/kubernetes/index.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
@@ -21,11 +22,14 @@ export type IsInRotation = (uid: string) => boolean
 
 type Slice = Readonly<EndpointSlice>
 
-/** Includes no endpoint that is ready only through `publishNotReadyAddresses`. */
-function servingEndpoints({ endpoints }: Slice): Slice['endpoints'] {
-  return endpoints.filter(
-    ({ conditions = {} }) => (conditions.serving ?? conditions.ready ?? true) && !conditions.terminating,
-  )
+/**
+ * Includes no endpoint that is ready only through `publishNotReadyAddresses`. Every container of a Compose service
+ * counts: an unhealthy one may get traffic, and a replacement may be ready before this machine has seen that.
+ */
+function servingEndpoints(slice: Slice): Slice['endpoints'] {
+  const staying = slice.endpoints.filter(({ conditions }) => !conditions?.terminating)
+  if (isComposeObject(slice)) return staying
+  return staying.filter(({ conditions = {} }) => conditions.serving ?? conditions.ready ?? true)
 }
 
 export function trackRotation(
@@ -58,13 +62,13 @@ export function trackRotation(
   }
 }
 
-/** Uses at most half of the grace period, so that the process keeps time to shut down. */
+/** Waits for at most `limitMs`, and never longer than `MAX_DEPARTURE_MS`. */
 export async function waitForDeparture(
   isInRotation: () => boolean,
-  graceMs: number,
+  limitMs: number,
   signal: AbortSignal,
 ): Promise<void> {
-  const deadlineMs = systemClock.monotonicMs() + Math.min(MAX_DEPARTURE_MS, graceMs / 2)
+  const deadlineMs = systemClock.monotonicMs() + Math.min(MAX_DEPARTURE_MS, limitMs)
   while (!signal.aborted && systemClock.monotonicMs() < deadlineMs && isInRotation())
     await sleep(systemClock, DEPARTURE_POLL_MS, signal)
 }
