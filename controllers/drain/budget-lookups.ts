@@ -10,6 +10,7 @@ import { type BudgetContext, scaleFor, UNITS_NAMESPACE } from '../../lib/workloa
 import { createSelectorIndex } from '../selector-index.ts'
 import type { BudgetLookups } from './budget.ts'
 import { workloadKey } from './last-replica.ts'
+import { canStartFirst } from './start-first.ts'
 
 export type Indexed<T> = Pick<Informer<T>, 'get' | 'list' | 'inGroup' | 'groups' | 'subscribe'>
 
@@ -56,10 +57,15 @@ export function createBudgetLookups(
     budgetsOf: findBudgets,
     findMachine: machines.get,
     findReplicas: (pod) => {
-      const scale = scaleFor(pod.metadata, { find: ownersIn(pod.metadata.namespace ?? '') })
+      const find = ownersIn(pod.metadata.namespace ?? '')
+      const scale = scaleFor(pod.metadata, { find })
       if (scale === undefined || overlay.isLeaving(pod) || findBudgets(pod).length > 0) return undefined
       const replicas = pods.inGroup(workloadKey, workloadKey(pod) ?? '')
-      return { desired: scale.replicas, pods: replicas.filter((replica) => !overlay.isLeaving(replica)) }
+      return {
+        desired: scale.replicas,
+        pods: replicas.filter((replica) => !overlay.isLeaving(replica)),
+        canStartFirst: canStartFirst(pod, find),
+      }
     },
     contextOf: ({ spec }) => {
       const inNamespace = findLabelCandidates(pods, [spec?.selector]).filter(

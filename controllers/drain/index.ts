@@ -30,6 +30,7 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { type BudgetContext, budgetSelects } from '../../lib/workloads/disruption.ts'
 import { podName } from '../../lib/workloads/draining-pods.ts'
+import { awaitsReplacement, REPLACE_ANNOTATION } from '../../lib/workloads/replacement.ts'
 import { isUnitAvailable, machinesOfUnit } from '../../lib/workloads/unit-state.ts'
 import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
 import type { Scheduler } from '../scheduler/index.ts'
@@ -90,8 +91,12 @@ export function createDrain(options: DrainOptions): Runnable {
       WRITES_AT_ONCE,
       async (action) => void (await carryOut(action)),
     )
-    // No event reports that a budget allows an eviction, or that a deletion on a faulty machine is overdue.
-    const mustPoll = actions.some((action) => action.do === 'evict') || observed.machines.some(findPodFault)
+    // No event reports that a budget allows an eviction, that a deletion on a faulty machine is overdue, or that a
+    // replacement cannot be created.
+    const mustPoll =
+      actions.some((action) => action.do === 'evict') ||
+      observed.machines.some(findPodFault) ||
+      observed.pods?.some(awaitsReplacement)
     return mustPoll ? { requeueAfterMs: EVICT_AGAIN_MS } : DONE
   }
   const controller = createController({ name: 'drain', reconcile, log, clock, backoff: RETRY })
@@ -158,6 +163,8 @@ function toLogFields(action: Action): object {
       return { do: action.do, machine: action.machine, units: action.units.map(({ metadata }) => metadata.name) }
     case 'evict':
       return { do: action.do, machine: action.machine, pods: action.pods.length, atMost: action.maxEvictions }
+    case 'replace':
+      return { do: action.do, pod: podName(action.pod) }
     case 'claim':
       return { do: action.do, budget: action.budget.metadata.name }
     case 'forget':
@@ -191,6 +198,8 @@ async function perform(deps: ApplyDeps, action: Action, signal: AbortSignal): Pr
       return
     case 'evict':
       return evict(deps, action, signal)
+    case 'replace':
+      return requestReplacement(deps, action, signal)
     case 'forget': {
       const gone = Object.fromEntries(action.marks.map((mark) => [mark, null]))
       return patchUnit(deps, action.unit, { annotations: gone }, {}, signal)
@@ -225,6 +234,17 @@ async function evict(
     observer.recordEviction(pod)
     events.record(pod, { type: 'Normal', reason: 'Drained', message: `evicted from ${machine}: ${reason}` })
   }
+}
+
+async function requestReplacement(
+  { client, events }: ApplyDeps,
+  { pod, reason }: Extract<Action, { do: 'replace' }>,
+  signal: AbortSignal,
+): Promise<void> {
+  const { name, namespace = '', resourceVersion } = pod.metadata
+  const body = { metadata: { resourceVersion, annotations: { [REPLACE_ANNOTATION]: 'true' } } }
+  await client.patch(Pod, name, { namespace, type: 'merge', body, signal })
+  events.record(pod, { type: 'Normal', reason: 'Drained', message: `stops when its replacement is ready: ${reason}` })
 }
 
 /** Prefers the budget's specific cause to the generic message. */

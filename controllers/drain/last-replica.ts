@@ -10,6 +10,8 @@ import { type FindMachine, isPodCutOff } from '../../lib/workloads/reachability.
 export interface Replicas {
   readonly desired: number
   readonly pods: readonly Readonly<Pod>[]
+  /** Whether a replacement may run beside the pod. */
+  readonly canStartFirst?: boolean
 }
 
 /** Returns undefined if the pod has a budget, or no owner with a replica count. */

@@ -24,9 +24,11 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { findCondition, type NewCondition } from '../../lib/controller/conditions.ts'
 import { classifyPods, type DrainPods, podName } from '../../lib/workloads/draining-pods.ts'
+import { awaitsReplacement } from '../../lib/workloads/replacement.ts'
 import { isMoveFinished, isMovingFrom, isRunningUnready, unschedulableReason } from '../../lib/workloads/unit-state.ts'
 import { type Budget, type BudgetLookups, createBudget } from './budget.ts'
 import { createLastReplicaGuard, type LastReplicaGuard } from './last-replica.ts'
+import { AWAITS_REPLACEMENT, needsReplacementFirst } from './start-first.ts'
 
 export interface Observed {
   /** At least those with a drain taint, a Drained condition or an evicted unit. */
@@ -62,6 +64,7 @@ export type Action =
       readonly machine: string
       readonly reason: string
     }
+  | { readonly do: 'replace'; readonly pod: Readonly<Pod>; readonly reason: string }
   | { readonly do: 'forget'; readonly unit: Readonly<Unit>; readonly marks: readonly Mark[]; readonly reason: string }
   /** The machine was uncordoned, which ends its drain. */
   | { readonly do: 'end'; readonly machine: Readonly<Machine>; readonly reason: string }
@@ -94,6 +97,9 @@ export function plan(observed: Observed): Action[] {
       podEvictionLimit === 0 || evictablePods.length === 0
         ? []
         : [{ do: 'evict', pods: evictablePods, maxEvictions: podEvictionLimit, machine: name, reason }],
+    ),
+    ...leaves.flatMap(({ reason, podsToReplace }) =>
+      podsToReplace.map((pod): Action => ({ do: 'replace', pod, reason })),
     ),
     ...observed.units.flatMap(planAnnotationCleanup),
     ...observed.machines.filter(isUncordoned).map((machine): Action => ({ do: 'end', machine, reason: UNCORDONED })),
@@ -149,6 +155,7 @@ interface EvictionRound {
   /** The number of pods that may be evicted in addition. */
   readonly podEvictionLimit: number
   readonly evictablePods: readonly Readonly<Pod>[]
+  readonly podsToReplace: readonly Readonly<Pod>[]
   readonly drain: Drain
 }
 
@@ -158,7 +165,7 @@ interface EvictionRound {
 function planMachineDrain(
   name: string,
   machine: Readonly<Machine> | undefined,
-  { units, pods: allPods = [], refused, now }: Observed,
+  { units, pods: allPods = [], refused, lookups, now }: Observed,
   limits: Limits,
 ): EvictionRound {
   const isFullDrain = machine !== undefined && isDraining(machine)
@@ -179,7 +186,10 @@ function planMachineDrain(
   // Units and pods share the concurrency limit.
   const { taken: movedGroups, held: blocked } = choose(leaving, movingAway.length + terminating, most, limits)
   const podEvictionLimit = Math.max(0, most - movingAway.length - terminating - movedGroups.flat().length)
-  const lastReplicas = findLastReplicas(podEvictionLimit > 0 ? pods.toEvict : [], limits)
+  const candidates = podEvictionLimit > 0 ? pods.toEvict : []
+  const lastReplicas = findLastReplicas(candidates, limits)
+  const replacedFirst = candidates.filter((pod) => needsReplacementFirst(pod, lookups.findReplicas))
+  for (const pod of replacedFirst) lastReplicas.set(podName(pod), AWAITS_REPLACEMENT)
   const staying = parties.filter(({ blockedReason }) => blockedReason !== undefined)
   return {
     name,
@@ -187,6 +197,7 @@ function planMachineDrain(
     movedGroups,
     podEvictionLimit,
     evictablePods: pods.toEvict.filter((pod) => !lastReplicas.has(podName(pod))),
+    podsToReplace: replacedFirst.filter((pod) => !awaitsReplacement(pod)),
     drain: {
       pods: isFullDrain ? classifyPods(name, allPods, new Map([...(refused ?? []), ...lastReplicas])) : NO_PODS,
       name,

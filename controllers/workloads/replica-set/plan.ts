@@ -5,6 +5,7 @@ import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kuber
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import type { FindMachine } from '../../../lib/workloads/reachability.ts'
+import { awaitsReplacement, REPLACE_ANNOTATION } from '../../../lib/workloads/replacement.ts'
 import { finishedAt, isAvailableFor, sortForDeletion, untilNextAvailableMs } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
 
@@ -30,9 +31,11 @@ export function plan(
   nowMs: number,
   findMachine?: FindMachine,
 ): Plan {
-  const active = pods.filter(isActive)
+  const { staying, outgoing, replaced } = classifyActive(set, pods.filter(isActive), nowMs)
+  const active = [...staying, ...outgoing]
   const { replicas = 1, template } = set.spec
-  const missing = set.metadata.deletionTimestamp ? 0 : replicas - active.length
+  const missing = set.metadata.deletionTimestamp ? 0 : replicas - staying.length
+  const excess = missing < 0 ? sortForDeletion(staying, findMachine).slice(0, -missing) : []
   const labels = Object.entries(template?.metadata?.labels ?? {})
   const { conditions: before = [], ...previous } = set.status ?? {}
   const conditions = before.filter(({ type }) => type !== REPLICA_FAILURE || missing !== 0)
@@ -44,7 +47,7 @@ export function plan(
   return {
     expired: dead.slice(kept.length),
     missing: Math.max(0, missing),
-    surplus: missing < 0 ? sortForDeletion(active, findMachine).slice(0, -missing) : [],
+    surplus: [...excess, ...replaced],
     status: {
       ...previous,
       replicas: active.length,
@@ -58,6 +61,24 @@ export function plan(
     },
     requeueAfterMs: shortestDelay([untilNextAvailableMs(active, set.spec, nowMs), ...kept.map(untilExpiryMs)]),
   }
+}
+
+interface ActivePods {
+  readonly staying: readonly Readonly<Pod>[]
+  /** They serve until their replacements are available. */
+  readonly outgoing: readonly Readonly<Pod>[]
+  readonly replaced: readonly Readonly<Pod>[]
+}
+
+function classifyActive({ spec }: Readonly<PodSet>, active: readonly Readonly<Pod>[], nowMs: number): ActivePods {
+  const marked = active.filter(awaitsReplacement)
+  // A mark that every new pod inherits would create pods without end.
+  const isInherited = spec.template?.metadata?.annotations?.[REPLACE_ANNOTATION] !== undefined
+  if (marked.length === 0 || isInherited) return { staying: active, outgoing: [], replaced: [] }
+  const staying = active.filter((pod) => !awaitsReplacement(pod))
+  const available = staying.filter((pod) => isAvailableFor(pod, spec, nowMs))
+  const needed = Math.max(0, (spec.replicas ?? 1) - available.length)
+  return { staying, outgoing: marked.slice(0, needed), replaced: marked.slice(needed) }
 }
 
 /** Whether `next` only reports progress toward a size that has not been reached. */
