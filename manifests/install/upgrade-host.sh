@@ -272,11 +272,14 @@ try_new_package() {
   done
 }
 
-# An agent before 0.4.0 discards the rules of all Services if their table has elements of a set that it does not know.
+# An older agent discards the rules of all Services if their table has elements of a set that it does not know.
 # Those sets are emptied just before it starts, because the running agent would fill them again.
 prepare_table_for_old_agent() {
-  local commands='add chain ip flotilla tunnelsource; flush chain ip flotilla tunnelsource; flush set ip flotilla vteps'
-  commands+='; flush map ip flotilla wvip; flush map ip flotilla weps'
+  local commands='flush set ip flotilla forwarders; flush set ip flotilla published'
+  if dpkg --compare-versions "$1" lt 0.4.0; then
+    commands+='; add chain ip flotilla tunnelsource; flush chain ip flotilla tunnelsource; flush set ip flotilla vteps'
+    commands+='; flush map ip flotilla wvip; flush map ip flotilla weps'
+  fi
   mkdir -p "${agent_drop_in%/*}" && printf '%s\n' '[Service]' "ExecStartPre=-nft \"$commands\"" >"$agent_drop_in"
 }
 
@@ -313,7 +316,7 @@ run() {
   # Makes resolvers retry while the DNS service restarts. The postinst script does the same, but not that of 0.2.0.
   nft 'table ip flotilla-upgrade { chain output { type filter hook output priority 0;
     icmp type destination-unreachable @th,240,16 53 drop; }; }' 2>/dev/null
-  if dpkg --compare-versions "$previous" lt 0.4.0; then prepare_table_for_old_agent; fi
+  if dpkg --compare-versions "$previous" le 0.4.0; then prepare_table_for_old_agent "$previous"; fi
   install_package "$work/previous.deb" || exit
   systemctl start "${services[@]}"
   invocations=()

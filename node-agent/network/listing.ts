@@ -13,6 +13,8 @@ export type Elements = ReadonlyMap<string, Group>
 export const SELF = 'self'
 /** The set of the other lease holders' addresses, which is a group of its own like `self`. */
 export const VTEPS = 'vteps'
+/** The set of the other machines' forwarder addresses, also a group of its own. */
+export const FORWARDERS = 'forwarders'
 
 export interface Listing {
   /** Excludes the session affinity map. */
@@ -56,7 +58,7 @@ function parseElements(elements: Map<string, Map<string, string>>, set: string, 
   for (const element of text.split(/,\s+/)) {
     const [key = '', value = ''] = element.split(' : ')
     const keyParts = ALL_PORTS_MAPS.includes(set) ? 1 : 3
-    const frontend = set === SELF || set === VTEPS ? set : key.split(' . ', keyParts).join(' . ')
+    const frontend = set === SELF || set === VTEPS || set === FORWARDERS ? set : key.split(' . ', keyParts).join(' . ')
     const group = elements.get(frontend) ?? new Map<string, string>()
     elements.set(frontend, group.set(`${set} ${key}`, value))
   }

@@ -5,7 +5,7 @@ import { readVxlanSources, tunnelPort } from '../../crds/subnet/backend.ts'
 import { addressText, contains, type Ipv4Range, parseAddress, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import { DEFAULT_VNI, type Lease, type Network } from '../../crds/subnet/subnet-network.ts'
 import { conflictsWith, type UsedRange } from '../../lib/os/host-networks.ts'
-import { deviceName, WIREGUARD_DEVICE } from './names.ts'
+import { deviceName, forwarderAddressOf, WIREGUARD_DEVICE } from './names.ts'
 import type { Ranges } from './rules.ts'
 
 /** The interface that leads to the other machines. */
@@ -58,6 +58,8 @@ export interface Mesh {
   readonly forwarding: ReadonlyMap<string, string>
   /** The addresses from which other lease holders send VXLAN packets. */
   readonly vteps?: readonly string[]
+  /** The addresses from which other lease holders forward the clients of published ports. */
+  readonly forwarders?: readonly string[]
   /** Undefined if there is no pod network. */
   readonly ranges: Ranges | undefined
   /** Leases that cannot be reached, with the reason. */
@@ -96,6 +98,11 @@ export interface MeshInput {
 }
 
 export function buildMesh(input: MeshInput): Mesh {
+  const others = input.leases.filter(({ subnet }) => subnet !== input.localLease.subnet)
+  return { ...buildBackendMesh(input), forwarders: others.map(({ range }) => forwarderAddressOf(range)) }
+}
+
+function buildBackendMesh(input: MeshInput): Mesh {
   const { network, localLease, leases, uplink, publicIP = uplink.address, docker, services } = input
   const all = network.ranges.map((range) => rangeText(range))
   const { type, directRouting } = network.backend

@@ -18,15 +18,23 @@ export const PROBE_LINK = 'vethflotilla'
 /** The UDP port on which the probe answers inside its namespace, and of its Service address. */
 export const PROBE_PORT = 4_240
 
-/** The addresses in a machine's range that are not for pods: the first and the last. */
-export function reservedAddresses(cidr: string): { readonly gateway: string; readonly probe: string } {
+/** The addresses in a machine's range that are not for pods: the first and the last two. */
+export function reservedAddresses(cidr: string): Readonly<Record<'gateway' | 'probe' | 'forwarder', string>> {
   const range = parseRange(cidr)
   if (range === undefined) throw new Error(`${cidr} is not an address range`)
-  return { gateway: gatewayOf(range), probe: probeAddressOf(range) }
+  return { gateway: gatewayOf(range), probe: probeAddressOf(range), forwarder: forwarderAddressOf(range) }
 }
 
 export function probeAddressOf(range: Ipv4Range): string {
   return addressText(range.first + sizeOf(range) - 2)
+}
+
+/**
+ * The source of the connections that a machine forwards from a published port to another machine. It is the range's
+ * broadcast address, which every backend routes to the machine and no other packet has as its source.
+ */
+export function forwarderAddressOf(range: Ipv4Range): string {
+  return addressText(range.first + sizeOf(range) - 1)
 }
 
 /** flannel's name for the VXLAN device. */

@@ -355,7 +355,7 @@ async function program(
   const steps = plan(mesh, kernel)
   const { all = [], isMasqueraded, wireguard, vxlan } = mesh.ranges ?? {}
   if (isMasqueraded) await allowForwarding()
-  const syncTable = () => table.syncRules(mesh.ranges, mesh.vteps)
+  const syncTable = () => table.syncRules(mesh.ranges, mesh.vteps, mesh.forwarders)
   // Plain text is blocked before the routes of another backend are removed, and VXLAN is filtered before its port opens.
   // An error here recurs below.
   const early = wireguard || vxlan ? await syncTable().catch(() => undefined) : undefined

@@ -7,7 +7,7 @@
  * elements come from `node-agent/services`.
  */
 
-import { VTEPS } from './listing.ts'
+import { FORWARDERS, VTEPS } from './listing.ts'
 import { BRIDGE, DOCKER_BRIDGE, PROBE_LINK, PROBE_PORT, reservedAddresses, WIREGUARD_DEVICE } from './names.ts'
 import type { ServiceNetwork } from './service-overlap.ts'
 
@@ -33,6 +33,10 @@ export interface Ranges {
 export const TABLE = 'ip flotilla'
 /** Set on the first packet of a connection whose replies must return through this machine. */
 export const MASQUERADE_MARK = 0x2_0000
+/** Set in addition if the connection is to a published port of a Compose service. */
+const PUBLISHED_MARK = 0x10_0000
+/** Stands in for a client whose address cannot be kept. RFC 7600 reserves it, so it is in no range that programs trust. */
+export const UNKNOWN_CLIENT = '192.0.0.8'
 /** The first slot of the endpoints for internal clients, where they differ from those for external clients. */
 export const INTERNAL_SLOT = 0x1_0000
 /** The maximum session affinity timeout. */
@@ -42,6 +46,7 @@ const MULTICAST = '224.0.0.0/4'
 const FRONT = 'ip daddr . meta l4proto . th dport'
 const CLIENT = `ip saddr . ${FRONT}`
 const DNAT = `meta l4proto { tcp, udp, sctp } dnat ip to ${FRONT}`
+const MARK_PUBLISHED = `${FRONT} @published meta mark set meta mark or ${PUBLISHED_MARK}`
 
 /** How a chain balances new connections. */
 export interface BalancingMode {
@@ -52,6 +57,22 @@ export interface BalancingMode {
 }
 
 /** `n2`, `x2` with masquerading, `a2t10800` and `m2t10800` with affinity; `i2` for internal clients. */
+/**
+ * Masquerading would give the client of a published port an address of the pod network, which programs such as Postfix
+ * trust. A local pod sees an external client's own address. The replies of a remote pod must return through this
+ * machine, so the connection travels with the forwarder address, which the pod's machine replaces.
+ */
+function publishedClient({ own, all }: Ranges): string[] {
+  const otherMarks = 0xffff_ffff - PUBLISHED_MARK - MASQUERADE_MARK
+  return [
+    `meta mark set meta mark and ${otherMarks}`, // a tunnel's outer packet would inherit them
+    `ip daddr ${own} ip saddr != ${setOf([...all, '127.0.0.0/8'])} accept`,
+    `ip daddr ${own} snat to ${UNKNOWN_CLIENT} fully-random`,
+    `ip daddr ${setOf(all)} snat to ${reservedAddresses(own).forwarder} fully-random`,
+    'masquerade fully-random',
+  ]
+}
+
 export function chainOf({ endpoints, isMasqueraded, affinityS }: BalancingMode): string {
   if (affinityS === undefined) return `${isMasqueraded ? 'x' : 'n'}${endpoints}`
   return `${isMasqueraded ? 'm' : 'a'}${endpoints}t${Math.min(affinityS, MAX_AFFINITY_S)}`
@@ -105,6 +126,8 @@ export function tableText(ranges: Ranges, most: number): string {
   set stamp { type mark; }
   set self { type ipv4_addr . ipv4_addr; }
   set ${VTEPS} { type ipv4_addr; }
+  set ${FORWARDERS} { type ipv4_addr; }
+  set published { type ipv4_addr . inet_proto . inet_service; }
   set refuse { type ipv4_addr . inet_proto . inet_service; }
   set hidden { type ipv4_addr . inet_proto . inet_service; }
   map vip { type ipv4_addr . inet_proto . inet_service : verdict; }
@@ -118,6 +141,7 @@ ${Array.from({ length: most }, (_, at) => balancingChains(at + 1)).join('')}
 ${AFFINITY_CHAINS.map((name) => chain(name, affinityRules(name) ?? [])).join('')}
 ${chain('pre', [
   'type nat hook prerouting priority -101; policy accept;',
+  MARK_PUBLISHED,
   `ip saddr ${setOf(ranges.all)} ${FRONT} vmap @inside`,
   `${FRONT} vmap @vip`,
   'ip daddr vmap @wvip',
@@ -125,7 +149,8 @@ ${chain('pre', [
   `ip saddr ${probe} ip daddr ${ranges.services.dnsAddress} udp dport ${PROBE_PORT} dnat to ${probe}`,
   ...toHostNetwork(ranges),
 ])}
-${chain('out', ['type nat hook output priority -101; policy accept;', `${FRONT} vmap @inside`, `${FRONT} vmap @vip`, 'ip daddr vmap @wvip'])}
+${chain('out', ['type nat hook output priority -101; policy accept;', MARK_PUBLISHED, `${FRONT} vmap @inside`, `${FRONT} vmap @vip`, 'ip daddr vmap @wvip'])}
+${chain('client', publishedClient(ranges))}
 ${chain('post', ['type nat hook postrouting priority 99; policy accept;', ...postrouting(ranges)])}
 ${chain('guard', [
   // Pod traffic may be translated to a loopback listener, but must not address loopback directly.
@@ -225,6 +250,8 @@ function postrouting({ own, all, isMasqueraded, services }: Ranges): string[] {
   const { gateway, probe } = reservedAddresses(own)
   return [
     `ip saddr ${probe} ip daddr ${probe} snat to ${gateway}`,
+    `meta mark and ${PUBLISHED_MARK} != 0 ct status dnat goto client`,
+    `ip saddr @${FORWARDERS} ip daddr ${own} snat to ${UNKNOWN_CLIENT} fully-random`,
     'ip saddr . ip daddr @self masquerade fully-random', // hairpin: a pod that reaches itself through a Service
     `${mark} masquerade fully-random`,
     `ip daddr ${own} return`,

@@ -15,6 +15,7 @@ import {
   digestOf,
   type ElementChanges,
   type Elements,
+  FORWARDERS,
   formatChanges,
   type Group,
   type Listing,
@@ -27,8 +28,12 @@ import { affinityRules, type Ranges, TABLE, tableText } from './rules.ts'
 type OnRejected = (frontend: string, cause: string) => void
 
 export interface Table {
-  /** Undefined removes the table. `vteps` may send to the VXLAN tunnel. Resolves with the commands that were needed. */
-  syncRules(ranges: Ranges | undefined, vteps?: readonly string[]): Promise<readonly string[]>
+  /** Undefined removes the table. The addresses are those of `Mesh`. Resolves with the commands that were needed. */
+  syncRules(
+    ranges: Ranges | undefined,
+    vteps?: readonly string[],
+    forwarders?: readonly string[],
+  ): Promise<readonly string[]>
   /**
    * Applies the elements that `make` derives from the current ones, and resolves with them; with undefined if there is
    * no table. A frontend that nft rejects is left out until it changes, and reported to `onRejected`.
@@ -57,7 +62,7 @@ export function createTable(): Table {
   let ranges: Ranges | undefined
   /** Undefined until first set; existing elements are kept until then. */
   let wanted: Elements | undefined
-  let vteps: Group = new Map()
+  let peers: Elements = new Map()
   let seen: ObservedTable | undefined
   const rejected = new Map<string, Group>()
   let [foreignChanges, lastUnread, lastRepaired] = [0, 0, 0]
@@ -66,7 +71,8 @@ export function createTable(): Table {
     const changesBefore = foreignChanges
     const before = seen ?? (await observeTable(own))
     seen = undefined // until all is written
-    const elements = new Map(wanted ?? before.elements).set(VTEPS, vteps)
+    const elements = new Map(wanted ?? before.elements)
+    for (const [set, group] of peers) elements.set(set, group)
     const changes = diffElements(before.elements, elements)
     const lines = [...missingChains(changes, before.chains), ...formatChanges(changes, TABLE)]
     const isEnough = lastUnread <= lastRepaired && before.isUpToDate && before.chains.has(`n${maxEndpoints(changes)}`)
@@ -102,11 +108,11 @@ export function createTable(): Table {
       if (isUnread) lastUnread = foreignChanges
       seen = undefined
     }),
-    syncRules: (next, addresses = []) =>
+    syncRules: (next, vteps = [], forwarders = []) =>
       serialize(async () => {
         if (!isDeepStrictEqual(next, ranges)) seen = undefined
         ranges = next
-        vteps = new Map(addresses.map((address) => [`${VTEPS} ${address}`, '']))
+        peers = new Map([addressGroup(VTEPS, vteps), addressGroup(FORWARDERS, forwarders)])
         if (next) return settle(next, false)
         wanted = undefined
         return removeTable(TABLE)
@@ -122,6 +128,10 @@ export function createTable(): Table {
         return wanted
       }),
   }
+}
+
+function addressGroup(set: string, addresses: readonly string[]): [string, Group] {
+  return [set, new Map(addresses.map((address) => [`${set} ${address}`, '']))]
 }
 
 function omitGroups(elements: Elements, omitted: Elements): Elements {
@@ -163,7 +173,7 @@ function createWriter() {
       await create(own, elements).catch((error: unknown) => {
         if (isWanted || !(error instanceof RejectedTransactionError)) throw error
         // The existing elements are from another release.
-        return create(own, new Map([...elements].filter(([group]) => group === VTEPS)))
+        return create(own, new Map([...elements].filter(([group]) => group === VTEPS || group === FORWARDERS)))
       })
       const created = readListing(await listTable())
       return { ...created, stamp: await write([], commentOf(own, created)), isUpToDate: true }

@@ -28,6 +28,7 @@ function groupOf(key: string, frontend: Frontend, before: Group | undefined): Gr
   if (frontend.hasAllPorts) return buildAllPortsGroup(key, frontend.endpoints)
   const { endpoints, internalEndpoints = [], isMasqueraded, affinityS } = frontend
   const group = new Map<string, string>()
+  if (frontend.isPublished) group.set(`published ${key}`, '')
   if (endpoints.some(isLoopback)) group.set(`hidden ${key}`, '')
   if (endpoints.length === 0) group.set(`refuse ${key}`, '')
   else group.set(`vip ${key}`, `goto ${chainOf({ endpoints: endpoints.length, isMasqueraded, affinityS })}`)

@@ -1,6 +1,7 @@
 /** Computes the Service frontends of this machine and their endpoints. Pure. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { selectsComposePods } from '../../crds/kubernetes/compose-labels.ts'
 import { forwardsAllPorts } from '../../crds/kubernetes/docker-annotations.ts'
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import { opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
@@ -39,6 +40,8 @@ export interface Frontend extends Port {
   readonly containers: readonly string[]
   /** The endpoint sees this machine instead of the client. */
   readonly isMasqueraded: boolean
+  /** A published port of a Compose service, whose clients must not get an address of the pod network. */
+  readonly isPublished?: true
   /** The session affinity timeout; undefined disables affinity. */
   readonly affinityS?: number | undefined
 }
@@ -146,6 +149,7 @@ function externalFrontends(
     endpoints,
     containers: containersOf(backends),
     isMasqueraded: !isLocal,
+    ...(selectsComposePods(spec.selector) && { isPublished: true as const }),
     affinityS: affinityOf(spec),
     ...(!isDeepStrictEqual(endpoints, internalEndpoints) && { internalEndpoints }),
   }
