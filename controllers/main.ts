@@ -53,6 +53,7 @@ import type { SharedInformers } from './garbage-collector/kinds.ts'
 import { createIngress } from './ingress/index.ts'
 import { createLoadBalancers } from './load-balancer/index.ts'
 import { createMachineLifecycle, type MachineLifecycle } from './machine-lifecycle/index.ts'
+import { createNamespaceIsolation } from './namespace-isolation/index.ts'
 import { createNetworkIsolation } from './network-isolation/index.ts'
 import { createPersistentVolumes } from './persistent-volumes/index.ts'
 import { createScheduler } from './scheduler/index.ts'
@@ -243,6 +244,7 @@ function createNetworkControllers(
   return [
     createSubnets({ ...shared, pods, services }),
     createNetworkIsolation(shared),
+    createNamespaceIsolation(shared),
     slices,
     legacyEndpoints,
     createEndpointSlices({ ...shared, pods, services, slices, legacyEndpoints }),

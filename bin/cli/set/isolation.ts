@@ -2,6 +2,12 @@
 
 import { Namespace, NetworkPolicy, Service } from '../../../crds/index.ts'
 import type { ObjectOf } from '../../../crds/kind/kind.ts'
+import { selectsComposePods } from '../../../crds/kubernetes/compose-labels.ts'
+import {
+  ISOLATION_LABEL,
+  NON_COMPOSE_PODS,
+  SAME_NAMESPACE_POLICY,
+} from '../../../crds/kubernetes/namespace-isolation.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import type { Draft } from '../../../lib/client/client.ts'
@@ -10,9 +16,6 @@ import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 
 type PolicySpec = NonNullable<Draft<typeof NetworkPolicy>['spec']>
-
-/** Marks the policies that this command maintains. */
-const MANAGED_LABEL = 'flotilla.dev/isolation'
 
 export async function isolateNamespace(session: Session, name: string): Promise<void> {
   const { api, out, signal } = session
@@ -37,9 +40,13 @@ export async function isolateNamespace(session: Session, name: string): Promise<
 async function applyPolicies({ api, out, signal }: Session, namespace: string): Promise<void> {
   const client = typedClient(api)
   const scope = { namespace, signal }
-  const { items: existing } = await client.list(NetworkPolicy, scope)
+  const { items: policies } = await client.list(NetworkPolicy, scope)
+  // A Compose project isolates its own pods, which our policies do not select.
+  const existing = policies.filter(
+    ({ metadata, spec }) => metadata.labels?.[ISOLATION_LABEL] || !selectsComposePods(spec?.podSelector?.matchLabels),
+  )
   // Policies add up, so ours would allow traffic that the user's deny.
-  if (existing.some(({ metadata }) => !metadata.labels?.[MANAGED_LABEL]))
+  if (existing.some(({ metadata }) => !metadata.labels?.[ISOLATION_LABEL]))
     return await out.line(`namespace/${namespace} has NetworkPolicies of its own, so none was added or changed`)
 
   const { items: services } = await client.list(Service, scope)
@@ -56,7 +63,7 @@ async function applyPolicies({ api, out, signal }: Session, namespace: string): 
     else
       await client.create(
         NetworkPolicy,
-        { metadata: { name, namespace, labels: { [MANAGED_LABEL]: 'true' } }, spec },
+        { metadata: { name, namespace, labels: { [ISOLATION_LABEL]: 'true' } }, spec },
         scope,
       )
     await out.line(`networkpolicy/${namespace}/${name} applied`)
@@ -87,9 +94,12 @@ function planPolicies(
     const published = (spec.ports ?? []).filter(
       ({ port, name = '' }) => isExternal || routed.includes(port) || routed.includes(name),
     )
-    if (published.length === 0 || Object.keys(selector).length === 0) continue
+    if (published.length === 0 || Object.keys(selector).length === 0 || selectsComposePods(selector)) continue
     const ports = published.map(({ protocol, port, targetPort }) => ({ protocol, port: targetPort ?? port }))
     policies.set(`published-${metadata.name}`, { podSelector: { matchLabels: selector }, ingress: [{ ports }] })
   }
-  return policies.set('same-namespace', { podSelector: {}, ingress: [{ from: [{ podSelector: {} }] }] })
+  return policies.set(SAME_NAMESPACE_POLICY, {
+    podSelector: NON_COMPOSE_PODS,
+    ingress: [{ from: [{ podSelector: {} }] }],
+  })
 }

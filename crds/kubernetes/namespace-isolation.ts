@@ -1,0 +1,13 @@
+/** The NetworkPolicies of `flotilla set isolation`. */
+import { MANAGED_BY, MANAGED_BY_LABEL } from './compose-labels.ts'
+
+/** Marks the policies that the command maintains. */
+export const ISOLATION_LABEL = 'flotilla.dev/isolation'
+
+/** The policy that opens the pods of a namespace to each other. */
+export const SAME_NAMESPACE_POLICY = 'same-namespace'
+
+/** The pods of that policy. Policies add up, so it would otherwise connect all networks of a Compose project. */
+export const NON_COMPOSE_PODS = {
+  matchExpressions: [{ key: MANAGED_BY_LABEL, operator: 'NotIn' as const, values: [MANAGED_BY] }],
+}
