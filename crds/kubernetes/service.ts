@@ -6,7 +6,7 @@ import { isRecord, recordAt, recordsAt } from '../kind/record.ts'
 import { type AddressField, checkSpecialAddresses } from '../subnet/endpoint-address.ts'
 import { forwardsAllPorts } from './docker-annotations.ts'
 import { warnAboutSourceRanges } from './fields/service.ts'
-import { checkServiceAliases } from './rules/docker-annotations.ts'
+import { checkServiceAliases, checkSharedNetworks } from './rules/docker-annotations.ts'
 import { checkServiceFields } from './rules/network.ts'
 import { hasNodePorts, SERVICE_ALLOCATOR } from './service-allocation.ts'
 import { defineBuiltIn, setDefaults } from './shared/built-in.ts'
@@ -127,7 +127,7 @@ export const Service = defineBuiltIn({
   ],
   applyDefaults: completeService,
   check: checkService,
-  ratcheted: (service) => [...checkServiceFields(service), ...checkServiceAliases(service)],
+  ratcheted: (service) => [...checkServiceFields(service), ...checkServiceAliases(service), ...checkSharedNetworks(service)],
   warn: warnAboutSourceRanges,
   allocator: SERVICE_ALLOCATOR,
 })

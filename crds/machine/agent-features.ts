@@ -10,6 +10,9 @@ export const IMAGE_SHARING = 'ImageSharing'
 /** Runs pods as the kubelet of Kubernetes 1.34 does. It decides the version that the Node reports. */
 export const KUBELET_1_34 = 'Kubelet1.34'
 
+/** Resolves the names of crds/kubernetes/shared-networks.ts. */
+export const SHARED_NETWORK_NAMES = 'SharedNetworkNames'
+
 /** Reports the copies of data that it stores, and starts a Unit only on its current copy. */
 export const DATA_COPY_REPORTS = 'DataCopyReports'
 
@@ -24,6 +27,7 @@ export const AGENT_FEATURES: readonly string[] = [
   DOCKER_ANNOTATIONS,
   IMAGE_SHARING,
   KUBELET_1_34,
+  SHARED_NETWORK_NAMES,
   SECRET_ARGUMENTS,
   NAMESPACE_IMAGES,
   DATA_COPY_REPORTS,

@@ -2,8 +2,10 @@
 import type { Answer, SrvAnswer, StringAnswer, TxtAnswer } from 'dns-packet'
 import { checkServiceAlias, listAnnotation, SERVICE_ALIASES } from '../../crds/kubernetes/docker-annotations.ts'
 import type { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
+import type { NamespaceLabels } from '../../crds/kubernetes/shared-networks.ts'
 import { parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import { slicesByService } from '../services/endpoints.ts'
+import { type Aliases, listSharedNames } from './shared-names.ts'
 
 export const CLUSTER_DOMAIN = 'cluster.local'
 export const MACHINES_DOMAIN = 'machines.flotilla'
@@ -21,12 +23,13 @@ export type Records = ReadonlyMap<string, readonly DnsRecord[]>
 interface DnsRecordSources {
   readonly services: readonly Readonly<Service>[]
   readonly slices: readonly Readonly<EndpointSlice>[]
+  readonly namespaces?: NamespaceLabels
   readonly dnsAddress: string
   /** Addresses by name. */
   readonly machines: ReadonlyMap<string, string>
 }
 
-export function buildDnsRecords({ services, slices, machines, dnsAddress }: DnsRecordSources): Records {
+export function buildDnsRecords({ services, slices, namespaces = {}, machines, dnsAddress }: DnsRecordSources): Records {
   const records = new Map<string, Map<string, DnsRecord>>()
   const add: Add = (name, record) => {
     const key = name.toLowerCase()
@@ -41,7 +44,9 @@ export function buildDnsRecords({ services, slices, machines, dnsAddress }: DnsR
     const { name, namespace } = service.metadata
     addService(add, service, qualifiedName(name, namespace), slicesOf.get(`${namespace}/${name}`) ?? [])
   }
-  addAliases(add, services, records)
+  addAliases(add, services.map(ownAliasesOf), services, records)
+  // Added last, so that a project's own names take precedence.
+  addAliases(add, listSharedNames(services, namespaces), services, records)
   return new Map([...records].map(([name, all]) => [name, [...all.values()]]))
 }
 
@@ -51,23 +56,27 @@ export function qualifiedName(name: string, namespace = ''): string {
 
 type Add = (name: string, record: DnsRecord) => void
 
+function ownAliasesOf(service: Readonly<Service>): Aliases {
+  return { service, namespace: service.metadata.namespace, names: listAnnotation(service, SERVICE_ALIASES) }
+}
+
 /**
  * An alias has the addresses of all Services that list it, as in Docker. It never changes the name of a Service or of an
  * endpoint. A CNAME record cannot share its name, so it counts only if it is alone.
  */
 function addAliases(
   add: Add,
+  wanted: readonly Aliases[],
   services: DnsRecordSources['services'],
   records: ReadonlyMap<string, ReadonlyMap<string, DnsRecord>>,
 ): void {
   const aliases = new Map<string, DnsRecord[]>()
-  for (const service of services) {
-    const { name, namespace } = service.metadata
-    for (const alias of listAnnotation(service, SERVICE_ALIASES)) {
+  for (const { service, namespace, names } of wanted) {
+    for (const alias of names) {
       // An older server may have stored any value.
       if (checkServiceAlias(alias) !== undefined) continue
       const aliasName = qualifiedName(alias.toLowerCase(), namespace)
-      const own = records.get(qualifiedName(name, namespace))?.values() ?? []
+      const own = records.get(qualifiedName(service.metadata.name, service.metadata.namespace))?.values() ?? []
       aliases.set(aliasName, [...(aliases.get(aliasName) ?? []), ...own])
     }
   }

@@ -5,6 +5,7 @@ import { EndpointSlice, Service } from '../../crds/kubernetes/index.ts'
 import { opensLoadBalancerPorts } from '../../crds/kubernetes/load-balancer.ts'
 import { Namespace } from '../../crds/kubernetes/namespace.ts'
 import { zoneOf } from '../../crds/kubernetes/node-labels.ts'
+import type { NamespaceLabels } from '../../crds/kubernetes/shared-networks.ts'
 import { listReservedSockets } from '../../crds/machine/listening-sockets.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { Unit } from '../../crds/unit/unit.ts'
@@ -14,6 +15,7 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { ALLOWED_PORTS, readAllowedPorts } from '../../lib/ports/allowed-ports.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
+import { labelsOf } from '../network-policy/workloads.ts'
 import { type IsInRotation, trackRotation } from './departures.ts'
 import {
   type Port,
@@ -34,6 +36,8 @@ export interface Objects {
   readonly zone?: string
   /** Absent from a copy that version 0.4 wrote. */
   readonly reserved?: ReservedPorts
+  /** Absent from a copy that version 0.4 wrote. */
+  readonly namespaces?: NamespaceLabels
 }
 
 export interface ServiceCache {
@@ -94,7 +98,10 @@ export function watchServices(options: ServiceCacheOptions, signal: AbortSignal)
     onChange()
   })
   const units = watchUnitPorts(options, onChange)
-  const settings = watchSettings(options, onChange)
+  const settings = watchSettings(options, () => {
+    forDns = undefined
+    onChange()
+  })
   const informers = [services, slices, units.informer, ...settings.informers]
   const stopped = Promise.all(informers.map((informer) => informer.start(signal)))
   const synced = Promise.all(informers.map(({ ready }) => ready)).then(() => {
@@ -176,19 +183,21 @@ function watchUnitPorts({ client, machineName, log }: ServiceCacheOptions, onCha
   return { informer, ports: () => ports }
 }
 
-type MachineSettings = Pick<Objects, 'zone' | 'reserved'>
+type MachineSettings = Pick<Objects, 'zone' | 'reserved' | 'namespaces'>
 
-/** Calls `onChange` only when the zone of this machine or the reservations of its ports change. */
+/** Calls `onChange` only when the zone of this machine, the reservations of its ports or a namespace changes. */
 function watchSettings({ client, machineName, log }: ServiceCacheOptions, onChange: () => void) {
   let last: MachineSettings | undefined
+  let labels: NamespaceLabels | undefined
   const read = (): MachineSettings => {
+    labels ??= labelsOf(namespaces.list())
     const machine = machines.get(machineName)
     const sockets = listReservedSockets(machine?.status, new Date())
     const allowed = namespaces
       .inGroup(groupByAllowedPorts, ALLOWED_PORTS)
       .map((namespace) => ({ namespace: namespace.metadata.name, ports: readAllowedPorts(namespace) }))
     const joinedAt = machine?.metadata.creationTimestamp ?? undefined
-    return { zone: machine ? zoneOf(machine) : '', reserved: { sockets, joinedAt, allowed } }
+    return { zone: machine ? zoneOf(machine) : '', reserved: { sockets, joinedAt, allowed }, namespaces: labels }
   }
   const update = (): void => {
     const next = read()
@@ -196,9 +205,13 @@ function watchSettings({ client, machineName, log }: ServiceCacheOptions, onChan
     last = next
     onChange()
   }
+  const onNamespace = (): void => {
+    labels = undefined
+    onChange()
+  }
   const fieldSelector = fieldEquals('metadata.name', machineName)
   const machines: Informer<Machine> = createInformer({ client, kind: Machine, fieldSelector, onChange: update, log })
-  const namespaces: Informer<Namespace> = createInformer({ client, kind: Namespace, onChange: update, log })
+  const namespaces: Informer<Namespace> = createInformer({ client, kind: Namespace, onChange: onNamespace, log })
   return { informers: [machines, namespaces], read }
 }
 

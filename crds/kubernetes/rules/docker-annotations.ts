@@ -14,9 +14,11 @@ import {
   SERVICE_ALIASES,
 } from '../docker-annotations.ts'
 import { forbidden } from '../shared/violations.ts'
+import { readSharedNetworks, SHARED_NETWORKS } from '../shared-networks.ts'
 
 /** Every machine stores the addresses of a Service once for each alias. */
 const MAX_ALIASES = 64
+const MAX_NETWORKS = 256
 const MAX_ID = 2 ** 31 - 1
 const ACCOUNT_NAME = /^\w[\w.@$-]{0,255}$/
 
@@ -59,6 +61,13 @@ export function checkServiceAliases(service: ApiObject): Violation[] {
     const message = checkServiceAlias(alias)
     return message === undefined ? [] : [{ path, value: alias, message }]
   })
+}
+
+export function checkSharedNetworks(service: ApiObject): Violation[] {
+  const networks = readSharedNetworks(service)
+  if (networks !== undefined && Object.keys(networks).length <= MAX_NETWORKS) return []
+  const message = `must be a JSON object with at most ${MAX_NETWORKS} network names, each with a label selector`
+  return [forbidden(annotationPath(SHARED_NETWORKS), message)]
 }
 
 function checkFilledVolumes(_value: string, pod: Json): string | undefined {

@@ -1,5 +1,6 @@
 // deadline: 120 s
 /** `flotilla status --production` and the commands that it prints, with real controllers and simulated machines. */
+import { until } from '../../support/until.ts'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -120,6 +121,16 @@ step("a tenant's namespace is isolated, except for its published port", async ()
   await run('flotilla delete ingress web -n team')
   await run('flotilla set isolation team')
   assert.equal(await readRules(), [sameNamespace])
+})
+
+step('an isolation that 0.4.0 has set stops selecting the pods of Compose projects', async () => {
+  const scope = { namespace: 'team' }
+  const readSelector = async () => (await fleet.admin.get(NetworkPolicy, 'same-namespace', scope)).spec?.podSelector
+  const selector = await readSelector()
+  const body = { spec: { podSelector: { matchExpressions: null } } }
+  await fleet.admin.patch(NetworkPolicy, 'same-namespace', { ...scope, type: 'merge', body })
+  await until(async () => (await readSelector())?.matchExpressions, { what: 'the narrowed policy' })
+  assert.equal(await readSelector(), selector)
 })
 
 step('a missing permission makes an item unknown, with an exit code of its own', async () => {

@@ -1,6 +1,5 @@
 /** Maps a project, plans its changes and runs every check, without writing to the fleet. */
 
-import { isComposeObject } from '../../../../crds/kubernetes/compose-labels.ts'
 import { NAMESPACES } from '../../../../lib/client/resources.ts'
 import { run } from '../../../../lib/os/command.ts'
 import { hasPermission, permissionFor } from '../../client/permissions.ts'
@@ -9,7 +8,6 @@ import type { Change } from '../../objects/atomic/change.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { type Problem, ProjectError } from '../error.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
-import { describeClosedNetwork, listFleetWideNetworks } from '../mapping/networks.ts'
 import type { ComposeProject } from '../schema.ts'
 import { translateProject } from '../translate.ts'
 import { checkPlan } from './checks.ts'
@@ -19,6 +17,7 @@ import type { Operation } from './operation.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './ownership.ts'
 import { type ProjectPlan, planProject } from './plan.ts'
 import { isPublishingService, warnOfUncheckedPorts } from './ports.ts'
+import { listClosedNetworks, warnOfSharedNetworks } from './shared-networks.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './state.ts'
 
 /** A plan that has passed its checks. The transaction has its dry-run results. */
@@ -57,11 +56,10 @@ export async function prepareProject(
   if (namesake !== undefined) problems.unshift(namesake)
   if (problems.length > 0) throw new ProjectError(problems)
 
-  const closedNetworks = writesNamespace ? [] : listClosedNetworks(project, state)
   const warnings = [
     ...mapped.warnings,
     ...(await warnOfUncheckedPorts(session, plan)),
-    ...closedNetworks.map((key) => describeClosedNetwork(key, state.namespace)),
+    ...(await warnOfSharedNetworks(session, project, state, writesNamespace)),
   ]
   return { plan, warnings, isChanging }
 }
@@ -76,11 +74,6 @@ export async function findProblems(
   const manifests = plan.manifests.filter((each) => refusals.length === 0 || isPublishingService(each))
   const objections = await dryRunProject(transaction, { ...plan, manifests })
   return [...refusals, ...checkPlan(plan), ...objections.map((formatted) => ({ formatted }))]
-}
-
-/** The external networks that the project cannot join until its namespace is labeled. */
-function listClosedNetworks(project: ComposeProject, { namespaceObject }: ProjectState): string[] {
-  return namespaceObject && isComposeObject(namespaceObject) ? [] : listFleetWideNetworks(project)
 }
 
 /** The project's directory is recorded only along with another change, so that a second checkout writes nothing. */

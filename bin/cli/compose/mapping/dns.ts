@@ -9,8 +9,10 @@ import {
   SERVICE_ALIASES,
 } from '../../../../crds/kubernetes/docker-annotations.ts'
 import { checkSubdomain } from '../../../../crds/kubernetes/shared/names.ts'
+import { SHARED_NETWORKS } from '../../../../crds/kubernetes/shared-networks.ts'
 import { objectMetadata, type PodFields, type ServiceContext, type ServicePart } from './context.ts'
 import { workloadName } from './names.ts'
+import { formatSharedNetworks, listNetworks } from './network-members.ts'
 
 /** The kernel's limit. */
 const MAX_HOSTNAME_LENGTH = 64
@@ -38,7 +40,8 @@ function listOwnNames({ name, service, objectName }: ServiceContext): string[] {
  */
 function buildService(context: ServiceContext): ApiObject {
   const aliases = listAliases(context)
-  const annotations = { [ALL_PORTS]: 'true', ...(aliases.length > 0 && { [SERVICE_ALIASES]: aliases.join(',') }) }
+  const networks = listNetworks(context.project, Object.keys(context.service.networks ?? {}))
+  const annotations = { [ALL_PORTS]: 'true', [SHARED_NETWORKS]: formatSharedNetworks(networks), ...(aliases.length > 0 && { [SERVICE_ALIASES]: aliases.join(',') }) }
   return {
     apiVersion: 'v1',
     kind: 'Service',

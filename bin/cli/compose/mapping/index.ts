@@ -8,7 +8,8 @@ import { mapDns } from './dns.ts'
 import { createFindings, type Findings } from './findings.ts'
 import { mapHttps } from './https.ts'
 import type { MappingInput } from './input.ts'
-import { namespaceName, projectLabels } from './names.ts'
+import { namespaceName } from './names.ts'
+import { namespaceLabels } from './network-members.ts'
 import { mapMembership, mapNetworks } from './networks.ts'
 import { type MountedService, mapNodeSelector, type Placement, planPlacements } from './placement.ts'
 import { mapVolumes } from './pod-volumes.ts'
@@ -36,7 +37,7 @@ export function mapProject(input: MappingInput): MappedProject {
 
   const namespace = namespaceName(project.name)
   const shared = [
-    { apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace, labels: { ...projectLabels(project.name) } } },
+    { apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace, labels: { ...namespaceLabels(project) } } },
     ...buildClaims(input, mounted, findings),
     ...mapNetworks(project, findings),
   ]
