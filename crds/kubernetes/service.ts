@@ -127,7 +127,11 @@ export const Service = defineBuiltIn({
   ],
   applyDefaults: completeService,
   check: checkService,
-  ratcheted: (service) => [...checkServiceFields(service), ...checkServiceAliases(service), ...checkSharedNetworks(service)],
+  ratcheted: (service) => [
+    ...checkServiceFields(service),
+    ...checkServiceAliases(service),
+    ...checkSharedNetworks(service),
+  ],
   warn: warnAboutSourceRanges,
   allocator: SERVICE_ALLOCATOR,
 })

@@ -29,7 +29,13 @@ interface DnsRecordSources {
   readonly machines: ReadonlyMap<string, string>
 }
 
-export function buildDnsRecords({ services, slices, namespaces = {}, machines, dnsAddress }: DnsRecordSources): Records {
+export function buildDnsRecords({
+  services,
+  slices,
+  namespaces = {},
+  machines,
+  dnsAddress,
+}: DnsRecordSources): Records {
   const records = new Map<string, Map<string, DnsRecord>>()
   const add: Add = (name, record) => {
     const key = name.toLowerCase()

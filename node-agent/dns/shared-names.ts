@@ -1,7 +1,12 @@
 /** Finds the names that Compose projects resolve across a shared network. Pure. */
 import { listAnnotation, SERVICE_ALIASES } from '../../crds/kubernetes/docker-annotations.ts'
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { admits, listMemberships, type Membership, type NamespaceLabels } from '../../crds/kubernetes/shared-networks.ts'
+import {
+  admits,
+  listMemberships,
+  type Membership,
+  type NamespaceLabels,
+} from '../../crds/kubernetes/shared-networks.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 
 /** Additional names of a Service in a namespace. */
@@ -28,7 +33,9 @@ function listNamesInNetwork(members: readonly Member[], labels: NamespaceLabels)
   return members.flatMap((member) => {
     const { service } = member
     // A name with dots could divert another project's connections to a public host.
-    const names = [service.metadata.name, ...listAnnotation(service, SERVICE_ALIASES)].filter((name) => !name.includes('.'))
+    const names = [service.metadata.name, ...listAnnotation(service, SERVICE_ALIASES)].filter(
+      (name) => !name.includes('.'),
+    )
     return projects
       .filter((other) => other.namespace !== member.namespace)
       .filter((other) => admits(other, member, labels) && admits(member, other, labels))

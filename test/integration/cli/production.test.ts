@@ -1,6 +1,6 @@
 // deadline: 120 s
 /** `flotilla status --production` and the commands that it prints, with real controllers and simulated machines. */
-import { until } from '../../support/until.ts'
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -14,6 +14,7 @@ import { fixItem, type RunLine, splitArguments, statusCommand, untilItem } from 
 import { startReceiver } from '../../support/receiver.ts'
 import { scenario } from '../../support/scenario.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
 import {
   deployment,
   ingress,

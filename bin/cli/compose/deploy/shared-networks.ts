@@ -1,14 +1,25 @@
 /** Explains why a project is not connected to the others that use the same network. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { selects } from '../../../../crds/kind/label-selector.ts'
-import { admits, listMemberships, type Membership, type NamespaceLabels } from '../../../../crds/kubernetes/shared-networks.ts'
+import {
+  admits,
+  listMemberships,
+  type Membership,
+  type NamespaceLabels,
+} from '../../../../crds/kubernetes/shared-networks.ts'
 import { SHARED_NETWORK_NAMES } from '../../../../crds/machine/agent-features.ts'
 import { NAMESPACES, SERVICES } from '../../../../lib/client/resources.ts'
 import { readFleetInfo } from '../../client/fleet-info.ts'
 import { hasPermission, permissionFor } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { listAll } from '../../ingress/objects.ts'
-import { admissionLabels, listNetworks, type Network, namespaceLabels, selectNamespaces } from '../mapping/network-members.ts'
+import {
+  admissionLabels,
+  listNetworks,
+  type Network,
+  namespaceLabels,
+  selectNamespaces,
+} from '../mapping/network-members.ts'
 import { PROJECTS_KEY } from '../mapping/networks.ts'
 import type { ComposeProject } from '../schema.ts'
 import type { ProjectState } from './state.ts'
@@ -56,9 +67,14 @@ async function warnOfOlderAgents(session: Reader): Promise<string[]> {
 
 /** Undefined for a user who cannot see other projects. */
 async function readDeployed(session: Reader): Promise<Deployed | undefined> {
-  const allowed = await Promise.all([SERVICES, NAMESPACES].map((type) => hasPermission(session, permissionFor('list', type))))
+  const allowed = await Promise.all(
+    [SERVICES, NAMESPACES].map((type) => hasPermission(session, permissionFor('list', type))),
+  )
   if (allowed.includes(false)) return undefined
-  const [services, namespaces] = await Promise.all([listAll<ApiObject>(session, SERVICES), listAll<ApiObject>(session, NAMESPACES)])
+  const [services, namespaces] = await Promise.all([
+    listAll<ApiObject>(session, SERVICES),
+    listAll<ApiObject>(session, NAMESPACES),
+  ])
   const labels = Object.fromEntries(namespaces.map(({ metadata }) => [metadata.name, metadata.labels ?? {}]))
   return { members: services.flatMap(listMemberships), labels }
 }
@@ -73,7 +89,9 @@ function describeMissingPeers(network: Network, namespace: string, { members, la
   const { key, name, listed, isExternal } = network
   const others = members.filter((member) => member.network === name && member.namespace !== namespace)
   if (others.length === 0 && isExternal)
-    return [`network ${key}: no other project shares ${name} yet; apply those that use it, also if 0.4.0 has deployed them`]
+    return [
+      `network ${key}: no other project shares ${name} yet; apply those that use it, also if 0.4.0 has deployed them`,
+    ]
 
   const own = { network: name, namespace, admitted: selectNamespaces(network) }
   const wanted = others.filter((other) => listed?.includes(other.namespace) ?? true)

@@ -41,7 +41,11 @@ function listOwnNames({ name, service, objectName }: ServiceContext): string[] {
 function buildService(context: ServiceContext): ApiObject {
   const aliases = listAliases(context)
   const networks = listNetworks(context.project, Object.keys(context.service.networks ?? {}))
-  const annotations = { [ALL_PORTS]: 'true', [SHARED_NETWORKS]: formatSharedNetworks(networks), ...(aliases.length > 0 && { [SERVICE_ALIASES]: aliases.join(',') }) }
+  const annotations = {
+    [ALL_PORTS]: 'true',
+    [SHARED_NETWORKS]: formatSharedNetworks(networks),
+    ...(aliases.length > 0 && { [SERVICE_ALIASES]: aliases.join(',') }),
+  }
   return {
     apiVersion: 'v1',
     kind: 'Service',

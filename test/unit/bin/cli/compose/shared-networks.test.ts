@@ -35,7 +35,8 @@ function describeGuest(ownerNetwork: object, guestNetwork: object, tenantLabels?
   const db = { namespace: 'my-shop', ...owner.template('db').metadata }
   const app = { namespace: 'guest', ...guest.template('app').metadata }
   const policies = [owner, guest].map(({ find }) => find('NetworkPolicy', 'network.back'))
-  const reaches = (from: Json, to: Json) => peerSelectorsOf(policies, [to]).some((peer) => isPeer(from, peer, namespaces))
+  const reaches = (from: Json, to: Json) =>
+    peerSelectorsOf(policies, [to]).some((peer) => isPeer(from, peer, namespaces))
 
   const services = [
     { ...owner.find('Service', 'db'), spec: { clusterIP: '10.96.1.1' } },
@@ -45,7 +46,9 @@ function describeGuest(ownerNetwork: object, guestNetwork: object, tenantLabels?
   const resolve = (name: string) => records.get(qualifiedName(name, 'guest'))?.map(({ data }) => data)
   assert.equal([resolve('web'), resolve('db.example')], [['10.96.1.2'], undefined])
   assert.is(records.has(qualifiedName('app', 'my-shop')), resolve('db') !== undefined)
-  return [reaches(app, db) && 'connects', reaches(db, app) && 'accepts', resolve('db') && 'resolves'].filter(Boolean).join(' ')
+  return [reaches(app, db) && 'connects', reaches(db, app) && 'accepts', resolve('db') && 'resolves']
+    .filter(Boolean)
+    .join(' ')
 }
 
 test("an administrator's projects share a network by its name", () => {
