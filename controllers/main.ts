@@ -41,6 +41,7 @@ import { aborted, sleep, systemClock } from '../lib/time/clock.ts'
 import { createAcme } from './acme/index.ts'
 import { createAutoscalers } from './autoscaler/index.ts'
 import { createBackups } from './backups/index.ts'
+import { createComposeRecovery } from './compose-recovery/index.ts'
 import { createDataCopies } from './data-copies/index.ts'
 import { createDisruption } from './disruption/index.ts'
 import { createStaleTargetCleaner } from './disruption/stale-targets.ts'
@@ -266,6 +267,7 @@ function createWorkloadControllers(
     createCronJobs({ ...shared, cronJobs, jobs }),
     createDaemonSets({ ...shared, sets: daemons, revisions, pods }),
     createStatefulSets({ ...shared, sets: statefulSets, claims, revisions, pods }),
+    createComposeRecovery({ ...shared, deployments, statefulSets, jobs, pods }),
     createFailureCounter({
       ...shared,
       pods,

@@ -2,12 +2,12 @@
 
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { RESIZED } from '../../crds/kubernetes/pod/resize.ts'
-import { HOST_CRASHED } from '../../crds/machine/host-crash.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE } from '../../crds/unit/unit-conditions.ts'
 import { describeResult } from '../../lib/agent-api/observed-unit.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { isInterruption } from '../../lib/workloads/exits.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { controllerKind } from '../../lib/workloads/owner-references.ts'
 import { mayRunPeriodically } from '../../lib/workloads/periodic-units.ts'
@@ -51,7 +51,7 @@ export function findPodFailure(pod: Readonly<Pod>, machine: Readonly<Machine> | 
 
 function findCrash(pod: Readonly<Pod>, { name, lastState }: ContainerStatus): Failure | undefined {
   const exit = lastState?.terminated
-  if (!exit?.startedAt || !exit.finishedAt || exit.reason === RESIZED || exit.reason === HOST_CRASHED) return undefined
+  if (!exit?.startedAt || !exit.finishedAt || exit.reason === RESIZED || isInterruption(exit.reason)) return undefined
   const atMs = Date.parse(exit.finishedAt)
   if (atMs - Date.parse(exit.startedAt) < MIN_RUN_MS) return undefined
   // A container that fails its liveness probe may still shut down cleanly.

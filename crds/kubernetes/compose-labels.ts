@@ -3,6 +3,8 @@
 export const PROJECT_LABEL = 'flotilla.dev/compose-project'
 /** On the pod of a `compose run`. */
 export const ONE_OFF_LABEL = 'flotilla.dev/compose-one-off'
+/** On the pods and objects of one service. Its value is the service's name as the file spells it. */
+export const SERVICE_LABEL = 'app.kubernetes.io/name'
 export const MANAGED_BY_LABEL = 'app.kubernetes.io/managed-by'
 export const MANAGED_BY = 'flotilla-compose'
 /** Exists in every fleet and is empty, so it stands in for a namespace that must not be created before the checks. */

@@ -25,6 +25,12 @@ export const ALL_PORTS = 'flotilla.dev/all-ports'
 /** On a pod: comma-separated names that resolve to its own address, so that its programs can listen on them. */
 export const OWN_NAMES = 'flotilla.dev/own-names'
 
+/**
+ * On a pod: `no`, `on-failure` or `on-failure:N`. It replaces a `restartPolicy` of Always or OnFailure for a container's
+ * own exits. A ReplicaSet or StatefulSet does not replace a pod that has ended in this way.
+ */
+export const RESTART_POLICY = 'flotilla.dev/restart-policy'
+
 /** A Pod, a pod template or a Service. */
 export interface Annotated {
   readonly metadata?: { readonly annotations?: Readonly<Record<string, string>> | undefined } | undefined
@@ -60,6 +66,13 @@ export function parseHealthCheckTiming(text: string): z.ZodSafeParseResult<Healt
   } catch {
     return HealthCheckTiming.safeParse(text)
   }
+}
+
+/** The number of retries that a value of `RESTART_POLICY` allows. Undefined if it is invalid. */
+export function parseRetryLimit(policy: string): number | undefined {
+  if (policy === 'no') return 0
+  const match = /^on-failure(?::([1-9]\d*))?$/.exec(policy)
+  return match ? Number(match[1] ?? Number.POSITIVE_INFINITY) : undefined
 }
 
 export function wantsDockerDns({ metadata }: Annotated): boolean {

@@ -11,3 +11,6 @@ export const REVISION_HASH = 'controller-revision-hash'
 export function isRestrictedNodeLabel(key: string): boolean {
   return `.${key}`.includes('.node-restriction.kubernetes.io/')
 }
+
+/** On a Deployment or StatefulSet: the comma-separated UIDs of exited pods whose replicas are to start again. */
+export const START_EXITED = 'flotilla.dev/start-exited'

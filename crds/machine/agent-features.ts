@@ -22,12 +22,16 @@ export const SECRET_ARGUMENTS = 'SecretArguments'
 /** Runs the image of a namespace only in the pods of that namespace. */
 export const NAMESPACE_IMAGES = 'NamespaceImages'
 
+/** Honors the annotation `RESTART_POLICY`, and tells a container's own exit from an interruption. */
+export const RESTART_POLICIES = 'RestartPolicies'
+
 /** The features of this release's agent. */
 export const AGENT_FEATURES: readonly string[] = [
   DOCKER_ANNOTATIONS,
   IMAGE_SHARING,
   KUBELET_1_34,
   SHARED_NETWORK_NAMES,
+  RESTART_POLICIES,
   SECRET_ARGUMENTS,
   NAMESPACE_IMAGES,
   DATA_COPY_REPORTS,

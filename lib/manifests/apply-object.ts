@@ -2,7 +2,7 @@
 
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { isRecord, ownField, setOwnProperty } from '../../crds/kind/record.ts'
-import { LAST_APPLIED } from '../../crds/kubernetes/well-known-keys.ts'
+import { LAST_APPLIED, START_EXITED } from '../../crds/kubernetes/well-known-keys.ts'
 import { retry } from '../async/retry.ts'
 import { ignoreApiError, isApiError } from '../client/api-error.ts'
 import { collectionPath, objectPath, type ResourceType } from '../client/resources.ts'
@@ -180,7 +180,9 @@ export function fieldManagerOf(options: {
 export function withLastApplied(object: ApiObject): ApiObject {
   const { [LAST_APPLIED]: _, ...annotations } = object.metadata.annotations ?? {}
   const bare = { ...object, metadata: { ...object.metadata, annotations } }
-  const memory = `${goJson(bare)}\n`
+  // A one-time request is not remembered, because the next apply would write only to remove it.
+  const { [START_EXITED]: _request, ...lasting } = annotations
+  const memory = `${goJson({ ...bare, metadata: { ...bare.metadata, annotations: lasting } })}\n`
   return { ...bare, metadata: { ...bare.metadata, annotations: { ...annotations, [LAST_APPLIED]: memory } } }
 }
 

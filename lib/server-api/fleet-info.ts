@@ -15,6 +15,8 @@ export const SERVER_FEATURES = [
   'UnitRestartAdmission',
   // Admission checks the ports that Services and pods open on the machines.
   'PortAdmission',
+  // Workload controllers record the pods that have exited by themselves, and do not replace them.
+  'RestartPolicies',
   // Admission warns of the risks of a drain, a removal, a transfer and a backup schedule.
   'DataWarnings',
   // `namespaces/NAME/images`, and the refusal to delete a LoadedImage that is in use.

@@ -6,7 +6,8 @@ import * as z from 'zod'
 import { type Annotated, listAnnotation } from '../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodCondition } from '../../crds/kubernetes/pod/status.ts'
-import { REVISION_HASH } from '../../crds/kubernetes/well-known-keys.ts'
+import { REVISION_HASH, START_EXITED } from '../../crds/kubernetes/well-known-keys.ts'
+import { HOST_CRASHED } from '../../crds/machine/host-crash.ts'
 
 /** Pod condition: its containers have exited by themselves, and their restart policy leaves them stopped. */
 export const EXITED_CONDITION = 'flotilla.dev/Exited'
@@ -17,8 +18,6 @@ export const INTERRUPTED = 'Interrupted'
 
 /** On a Deployment, ReplicaSet or StatefulSet, written by its controller: a JSON list of `ReplicaExit`. */
 export const EXITS = 'flotilla.dev/exits'
-/** On a Deployment or StatefulSet: the comma-separated UIDs of exited pods whose replicas are to start again. */
-export const START_EXITED = 'flotilla.dev/start-exited'
 
 const ReplicaExit = z.object({
   podName: z.string(),
@@ -81,10 +80,20 @@ export function recordExits(
 }
 
 /** The merge patch that starts these replicas of a Deployment or StatefulSet again. */
-export function startExitedPatch(exits: readonly ReplicaExit[]): object {
+export function startExitedPatch(exits: readonly ReplicaExit[]): { metadata: { annotations: Record<string, string> } } {
   return { metadata: { annotations: { [START_EXITED]: exits.map(({ uid }) => uid).join(',') } } }
 }
 
 export function isFailure({ exitCode }: ReplicaExit): boolean {
   return exitCode !== 0
+}
+
+/** A replica that has exited with 0 has done its work, so it counts as available and delays no rollout. */
+export function countCompleted(exits: readonly ReplicaExit[]): number {
+  return exits.filter((exit) => !isFailure(exit)).length
+}
+
+/** Whether a container's exit with this reason was caused by its machine. */
+export function isInterruption(reason: string | undefined): boolean {
+  return reason === INTERRUPTED || reason === HOST_CRASHED
 }

@@ -48,6 +48,10 @@ export interface EngineContainer {
   readonly fault?: string
   /** Docker may still report another state, so this one is not recorded. */
   readonly isUncertain?: true
+  /** When something other than its program began to stop it. From the agent's record (docker-restarts.ts). */
+  readonly interruptedAt?: string
+  /** How many runs of the container have failed by themselves, up to this one. Also from the record. */
+  readonly failures?: number
 }
 
 /** The state of a container that has not run yet. */

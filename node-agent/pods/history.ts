@@ -6,7 +6,9 @@
  */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { INTERRUPTED } from '../../lib/workloads/exits.ts'
 import { uidOf } from '../bound-objects.ts'
+import { classifyExit } from './docker-restarts.ts'
 import { type EngineContainer, LABEL } from './engine.ts'
 import { NOT_STARTED } from './engine-container.ts'
 import { attemptOf, hasExited, hasStarted, isRunning } from './observed-pod.ts'
@@ -35,13 +37,14 @@ export interface MergedHistory {
 const RUNS_KEPT = 2
 
 export function mergeHistory({ pod, live: listed, recorded, isInFlight }: History): MergedHistory {
-  const live = listed.map((one) => withRecordedDetails(one, recorded))
+  const classify = (run: EngineContainer): EngineContainer => classifyExit(pod, run, listed, recorded)
+  const live = listed.map((one) => classify(withRecordedDetails(one, recorded)))
   const inDocker = new Map(live.map((one) => [one.id, one]))
   const runs = new Map<string, EngineContainer>()
   for (const entry of recorded) {
     const current = inDocker.get(entry.id)
     if (isInFlight(entry.id) || current?.state === 'created' || current?.isUncertain) runs.set(entry.id, entry)
-    else if (current === undefined) runs.set(entry.id, asRemoved(entry))
+    else if (current === undefined) runs.set(entry.id, classify(asRemoved(entry)))
   }
   for (const one of live) if (nameOf(one) !== undefined && hasStarted(one) && !one.isUncertain) runs.set(one.id, one)
   const known = [...live, ...runs.values()]
@@ -146,5 +149,6 @@ function runIn(
   const { exitCode, reason, message, finishedAt } = terminated
   const error = reason === 'StartError' ? (message ?? reason) : ''
   const exit = { exitCode, error, isOutOfMemory: reason === 'OOMKilled', finishedAt: finishedAt ?? undefined }
-  return [{ ...run, ...exit, state: 'exited', imageId: imageID, startedAt }]
+  const interruption = reason === INTERRUPTED && finishedAt ? { interruptedAt: finishedAt } : {}
+  return [{ ...run, ...exit, ...interruption, state: 'exited', imageId: imageID, startedAt }]
 }

@@ -7,6 +7,8 @@
  */
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
+import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
+import { dockerBackoffMs, haveAllExited, isFinalExit } from './docker-restarts.ts'
 import { type EngineContainer, LABEL } from './engine.ts'
 import { attemptOf, hasExited, hasStarted, hasSucceeded, isRunning, type ObservedPod } from './observed-pod.ts'
 import { isRestartDue, planResizes, type Resize, type ResizeView } from './resize/plan.ts'
@@ -136,6 +138,7 @@ function deadlineOf({ spec, status }: Readonly<Pod>): number | undefined {
 export function hasFinished(view: Pick<PodView, 'pod' | 'observed'>): boolean {
   const { pod, observed } = view
   const { restartPolicy, initContainers = [], containers } = pod.spec
+  if (restartPolicy !== 'Never' && restartsLikeDocker(pod)) return haveAllExited(pod, observed)
   if (restartPolicy === 'Always') return false
   const newest = ({ name }: PodContainer) => observed.containers.get(name)?.[0]
   if (restartPolicy !== 'Never')
@@ -246,7 +249,7 @@ function planContainer(view: PodView, container: PodContainer, policy: string): 
   if (!hasExited(newest)) return planUnstarted(view, container, newest)
   if (isRestartDue(view.pod, newest)) return { steps: [{ do: 'start', container, attempt: attemptOf(newest) + 1 }] }
   const isOutdated = newest.labels[LABEL.hash] !== hashOf(container)
-  const isDone = policy === 'Never' || (policy === 'OnFailure' && hasSucceeded(newest))
+  const isDone = !isRestarted(view.pod, container, policy, newest)
   // Init containers run again in a new sandbox.
   const isInit = view.pod.spec.initContainers?.includes(container) === true
   if (isDone && !isOutdated && !isInit) return { steps: [] }
@@ -254,6 +257,18 @@ function planContainer(view: PodView, container: PodContainer, policy: string): 
   const startAtMs = startAt(view, container.name, newest)
   if (startAtMs > nowMs) return { steps: [], requeueAtMs: startAtMs }
   return { steps: [{ do: 'start', container, attempt: attemptOf(newest) + 1 }] }
+}
+
+/** `policy` is the container's effective `restartPolicy`. */
+export function isRestarted(
+  pod: Readonly<Pod>,
+  container: PodContainer,
+  policy: string | undefined,
+  ended: EngineContainer,
+): boolean {
+  if (policy === 'Never') return false
+  if (restartsLikeDocker(pod) && pod.spec.containers.includes(container)) return !isFinalExit(pod, ended)
+  return policy !== 'OnFailure' || !hasSucceeded(ended)
 }
 
 function planUnstarted({ observed, nowMs }: PodView, container: PodContainer, newest: EngineContainer): Plan {
@@ -264,8 +279,12 @@ function planUnstarted({ observed, nowMs }: PodView, container: PodContainer, ne
   return { steps: [isUsable ? { do: 'start', container, attempt: attemptOf(newest) } : remove(newest)] }
 }
 
-export function startAt({ backoffsMs }: PodView, name: string, ended: EngineContainer): number {
-  return Date.parse(ended.finishedAt ?? '1970-01-01') + (backoffsMs.get(name) ?? 0)
+export function backoffAfter({ pod, backoffsMs }: PodView, name: string, ended: EngineContainer): number {
+  return restartsLikeDocker(pod) ? dockerBackoffMs(ended, backoffsMs.get(name)) : (backoffsMs.get(name) ?? 0)
+}
+
+export function startAt(view: PodView, name: string, ended: EngineContainer): number {
+  return Date.parse(ended.finishedAt ?? '1970-01-01') + backoffAfter(view, name, ended)
 }
 
 function planRunningContainer(view: PodView, container: PodContainer, current: EngineContainer): Plan {

@@ -27,6 +27,8 @@ export interface Records {
   /** Records that a shutdown terminates the pod, for its status after the next boot. Logs a failure of the disk. */
   markShutdownVictim(uid: string): Promise<void>
   isShutdownVictim(uid: string): boolean
+  /** Records that the coming exits of the pod's containers are not their own. Logs a failure of the disk. */
+  markInterrupted(uid: string, now: Date): Promise<void>
   /** The recorded runs, from memory. */
   runsOf(uid: string): readonly EngineContainer[]
   forget(uid: string): Promise<void>
@@ -107,6 +109,10 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
       } finally {
         settledFrom.set(run.id, listings + 1)
       }
+    },
+    async markInterrupted(uid, now) {
+      const runs = store.get(uid).map((run) => (hasExited(run) ? run : { ...run, interruptedAt: now.toISOString() }))
+      await store.set(uid, runs).catch(() => undefined) // logged
     },
     markShutdownVictim: store.markShutdownVictim,
     isShutdownVictim: store.isShutdownVictim,

@@ -3,6 +3,7 @@ import type { Pod } from '../../crds/kubernetes/index.ts'
 import { equalsIgnoringNulls } from '../../lib/encoding/json.ts'
 import { readBootTimeMs } from '../../lib/os/boot.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { findRetryLimit } from '../../lib/workloads/restart-policy.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
 import type { PodContents } from './contents.ts'
 import { LABEL } from './engine.ts'
@@ -109,8 +110,8 @@ function hasSurvivors({ containers }: ObservedPod): boolean {
 }
 
 /** A pod that restarts after any exit does not wait for the exit code of a broken container. */
-function isUndecided({ spec }: Readonly<Pod>, observed: ObservedPod): boolean {
-  const needsExitCode = spec.restartPolicy !== 'Always'
+function isUndecided(pod: Readonly<Pod>, observed: ObservedPod): boolean {
+  const needsExitCode = findRetryLimit(pod) !== undefined
   const isWaiting = latestRuns(observed).some(({ isUncertain, fault }) => isUncertain && (!fault || needsExitCode))
   return isWaiting || hasSurvivors(observed)
 }

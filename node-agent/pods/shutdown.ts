@@ -9,6 +9,7 @@ import { run, runOrThrow } from '../../lib/os/command.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
 import { uidOf } from '../bound-objects.ts'
 import { LABEL } from './engine.ts'
 import { createHooks } from './hooks.ts'
@@ -79,6 +80,7 @@ function isTerminatedByShutdown(pod: Readonly<Pod>, observed: ObservedPod): bool
 
 async function stopPod(pod: Readonly<Pod> | undefined, observed: ObservedPod, tools: StepDependencies): Promise<void> {
   // The API server may have stopped already, so the cause is recorded on disk.
+  if (pod && restartsLikeDocker(pod)) await tools.records.markInterrupted(observed.uid, new Date())
   if (pod && isTerminatedByShutdown(pod, observed)) await tools.records.markShutdownVictim(observed.uid)
   const grace = Math.min(pod?.spec.terminationGracePeriodSeconds ?? MAX_GRACE_SECONDS, MAX_GRACE_SECONDS)
   const endMs = performance.now() + grace * 1_000

@@ -4,12 +4,17 @@ import type { PodStatus } from '../../crds/kubernetes/pod/status.ts'
 import { HOST_CRASHED } from '../../crds/machine/host-crash.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import { withDisruptionTarget } from '../../lib/workloads/disruption-target.ts'
+import { INTERRUPTED } from '../../lib/workloads/exits.ts'
+import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
+import { withExitConditions } from './docker-restarts.ts'
 import type { EngineContainer } from './engine.ts'
 import { attemptOf, hasExited, hasStarted, hasSucceeded, isExitUnknown, isRunning } from './observed-pod.ts'
 import {
+  backoffAfter,
   earlyTermination,
   hasFinished,
   isEphemeral,
+  isRestarted,
   isSidecar,
   isTerminating,
   type PodContainer,
@@ -34,6 +39,9 @@ export const UNKNOWN_EXIT = {
 /** Docker's exit code for a container whose processes are gone when Docker starts. */
 const LOST_EXIT_CODE = 255
 const CRASH_EXIT = { reason: HOST_CRASHED, message: 'The host crashed or lost power while the container was running' }
+
+/** Docker's first delays are too short to be a crash loop. */
+const MIN_REPORTED_BACKOFF_MS = 1_000
 
 type Condition = NonNullable<PodStatus['conditions']>[number]
 
@@ -106,7 +114,9 @@ export function computePodStatus(view: PodView, { address }: Host): PodStatus {
     ...(ephemeral.length > 0 && { ephemeralContainerStatuses: ephemeral }),
     ...(pod.metadata.generation !== undefined && { observedGeneration: pod.metadata.generation }),
   }
-  return withDisruption({ ...status, ...earlyTermination(view) }, view, now)
+  const result = withDisruption({ ...status, ...earlyTermination(view) }, view, now)
+  if (!restartsLikeDocker(pod)) return result
+  return { ...result, conditions: withExitConditions({ ...pod, status: result }, observed, now) }
 }
 
 /** A pod that exceeds its own limit or deadline is not disrupted. */
@@ -116,8 +126,12 @@ function withDisruption(status: PodStatus, view: PodView, now: Date): PodStatus 
   const isCrashVictim = status.containerStatuses?.some(({ state }) => state?.terminated?.reason === HOST_CRASHED)
   if (isCrashVictim && status.phase === 'Failed')
     return withDisruptionTarget(status, { reason, message: CRASH_EXIT.message }, now)
-  if (!view.isShutdownVictim || status.phase !== 'Failed') return status
-  return withDisruptionTarget({ ...SHUT_DOWN, ...status }, { reason, message: SHUT_DOWN.message }, now)
+  if (status.phase !== 'Failed') return status
+  if (view.isShutdownVictim)
+    return withDisruptionTarget({ ...SHUT_DOWN, ...status }, { reason, message: SHUT_DOWN.message }, now)
+  const isInterrupted = status.containerStatuses?.some(({ state }) => state?.terminated?.reason === INTERRUPTED)
+  if (!isInterrupted || view.pod.metadata.deletionTimestamp) return status
+  return withDisruptionTarget(status, { reason, message: 'Docker or the host has stopped the pod' }, now)
 }
 
 /** The control plane sets this reason while the machine is unreachable; any report from the machine disproves it. */
@@ -136,7 +150,8 @@ function phaseOf(view: PodView, main: readonly ContainerStatus[]): Phase {
   const newest = pod.spec.containers.map(({ name }) => observed.containers.get(name)?.[0])
   // Sidecars stop after the app containers, and the pod is not finished until they have.
   const isTakenDown = pod.metadata.deletionTimestamp !== undefined && newest.some((one) => one !== undefined)
-  if (isDown && (hasFinished(view) || isTakenDown)) return newest.every(hasSucceeded) ? 'Succeeded' : 'Failed'
+  const isComplete = newest.every((run) => hasSucceeded(run) && run?.interruptedAt === undefined)
+  if (isDown && (hasFinished(view) || isTakenDown)) return isComplete ? 'Succeeded' : 'Failed'
   const hasBegun = pod.spec.containers.every(({ name }) =>
     observed.containers.get(name)?.some(({ startedAt }) => startedAt),
   )
@@ -177,9 +192,9 @@ function stateOf(view: PodView, container: PodContainer, newest: EngineContainer
   const isDone = newest !== undefined && hasExited(newest) && isTerminating(view)
   if (startFailure && !isDone) return { waiting: waitingState(startFailure, view.nowMs) }
   if (newest === undefined || !hasExited(newest)) return { waiting: { reason: waitingReason(view, container) } }
-  const backoffMs = isRestartDue(view.pod, newest) ? 0 : (view.backoffsMs.get(container.name) ?? 0)
+  const backoffMs = isRestartDue(view.pod, newest) ? 0 : backoffAfter(view, container.name, newest)
   const willStart = !isTerminating(view) && willRestart(view, container, newest)
-  if (!willStart || backoffMs === 0 || view.pod.metadata.deletionTimestamp)
+  if (!willStart || backoffMs < MIN_REPORTED_BACKOFF_MS || view.pod.metadata.deletionTimestamp)
     return { terminated: terminated(view, newest) }
   if (startAt(view, container.name, newest) <= view.nowMs) return { terminated: terminated(view, newest) }
   const message = `back-off ${duration(backoffMs)} restarting failed container=${container.name} pod=${view.pod.metadata.name}_${view.pod.metadata.namespace}(${view.pod.metadata.uid})`
@@ -190,7 +205,7 @@ function willRestart({ pod }: PodView, container: PodContainer, ended: EngineCon
   const isInit = pod.spec.initContainers?.some(({ name }) => name === container.name)
   const policy =
     container.restartPolicy ?? (isInit && pod.spec.restartPolicy !== 'Never' ? 'OnFailure' : pod.spec.restartPolicy)
-  return policy === 'Always' || (policy === 'OnFailure' && !hasSucceeded(ended))
+  return isRestarted(pod, container, policy, ended)
 }
 
 function waitingReason(view: PodView, container: PodContainer): string {
@@ -243,6 +258,7 @@ function exitReason(view: PodView, ended: EngineContainer): string {
   // Docker also flags a container that survived the OOM kill of one of its processes.
   if (isOutOfMemory && exitCode !== 0) return 'OOMKilled'
   if (wasStoppedForResize(view, ended)) return RESIZED
+  if (ended.interruptedAt) return INTERRUPTED
   return exitCode === 0 ? 'Completed' : 'Error'
 }
 

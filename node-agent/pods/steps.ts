@@ -7,9 +7,11 @@ import { mentionsSecretArgument } from '../../crds/kubernetes/secret-arguments.t
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { findRetryLimit, restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type IsInRotation, MAX_DEPARTURE_MS, waitForDeparture } from '../services/departures.ts'
 import type { ResolvedContents } from './contents.ts'
+import { dockerBackoffMs } from './docker-restarts.ts'
 import {
   type Engine,
   type EngineContainer,
@@ -219,7 +221,7 @@ async function start(
     const isSecret = mentionsSecretArgument(container.command?.[0] ?? container.args?.[0] ?? '')
     throw new ContainerError('RunContainerError', isSecret ? withoutProgram(errorMessage(cause)) : errorMessage(cause))
   })
-  recordBackoff(name, subject.latestContainer(name), memory)
+  recordBackoff(pod, name, subject.latestContainer(name), memory)
   onEvent(pod, 'Normal', 'Started', `Started container ${name}`)
   await tools.hooks.postStart(pod, { id, container, address: addressOf(pod, sandbox, tools) })
   memory.startFailures.delete(name)
@@ -243,8 +245,8 @@ async function startOnce(run: EngineContainer, mustPersist: boolean, tools: Step
 }
 
 /** Such a container may run twice, so it does not wait for the agent's disk. */
-function isAlwaysRestarted({ spec }: Readonly<Pod>, { name }: PodContainer): boolean {
-  return spec.restartPolicy === 'Always' && spec.containers.some((one) => one.name === name)
+function isAlwaysRestarted(pod: Readonly<Pod>, { name }: PodContainer): boolean {
+  return findRetryLimit(pod) === undefined && pod.spec.containers.some((one) => one.name === name)
 }
 
 /** Creates the container without starting it, and resolves with its ID. */
@@ -294,10 +296,16 @@ function targetOf({ targetContainerName: name }: PodContainer, { latestContainer
 }
 
 /** The first restart is immediate; later ones back off exponentially. */
-function recordBackoff(name: string, last: EngineContainer | undefined, { backoffsMs }: PodWorkerState): void {
+function recordBackoff(
+  pod: Readonly<Pod>,
+  name: string,
+  last: EngineContainer | undefined,
+  { backoffsMs }: PodWorkerState,
+): void {
   if (last === undefined || !hasExited(last)) return
   const lastedMs = Date.parse(last.finishedAt ?? '') - Date.parse(last.startedAt ?? '')
-  backoffsMs.set(name, nextBackoffMs(lastedMs >= BACKOFF_RESET_MS ? undefined : backoffsMs.get(name)))
+  const kubeletMs = nextBackoffMs(lastedMs >= BACKOFF_RESET_MS ? undefined : backoffsMs.get(name))
+  backoffsMs.set(name, restartsLikeDocker(pod) ? dockerBackoffMs(last, backoffsMs.get(name)) : kubeletMs)
 }
 
 function addressOf(

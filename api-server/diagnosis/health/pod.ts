@@ -10,8 +10,10 @@ import { DEFAULT_SERVICE_RANGE } from '../../../crds/subnet/service-range.ts'
 import { isRestartingProbeFailure } from '../../../lib/diagnosis/message-compat.ts'
 import { explainEgress, type Policy } from '../../../lib/diagnosis/network-policy.ts'
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
+import { isInterruption } from '../../../lib/workloads/exits.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { hasLostContainers, isPodAvailable, schedulingRefusal } from '../../../lib/workloads/pod-state.ts'
+import { restartsLikeDocker, wasStableRun } from '../../../lib/workloads/restart-policy.ts'
 import {
   type ContainerStatus,
   containerLabel,
@@ -224,7 +226,9 @@ async function checkCrashLoop(
   const { name, state = {}, lastState, restartCount } = status
   const exit = state.terminated ?? lastState?.terminated
   const isCompletedInit = isInitContainer(pod, name) && state.terminated?.exitCode === 0
-  if (exit === undefined || isCompletedInit || exit.reason === RESIZED || exit.reason === HOST_CRASHED) return undefined
+  if (exit === undefined || isCompletedInit || exit.reason === RESIZED || isInterruption(exit.reason)) return undefined
+  // Workers exit after a time or job limit in order to be restarted.
+  if (restartsLikeDocker(pod) && exit.exitCode === 0 && wasStableRun(exit)) return undefined
   const ranMs = Date.parse(exit.finishedAt ?? '') - Date.parse(exit.startedAt ?? '') || 0
   const hasRecovered = view.isOlderThan(state.running?.startedAt, Math.max(0, ranMs) + RECOVERY_MS)
   const isFinished = exit.exitCode === 0 && pod.spec.restartPolicy !== 'Always' && !isSidecar(pod, name)

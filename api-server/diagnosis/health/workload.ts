@@ -3,10 +3,12 @@
 import { isSameTemplate } from '../../../controllers/workloads/shared/template-hash.ts'
 import { type DaemonSet, type Deployment, Pod, type ReplicaSet, type StatefulSet } from '../../../crds/index.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import { hasExitedByItself, listExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { listOwnedCandidates, listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { assessUnmatchedDaemonSet, matchesNoMachine } from './daemon-set.ts'
+import { checkExits } from './exits.ts'
 import { assessPod, checkPod, findLastExit } from './pod.ts'
 import {
   APPLY_GRACE_MS,
@@ -129,12 +131,15 @@ async function checkWorkload(
     if (isComplete && pod.metadata.deletionTimestamp && cause?.object.kind === 'Machine') return true
     return isSuperseded(pod, workload, isAnyProgressing(live), view)
   }
-  const failure = firstFailure(live.filter((each) => each.cause && !isExcused(each)))
+  const failure = firstFailure(live.filter((each) => each.cause && !isExcused(each))) ?? checkExits(workload, pods)
   if (failure) return failure
   if (isComplete) return HEALTHY
   const rejected = pods.filter(
     ({ pod, cause }) =>
-      cause && isTerminal(pod) && !view.isOlderThan(pod.metadata.creationTimestamp, REJECTION_WINDOW_MS),
+      cause &&
+      isTerminal(pod) &&
+      !hasExitedByItself(pod) &&
+      !view.isOlderThan(pod.metadata.creationTimestamp, REJECTION_WINDOW_MS),
   )
   const loop = rejected.length > 1 && !isAnyProgressing(live) ? firstFailure(rejected) : undefined
   if (loop) return loop
@@ -201,6 +206,7 @@ function describeRollout(workload: Workload, rollout: Rollout, { health }: Healt
   if (health === 'progressing' && isMixed && toUpdate > 0) return `is rolling out: ${counts}`
   if (isMixed) return `is held in mid-rollout: ${counts}`
   if (desired === 0 && existing === 0) return workload.kind === 'DaemonSet' ? 'matches no machine' : 'is scaled to zero'
+  if (desired > 0 && listExits(workload).length >= desired) return health === 'failed' ? 'has exited' : 'has completed'
   return `has ${available} of ${desired} pods available`
 }
 

@@ -1,23 +1,14 @@
 /** Reads the few facts about the fleet on which the mapping of a project depends. They are the same for every user. */
 import { hostname } from 'node:os'
 import type { Deployment, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import { SECRET_ARGUMENTS } from '../../../crds/machine/agent-features.ts'
+import { RESTART_POLICIES, SECRET_ARGUMENTS } from '../../../crds/machine/agent-features.ts'
 import type { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
-import {
-  CLAIMS,
-  DATA_COPIES,
-  DEPLOYMENTS,
-  JOBS,
-  PODS,
-  type ResourceType,
-  STATEFUL_SETS,
-  VOLUMES,
-} from '../../../lib/client/resources.ts'
+import { CLAIMS, DATA_COPIES, DEPLOYMENTS, JOBS, PODS, STATEFUL_SETS, VOLUMES } from '../../../lib/client/resources.ts'
 import { hasFeature, readFleetInfo, readMachineInfo } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import { listAll, readRouting } from '../ingress/objects.ts'
-import type { ProjectState } from './deploy/state.ts'
+import { objectsOf, type ProjectState } from './deploy/state.ts'
 import { hasExtensionKey } from './mapping/extension.ts'
 import { EMPTY_FLEET, type FleetFacts, type FleetMachines } from './mapping/input.ts'
 import { isMachineSpecific, listBindSources } from './mapping/mounts.ts'
@@ -43,23 +34,21 @@ export async function readFleetFacts(
     claims: describeClaims(state),
     routing,
     machines,
-    expandsSecretArguments: await expandsSecretArguments(session),
+    expandsSecretArguments: await haveAllAgents(session, SECRET_ARGUMENTS),
+    honorsRestartPolicies:
+      (await hasFeature(session, 'RestartPolicies')) && (await haveAllAgents(session, RESTART_POLICIES)),
   }
 }
 
 /** Any machine may run a pod after a failover. */
-async function expandsSecretArguments(session: Reader): Promise<boolean> {
+async function haveAllAgents(session: Reader, feature: string): Promise<boolean> {
   const { machines } = await readFleetInfo(session)
-  return machines?.every(({ agentFeatures }) => agentFeatures?.includes(SECRET_ARGUMENTS) ?? true) ?? false
+  return machines?.every(({ agentFeatures }) => agentFeatures?.includes(feature) ?? true) ?? false
 }
 
 export function describeClaims(state: ProjectState): FleetFacts['claims'] {
   const claims = objectsOf<PersistentVolumeClaim>(state, CLAIMS)
   return new Map(claims.map(({ metadata, spec }) => [metadata.name, { isBound: Boolean(spec.volumeName) }]))
-}
-
-function objectsOf<T>({ own, others }: ProjectState, ...types: readonly ResourceType[]): T[] {
-  return [...own, ...others].filter(({ type }) => types.includes(type)).map(({ object }) => object as T)
 }
 
 function needsMachine(project: ComposeProject): boolean {

@@ -4,7 +4,13 @@ import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { specOf } from '../../../lib/history/content.ts'
 import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
-import { listExits, type ReplicaExit, startExitedPatch, toReplicaExit } from '../../../lib/workloads/exits.ts'
+import {
+  isFailure,
+  listExits,
+  type ReplicaExit,
+  startExitedPatch,
+  toReplicaExit,
+} from '../../../lib/workloads/exits.ts'
 import { isActive, isOnLostMachine, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { resultOf } from '../objects/atomic/targets.ts'
 import { SERVICE_LABEL } from './mapping/names.ts'
@@ -73,7 +79,8 @@ export function listServiceExits(workload: ApiObject, pods: readonly Pod[]): Rep
     (pod) => isTerminal(pod) && !pod.metadata.deletionTimestamp && !findDisruptionTarget(pod.status),
   )
   const result = resultOf(workload)
-  if (ended.length > 0 || result === undefined) return ended.map(toReplicaExit)
+  const exits = ended.map(toReplicaExit)
+  if (result === undefined || (result.isComplete ? exits.length > 0 : exits.some(isFailure))) return exits
   // Without its pods, a Job knows only whether it has succeeded.
   const { metadata, status } = workload as Job
   const finishedAt = status?.conditions?.at(-1)?.lastTransitionTime ?? undefined

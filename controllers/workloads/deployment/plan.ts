@@ -2,6 +2,7 @@
 
 import type { Deployment, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
+import { EXITS, listExits, recordExits } from '../../../lib/workloads/exits.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
 import { computeHash, isSameTemplate, normalizeTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
 import { byAge } from '../shared/values.ts'
@@ -12,7 +13,7 @@ import { computeStatus } from './status.ts'
 export const REVISION = 'deployment.kubernetes.io/revision'
 const MAX_REPLICAS = 'deployment.kubernetes.io/max-replicas'
 /** Annotations of a Deployment that are not copied to its ReplicaSet. */
-const NOT_COPIED = new Set([LAST_APPLIED, REVISION, DESIRED_REPLICAS, MAX_REPLICAS])
+const NOT_COPIED = new Set([LAST_APPLIED, REVISION, DESIRED_REPLICAS, MAX_REPLICAS, EXITS])
 
 type Annotations = Readonly<Record<string, string>>
 
@@ -29,7 +30,7 @@ export type Action =
 export interface Plan {
   readonly actions: readonly Action[]
   readonly status?: Deployment['status']
-  /** The Deployment's own revision annotation, if it is outdated. */
+  /** The Deployment's own annotations that are outdated: its revision, and the exits of its new ReplicaSet. */
   readonly annotations?: Annotations
   readonly requeueAfterMs?: number
 }
@@ -63,8 +64,20 @@ export function plan(observed: Observed): Plan {
       actions.push({ do: 'update', set, spec: { replicas }, annotations: sizes })
   }
   if (!paused) for (const set of expiredSets(deployment, oldSets)) actions.push({ do: 'delete', set })
-  const isRevisionOutdated = newSet !== undefined && deployment.metadata.annotations?.[REVISION] !== revision
-  return { actions, ...status, ...(isRevisionOutdated && { annotations: { [REVISION]: revision } }) }
+  return { actions, ...status, ...(newSet && findOutdatedAnnotations(deployment, newSet, revision)) }
+}
+
+function findOutdatedAnnotations(
+  deployment: Readonly<Deployment>,
+  newSet: Readonly<ReplicaSet>,
+  revision: string,
+): Pick<Plan, 'annotations'> {
+  const isRevisionOutdated = deployment.metadata.annotations?.[REVISION] !== revision
+  const outdated = {
+    ...(isRevisionOutdated && { [REVISION]: revision }),
+    ...recordExits(deployment, listExits(newSet)),
+  }
+  return Object.keys(outdated).length > 0 ? { annotations: outdated } : {}
 }
 
 /** Returns the oldest ReplicaSet that has the Deployment's current template. */

@@ -1,6 +1,7 @@
 /** Decides whether a Job has succeeded or failed. Pure. */
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { isActive } from '../../../lib/workloads/pod-state.ts'
+import { areRestartsRetries, hasIndependentPods } from './compose.ts'
 import type { Tally } from './counts.ts'
 import { parseIndexes } from './indexes.ts'
 import { conditionOf, type Observed } from './observed.ts'
@@ -32,11 +33,12 @@ type Cause = Pick<Outcome, 'reason' | 'message'>
 
 function findFailure(
   { job, pods, nowMs }: Observed,
-  { fatal, failed, completed, failedIndexes }: Tally,
+  { fatal, failed, succeeded, completed, failedIndexes }: Tally,
 ): Cause | undefined {
   const { backoffLimit = 6, completions = 0, maxFailedIndexes = Number.POSITIVE_INFINITY } = job.spec
   if (fatal !== undefined) return { reason: 'PodFailurePolicy', message: fatal }
-  if (failed > backoffLimit || countRestarts(job, pods) > Math.max(0, backoffLimit - 1))
+  const awaitsOthers = hasIndependentPods(job) && failed + succeeded < completions
+  if ((failed > backoffLimit && !awaitsOthers) || countRestarts(job, pods) > Math.max(0, backoffLimit - 1))
     return { reason: 'BackoffLimitExceeded', message: 'Job has reached the specified backoff limit' }
   if (nowMs >= (deadlineOf(job) ?? Number.POSITIVE_INFINITY))
     return { reason: 'DeadlineExceeded', message: 'Job was active longer than specified deadline' }
@@ -53,7 +55,8 @@ function findFailure(
 /** Under `restartPolicy: OnFailure` pods do not fail, so container restarts count toward the backoff limit. */
 function countRestarts({ spec }: Readonly<Job>, pods: readonly Readonly<Pod>[]): number {
   if (spec.template.spec?.restartPolicy !== 'OnFailure') return 0
-  const counts = pods.filter(isActive).flatMap(({ status }) => {
+  const retried = pods.filter((pod) => isActive(pod) && areRestartsRetries(pod))
+  const counts = retried.flatMap(({ status }) => {
     const all = [...(status?.initContainerStatuses ?? []), ...(status?.containerStatuses ?? [])]
     return all.map(({ restartCount }) => restartCount)
   })

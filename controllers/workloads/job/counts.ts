@@ -3,6 +3,8 @@
  * `uncountedTerminatedPods`, its tracking finalizer is removed, and the uid is replaced by an increment. Pure.
  */
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
+import { isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { wasInterrupted } from './compose.ts'
 import { formatIndexes, indexOf, parseIndexes } from './indexes.ts'
 import { isTracked } from './tracking-finalizer.ts'
 
@@ -82,9 +84,9 @@ interface Ended {
 }
 
 function endOf({ spec }: Readonly<Job>, pod: Readonly<Pod>): Omit<Ended, 'pod'> {
-  const { phase } = pod.status ?? {}
-  if (phase === 'Succeeded') return { end: 'succeeded' }
-  if (phase !== 'Failed' && !countsAsDeleted(spec, pod)) return { end: undefined }
+  if (!isTerminal(pod) && !countsAsDeleted(spec, pod)) return { end: undefined }
+  if (wasInterrupted(pod)) return { end: 'ignored' }
+  if (pod.status?.phase === 'Succeeded') return { end: 'succeeded' }
   const { action, message } = matchFailurePolicy(spec.podFailurePolicy, pod)
   return { end: action === 'Ignore' ? 'ignored' : 'failed', action, message }
 }

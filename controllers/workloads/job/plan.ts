@@ -6,6 +6,7 @@ import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../
 import { finishedAt, sortForDeletion } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
 import { decideOutcome, type Outcome } from './completion.ts'
+import { hasIndependentPods, mayFailOver, wasInterrupted } from './compose.ts'
 import { type Tally, tally } from './counts.ts'
 import { indexOf } from './indexes.ts'
 import { type Condition, finalCondition, type Observed } from './observed.ts'
@@ -79,14 +80,17 @@ interface PodChanges {
 function planPods({ job, pods, nowMs }: Observed, active: readonly Readonly<Pod>[], counted: Tally): PodChanges {
   const { suspend, parallelism = 1, completions, completionMode, podReplacementPolicy } = job.spec
   if (suspend) return { surplus: active, missing: [] }
-  const left = completions === undefined ? (counted.succeeded > 0 ? 0 : parallelism) : completions - counted.succeeded
+  const ended = counted.succeeded + (hasIndependentPods(job) ? counted.failed : 0)
+  const left = completions === undefined ? (counted.succeeded > 0 ? 0 : parallelism) : completions - ended
   const isFinishing = completions === undefined && counted.succeeded > 0
   const wanted = isFinishing ? Math.min(active.length, parallelism) : Math.min(parallelism, left)
   const redundant = completionMode === 'Indexed' ? findRedundantPods(active, counted, completions ?? 0) : []
   const rest = active.filter((pod) => !redundant.includes(pod))
   const surplus = [...redundant, ...sortForDeletion(rest).slice(0, Math.max(0, rest.length - wanted))]
   const terminating =
-    podReplacementPolicy === 'Failed' ? pods.filter((pod) => !isActive(pod) && isTracked(pod) && !isTerminal(pod)) : []
+    podReplacementPolicy === 'Failed'
+      ? pods.filter((pod) => !isActive(pod) && isTracked(pod) && !isTerminal(pod) && !mayFailOver(pod))
+      : []
   const capacity = Math.max(0, wanted - rest.length - terminating.length)
   if (completionMode !== 'Indexed') {
     const backoffMs = remainingBackoffMs(pods, nowMs)
@@ -175,7 +179,7 @@ const BACKOFF = { firstMs: 10_000, maxMs: 600_000, jitter: 0 }
 /** The delay before a failed pod is replaced: 10 s, doubling with each consecutive failure up to 10 minutes. Pure. */
 function remainingBackoffMs(pods: readonly Readonly<Pod>[], nowMs: number): number {
   const ends = pods
-    .filter(isTerminal)
+    .filter((pod) => isTerminal(pod) && !wasInterrupted(pod))
     .map((pod) => ({ hasFailed: pod.status?.phase === 'Failed', atMs: finishedAt(pod) }))
     .toSorted((one, other) => other.atMs - one.atMs)
   const lastSuccess = ends.findIndex(({ hasFailed }) => !hasFailed)

@@ -23,7 +23,7 @@ export function createReplicaSets(options: ReplicaSetOptions): Runnable {
     owners: options.sets,
     owns: { pods: ownPods(options.pods, selectorOf, { adopts: (_, pod) => isActive(pod) }) },
     plan: (set, { pods, nowMs }) => {
-      const { missing, surplus, expired, status, requeueAfterMs } = plan(set, pods.items, nowMs, options.machines?.get)
+      const { missing, surplus, expired, status, ...rest } = plan(set, pods.items, nowMs, options.machines?.get)
       const { template } = set.spec
       const creates = template
         ? Array.from({ length: missing }, () => () => pods.create(podFromTemplate(set, template)))
@@ -35,10 +35,10 @@ export function createReplicaSets(options: ReplicaSetOptions): Runnable {
           ...expired.map((pod) => () => pods.delete(pod)),
         ],
         status,
-        isStatusIntermediate: isIntermediate(set, status),
+        isStatusIntermediate: rest.annotations === undefined && isIntermediate(set, status),
         statusOnFailure: (error) =>
           withReplicaFailure(status, missing > 0 ? 'FailedCreate' : 'FailedDelete', error, nowMs),
-        requeueAfterMs,
+        ...rest,
       }
     },
   })

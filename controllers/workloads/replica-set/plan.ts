@@ -3,6 +3,7 @@
 import type { Selector } from '../../../crds/kind/label-selector.ts'
 import type { Pod, ReplicaSet, ReplicationController } from '../../../crds/kubernetes/index.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { countCompleted, hasExitedByItself, listExits, recordExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import type { FindMachine } from '../../../lib/workloads/reachability.ts'
 import { awaitsReplacement, REPLACE_ANNOTATION } from '../../../lib/workloads/replacement.ts'
@@ -22,6 +23,8 @@ export interface Plan {
   /** Terminated pods that are no longer kept. */
   readonly expired: readonly Readonly<Pod>[]
   readonly status: Status
+  /** The record of the exited replicas, if it is outdated. */
+  readonly annotations?: Readonly<Record<string, string>>
   readonly requeueAfterMs: number | undefined
 }
 
@@ -34,28 +37,33 @@ export function plan(
   const { staying, outgoing, replaced } = classifyActive(set, pods.filter(isActive), nowMs)
   const active = [...staying, ...outgoing]
   const { replicas = 1, template } = set.spec
-  const missing = set.metadata.deletionTimestamp ? 0 : replicas - staying.length
+  // A replica that has exited by itself keeps its place, and is the first to go in a scale-down.
+  const exits = listExits(set, pods).slice(0, Math.max(0, replicas - staying.length))
+  const annotations = recordExits(set, exits)
+  const missing = set.metadata.deletionTimestamp ? 0 : replicas - staying.length - exits.length
   const excess = missing < 0 ? sortForDeletion(staying, findMachine).slice(0, -missing) : []
   const labels = Object.entries(template?.metadata?.labels ?? {})
   const { conditions: before = [], ...previous } = set.status ?? {}
   const conditions = before.filter(({ type }) => type !== REPLICA_FAILURE || missing !== 0)
   const dead = pods
     .filter((pod) => isTerminal(pod) && !pod.metadata.deletionTimestamp)
+    .filter(({ metadata }) => !exits.some(({ uid }) => uid === metadata.uid))
     .sort((a, b) => finishedAt(b) - finishedAt(a))
   const untilExpiryMs = (pod: Readonly<Pod>): number => finishedAt(pod) + DEAD_PODS.retentionMs - nowMs
-  const kept = dead.slice(0, DEAD_PODS.max).filter((pod) => untilExpiryMs(pod) > 0)
+  const kept = dead.slice(0, DEAD_PODS.max).filter((pod) => untilExpiryMs(pod) > 0 && !hasExitedByItself(pod))
   return {
-    expired: dead.slice(kept.length),
+    ...(annotations && { annotations }),
+    expired: dead.filter((pod) => !kept.includes(pod)),
     missing: Math.max(0, missing),
     surplus: [...excess, ...replaced],
     status: {
       ...previous,
-      replicas: active.length,
+      replicas: active.length + exits.length,
       fullyLabeledReplicas: active.filter(({ metadata }) =>
         labels.every(([name, value]) => metadata.labels?.[name] === value),
       ).length,
       readyReplicas: active.filter(isPodAvailable).length,
-      availableReplicas: active.filter((pod) => isAvailableFor(pod, set.spec, nowMs)).length,
+      availableReplicas: active.filter((pod) => isAvailableFor(pod, set.spec, nowMs)).length + countCompleted(exits),
       observedGeneration: set.metadata.generation ?? 0,
       ...(conditions.length > 0 && { conditions }),
     },

@@ -1,6 +1,7 @@
 /** Decides which pods a StatefulSet creates and deletes next, and its status. Pure. */
 import type { Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
+import { countCompleted, listExits, type ReplicaExit, recordExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { isAvailableFor, untilNextAvailableMs } from '../shared/pods.ts'
 import { scaleIntOrPercent } from '../shared/values.ts'
@@ -22,6 +23,8 @@ export interface Plan {
   /** Pods to delete in a scale-down, highest ordinal first. */
   readonly surplus: readonly Readonly<Pod>[]
   readonly status: Status
+  /** The record of the exited replicas, if it is outdated. */
+  readonly annotations?: Readonly<Record<string, string>>
   readonly requeueAfterMs: number | undefined
 }
 
@@ -49,11 +52,27 @@ export function plan(observed: Observed): Plan {
     .toSorted(([one = 0], [other = 0]) => other - one)
     .map(([, pod]) => pod)
   const isAvailable = (pod: Readonly<Pod> | undefined) => isAvailableFor(pod, set.spec, nowMs)
+  const known = listExits(set, pods).filter(({ revision }) => revision === update)
+  const exits = members.flatMap((member) => findExit(set, member, known) ?? [])
+  const running = members.filter((member) => findExit(set, member, exits) === undefined)
+  const annotations = recordExits(set, exits)
   return {
-    ...nextSteps({ set, members, surplus, update, isAvailable }),
-    status: computeStatus(observed, isAvailable),
+    ...(annotations && { annotations }),
+    ...nextSteps({ set, members: running, surplus, update, isAvailable }),
+    status: computeStatus(observed, isAvailable, exits),
     requeueAfterMs: untilNextAvailableMs(pods, set.spec, nowMs),
   }
+}
+
+/** A member that has exited by itself is left alone until the template changes, even if its pod is gone. */
+function findExit(
+  set: Readonly<StatefulSet>,
+  { ordinal, pod }: Member,
+  exits: readonly ReplicaExit[],
+): ReplicaExit | undefined {
+  return exits.find(({ uid, podName }) =>
+    pod ? uid === pod.metadata.uid : podName === `${set.metadata.name}-${ordinal}`,
+  )
 }
 
 interface State {
@@ -123,21 +142,26 @@ export function revisionOf({ metadata }: Readonly<Pod>): string | undefined {
   return metadata.labels?.[REVISION_HASH]
 }
 
-function computeStatus({ set, pods, update }: Observed, isAvailable: State['isAvailable']): Status {
+function computeStatus(
+  { set, pods, update }: Observed,
+  isAvailable: State['isAvailable'],
+  exits: readonly ReplicaExit[],
+): Status {
   const { replicas: wanted = 1, updateStrategy } = set.spec
   const active = pods.filter(isActive)
   const have = (revision: string) => active.filter((pod) => revisionOf(pod) === revision).length
   const readyReplicas = active.filter(isPodAvailable).length
-  const [current, updatedReplicas] = [currentRevision(set, update), have(update)]
+  const [current, updatedReplicas] = [currentRevision(set, update), have(update) + exits.length]
+  const replicas = new Set([...pods.map(({ metadata }) => metadata.name), ...exits.map(({ podName }) => podName)]).size
   const isDone =
     updateStrategy?.type !== 'OnDelete' &&
-    [pods.length, updatedReplicas, readyReplicas].every((count) => count === wanted)
+    [replicas, updatedReplicas, readyReplicas + countCompleted(exits)].every((count) => count === wanted)
   return {
     ...set.status,
     observedGeneration: set.metadata.generation ?? 0,
-    replicas: pods.length,
+    replicas,
     readyReplicas,
-    availableReplicas: active.filter(isAvailable).length,
+    availableReplicas: active.filter(isAvailable).length + countCompleted(exits),
     currentReplicas: isDone ? updatedReplicas : have(current),
     updatedReplicas,
     currentRevision: isDone ? update : current,

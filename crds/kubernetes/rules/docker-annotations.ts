@@ -10,6 +10,8 @@ import {
   listAnnotation,
   OWN_NAMES,
   parseHealthCheckTiming,
+  parseRetryLimit,
+  RESTART_POLICY,
   RUN_AS_USER,
   SERVICE_ALIASES,
 } from '../docker-annotations.ts'
@@ -28,6 +30,7 @@ type PodRule = (value: string, pod: Json) => string | undefined
 const POD_RULES: Readonly<Record<string, PodRule>> = {
   [FILL_FROM_IMAGE]: checkFilledVolumes,
   [IMAGE_HEALTH_CHECK]: checkHealthCheckTiming,
+  [RESTART_POLICY]: checkRestartPolicy,
   [RUN_AS_USER]: checkUser,
   [DOCKER_DNS]: checkDockerDns,
   [OWN_NAMES]: checkOwnNames,
@@ -87,6 +90,10 @@ function checkHealthCheckTiming(value: string): string | undefined {
   const isNoObject = issue?.code === 'invalid_type' && issue.path.length === 0
   if (isNoObject) return 'must be a JSON object, such as {} or {"periodSeconds":10}'
   return issue && [...issue.path, issue.message].join(': ')
+}
+
+function checkRestartPolicy(value: string): string | undefined {
+  return parseRetryLimit(value) === undefined ? 'must be "no", "on-failure" or "on-failure:N"' : undefined
 }
 
 function checkUser(value: string): string | undefined {

@@ -1,13 +1,13 @@
 /** Evaluates the conditions of `depends_on` for the current version of a service. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../../crds/kind/owners.ts'
-import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import type { Deployment, Pod } from '../../../../crds/kubernetes/index.ts'
 import { SERVICE_NAME_LABEL } from '../../../../crds/kubernetes/well-known-keys.ts'
-import { specOf } from '../../../../lib/history/content.ts'
+import { isFailure, listExits, type ReplicaExit } from '../../../../lib/workloads/exits.ts'
 import { isActive, isPodAvailable } from '../../../../lib/workloads/pod-state.ts'
 import { resultOf } from '../../objects/atomic/targets.ts'
 import type { DependencyCondition } from '../schema.ts'
-import { CONFIG_HASH, readConfigHash } from './config-hash.ts'
+import { countReplicas } from '../service-state.ts'
 import type { Observed } from './namespace-watch.ts'
 
 export type ConditionState = 'met' | 'pending' | 'failed'
@@ -21,19 +21,48 @@ export function evaluateCondition(
   const result = resultOf(observed.jobs.find(({ metadata }) => metadata.uid === workload.metadata.uid))
   if (result !== undefined) return result.isComplete || condition === 'service_started' ? 'met' : 'failed'
   if (condition === 'service_completed_successfully') return 'pending'
+  const exits = listCurrentExits(workload, observed)
+  if (condition === 'service_healthy' && exits.some((exit) => isUnexpected(exit, workload))) return 'failed'
   const satisfies = condition === 'service_healthy' ? isPodAvailable : hasStarted
   const pods = listCurrentPods(workload, observed).filter((pod) => satisfies(pod) && resolves(workload, pod, observed))
-  return pods.length >= Number(specOf(workload).replicas ?? 1) ? 'met' : 'pending'
+  return pods.length + exits.length >= countReplicas(workload) ? 'met' : 'pending'
+}
+
+/** Explains the state `failed`, in a phrase that follows the service's name. */
+export function describeFailure(workload: ApiObject, observed: Observed): string {
+  if (workload.kind === 'Job') return 'has failed'
+  const failure = listCurrentExits(workload, observed).find(isFailure)
+  if (failure !== undefined) return `exited with code ${failure.exitCode}`
+  return `exited with code 0; if it is a task, give it 'restart: "no"'`
+}
+
+/** Like Compose, the wait accepts no exit of a server that it has started, not even one with 0. */
+function isUnexpected(exit: ReplicaExit, workload: ApiObject): boolean {
+  const isEarlier = listExits(workload).some(({ uid }) => uid === exit.uid)
+  return isFailure(exit) || (workload.kind !== 'Job' && !isEarlier)
+}
+
+function listCurrentExits(workload: ApiObject, { pods }: Observed): ReplicaExit[] {
+  const current = pods.filter((pod) => hasCurrentTemplate(pod, workload))
+  const { metadata, status } = workload as Deployment
+  // The recorded exits may be those of the previous template.
+  const isRecordCurrent = status?.observedGeneration === metadata.generation
+  return listExits(workload, current).filter(
+    ({ uid }) => isRecordCurrent || current.some((pod) => pod.metadata.uid === uid),
+  )
 }
 
 /** The active pods of the workload's current template. */
 export function listCurrentPods(workload: ApiObject, { pods }: Observed): Pod[] {
-  const configHash = readConfigHash(workload)
-  const isCurrent = ({ metadata }: Pod): boolean =>
-    workload.kind === 'Job'
-      ? controllerOf(metadata)?.uid === workload.metadata.uid
-      : metadata.annotations?.[CONFIG_HASH] === configHash
-  return pods.filter((pod) => isCurrent(pod) && isActive(pod))
+  return pods.filter((pod) => hasCurrentTemplate(pod, workload) && isActive(pod))
+}
+
+/** The template's annotations include its hash, and the time of a requested restart. */
+function hasCurrentTemplate({ metadata }: Pod, workload: ApiObject): boolean {
+  const owner = controllerOf(metadata)
+  if (workload.kind === 'Job') return owner?.uid === workload.metadata.uid
+  const annotations = Object.entries((workload as Deployment).spec.template.metadata?.annotations ?? {})
+  return owner !== undefined && annotations.every(([key, value]) => metadata.annotations?.[key] === value)
 }
 
 function hasStarted({ status }: Pod): boolean {

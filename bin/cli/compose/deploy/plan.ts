@@ -6,9 +6,9 @@ import { CLAIMS } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/history/content.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
-import { resultOf } from '../../objects/atomic/targets.ts'
 import type { MappedProject, MappedService, ServiceDependency } from '../mapping/result.ts'
 import { readConfigHash, withConfigHashes } from './config-hash.ts'
+import { listReruns, withReruns } from './reruns.ts'
 import { isServiceWorkload, objectKey, type ProjectState, podLabels, serviceName } from './state.ts'
 
 export interface ServicePlan {
@@ -39,13 +39,14 @@ export interface PlanOptions {
   /** The label values of all services in the files. One of an inactive profile is left alone. */
   readonly declaredServices: ReadonlySet<string>
   readonly removeOrphans: boolean
+  readonly rerunsTasks?: boolean | undefined
 }
 
 /** Others also write to a Namespace or claim, and a Secret is named after its content. */
 const ADDITIVE_KINDS = new Set(['Namespace', 'PersistentVolumeClaim', 'Secret'])
 
 export function planProject(mapped: MappedProject, state: ProjectState, options: PlanOptions): ProjectPlan {
-  const services = withConfigHashes(mapped.services).map((service) => planService(service, state))
+  const services = withConfigHashes(mapped.services).map((service) => planService(service, state, options))
   const serviceManifests = services.flatMap(({ resources, workload }) => [...resources, workload])
   const serviceKeys = new Set(serviceManifests.map(({ object }) => objectKey(object)))
   const shared = mapped.objects
@@ -68,14 +69,19 @@ export function listDeletions({ obsolete, services }: ProjectPlan): Listed[] {
   return [...obsolete, ...services.flatMap(({ replaced }) => replaced)]
 }
 
-function planService({ name, workload, objects, dependsOn }: MappedService, state: ProjectState): ServicePlan {
+function planService(
+  { name, workload, objects, dependsOn }: MappedService,
+  state: ProjectState,
+  options: PlanOptions,
+): ServicePlan {
   const source = `service ${name}`
   const deployed = state.own.filter((each) => isServiceWorkload(each) && each.name === workload.metadata.name)
-  const replaced = deployed.filter(({ object }) => mustReplace(object, workload))
+  const reruns = deployed.flatMap(({ object }) => listReruns(object, state, options.rerunsTasks))
+  const replaced = deployed.filter(({ object }) => mustReplace(object, workload, reruns.length > 0))
   const kept = deployed.find((each) => !replaced.includes(each))
   return {
     name,
-    workload: toManifest(withCompletions(workload, kept?.object), source),
+    workload: toManifest(withReruns(withCompletions(workload, kept?.object), kept ? reruns : []), source),
     resources: objects.map((object) => toManifest(object, source)),
     dependsOn,
     replaced,
@@ -96,11 +102,10 @@ function withoutExistingClaimSpec(object: ApiObject, { own, others }: ProjectSta
   return exists ? rest : object
 }
 
-function mustReplace(current: ApiObject, wanted: ApiObject): boolean {
+function mustReplace(current: ApiObject, wanted: ApiObject, isRerun: boolean): boolean {
   if (current.kind !== wanted.kind || current.metadata.deletionTimestamp) return true
   if (current.kind !== 'Job') return false
-  const hasFailed = resultOf(current)?.isComplete === false
-  return hasFailed || readConfigHash(current) !== readConfigHash(wanted)
+  return isRerun || specOf(current).suspend === true || readConfigHash(current) !== readConfigHash(wanted)
 }
 
 /** Without the policy of its network, a remaining service would be open to the whole fleet. */

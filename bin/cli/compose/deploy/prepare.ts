@@ -40,7 +40,11 @@ export async function prepareProject(
   const fleet = await readFleetFacts(session, project, state)
   const mapped = await translateProject(project, { images, fleet })
   const declaredServices = await listDeclaredServices(session, project, state)
-  const planOptions = { declaredServices, removeOrphans: options.removeOrphans === true }
+  const planOptions = {
+    declaredServices,
+    removeOrphans: options.removeOrphans === true,
+    rerunsTasks: options.rerunsTasks,
+  }
   const patchNamespace = permissionFor('patch', NAMESPACES, { name: state.namespace })
   const writesNamespace = state.isNamespaceMissing || (await hasPermission(session, patchNamespace))
   const objects = mapped.objects

@@ -94,3 +94,7 @@ export function podLabels(workload: ApiObject): Labels {
 export function objectKey({ kind, metadata }: ApiObject): string {
   return `${kind}/${metadata.name}`
 }
+
+export function objectsOf<T>({ own, others }: ProjectState, ...types: readonly ResourceType[]): T[] {
+  return [...own, ...others].filter(({ type }) => types.includes(type)).map(({ object }) => object as T)
+}

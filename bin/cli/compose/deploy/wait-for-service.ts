@@ -9,7 +9,7 @@ import { printable } from '../../terminal/output.ts'
 import { checkHealth } from '../../workloads/wait.ts'
 import { parseDurationMs } from '../mapping/duration.ts'
 import type { ComposeService, DependencyCondition } from '../schema.ts'
-import { evaluateCondition, listCurrentPods } from './conditions.ts'
+import { describeFailure, evaluateCondition, listCurrentPods } from './conditions.ts'
 import type { NamespaceWatch } from './namespace-watch.ts'
 import type { Operation } from './operation.ts'
 
@@ -54,7 +54,7 @@ export async function waitForService(
     const observed = watch.observe()
     const pods = listCurrentPods(workload.after, observed)
     const state = evaluateCondition(workload.after, condition, observed)
-    if (state === 'failed') return 'has failed'
+    if (state === 'failed') return describeFailure(workload.after, observed)
     if (state === 'met') {
       const runs = pods.map(runId).join()
       if (held?.runs !== runs) held = { runs, endMs: nowMs + holdMs }

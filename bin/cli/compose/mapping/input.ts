@@ -31,6 +31,8 @@ export interface FleetFacts {
   readonly machines: FleetMachines | undefined
   /** Whether all agents take the arguments of probes and hooks from a Secret. */
   readonly expandsSecretArguments: boolean
+  /** Whether the server and all agents know the annotation `RESTART_POLICY`. */
+  readonly honorsRestartPolicies: boolean
 }
 
 export interface FleetMachines {
@@ -48,6 +50,7 @@ export const EMPTY_FLEET: FleetFacts = {
   routing: { ingresses: [], classes: [] },
   machines: undefined,
   expandsSecretArguments: true,
+  honorsRestartPolicies: true,
 }
 
 export interface MappingInput {

@@ -47,7 +47,7 @@ const PROCESS_RULES: readonly KeyRule[] = [
   honored(`depends_on ${nested('depends_on', 'condition required restart')}`, 'the order of the apply'),
   honored(
     `restart deploy ${nested('deploy', 'restart_policy restart_policy.condition restart_policy.max_attempts')}`,
-    'selects the kind of workload',
+    'as in Docker; also selects the kind of workload',
   ),
   honored(`scale ${nested('deploy', 'replicas mode')}`, 'replicas; a mode other than `replicated` causes a warning'),
   honored(nested('deploy', 'update_config update_config.order update_config.parallelism'), "a Deployment's strategy"),

@@ -1,11 +1,14 @@
 /** The names and labels of a Compose project's objects. Pure. */
 import { createHash } from 'node:crypto'
-import { MANAGED_BY, MANAGED_BY_LABEL, PROJECT_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import {
+  MANAGED_BY,
+  MANAGED_BY_LABEL,
+  PROJECT_LABEL,
+  SERVICE_LABEL,
+} from '../../../../crds/kubernetes/compose-labels.ts'
 import { checkLabelValue } from '../../../../crds/kubernetes/shared/names.ts'
 
-export { PROJECT_LABEL }
-/** On the pods and objects of one service. Its value is the service's name as the file spells it. */
-export const SERVICE_LABEL = 'app.kubernetes.io/name'
+export { PROJECT_LABEL, SERVICE_LABEL }
 
 export type Labels = Readonly<Record<string, string>>
 

@@ -2,28 +2,15 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { objectMetadata, type ServiceContext, type ServicePart } from './context.ts'
 import { isMachineSpecific } from './mounts.ts'
+import { isTask, mapRestartPolicy, type RestartPolicy, readRestartPolicy } from './restart.ts'
 import type { ResolvedMount } from './storage.ts'
 
-interface RestartPolicy {
-  readonly condition: 'no' | 'on-failure' | 'always' | undefined
-  readonly maxRetries: number | undefined
-}
-
 const UNLIMITED_RETRIES = 2 ** 31 - 1
-const CONDITIONS: Readonly<Record<string, RestartPolicy['condition']>> = {
-  no: 'no',
-  false: 'no',
-  none: 'no',
-  'on-failure': 'on-failure',
-  always: 'always',
-  any: 'always',
-  'unless-stopped': 'always',
-}
 
 export function buildWorkload(
   context: ServiceContext,
   mounts: readonly ResolvedMount[],
-  parts: readonly ServicePart[],
+  otherParts: readonly ServicePart[],
 ): ApiObject {
   const { service, replicas, objectName, labels, report } = context
   const { mode = 'replicated' } = service.deploy ?? {}
@@ -38,6 +25,7 @@ export function buildWorkload(
 
   const metadata = objectMetadata(context, objectName)
   const policy = readRestartPolicy(context)
+  const parts = [...otherParts, mapRestartPolicy(context, policy)]
   if (isTask(context, policy))
     return { apiVersion: 'batch/v1', kind: 'Job', metadata, spec: jobSpec(context, policy, parts) }
 
@@ -60,28 +48,6 @@ function writesMachineFiles({ storage, isReadOnly }: ResolvedMount): boolean {
   return storage.type === 'host' && !isReadOnly && isMachineSpecific(storage.path)
 }
 
-function readRestartPolicy({ service, report }: ServiceContext): RestartPolicy {
-  const { condition: deployCondition, max_attempts: maxAttempts } = service.deploy?.restart_policy ?? {}
-  const [name, retries] = (deployCondition ?? service.restart ?? '').split(':')
-  const condition = name ? CONDITIONS[name] : undefined
-  if (name && condition === undefined)
-    report.refuse('restart', `${name} is not a restart policy; use "no", always, on-failure or unless-stopped`)
-  return { condition, maxRetries: maxAttempts || Number(retries) || undefined }
-}
-
-/** Many servers have no restart policy, so only an explicit one, or a dependent service, marks a task. */
-function isTask({ name, service, project, extension, report }: ServiceContext, { condition }: RestartPolicy): boolean {
-  const awaited = Object.values(project.services).map((other) => other.depends_on?.[name]?.condition)
-  if (condition === 'no' || awaited.includes('service_completed_successfully')) return true
-  if (condition !== 'on-failure') return false
-  const isServer = Boolean(service.ports?.length) || extension.host !== undefined || awaited.includes('service_healthy')
-  const consequence = isServer
-    ? 'the service has clients, so it is restarted after every exit, without a limit'
-    : 'the service is a Job, which stays stopped once it exits with 0; for a server, use unless-stopped'
-  report.warn('restart', `on-failure: ${consequence}`)
-  return !isServer
-}
-
 function jobSpec(
   context: ServiceContext,
   { condition, maxRetries }: RestartPolicy,
@@ -90,10 +56,12 @@ function jobSpec(
   const { replicas } = context
   // A replacement waits until its predecessor has stopped, so a volume never has two writers.
   const common = { completions: replicas, parallelism: replicas, podReplacementPolicy: 'Failed' }
+  // The pod then fails only when it has used up its retries.
+  const isLimitedByAgent = context.fleet.honorsRestartPolicies && condition === 'on-failure' && maxRetries !== undefined
   if (condition !== undefined && condition !== 'no')
     return {
       ...common,
-      backoffLimit: maxRetries ?? UNLIMITED_RETRIES,
+      backoffLimit: isLimitedByAgent ? 0 : (maxRetries ?? UNLIMITED_RETRIES),
       template: buildTemplate(context, parts, 'OnFailure'),
     }
   const ignoreDisruptions = { action: 'Ignore', onPodConditions: [{ type: 'DisruptionTarget', status: 'True' }] }

@@ -26,12 +26,12 @@ export interface Mapped extends MappedProject {
   secret(name: string): Record<string, string>
 }
 
-/** Each service gets an image and the default network, unless it has its own. */
+/** Each service gets an image, a restart policy and the default network, unless it has its own. */
 export function map(services: Readonly<Record<string, object>>, scenario: Scenario = {}): Mapped {
   const { definitions, paths = {}, fleet, ...loaded } = scenario
   const completed = Object.entries(services).map(([name, service]) => {
     const networks = 'network_mode' in service ? {} : { networks: { default: null } }
-    return [name, { image: 'app:1', ...networks, ...service }]
+    return [name, { image: 'app:1', restart: 'always', ...networks, ...service }]
   })
   const document = {
     name: 'my_shop',

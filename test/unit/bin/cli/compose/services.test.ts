@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { KEY_RULES } from '../../../../../bin/cli/compose/mapping/keys.ts'
 import { findSubstitutedWords } from '../../../../../bin/cli/compose/substitutions.ts'
-import { IMAGE_HEALTH_CHECK, RUN_AS_USER } from '../../../../../crds/kubernetes/docker-annotations.ts'
+import { IMAGE_HEALTH_CHECK, RESTART_POLICY, RUN_AS_USER } from '../../../../../crds/kubernetes/docker-annotations.ts'
 import { expandVariables } from '../../../../../node-agent/pods/container-options.ts'
 import { assertMessages, map } from './mapped-project.ts'
 
@@ -85,7 +85,7 @@ test('only the service that changed gets another template', () => {
 
 test('a task is a Job, and a server is not', () => {
   const mapped = map({
-    migrate: {},
+    migrate: { restart: undefined },
     once: { restart: 'no' },
     retry: { restart: 'on-failure:3' },
     server: { restart: 'on-failure', ports: [{ target: 80, published: '8080' }] },
@@ -99,10 +99,30 @@ test('a task is a Job, and a server is not', () => {
   assert.equal(mapped.names('Job'), ['migrate', 'once', 'retry'])
   assert.equal(mapped.names('Deployment'), ['server', 'web'])
   assert.equal([mapped.workload('once').spec.backoffLimit, mapped.template('once').spec.restartPolicy], [0, 'Never'])
-  assert.is(mapped.workload('retry').spec.backoffLimit, 3)
   assert.equal(mapped.services.at(-1)?.dependsOn, [
     { service: 'migrate', condition: 'service_completed_successfully', restart: false, required: true },
   ])
+})
+
+test('only a policy that the pod cannot express changes its template', () => {
+  const services = {
+    always: { restart: 'unless-stopped' },
+    once: { restart: 'no' },
+    retry: { restart: 'on-failure:3' },
+    seed: { restart: undefined },
+    web: { expose: ['80'], restart: undefined },
+  }
+  const policies = (mapped: ReturnType<typeof map>) =>
+    Object.keys(services).map((name) => mapped.template(name).metadata.annotations[RESTART_POLICY])
+  const current = map(services)
+  assert.equal(policies(current), [undefined, undefined, 'on-failure:3', 'no', 'no'])
+  assert.is(current.workload('retry').spec.backoffLimit, 0)
+  assertMessages(current.warnings, /^service web: restart: not set/)
+
+  const legacy = map(services, { fleet: { honorsRestartPolicies: false } })
+  assert.equal(policies(legacy).filter(Boolean), [])
+  assert.is(legacy.workload('retry').spec.backoffLimit, 3)
+  assertMessages(legacy.warnings, /^services retry, seed, web: restart: until the fleet is upgraded/)
 })
 
 test('dependencies come first', () => {

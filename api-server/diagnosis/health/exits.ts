@@ -1,0 +1,24 @@
+/** Reports a Compose service that has failed and that its restart policy leaves stopped. */
+import { isComposeObject, PROJECT_LABEL, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { isFailure, listExits } from '../../../lib/workloads/exits.ts'
+import type { PartialObject } from '../view.ts'
+import { failed, type HealthResult } from './result.ts'
+
+/** `pods` are the results of the workload's pods. The exited one has the log, unless it has been deleted. */
+export function checkExits(workload: PartialObject, pods: readonly HealthResult[]): HealthResult | undefined {
+  const exit = listExits(workload).find(isFailure)
+  if (exit === undefined) return undefined
+  const { podName, exitCode, finishedAt: since } = exit
+  const result =
+    pods.find(({ cause }) => cause?.object.name === podName) ??
+    failed(workload, 'Error', `pod ${podName} exited with code ${exitCode}`, { exitCode, since })
+  return withStartCommand(result, workload)
+}
+
+export function withStartCommand(result: HealthResult, workload: PartialObject): HealthResult {
+  const { cause } = result
+  if (cause === undefined || !isComposeObject(workload)) return result
+  const { [PROJECT_LABEL]: project, [SERVICE_LABEL]: service } = workload.metadata.labels ?? {}
+  const message = `${cause.message}; to run it again: flotilla compose start ${service} -p ${project}`
+  return { ...result, cause: { ...cause, message } }
+}

@@ -1,0 +1,31 @@
+/** Decides which exited containers of an unchanged service an apply runs again. Pure. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import { transferOperation, type VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
+import { PODS, TRANSFERS } from '../../../../lib/client/resources.ts'
+import { isFailure, type ReplicaExit, startExitedPatch } from '../../../../lib/workloads/exits.ts'
+import { listServiceExits } from '../service-state.ts'
+import { objectsOf, type ProjectState } from './state.ts'
+
+/** `compose up` repeats all of them. An apply repeats those that failed, or whose work may be missing from the data. */
+export function listReruns(deployed: ApiObject, state: ProjectState, rerunsTasks = false): ReplicaExit[] {
+  const replacedMs = findDataReplacementMs(state)
+  const isOutdated = ({ finishedAt = '' }: ReplicaExit): boolean => Date.parse(finishedAt) < replacedMs
+  const exits = listServiceExits(deployed, objectsOf<Pod>(state, PODS))
+  return exits.filter((exit) => rerunsTasks || isFailure(exit) || isOutdated(exit))
+}
+
+/** When a volume was last restored, imported, reverted or reset; 0 if never. */
+function findDataReplacementMs(state: ProjectState): number {
+  const times = objectsOf<VolumeTransfer>(state, TRANSFERS)
+    .filter((transfer) => transfer.status?.phase === 'Succeeded' && transferOperation(transfer) !== 'Move')
+    .map(({ status }) => Date.parse(status?.phaseTime ?? '') || 0)
+  return Math.max(0, ...times)
+}
+
+/** Adds the request to a Deployment or StatefulSet. A Job is replaced instead. */
+export function withReruns(workload: ApiObject, reruns: readonly ReplicaExit[]): ApiObject {
+  if (reruns.length === 0) return workload
+  const annotations = { ...workload.metadata.annotations, ...startExitedPatch(reruns).metadata.annotations }
+  return { ...workload, metadata: { ...workload.metadata, annotations } }
+}

@@ -1,0 +1,125 @@
+/**
+ * Starts a Compose service again that failed while the fleet had displaced another service of its project. Clients crash
+ * when their database moves, or starts after them, and under Compose neither would have happened.
+ */
+
+import { MACHINE_LEASES } from '../../crds/group.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { selects } from '../../crds/kind/label-selector.ts'
+import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
+import { Deployment, Job, type Lease, Namespace, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import type { Informer } from '../../lib/client/informer.ts'
+import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { sameJson } from '../../lib/encoding/same-json.ts'
+import { systemClock } from '../../lib/time/clock.ts'
+import { hasExitedByItself, startExitedPatch } from '../../lib/workloads/exits.ts'
+import { controllerUid } from '../../lib/workloads/owner-references.ts'
+import { isTracked } from '../workloads/job/tracking-finalizer.ts'
+import { withWatches } from '../workloads/shared/controller.ts'
+import { watch } from '../workloads/shared/dependents.ts'
+import { Displacement, plan, type Restart, type Service } from './plan.ts'
+
+interface Options extends ControllerDeps {
+  readonly client: Pick<ApiClient, 'get' | 'patch' | 'delete'>
+  readonly pods: Informer<Pod>
+  readonly deployments: Informer<Deployment>
+  readonly statefulSets: Informer<StatefulSet>
+  readonly jobs: Informer<Job>
+  readonly leases: Pick<Informer<Lease>, 'get'>
+}
+
+/** On a project's Namespace: its latest `Displacement`, which outlasts the evicted pods and this process. */
+const DISPLACEMENT = 'flotilla.dev/compose-displacement'
+
+function projectNamespace(object: Readonly<ApiObject> | undefined): string | undefined {
+  return object && isComposeObject(object) ? object.metadata.namespace : undefined
+}
+
+export function createComposeRecovery(options: Options): Runnable {
+  const { client, pods, deployments, statefulSets, jobs, leases, log, clock = systemClock } = options
+  /** By namespace. Only the leader writes the record, so it is read once. */
+  const records = new Map<string, Displacement | undefined>()
+  const findLastHeartbeat = (machine: string) => leases.get(`${MACHINE_LEASES}/${machine}`)?.spec?.renewTime
+
+  const reconcile: Reconcile = async ({ name: namespace }, { signal }) => {
+    const services = listServices(namespace, options)
+    if (services.length === 0) {
+      records.delete(namespace)
+      return DONE
+    }
+    if (!records.has(namespace))
+      records.set(namespace, readRecord(await client.get(Namespace, namespace, { signal }).catch(ignoreApiError(404))))
+    const recorded = records.get(namespace)
+    const nowMs = clock.now().getTime()
+    const { displacement, restarts, requeueAfterMs } = plan({
+      services,
+      displacement: recorded,
+      findLastHeartbeat,
+      nowMs,
+    })
+    if (!sameJson(displacement, recorded)) {
+      const body = { metadata: { annotations: { [DISPLACEMENT]: JSON.stringify(displacement) } } }
+      await client.patch(Namespace, namespace, { type: 'merge', body, signal })
+      records.set(namespace, displacement)
+    }
+    await Promise.all(restarts.map((restart) => startAgain(restart, options, signal)))
+    return requeueAfterMs === undefined ? DONE : { requeueAfterMs }
+  }
+  const controller = createController({ name: 'compose-recovery', reconcile, log, clock })
+  const sources = [pods, deployments, statefulSets, jobs] as Informer<ApiObject>[]
+  const toKeys = (object: Readonly<ApiObject> | undefined): string[] => [projectNamespace(object) ?? []].flat()
+  const watches = sources.map((source) => watch(source, (key, previous) => toKeys(source.get(key) ?? previous)))
+  return withWatches(controller, watches, () => sources.flatMap((source) => source.list().flatMap(toKeys)))
+}
+
+function listServices(namespace: string, { pods, deployments, statefulSets, jobs }: Options): Service[] {
+  const owned = pods.inGroup(projectNamespace, namespace).filter(controllerUid)
+  const workloads = [
+    ...deployments.inGroup(projectNamespace, namespace),
+    ...statefulSets.inGroup(projectNamespace, namespace),
+    ...jobs.inGroup(projectNamespace, namespace),
+  ]
+  return workloads.map((workload) => ({
+    workload,
+    pods: owned.filter(({ metadata }) => selects(workload.spec.selector ?? {}, metadata.labels ?? {})),
+  }))
+}
+
+function readRecord(namespace: Readonly<Namespace> | undefined): Displacement | undefined {
+  try {
+    return Displacement.parse(JSON.parse(namespace?.metadata.annotations?.[DISPLACEMENT] ?? ''))
+  } catch {
+    return undefined
+  }
+}
+
+async function startAgain(restart: Restart, { client, events }: Options, signal: AbortSignal): Promise<void> {
+  const { workload, exits } = restart
+  const { name, namespace = '' } = workload.metadata
+  const call = { namespace, signal }
+  if (workload.kind === Job.kind) {
+    const body = planJobReset(restart)
+    if (body === undefined) return
+    await client.patch(Job, name, { ...call, type: 'merge', subresource: 'status', body })
+    for (const { podName, uid } of exits) await client.delete(Pod, podName, { ...call, uid }).catch(ignoreApiError(404))
+  } else {
+    const kind = workload.kind === Deployment.kind ? Deployment : StatefulSet
+    await client.patch(kind, name, { ...call, type: 'merge', body: startExitedPatch(exits) })
+  }
+  const message = 'Starting the service again: it failed while another service of its project was displaced'
+  events.record(workload, { type: 'Normal', reason: 'StartedAgain', message })
+}
+
+/** The patch that takes the failures back. Undefined until the Job has counted them. */
+function planJobReset({ workload, pods, exits }: Restart): object | undefined {
+  const { metadata, status } = workload as Job
+  const failed = pods.filter((pod) => hasExitedByItself(pod) && pod.status?.phase === 'Failed')
+  if (failed.some(isTracked) || status?.uncountedTerminatedPods?.failed?.length) return undefined
+  return {
+    metadata: { resourceVersion: metadata.resourceVersion },
+    status: { failed: failed.length - exits.length, conditions: null },
+  }
+}

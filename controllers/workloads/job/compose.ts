@@ -1,0 +1,34 @@
+/** The rules by which the Job of a Compose service differs from others: only a container's own exit counts. Pure. */
+import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
+import { RESTART_POLICY } from '../../../crds/kubernetes/docker-annotations.ts'
+import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
+import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
+import { hasExitedByItself, isInterruption } from '../../../lib/workloads/exits.ts'
+import { isOnLostMachine } from '../../../lib/workloads/pod-state.ts'
+import { writableVolumes } from '../../../lib/workloads/writable-volumes.ts'
+
+/** The pod has no result, whatever its exit code, and is replaced without a backoff. */
+export function wasInterrupted(pod: Readonly<Pod>): boolean {
+  if (!isComposeObject(pod) || hasExitedByItself(pod)) return false
+  return pod.metadata.deletionTimestamp !== undefined || findDisruptionTarget(pod.status) !== undefined
+}
+
+/** As for a Deployment, the replacement need not wait for a lost machine unless both pods could write the same data. */
+export function mayFailOver(pod: Readonly<Pod>): boolean {
+  if (!isComposeObject(pod) || !isOnLostMachine(pod)) return false
+  return !writableVolumes(pod).some(
+    ({ persistentVolumeClaim, nfs, hostPath }) => persistentVolumeClaim ?? nfs ?? hostPath,
+  )
+}
+
+/** A failed pod is neither replaced nor stops the others, and the Job fails once all have exited. */
+export function hasIndependentPods(job: Readonly<Job>): boolean {
+  return isComposeObject(job) && job.spec.backoffLimit === 0
+}
+
+/** False if the agent limits the retries, or if the latest restart was no retry. */
+export function areRestartsRetries(pod: Readonly<Pod>): boolean {
+  if (pod.metadata.annotations?.[RESTART_POLICY] !== undefined) return false
+  const containers = isComposeObject(pod) ? (pod.status?.containerStatuses ?? []) : []
+  return !containers.some(({ lastState }) => isInterruption(lastState?.terminated?.reason))
+}
