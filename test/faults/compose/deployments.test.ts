@@ -11,6 +11,7 @@ import type { Packages } from '../../support/lab/debian-packages.ts'
 import { importDebianImage } from '../../support/pods/debian-image.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
+import { tolerateSlowHost } from '../../support/slow-host.ts'
 import { createTenant } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 import { buildNginxImages, buildPostgresImage } from '../guides/images.ts'
@@ -24,6 +25,8 @@ const DJANGO: Packages = {
 const DEPLOYMENTS = 10
 const ORDER_INTERVAL_MS = 100
 const TIMEOUT_MS = 30_000
+
+tolerateSlowHost()
 
 const test = suiteOf('deployments of a Compose project', { needs: COMPOSE_FLEET_REQUIREMENTS })
 const step = scenario(test)

@@ -18,6 +18,7 @@ import { labFaults } from '../../support/lab/lab-faults.ts'
 import { findInitPid } from '../../support/lab/traces.ts'
 import { type Finished, runProcess } from '../../support/process.ts'
 import { composeCommand, suiteOf } from '../../support/requirements.ts'
+import { tolerateSlowHost } from '../../support/slow-host.ts'
 import { createTenant } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 import { type Registry, startRegistry } from './registry.ts'
@@ -40,6 +41,8 @@ interface Sequence {
 const SEEDS = Number(process.env.FLOTILLA_TEST_SEEDS ?? 3)
 const MACHINES = ['m1', 'm2']
 const TIMEOUT_MS = 90_000
+
+tolerateSlowHost()
 
 const test = suiteOf('sequences under Compose and Flotilla', { needs: COMPOSE_FLEET_REQUIREMENTS })
 let user: UserDocker

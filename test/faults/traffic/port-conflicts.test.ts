@@ -11,10 +11,13 @@ import type { LabFleet } from '../../support/lab/lab-fleet.ts'
 import { findNodeBinary } from '../../support/pods/host-mounted-pod.ts'
 import { flotilla } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { tolerateSlowHost } from '../../support/slow-host.ts'
 import { createUser } from '../../support/team.ts'
 import { removeTree } from '../../support/temp-dir.ts'
 import { until, untilMatches } from '../../support/until.ts'
 import { IN_DEFAULT, type IngressFleet, SLOW, startIngressFleet } from '../ingress/fleet.ts'
+
+tolerateSlowHost()
 
 const test = suiteOf('LoadBalancer ports that are taken', {
   needs: [...FAULT_REQUIREMENTS, 'docker', 'kubectl', 'haproxy'],
