@@ -4,42 +4,20 @@
  */
 import { APPS, BATCH, Deployment, Machine, Pod, Unit } from '../../crds/index.ts'
 import type { Change, Kind } from '../../crds/kind/kind.ts'
-import { limiter } from '../../lib/async/limiter.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { predictMachineWrite } from './machines.ts'
 import { predictDeploymentWrite, predictPodWrite, predictWorkloadDeletion } from './pods.ts'
 import type { Predictor, StoreView } from './predictor.ts'
-import { PlacementSimulator } from './simulator.ts'
+import type { PlacementSimulator } from './simulator.ts'
+import { createSimulatorCache } from './simulator-cache.ts'
 import { predictUnitWrite } from './units.ts'
 
-const FORGET_AFTER_MS = 60_000
 const WORKLOAD_KINDS: ReadonlySet<Kind> = new Set([...APPS, ...BATCH])
 
 export function createPredictor(clock: Pick<Clock, 'now'> = systemClock): Predictor {
-  let places: PlacementSimulator | undefined
-  let forgetting: NodeJS.Timeout | undefined
-  const serialize = limiter(1)
-  const answer = async (change: Change, store: StoreView): Promise<readonly string[]> => {
-    clearTimeout(forgetting)
-    places ??= new PlacementSimulator()
-    try {
-      await places.sync(store, clock.now())
-      return predict(change, places, store)
-    } catch (error) {
-      // The cache may be partially updated.
-      places = undefined
-      throw error
-    } finally {
-      forgetting = setTimeout(() => {
-        places = undefined
-      }, FORGET_AFTER_MS).unref()
-    }
-  }
-  return (change, store) => {
-    if (!isPredictable(change)) return Promise.resolve([])
-    // Requests are serialized because they share the cache.
-    return serialize(() => answer(change, store))
-  }
+  const withSimulator = createSimulatorCache(clock)
+  return async (change, store) =>
+    isPredictable(change) ? await withSimulator(store, (places) => predict(change, places, store)) : []
 }
 
 const is = (kind: Kind, other: unknown) => kind === other

@@ -18,6 +18,7 @@ import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { controllerUid } from '../../lib/workloads/owner-references.ts'
 import type { Stored, StoreView } from './predictor.ts'
+import { Trial } from './trial.ts'
 
 /** A machine name, or the reasons why no machine fits. */
 export type Placement = string | Diagnosis
@@ -107,6 +108,11 @@ export class PlacementSimulator {
     return this.#without([...names, parent.metadata.name], [parent], () =>
       machinesIn(this.#cluster, getPlacementRequest(parent), present),
     )
+  }
+
+  runTrial<T>(work: (trial: Trial) => T): T {
+    using trial = new Trial(this.#cluster)
+    return work(trial)
   }
 
   #findAll(units: readonly Readonly<Unit>[]): ReadonlyMap<string, Placement> {

@@ -24,6 +24,8 @@ export interface WriteOptions extends FieldValidationOptions, Origin {
   readonly dryRun?: boolean
   /** With `dryRun`: fails an update whose opposite would be rejected. */
   readonly checksRevert?: boolean
+  /** With `dryRun`: the caller checks whether the quotas have room. */
+  readonly ignoresQuotaUsage?: boolean
   /** Validates the object as if it were new. The caller is responsible for immutable fields. */
   readonly validatesAsNew?: boolean
   /** Computes managedFields; defaults to the server's own field manager. */

@@ -17,6 +17,8 @@ export const SERVER_FEATURES = [
   'PortAdmission',
   // Workload controllers record the pods that have exited by themselves, and do not replace them.
   'RestartPolicies',
+  // `/flotilla.dev/namespaces/NAME/rollout-review`.
+  'RolloutReview',
   // Admission warns of the risks of a drain, a removal, a transfer and a backup schedule.
   'DataWarnings',
   // `namespaces/NAME/images`, and the refusal to delete a LoadedImage that is in use.

@@ -20,6 +20,7 @@ import { isExempt } from '../exemptions.ts'
 import { ActiveObjects } from '../stored-policies.ts'
 import {
   amountIn,
+  describeExcess,
   isInScope,
   parseQuota,
   type Quota,
@@ -82,7 +83,8 @@ export function resourceQuota({ registry, inactiveMigration }: PluginContext): A
       const namespace = quotaNamespace(request.kind, request.namespace) ?? ''
       if (request.kind.key === Pod.key && request.previous === undefined)
         for (const quota of quotas.list(namespace)) requireResources(quota, object)
-      if (chargesFor(namespace, object, request).length === 0) return await commit()
+      const { dryRun, ignoresQuotaUsage } = request.options
+      if ((dryRun && ignoresQuotaUsage) || chargesFor(namespace, object, request).length === 0) return await commit()
       return await queue.run(namespace, () => commitWithin(namespace, object, request, commit))
     },
   }
@@ -109,11 +111,8 @@ function plan({ feed }: Registry, namespace: string, charges: readonly Charge[])
     const names = [...added.keys()]
     const used = totalUsage(feed, namespace, quota, names, Date.now())
     const totalOf = (name: string) => (used.get(name) ?? 0n) + (added.get(name) ?? 0n)
-    const exceeded = names.filter((name) => totalOf(name) > (quota.hard.get(name) ?? 0n))
-    const list = (amounts: Amounts) =>
-      exceeded.map((name) => `${name}=${formatAmount(name, amounts.get(name) ?? 0n)}`).join(',')
-    if (exceeded.length > 0)
-      return `exceeded quota: ${quota.name}, requested: ${list(added)}, used: ${list(used)}, limited: ${list(quota.hard)}`
+    const excess = describeExcess(quota, added, used)
+    if (excess !== undefined) return excess
     const stored = withManagedFieldsFrom(quota.entry, objectOf(quota.entry))
     const totals = Object.fromEntries(names.map((name) => [name, formatAmount(name, totalOf(name))]))
     const status = { hard: recordAt(stored.spec, 'hard'), used: { ...recordAt(stored.status, 'used'), ...totals } }

@@ -1,6 +1,6 @@
 /** What an object counts against a quota, and a namespace's total usage according to the watch cache. */
 import { PersistentVolumeClaim, Pod, Service, Unit } from '../../../crds/index.ts'
-import { type Amounts, amountOf, amountsOf, ONE } from '../../../crds/kind/amounts.ts'
+import { type Amounts, amountOf, amountsOf, formatAmount, ONE } from '../../../crds/kind/amounts.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
 import { selects } from '../../../crds/kind/label-selector.ts'
 import { type Json, recordAt, recordsAt } from '../../../crds/kind/record.ts'
@@ -147,6 +147,15 @@ export function amountIn(
   nowMs: number,
 ): bigint {
   return nowMs > releasedAtMs && name !== 'count/pods' ? 0n : (amounts.get(name) ?? 0n)
+}
+
+/** Returns the reason to reject an increase, if any. */
+export function describeExcess({ name: quotaName, hard }: Quota, added: Amounts, used: Amounts): string | undefined {
+  const exceeded = [...added].filter(([name, amount]) => (used.get(name) ?? 0n) + amount > (hard.get(name) ?? 0n))
+  if (exceeded.length === 0) return undefined
+  const list = (amounts: Amounts): string =>
+    exceeded.map(([name]) => `${name}=${formatAmount(name, amounts.get(name) ?? 0n)}`).join(',')
+  return `exceeded quota: ${quotaName}, requested: ${list(added)}, used: ${list(used)}, limited: ${list(hard)}`
 }
 
 const usageCache = new WeakMap<Entry, Usage>()

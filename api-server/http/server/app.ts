@@ -46,6 +46,7 @@ import {
 } from '../routes/non-resource-routes.ts'
 import { createResourceMetrics } from '../routes/resource-metrics.ts'
 import { reviewRoutes } from '../routes/reviews.ts'
+import { rolloutReviewRoutes } from '../routes/rollout-review.ts'
 import { type SecretKeyManager, secretKeysRoutes } from '../routes/secret-keys.ts'
 import { addSimulation } from '../routes/simulation.ts'
 import { upgradeBackupRoutes } from '../routes/upgrade-backup.ts'
@@ -141,6 +142,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   const findNotices = addSimulation(app, registry, access, services.controlPlane)
   app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access, findNotices })
   app.register(reviewRoutes, { access })
+  app.register(rolloutReviewRoutes, { registry, access })
   app.register(resourceRoutes, { resources, proxy, userEvents: services.userEvents })
   // biome-ignore-end lint/nursery/noMisusedPromises: end of the plugins
   // Node.js emits upgrade requests on the server, so they never reach fastify's router.
