@@ -1,22 +1,26 @@
 /** Reviews planned rollouts with the real admission plugins, quotas and scheduler rules. It writes nothing. */
+
 import { randomUUID } from 'node:crypto'
+import { BINDING_MODE, WAIT_FOR_FIRST_CONSUMER } from '../../controllers/persistent-volumes/matching.ts'
 import type { Storage } from '../../controllers/scheduler/volume-claims.ts'
 import { limitsOf } from '../../controllers/workloads/deployment/sizes.ts'
 import { AUTHENTICATED_GROUP, CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { type Deployment, PersistentVolumeClaim, Pod, ReplicaSet } from '../../crds/kubernetes/index.ts'
+import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../crds/machine/volume-directories.ts'
+import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
 import type { RolloutReview, RolloutVerdict } from '../../lib/server-api/rollout-review.ts'
 import { controllerUid, ownerReference } from '../../lib/workloads/owner-references.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
 import { QuotaLedger } from '../admission/quota/ledger.ts'
 import { listStored } from '../admission/visible-objects.ts'
-import { StatusError } from '../registry/errors.ts'
-import type { Registry } from '../registry/registry.ts'
-import type { WriteOptions } from '../registry/writes.ts'
 import type { StoreView } from '../dry-run/predictor.ts'
 import { storageIn } from '../dry-run/simulator.ts'
 import { createSimulatorCache } from '../dry-run/simulator-cache.ts'
+import { StatusError } from '../registry/errors.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { WriteOptions } from '../registry/writes.ts'
 import { type Query, type Rollout, WORKLOAD_KINDS } from './query.ts'
 import { type Replacement, simulateRollouts } from './simulate.ts'
 
@@ -25,6 +29,8 @@ export type Reviewer = (namespace: string, query: Query) => Promise<RolloutRevie
 /** Policies must see the user who will create the pods. The quotas are charged in the simulation. */
 const AS_CONTROLLER: WriteOptions = {
   author: { user: CONTROLLERS_USER, groups: [AUTHENTICATED_GROUP] },
+  // Lets the stand-in for a missing namespace accept the names of that namespace's builds.
+  client: COMMAND_USER_AGENT,
   ignoresQuotaUsage: true,
 }
 
@@ -109,7 +115,14 @@ async function withNewClaims(
     const key = `${namespace}/${claim.metadata.name}`
     if (!stored.claims.get(key)) added.set(key, await dryRunCreate(registry, PersistentVolumeClaim, namespace, claim))
   }
-  return { ...stored, claims: { get: (key) => stored.claims.get(key) ?? added.get(key) } }
+  return { ...stored, claims: { get: (key) => assumeProvisioner(stored.claims.get(key) ?? added.get(key)) } }
+}
+
+/** The scheduler waits until the binder has described a claim's class. Until then, the built-in class is assumed. */
+function assumeProvisioner(claim: PersistentVolumeClaim | undefined): PersistentVolumeClaim | undefined {
+  if (claim === undefined) return undefined
+  const assumed = { [PROVISIONER_ANNOTATION]: DIRECTORY_PROVISIONER, [BINDING_MODE]: WAIT_FOR_FIRST_CONSUMER }
+  return { ...claim, metadata: { ...claim.metadata, annotations: { ...assumed, ...claim.metadata.annotations } } }
 }
 
 /** Returns the object as it would be stored. */

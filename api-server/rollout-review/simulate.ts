@@ -1,5 +1,7 @@
 /** Plays the rollouts of one namespace together, pod by pod, until all have finished or none can continue. */
+
 import { asUnits } from '../../controllers/scheduler/pods.ts'
+import { runsPods } from '../../controllers/scheduler/rules/runs-pods.ts'
 import type { Storage } from '../../controllers/scheduler/volume-claims.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import type { RolloutProblem, RolloutVerdict } from '../../lib/server-api/rollout-review.ts'
@@ -124,8 +126,9 @@ class Simulation {
     if (excess !== undefined) return { cause: 'Quota', message: excess }
     const [unit] = asUnits([pod], storage)
     const rejections = unit && !this.#trial.start(unit) ? this.#trial.diagnose(unit) : []
-    // A fleet without machines rejects nothing: its workloads wait for the first one.
-    if (rejections.length > 0) return { cause: 'Unschedulable', message: explainRejections(rejections) }
+    // A fleet in which no machine runs pods yet rejects nothing: its workloads wait for the first one.
+    const isRejected = rejections.some(({ refusals }) => refusals.every(({ rule }) => rule !== runsPods.name))
+    if (isRejected) return { cause: 'Unschedulable', message: explainRejections(rejections) }
     quotas.add(pod)
     started.push(pod)
     this.#changes += 1

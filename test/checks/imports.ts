@@ -49,10 +49,11 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
   'api-server/auth': ['crds', 'lib'],
   'api-server/legacy': SERVER_API,
   'api-server/legacy/etcd-v2': [...SERVER_API, 'api-server/legacy', 'api-server/store'],
-  'api-server/http': [...SERVER_API, 'api-server/diagnosis', 'api-server/dry-run'],
-  // These two explain and predict what the controllers do, by calling the controllers' own pure plans.
+  'api-server/http': [...SERVER_API, 'api-server/diagnosis', 'api-server/dry-run', 'api-server/rollout-review'],
+  // These three explain and predict what the controllers do, by calling the controllers' own pure plans.
   'api-server/diagnosis': [...SERVER_API, 'controllers'],
   'api-server/dry-run': ['crds', 'lib', 'controllers'],
+  'api-server/rollout-review': [...SERVER_API, 'api-server/dry-run', 'controllers'],
   'api-server': [
     ...SERVER_API,
     'api-server/store',

@@ -1,9 +1,11 @@
 /** `flotilla apply -f compose.yaml` and `flotilla compose up`: checks a whole project, and then rolls it out. */
+
 import type { Session } from '../client/session.ts'
 import { isDryRun } from '../objects/apply.ts'
 import { executePlan } from './deploy/execute.ts'
 import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
 import { type Prepared, prepareProject } from './deploy/prepare.ts'
+import { reviewPlan } from './deploy/rollout-review.ts'
 import { reportDryRun, reportPlan, reportResult } from './deploy/summary.ts'
 import { ProjectError } from './error.ts'
 import { type PreparedImages, prepareImages } from './images/index.ts'
@@ -39,7 +41,9 @@ async function prepareWithImages(
   const imageOptions = { dryRun: isDryRun(options.dryRun), noBuild: options.build === false }
   const images = await prepareImages(transaction.session, project, imageOptions)
   const prepared = images.references.size > 0 ? await prepareProject(operation, project, images.references) : draft
-  return { ...prepared, images, warnings: [...prepared.warnings, ...images.warnings] }
+  // Only the final images show which services change.
+  const review = await reviewPlan(transaction, prepared.plan)
+  return { ...prepared, images, warnings: [...prepared.warnings, ...review.warnings, ...images.warnings] }
 }
 
 function longestStartPeriodMs({ services }: ComposeProject): number {

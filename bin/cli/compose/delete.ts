@@ -6,6 +6,7 @@ import type { Session } from '../client/session.ts'
 import { findDependents } from '../objects/atomic/cascade.ts'
 import type { Listed } from '../objects/atomic/references.ts'
 import { type DeleteOptions, deleteTargets } from '../objects/delete.ts'
+import { forgetMounts, recordMounts } from './data/record.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
 import { ProjectError } from './error.ts'
@@ -24,7 +25,7 @@ export async function deleteProject(session: Session, files: readonly string[], 
   const project = await loadSelectedProject(session, files, options)
   const state = await readProjectState(session, project.name)
   const ownsNamespace = state.namespaceObject?.metadata.labels?.[PROJECT_LABEL] === state.label
-  if (!ownsNamespace && state.own.length === 0) {
+  if (!ownsNamespace && state.own.length === 0 && state.mountRecord === undefined) {
     if (options.ignoreNotFound) return
     throw new ProjectError(`the project ${project.name} is not deployed; if it was applied with -n, pass the same name`)
   }
@@ -39,6 +40,7 @@ export async function deleteProject(session: Session, files: readonly string[], 
     session,
     deleted.map(({ type, namespace, name }) => permissionFor('delete', type, { namespace, name })),
   )
+  await (options.volumes ? forgetMounts(session, state) : recordMounts(session, state, !ownsNamespace))
   // The pods need their names, policies and Secrets until they have stopped.
   for (const workloads of groupInStopOrder(project, state.own.filter(isServiceWorkload)))
     await deleteTargets(session, workloads, deleteOptions, 'Foreground')

@@ -8,6 +8,8 @@ import { CLAIMS, DATA_COPIES, DEPLOYMENTS, JOBS, PODS, STATEFUL_SETS, VOLUMES } 
 import { hasFeature, readFleetInfo, readMachineInfo } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import { listAll, readRouting } from '../ingress/objects.ts'
+import { isPersistent } from './data/attachments.ts'
+import { readDeployedAttachments } from './data/record.ts'
 import { objectsOf, type ProjectState } from './deploy/state.ts'
 import { hasExtensionKey } from './mapping/extension.ts'
 import { EMPTY_FLEET, type FleetFacts, type FleetMachines } from './mapping/input.ts'
@@ -69,12 +71,22 @@ async function readMachines(session: Reader, state: ProjectState): Promise<Fleet
     // If this host is a machine, it has the paths that the project has used so far.
     preferred: candidates.find((name) => name === hostname().toLowerCase()) ?? candidates[0],
     byWorkload: locateWorkloads(state),
+    byPath: new Map(listUsedPaths(state).map(({ path, machine }) => [path, machine])),
     byClaim: await locateClaims(session, state),
   }
 }
 
+/** Includes those of the services that were taken down. */
+function listUsedPaths(state: ProjectState): Record<'service' | 'path' | 'machine', string>[] {
+  return [...readDeployedAttachments(state)].flatMap(([service, mounts]) =>
+    mounts
+      .filter((each) => each.type === 'host' && each.store !== '' && isPersistent(each))
+      .map(({ path, store }) => ({ service, path, machine: store })),
+  )
+}
+
 function locateWorkloads(state: ProjectState): Map<string, string> {
-  const byWorkload = new Map<string, string>()
+  const byWorkload = new Map(listUsedPaths(state).map(({ service, machine }) => [workloadName(service), machine]))
   for (const { metadata, spec } of objectsOf<Pod>(state, PODS)) {
     const service = metadata.labels?.[SERVICE_LABEL]
     if (service !== undefined && spec.nodeName) byWorkload.set(workloadName(service), spec.nodeName)

@@ -15,6 +15,8 @@ export interface ComposeOptions {
   /** False with `--no-build`. */
   readonly build?: boolean
   readonly removeOrphans?: boolean
+  /** The services that may start without the data that they had. */
+  readonly allowDetach?: readonly string[] | undefined
   readonly volumes?: boolean
   /** Limits the command to these services. Empty means all. */
   readonly services?: readonly string[] | undefined

@@ -32,6 +32,11 @@ function addApply(program: Command, io: Io): void {
   addComposeOptions(command)
     .option('--no-build', 'Compose: use the images that exist instead of building them')
     .option('--remove-orphans', 'Compose: delete the services that have left the file, but not their volumes')
+    .option(
+      '--allow-detach <service>',
+      'Compose: let this service start without the data that it had (repeatable)',
+      collect,
+    )
     .action((options) =>
       runClient(io, options, async (session) => (await import('./dispatch.ts')).applyFiles(session, options)),
     )

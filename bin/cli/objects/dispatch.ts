@@ -78,12 +78,13 @@ function isComposeFile(item: Item): boolean {
   return 'error' in item && item.error instanceof ComposeFileError
 }
 
-function refuseComposeOptions({ profile, envFile, build, removeOrphans, volumes }: ComposeOptions): void {
+function refuseComposeOptions({ profile, envFile, build, removeOrphans, allowDetach, volumes }: ComposeOptions): void {
   const given = [
     profile && '--profile',
     envFile && '--env-file',
     build === false && '--no-build',
     removeOrphans && '--remove-orphans',
+    allowDetach && '--allow-detach',
     volumes && '--volumes',
   ].find(Boolean)
   if (given) throw new Error(`${given} only works with a Compose file, as in -f compose.yaml`)

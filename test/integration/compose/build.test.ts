@@ -1,5 +1,6 @@
 // deadline: 120 s
 /** Which images `flotilla apply` builds and sends, with real Compose and Docker. test/faults/compose runs them. */
+
 import { basename, join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine, Namespace } from '../../../crds/index.ts'
@@ -14,6 +15,7 @@ import { startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { createTenant, createUser, type TestUser } from '../../support/team.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { READY_STATUS } from './deployed-project.ts'
 
 moveToOwnNetwork()
 
@@ -31,7 +33,7 @@ let registry: ImageRegistry
 async function startServer(machineArchitecture: string): Promise<TestServer> {
   const started = await startTestServer()
   await started.admin.create(Machine, { metadata: { name: 'm1' }, spec: {} })
-  const body = { status: { architecture: machineArchitecture } }
+  const body = { status: { ...READY_STATUS, architecture: machineArchitecture } }
   await started.admin.patch(Machine, 'm1', { type: 'merge', subresource: 'status', body })
   return started
 }

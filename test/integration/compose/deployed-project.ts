@@ -31,6 +31,13 @@ export interface DeployedProject {
 export const VOLUMES = { volumes: { data: {} } }
 export const WITH_DATA = { volumes: ['data:/data'] }
 export const ALL_KINDS = 'deployments,statefulsets,jobs,services,networkpolicies,secrets,pvc'
+/** The status of a machine that accepts pods. */
+export const READY_STATUS = {
+  conditions: [
+    { type: 'Ready', status: 'True', reason: 'Ready', message: '', lastTransitionTime: new Date().toISOString() },
+  ],
+  allocatable: { pods: '100', memory: '1Gi' },
+}
 
 const words = (line: string): string[] => line.split(' ').filter((word) => word !== '')
 

@@ -1,10 +1,12 @@
 // deadline: 240 s
 /** A Compose file gives the same objects and refusals for a tenant as for an administrator. */
+
 import { hostname } from 'node:os'
 import * as assert from 'uvu/assert'
 import { ClusterRole } from '../../../crds/index.ts'
-import { Namespace, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
+import { Namespace, PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
+import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { HTTPS_REDIRECT, SHARE_HOSTS } from '../../../lib/ingress/annotations.ts'
@@ -19,6 +21,7 @@ import {
   createProject,
   createTenantProject,
   type DeployedProject,
+  READY_STATUS,
   VOLUMES,
   WITH_DATA,
 } from './deployed-project.ts'
@@ -32,22 +35,24 @@ test.before(async () => {
   fleet = await startControlPlane({ controllers: false })
   asAdmin = `--kubeconfig ${fleet.kubeconfig}`
   await fleet.admin.create(IngressClass, { metadata: { name: CLASS_NAME }, spec: { controller: CONTROLLER_NAME } })
-  const ready = {
-    type: 'Ready',
-    status: 'True',
-    reason: 'Ready',
-    message: '',
-    lastTransitionTime: new Date().toISOString(),
-  }
-  const status = { conditions: [ready], allocatable: { pods: '10' } }
   for (const name of ['m1', 'm2', 'm3']) {
     await fleet.admin.create(Machine, { metadata: { name }, spec: { unschedulable: name === 'm1' } })
-    await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status } })
+    await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status: READY_STATUS } })
   }
 })
 test.after(() => fleet[Symbol.asyncDispose]())
 
 const site = (host: string, path = '/') => ({ 'x-flotilla': { host, port: 80, path } })
+
+/** Its tenant may mount the machines' paths. */
+async function createTrustedProject(name: string): Promise<DeployedProject> {
+  const project = await createTenantProject(fleet, name)
+  await fleet.admin.patch(Namespace, name, {
+    type: 'merge',
+    body: { metadata: { labels: { [ENFORCE_LABEL]: 'privileged' } } },
+  })
+  return project
+}
 
 /** Compares the two users' plans, applies the tenant's, and checks that the administrator then changes nothing. */
 async function applyAsBoth(project: DeployedProject): Promise<void> {
@@ -87,12 +92,17 @@ test('a site has a certificate and a redirect only while the fleet orders certif
 
 test("a service with a machine's path is kept beside its data, or on the first machine that accepts pods", async () => {
   const namespace = 'paths'
-  const project = await createTenantProject(fleet, namespace)
+  const project = await createTrustedProject(namespace)
   const metadata = { name: 'data', namespace }
   const resources = { requests: { storage: '1Gi' } }
-  await fleet.admin.create(PersistentVolumeClaim, {
+  const claim = await fleet.admin.create(PersistentVolumeClaim, {
     metadata,
     spec: { accessModes: ['ReadWriteOnce'], resources, volumeName: 'imported' },
+  })
+  const claimRef = { ...metadata, uid: claim.metadata.uid }
+  await fleet.admin.create(PersistentVolume, {
+    metadata: { name: 'imported' },
+    spec: { accessModes: ['ReadWriteOnce'], capacity: resources.requests, claimRef, hostPath: { path: '/srv/data' } },
   })
   const owner = { kind: 'PersistentVolumeClaim', ...metadata } as const
   await fleet.admin.create(DataCopy, { metadata, spec: { owner, machineName: 'm3', volumeName: 'imported' } })
@@ -193,7 +203,7 @@ test('a first apply on a machine of the fleet uses the paths of that machine', a
     await fleet.admin.create(Machine, { metadata: { name: each } })
     await fleet.admin.patch(Machine, each, { type: 'merge', subresource: 'status', body: { status } })
   }
-  const project = await createTenantProject(fleet, 'local')
+  const project = await createTrustedProject('local')
   project.write({ media: { volumes: ['/srv/media:/srv'] } })
   await applyAsBoth(project)
   const [{ spec }] = await project.list('statefulsets')

@@ -228,7 +228,7 @@ async function reportAgentEndpoint(
 ): Promise<void> {
   await admin.create(Machine, { metadata: { name: machineName } }).catch(() => undefined) // already exists
   const ready = { type: 'Ready', status: 'True', reason: 'AgentReady', lastTransitionTime: new Date().toISOString() }
-  const resources = { cpu: '2', memory: '4Gi' }
+  const resources = { cpu: '2', memory: '4Gi', pods: '110' }
   const status = { agent: { address: host, port }, conditions: [{ ...ready, message: 'healthy' }], capacity: resources }
   const features = { agentVersion: 'test', agentFeatures: { version: 'test', names: AGENT_FEATURES } }
   const body = { status: { ...status, ...features, allocatable: resources, architecture: machineArchitecture() } }

@@ -5,6 +5,7 @@ import { confirmHealth, recordBaseline, stablePeriodMs } from '../../objects/ato
 import { toDeletion } from '../../objects/atomic/deletions.ts'
 import { trackRegressions } from '../../objects/atomic/regressions.ts'
 import { dryRunAll, hasWritten, isUnchanged } from '../../objects/atomic/transaction.ts'
+import { forgetAppliedMounts } from '../data/record.ts'
 import type { ComposeProject } from '../schema.ts'
 import { collectSecrets } from './collect-secrets.ts'
 import type { Operation } from './operation.ts'
@@ -31,6 +32,9 @@ export async function executePlan(operation: Operation, prepared: Prepared, proj
   if (!hasWritten(transaction)) return
 
   // The apply has succeeded, and must not be reverted because of what follows.
+  await forgetAppliedMounts(transaction.session, plan).catch((error: unknown) =>
+    report.warn(`the record of the previous mounts was not deleted: ${errorMessage(error)}`),
+  )
   await collectSecrets(operation, plan).catch((error: unknown) =>
     report.warn(`superseded Secrets were not deleted: ${errorMessage(error)}`),
   )

@@ -68,7 +68,7 @@ function findService(project: ComposeProject, workload: ApiObject): ComposeProje
 }
 
 /** A built image is renamed when it is loaded, so it cannot be compared. */
-function hasSameRepository(project: ComposeProject, { object }: Listed): boolean {
+export function hasSameRepository(project: ComposeProject, { object }: Listed): boolean {
   const { build, image = '' } = findService(project, object) ?? {}
   const [container] = recordsAt(podTemplate(object).spec, 'containers')
   return build !== undefined || repositoryName(image) === repositoryName(String(container?.image))

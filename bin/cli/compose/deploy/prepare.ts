@@ -6,6 +6,7 @@ import { hasPermission, permissionFor } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
+import { checkData } from '../data/check.ts'
 import { type Problem, ProjectError } from '../error.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
 import type { ComposeProject } from '../schema.ts'
@@ -31,10 +32,11 @@ const LIST_SERVICES_TIMEOUT_MS = 120_000
 
 /** `images` replace the images of the services that are built. Rejects with all problems at once. */
 export async function prepareProject(
-  { transaction, options }: Operation,
+  operation: Operation,
   project: ComposeProject,
   images: ReadonlyMap<string, string>,
 ): Promise<Prepared> {
+  const { transaction, options } = operation
   const { session } = transaction
   const state = await readProjectState(session, project.name)
   const fleet = await readFleetFacts(session, project, state)
@@ -58,6 +60,13 @@ export async function prepareProject(
   const isChanging = hasChanges(transaction, plan, listClosedNetworks(project, state).length > 0)
   const namesake = isChanging ? findNamesake(project, state, session.api.namespace) : undefined
   if (namesake !== undefined) problems.unshift(namesake)
+  else if (mapped.refusals.length === 0)
+    problems.push(
+      ...(await checkData(operation, project, plan, {
+        declaredServices,
+        vacantPaths: mapped.vacantPaths ?? new Map(),
+      })),
+    )
   if (problems.length > 0) throw new ProjectError(problems)
 
   const warnings = [

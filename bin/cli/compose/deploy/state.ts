@@ -4,6 +4,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
 import {
   CLAIMS,
+  CONFIG_MAPS,
   CRON_JOBS,
   DAEMON_SETS,
   DEPLOYMENTS,
@@ -35,7 +36,11 @@ export interface ProjectState {
   readonly own: readonly Listed[]
   /** The other objects, except for Secrets. */
   readonly others: readonly Listed[]
+  /** The ConfigMap with the mounts of the services that were taken down. */
+  readonly mountRecord?: ApiObject | undefined
 }
+
+export const MOUNT_RECORD = 'flotilla-compose-mounts'
 
 const PROJECT_TYPES = [DEPLOYMENTS, STATEFUL_SETS, JOBS, SERVICES, NETWORK_POLICIES, INGRESSES, CLAIMS, SECRETS]
 /** These only serve the checks. */
@@ -55,11 +60,14 @@ export async function readProjectState({ api, signal }: Client, projectName: str
     const { items } = await listObjects(api, type, { namespace, labelSelector, signal })
     return items.map((object) => ({ type, namespace, name: object.metadata.name, object }))
   }
-  const lists = await Promise.all([...PROJECT_TYPES, ...CHECKED_TYPES].map(list))
+  const [mountRecord, ...lists] = await Promise.all([
+    readObjectIfExists(api, CONFIG_MAPS, MOUNT_RECORD, { namespace, signal }),
+    ...[...PROJECT_TYPES, ...CHECKED_TYPES].map(list),
+  ])
   const isOwn = ({ type, object }: Listed): boolean =>
     PROJECT_TYPES.includes(type) && object.metadata.labels?.[PROJECT_LABEL] === label
   const all = lists.flat()
-  return { ...state, own: all.filter(isOwn), others: all.filter((each) => !isOwn(each)) }
+  return { ...state, mountRecord, own: all.filter(isOwn), others: all.filter((each) => !isOwn(each)) }
 }
 
 /** Whether no object of the project was created, edited or deleted between two reads. */

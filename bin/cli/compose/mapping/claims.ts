@@ -3,7 +3,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { SAME_MACHINE_AS } from '../../../../crds/machine/volume-directories.ts'
 import type { Findings } from './findings.ts'
 import type { MappingInput } from './input.ts'
-import { namespaceName, projectLabels } from './names.ts'
+import { namespaceName, projectLabels, toObjectName } from './names.ts'
 import { findGroups, listClaimNames, type MountedService } from './placement.ts'
 import { type ClaimStorage, listClaims } from './storage.ts'
 
@@ -29,12 +29,14 @@ export function buildClaims(
       const command = `flotilla volume import pvc/${claimName} -n ${namespace} --from DIRECTORY`
       report.refuse(
         'volumes',
-        `${origin} is external, but has no claim; create it with "${command}", or remove "external"`,
+        `${origin} is external, but has no claim; create it with "${command}", or remove "external". The volumes of other projects cannot be mounted`,
       )
     }
   }
   const groups = findGroups(services).filter((group) => group.length > 1)
   const owned = [...claims.values()].filter(({ isExternal }) => !isExternal)
+  const created = owned.filter(({ claimName }) => !fleet.claims.has(claimName))
+  warnOfExplicitNames(project, created, findings)
   return owned
     .toSorted((first, second) => (first.claimName < second.claimName ? -1 : 1))
     .map(({ claimName, size = DEFAULT_SIZE }) => ({
@@ -48,6 +50,20 @@ export function buildClaims(
       },
       spec: { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: size } } },
     }))
+}
+
+/** Docker shares a volume between the projects that give it the same name. A tenant cannot see whether one does. */
+function warnOfExplicitNames(
+  project: MappingInput['project'],
+  created: readonly ClaimStorage[],
+  findings: Findings,
+): void {
+  for (const [key, { name }] of Object.entries(project.volumes)) {
+    const isExplicit = name !== undefined && name !== `${project.name}_${key}`
+    if (!isExplicit || !created.some(({ claimName }) => claimName === toObjectName(name))) continue
+    const remedy = 'to share files, combine the projects with "include", or use NFS'
+    findings.about('volume', key).warn('name', `it is not shared with other projects that use this name; ${remedy}`)
+  }
 }
 
 /** The group's first pod may mount only new claims, and must still start where the imported ones are. */

@@ -1,4 +1,5 @@
 /** Maps a Compose project to ordinary objects. Pure and deterministic. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { ComposeProject } from '../schema.ts'
 import { checkKeys } from './check-keys.ts'
@@ -15,6 +16,7 @@ import { type MountedService, mapNodeSelector, type Placement, planPlacements } 
 import { mapVolumes } from './pod-volumes.ts'
 import { mapPorts } from './ports.ts'
 import { mapProcess } from './process.ts'
+import { findVacantPaths } from './project-paths.ts'
 import { mapResources } from './resources.ts'
 import type { MappedProject, MappedService, ServiceDependency } from './result.ts'
 import { mapSecurity } from './security.ts'
@@ -46,6 +48,7 @@ export function mapProject(input: MappingInput): MappedProject {
     namespace,
     objects: [...shared, ...ordered.flatMap(({ objects, workload }) => [...objects, workload])],
     services: ordered,
+    vacantPaths: findVacantPaths(input),
     warnings: [...project.warnings, ...findings.warnings()],
     refusals: findings.refusals(),
   }

@@ -41,6 +41,8 @@ export interface FleetMachines {
   readonly preferred: string | undefined
   /** The machine that each workload is kept on, or runs on, by workload name. */
   readonly byWorkload: ReadonlyMap<string, string>
+  /** The machine on which the project has used each absolute path. */
+  readonly byPath: ReadonlyMap<string, string>
   /** The machine that stores each claim's data, by claim name. */
   readonly byClaim: ReadonlyMap<string, string>
 }

@@ -1,8 +1,10 @@
 /** Keeps services that share volumes on one machine, and a service that uses a machine's files on that machine. Pure. */
+
 import { architecture } from '../../../../crds/kubernetes/node-labels.ts'
 import type { ServiceContext, ServicePart } from './context.ts'
 import { EXTENSION } from './extension.ts'
 import { isMachineSpecific } from './mounts.ts'
+import { isWithin } from './names.ts'
 import { listClaims, type ResolvedMount } from './storage.ts'
 
 export interface MountedService {
@@ -57,6 +59,14 @@ function listMachinePaths({ mounts }: MountedService): string[] {
   )
 }
 
+/** A new or renamed service must find the files that the project already has at its paths. */
+function locateMachinePaths(service: MountedService): string[] {
+  const paths = listMachinePaths(service)
+  return [...(service.context.fleet.machines?.byPath ?? [])]
+    .filter(([used]) => paths.some((path) => isWithin(path, used) || isWithin(used, path)))
+    .map(([, machine]) => machine)
+}
+
 function chooseMachine(group: readonly MountedService[]): string | undefined {
   const tied = group.filter((service) => service.context.extension.machine ?? listMachinePaths(service).length > 0)
   const [first] = tied
@@ -71,7 +81,8 @@ function chooseMachine(group: readonly MountedService[]): string | undefined {
 
   const dataMachines = group.flatMap(listClaimNames).flatMap((name) => fleet.machines?.byClaim.get(name) ?? [])
   const currentMachines = tied.flatMap(({ context }) => fleet.machines?.byWorkload.get(context.objectName) ?? [])
-  const machine = requested[0] ?? currentMachines[0] ?? dataMachines[0] ?? fleet.machines?.preferred
+  const pathMachines = tied.flatMap(locateMachinePaths)
+  const machine = requested[0] ?? currentMachines[0] ?? dataMachines[0] ?? pathMachines[0] ?? fleet.machines?.preferred
   if (machine !== undefined && fleet.machines?.names.includes(machine) === false)
     report.refuse(
       MACHINE_KEY,

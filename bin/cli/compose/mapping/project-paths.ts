@@ -51,6 +51,17 @@ export function planProjectPath(
   return { type: 'upload', isDirectory, files: content.files }
 }
 
+/** The mounted paths that are absent or empty, by the claim that takes the place of each. */
+export function findVacantPaths(input: MappingInput): Map<string, string> {
+  const paths = [...input.project.relativeSources.keys()].filter((path) => isVacant(input, path))
+  return new Map(paths.map((path) => [pathClaimName(input, path), displayPath(input, path)]))
+}
+
+function isVacant({ localPaths }: MappingInput, path: string): boolean {
+  const type = localPaths.get(path)?.type
+  return type === 'absent' || type === 'empty'
+}
+
 function expectsFile({ source = '', target, bind }: ListedMount): boolean {
   return bind?.create_host_path === false || FILE_NAME.test(basename(source)) || FILE_NAME.test(basename(target))
 }
@@ -85,11 +96,7 @@ function findClaimRoot(input: MappingInput, path: string): string {
   for (let parent = dirname(path); parent !== candidates.at(-1); parent = dirname(parent)) candidates.push(parent)
   const mayBeClaim = candidates.filter((candidate) => !isWithin(input.project.directory, candidate))
   const existing = mayBeClaim.find((candidate) => input.fleet.claims.get(pathClaimName(input, candidate))?.isBound)
-  const isVacant = (candidate: string): boolean => {
-    const type = input.localPaths.get(candidate)?.type
-    return type === 'absent' || type === 'empty'
-  }
-  return existing ?? mayBeClaim.findLast(isVacant) ?? path
+  return existing ?? mayBeClaim.findLast((candidate) => isVacant(input, candidate)) ?? path
 }
 
 /** The name does not depend on where the project is checked out. The prefix keeps `./data` apart from a volume `data`. */

@@ -28,6 +28,8 @@ export interface MappedProject {
   readonly objects: readonly ApiObject[]
   /** Dependencies come first. */
   readonly services: readonly MappedService[]
+  /** By the claim that takes its place: a mounted path that is absent or empty in this checkout. */
+  readonly vacantPaths?: ReadonlyMap<string, string>
   readonly warnings: readonly string[]
   /** Each names a key and a remedy. If there is one, the objects are incomplete and must not be applied. */
   readonly refusals: readonly string[]

@@ -33,7 +33,12 @@ export function buildWorkload(
   // A Deployment starts a deleted pod's replacement while the old one still runs.
   const needsExclusion = written.length > 0 || mounts.some(writesMachineFiles)
   if (!needsExclusion)
-    return { apiVersion: 'apps/v1', kind: 'Deployment', metadata, spec: { ...spec, strategy: chooseStrategy(context) } }
+    return {
+      apiVersion: 'apps/v1',
+      kind: 'Deployment',
+      metadata,
+      spec: { ...spec, strategy: chooseStrategy(context, parts) },
+    }
   if (service.deploy?.update_config?.order === 'start-first')
     report.warn(
       'deploy.update_config.order',
@@ -74,12 +79,24 @@ function jobSpec(
 }
 
 /** Compose stops a container before it starts the new one, and schedulers such as cron rely on that. */
-function chooseStrategy({ service, replicas }: ServiceContext): object {
+function chooseStrategy({ service, replicas, report }: ServiceContext, parts: readonly ServicePart[]): object {
   const { order, parallelism = 1 } = service.deploy?.update_config ?? {}
   const batch = parallelism === 0 ? '100%' : parallelism
-  if (order === 'start-first') return { type: 'RollingUpdate', rollingUpdate: { maxSurge: batch, maxUnavailable: 0 } }
+  if (order === 'start-first') {
+    if (!parts.some(bindsMachinePort))
+      return { type: 'RollingUpdate', rollingUpdate: { maxSurge: batch, maxUnavailable: 0 } }
+    const remedy = 'publish the port without an address, or use "x-flotilla.host"'
+    report.warn(
+      'deploy.update_config.order',
+      `start-first is ignored, because two containers cannot bind the same port of a machine; ${remedy}`,
+    )
+  }
   if (replicas <= 1) return { type: 'Recreate' }
   return { type: 'RollingUpdate', rollingUpdate: { maxSurge: 0, maxUnavailable: batch } }
+}
+
+function bindsMachinePort({ pod, container }: ServicePart): boolean {
+  return Boolean(pod?.hostNetwork || container?.ports?.some(({ hostPort }) => hostPort))
 }
 
 function buildTemplate(context: ServiceContext, parts: readonly ServicePart[], restartPolicy: string): object {

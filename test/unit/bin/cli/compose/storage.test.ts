@@ -135,7 +135,14 @@ test("a service with a machine's path stays on that machine, with the services t
     clock: { volumes: [bind('/etc/localtime', '/etc/localtime', { read_only: true })] },
   }
   const onFleet = (facts: Partial<FleetMachines>): Mapped => {
-    const machines = { names: ['m1', 'm2'], preferred: 'm1', byWorkload: new Map(), byClaim: new Map(), ...facts }
+    const machines = {
+      names: ['m1', 'm2'],
+      preferred: 'm1',
+      byWorkload: new Map(),
+      byPath: new Map(),
+      byClaim: new Map(),
+      ...facts,
+    }
     return map(services, { fleet: { machines } })
   }
   const machinesOf = (mapped: Mapped) =>

@@ -1,0 +1,111 @@
+/** Finds the changes after which a service would no longer see its data. Pure. */
+import type { FleetFacts } from '../mapping/input.ts'
+import {
+  type Attachment,
+  describeLocation,
+  isPersistent,
+  isSameLocation,
+  type ProjectAttachments,
+  resolveTarget,
+} from './attachments.ts'
+
+export interface Comparison {
+  readonly deployed: ProjectAttachments
+  /** Only the services that are applied. */
+  readonly planned: ProjectAttachments
+  /** The services of all profiles. */
+  readonly declaredServices: ReadonlySet<string>
+  readonly claims: FleetFacts['claims']
+  /** By the claim that takes its place: a path of the project that is absent or empty. */
+  readonly vacantPaths: ReadonlyMap<string, string>
+}
+
+export interface Detachment {
+  readonly service: string
+  /** The service that has left the file, if this one seems to be its new name. */
+  readonly formerName?: string
+  readonly before: Attachment
+  /** What the container would find at the same path. */
+  readonly after: Attachment | undefined
+}
+
+export function findDetachments(comparison: Comparison): Detachment[] {
+  return [...comparison.planned].flatMap(([service, planned]): Detachment[] => {
+    const deployed = comparison.deployed.get(service)
+    return deployed ? compareMounts(service, deployed, planned, comparison) : findRenames(service, planned, comparison)
+  })
+}
+
+function compareMounts(
+  service: string,
+  deployed: readonly Attachment[],
+  planned: readonly Attachment[],
+  comparison: Comparison,
+): Detachment[] {
+  // A new volume inside an existing one hides the files that were written there.
+  const nested = planned
+    .filter((each) => isWritableData(each) && !deployed.some(({ target }) => target === each.target))
+    .flatMap(({ target }) => resolveTarget(deployed, target) ?? [])
+    .filter(isWritableData)
+  return [...deployed, ...nested]
+    .map((before) => ({ service, before, after: resolveTarget(planned, before.target) }))
+    .filter(({ before, after }) => {
+      const isReplaced = planned.some(({ target }) => target === before.target)
+      // A service may stop reading files, but must not find other ones in their place.
+      if (before.isReadOnly && (!isReplaced || after?.type === 'upload')) return false
+      return losesData(before, after, comparison)
+    })
+}
+
+/** A new service succeeds one that has left the file if both have a mount at the same path. */
+function findRenames(service: string, planned: readonly Attachment[], comparison: Comparison): Detachment[] {
+  const { deployed, declaredServices } = comparison
+  const inherited = [...comparison.planned.values()].flat().filter(isPersistent)
+  const hasHeir = (before: Attachment): boolean =>
+    inherited.some((each) => each.target === before.target && isSameLocation(before, each))
+  return [...deployed]
+    .filter(([name]) => !declaredServices.has(name))
+    .flatMap(([formerName, mounts]) =>
+      compareMounts(service, mounts, planned, comparison).map((each) => ({ ...each, formerName })),
+    )
+    .filter(({ before, after }) => after !== undefined && !hasHeir(before))
+}
+
+function isWritableData(attachment: Attachment): boolean {
+  return isPersistent(attachment) && !attachment.isReadOnly
+}
+
+export function holdsData(attachment: Attachment, claims: Comparison['claims']): boolean {
+  return attachment.type === 'claim' ? claims.get(attachment.store)?.isBound === true : isPersistent(attachment)
+}
+
+function losesData(before: Attachment, after: Attachment | undefined, { claims, vacantPaths }: Comparison): boolean {
+  if (before.type !== 'upload') return holdsData(before, claims) && !isSameLocation(before, after)
+  if (after === undefined || !isPersistent(after)) return false
+  const isImported = after.type === 'claim' && holdsData(after, claims) && !vacantPaths.has(after.store)
+  return !isImported
+}
+
+export function describeDetachment(detachment: Detachment, { vacantPaths }: Comparison): string {
+  const { service, formerName, before, after } = detachment
+  const subject = formerName ? `service ${service}, which seems to replace ${formerName}` : `service ${service}`
+  const confirmation = `To continue without that data, add --allow-detach ${service}`
+  const vacantPath = after?.type === 'claim' ? vacantPaths.get(after.store) : undefined
+  if (before.type === 'upload' && vacantPath !== undefined) {
+    const problem = `${vacantPath} is missing or empty here, so the files that were uploaded to ${before.target} would disappear`
+    return `${subject}: ${problem}; copy them into this checkout. ${confirmation}`
+  }
+  const outcome = after ? `would become ${describeLocation(after)}` : 'would no longer be mounted'
+  const problem = `${before.target} has the data of ${describeLocation(before)}, and ${outcome}`
+  return `${subject}: ${problem}; ${describeRemedy(detachment)}. ${confirmation}`
+}
+
+function describeRemedy({ before, after }: Detachment): string {
+  const { type, store, path, target } = before
+  if (type === 'host' && after?.type === 'host' && path === after.path)
+    return `to keep it, set "x-flotilla.machine: ${store}"`
+  if (type === 'claim' && after !== undefined && after.store !== store)
+    return `to keep it, restore the previous mount, or mount a volume with "name: ${store}" at ${target}`
+  const isImportable = type !== 'claim' && after?.type === 'claim'
+  return `to keep it, restore the previous mount${isImportable ? ', or copy it first with "flotilla volume import"' : ''}`
+}

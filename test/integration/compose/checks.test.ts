@@ -1,0 +1,139 @@
+// extended, deadline: 120 s
+/** Changes that are refused before a container stops. Compose and the scheduler are real, and the pods are simulated. */
+
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { ResourceQuota } from '../../../crds/kubernetes/quota.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
+import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+import {
+  createProject,
+  createTenantProject,
+  type DeployedProject,
+  READY_STATUS,
+  VOLUMES,
+  WITH_DATA,
+} from './deployed-project.ts'
+
+const test = suiteOf('the checks before a Compose service stops', { needs: ['compose'] })
+let fleet: ControlPlane
+let pods: SimulatedPods
+
+test.before(async () => {
+  fleet = await startControlPlane()
+  pods = simulatePods(fleet.admin, { onlyBound: true })
+  for (const name of ['m1', 'm2']) {
+    await registerSimulatedMachine(fleet.admin, name, {}, 600_000)
+    await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status: READY_STATUS } })
+  }
+})
+test.after(async () => {
+  await pods[Symbol.asyncDispose]()
+  await fleet[Symbol.asyncDispose]()
+})
+
+const START_FIRST = { deploy: { update_config: { order: 'start-first' } } }
+
+async function refusalOf(project: DeployedProject, flags = ''): Promise<string> {
+  return (await project.apply(1, flags)).stderr
+}
+
+function setCordon(name: string, unschedulable: boolean): Promise<unknown> {
+  return fleet.admin.patch(Machine, name, { type: 'merge', body: { spec: { unschedulable } } })
+}
+
+async function waitUntilBound(project: DeployedProject): Promise<void> {
+  await until(async () => (await project.list('pvc')).every(({ spec }) => spec.volumeName), { what: 'the volumes' })
+}
+
+test('a pod that Pod Security forbids is refused with the equivalent, also in a dry run', async () => {
+  const project = await createTenantProject(fleet, 'protected')
+  project.write({ web: { volumes: ['/etc/localtime:/etc/localtime:ro'] } })
+  for (const flags of ['', '--dry-run']) assert.match(await refusalOf(project, flags), /violates PodSecurity.*TZ=/)
+  assert.equal(await project.names('deployments'), [])
+})
+
+test('a quota counts the pod that stops, unless the new one starts first', async () => {
+  const project = await createTenantProject(fleet, 'quota')
+  await fleet.admin.create(ResourceQuota, {
+    metadata: { name: 'one', namespace: 'quota' },
+    spec: { hard: { pods: '1' } },
+  })
+  project.write({ web: {} })
+  await project.apply(0, '--wait --min-ready 0')
+  project.write({ web: { command: 'new' } })
+  await project.apply(0, '--dry-run')
+  project.write({ web: { command: 'new', ...START_FIRST } })
+  assert.match(await refusalOf(project), /exceeded quota: one.*stop-first/)
+  project.write({ renamed: {} })
+  assert.match(await refusalOf(project), 'exceeded quota: one')
+  await project.apply(0, '--dry-run --remove-orphans')
+})
+
+test('the changed services must fit together, but a task frees its reservation', async () => {
+  const project = await createTenantProject(fleet, 'large')
+  const large = { mem_reservation: '700m' }
+  project.write({ a: large, b: large, c: large })
+  assert.match(await refusalOf(project), /service c: its new container fits on no machine.*insufficient memory/)
+  const afterTask = { ...large, depends_on: { c: { condition: 'service_completed_successfully' } } }
+  project.write({ a: afterTask, b: afterTask, c: large })
+  await project.apply(0, '--dry-run')
+})
+
+test('volumes on two machines, or on a cordoned one, block only the services that change', async () => {
+  const project = await createTenantProject(fleet, 'split')
+  const volumes = { volumes: { data: {}, uploads: {} } }
+  const db = { ...WITH_DATA, 'x-flotilla': { machine: 'm1' } }
+  const web = { volumes: ['uploads:/uploads'] }
+  project.write({ db, web: { ...web, 'x-flotilla': { machine: 'm2' } } }, volumes)
+  await project.apply(0)
+  await waitUntilBound(project)
+  project.write({ db, web, backup: { volumes: ['data:/a:ro', 'uploads:/b:ro'] } }, volumes)
+  assert.match(await refusalOf(project), 'flotilla volume move pvc/split/uploads --to m1')
+
+  await setCordon('m1', true)
+  project.write({ db: { ...db, command: 'new' }, web }, volumes)
+  assert.match(await refusalOf(project), /service db: .*uncordon m1/)
+  project.write({ db, web }, volumes)
+  await project.apply(0)
+  await setCordon('m1', false)
+})
+
+test('a checkout without an uploaded directory, and a renamed volume, are refused even after a delete', async () => {
+  const project = await createTenantProject(fleet, 'detached', { 'certs/site.pem': 'key' })
+  const proxy = { volumes: ['./certs:/etc/certs:ro'] }
+  project.write({ db: WITH_DATA, proxy }, VOLUMES)
+  await project.apply(0)
+  await waitUntilBound(project)
+  rmSync(join(project.directory, 'certs'), { recursive: true })
+  project.write({ db: { volumes: ['new:/data'] }, proxy }, { volumes: { new: {} } })
+  const expected = /pvc\/data, and would become pvc\/new.*\n.*\.\/certs is missing or empty/
+  assert.match(await refusalOf(project), expected)
+  await project.delete(0)
+  assert.match(await refusalOf(project), expected)
+  assert.not.match(await refusalOf(project, '--allow-detach db'), 'service db')
+  await project.apply(0, '--allow-detach db --allow-detach proxy')
+  assert.not((await project.names('configmaps')).includes('ConfigMap/flotilla-compose-mounts'))
+})
+
+test('a path keeps its machine after a delete, and a checkout under another name is recognized', async () => {
+  const [project, twin] = [createProject(fleet, 'media'), createProject(fleet, 'media-main')]
+  const files = { volumes: ['/srv/media:/srv'] }
+  project.write({ files: { ...files, 'x-flotilla': { machine: 'm2' } } })
+  await project.apply(0)
+  twin.write({ files })
+  assert.match(await refusalOf(twin), 'add "name: media" to the file')
+  await project.delete(0)
+  assert.match(await refusalOf(twin), 'add "name: media" to the file')
+  await twin.apply(0, '--dry-run -n media-main')
+
+  project.write({ files })
+  assert.match((await project.apply(0)).stderr, '/srv/media is a path on m2')
+})
+
+test.run()

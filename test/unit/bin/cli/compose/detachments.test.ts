@@ -1,0 +1,56 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { Attachment } from '../../../../../bin/cli/compose/data/attachments.ts'
+import { findDetachments } from '../../../../../bin/cli/compose/data/detachments.ts'
+
+const test = suite('changes that detach a Compose service from its data')
+
+const DATA: Attachment = { target: '/data', type: 'claim', store: 'data', path: '/', isReadOnly: false }
+const EMPTY: Attachment = { ...DATA, store: 'unbound' }
+const HOST: Attachment = { ...DATA, type: 'host', store: 'm1', path: '/srv/db' }
+const UPLOAD: Attachment = { ...DATA, type: 'upload', store: '', isReadOnly: true }
+
+type Case = readonly [name: string, before: Attachment[], after: Attachment[], newName?: string]
+
+function isRefused([, before, after, newName = 'db']: Case): boolean {
+  const detachments = findDetachments({
+    deployed: new Map([['db', before]]),
+    planned: new Map([[newName, after]]),
+    declaredServices: new Set([newName]),
+    claims: new Map(['data', 'dir-absent'].map((name) => [name, { isBound: true }])),
+    vacantPaths: new Map([['dir-absent', './absent']]),
+  })
+  return detachments.length > 0
+}
+
+const REFUSED: readonly Case[] = [
+  ['a renamed volume', [DATA], [EMPTY]],
+  ['a removed mount', [DATA], []],
+  ['another target', [DATA], [{ ...DATA, target: '/var/data' }]],
+  ['another subpath', [DATA], [{ ...DATA, path: '/db' }]],
+  ['a new volume inside the old one', [DATA], [DATA, { ...EMPTY, target: '/data/wal' }]],
+  ['a path in place of a volume', [DATA], [HOST]],
+  ['a volume in place of a path', [HOST], [EMPTY]],
+  ['another path', [HOST], [{ ...HOST, path: '/srv/other' }]],
+  ['another machine', [HOST], [{ ...HOST, store: 'm2' }]],
+  ['an empty volume in place of uploads', [UPLOAD], [EMPTY]],
+  ['the earlier claim of a missing directory', [UPLOAD], [{ ...DATA, store: 'dir-absent' }]],
+  ['a renamed service with another volume', [DATA], [EMPTY], 'postgres'],
+]
+
+const ACCEPTED: readonly Case[] = [
+  ['an additional volume', [DATA], [DATA, { ...EMPTY, target: '/logs' }]],
+  ['a file inside a volume', [DATA], [DATA, { ...UPLOAD, target: '/data/db.conf' }]],
+  ['the parent of both path and target', [{ ...HOST, target: '/data/db' }], [{ ...HOST, path: '/srv' }]],
+  ['leaving a volume that never held data', [EMPTY], []],
+  ['a removed read-only mount', [{ ...DATA, isReadOnly: true }], []],
+  ['a removed socket', [{ ...HOST, path: '/var/run/app.sock' }], []],
+  ['an imported directory', [UPLOAD], [DATA]],
+  ['a renamed service with the same volume', [DATA], [DATA], 'postgres'],
+  ['an unrelated new service', [DATA], [{ ...EMPTY, target: '/cache' }], 'cache'],
+]
+
+for (const each of REFUSED) test(`${each[0]} is refused`, () => assert.ok(isRefused(each)))
+for (const each of ACCEPTED) test(`${each[0]} is accepted`, () => assert.not(isRefused(each)))
+
+test.run()
