@@ -19,7 +19,7 @@ import type { AgentEndpoint } from './server/server.ts'
 const READ_TIMEOUT_MS = 3_000
 
 export function createMachineFactsReader(
-  { driver, address, renewal, serve, dockerSocket, dataDir }: AgentOptions,
+  { driver, address, renewal, serve, dockerSocket, dataDir, allowedUnsafeSysctls = [] }: AgentOptions,
   endpoint: AgentEndpoint | undefined,
   manager: SubsystemState,
   pressure: PressureMonitor,
@@ -47,6 +47,7 @@ export function createMachineFactsReader(
       facts,
       agentVersion: packageFile.version,
       agentFeatures: AGENT_FEATURES,
+      allowedUnsafeSysctls,
       driver: driver.kind,
       driverError: manager.driverError,
       network: manager.network,

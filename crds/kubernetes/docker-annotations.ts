@@ -16,6 +16,15 @@ export const RUN_AS_USER = 'flotilla.dev/run-as-user'
 /** On a pod, if `true`: DNS also answers at 127.0.0.11, and resolves the namespace's names without a search domain. */
 export const DOCKER_DNS = 'flotilla.dev/docker-dns'
 
+/** On a pod, if `true`: Docker's init is process 1 of each container that has a process namespace of its own. */
+export const DOCKER_INIT = 'flotilla.dev/init'
+
+/** On a pod: mount options by path. An in-memory emptyDir there becomes the container's own tmpfs, empty at each start. */
+export const TMPFS = 'flotilla.dev/tmpfs'
+
+/** On a pod: `UID:GID:MODE` by path, for the files and directories of Secrets that are mounted with a `subPath`. */
+export const FILE_OWNERS = 'flotilla.dev/file-owners'
+
 /** On a Service: comma-separated additional DNS names within its namespace. They may contain `_` and dots. */
 export const SERVICE_ALIASES = 'flotilla.dev/aliases'
 

@@ -4,6 +4,9 @@ import * as z from 'zod'
 /** The annotations of crds/kubernetes/docker-annotations.ts, and `hostnameOverride`. */
 const DOCKER_ANNOTATIONS = 'DockerAnnotations'
 
+/** The annotations for Docker's init, tmpfs mounts and file owners, and the TUN device of a Compose service. */
+export const DOCKER_CONTAINERS = 'DockerContainers'
+
 /** Follows LoadedImages, and copies them from other machines. */
 export const IMAGE_SHARING = 'ImageSharing'
 
@@ -28,6 +31,7 @@ export const RESTART_POLICIES = 'RestartPolicies'
 /** The features of this release's agent. */
 export const AGENT_FEATURES: readonly string[] = [
   DOCKER_ANNOTATIONS,
+  DOCKER_CONTAINERS,
   IMAGE_SHARING,
   KUBELET_1_34,
   SHARED_NETWORK_NAMES,

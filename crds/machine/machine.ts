@@ -158,6 +158,7 @@ export const Machine = defineKind({
         kernelVersion: z.string().optional().describe('Kernel release.'),
         architecture: z.string().optional().describe('CPU architecture.'),
         agentVersion: z.string().optional().describe('Version of the Flotilla agent.'),
+        allowedUnsafeSysctls: z.array(z.string()).optional().describe('Unsafe sysctls that the agent lets pods set.'),
         agentFeatures: AgentFeatures.optional().describe('Features that the agent supports and older ones ignore.'),
         systemdVersion: z.string().optional().describe('Version of systemd.'),
         dockerVersion: z.string().optional().describe('Version of Docker when the machine last ran a pod.'),

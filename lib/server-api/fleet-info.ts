@@ -39,6 +39,8 @@ export interface MachineInfo {
   readonly hasDocker: boolean
   /** Whether a new pod without tolerations can be scheduled on it now. */
   readonly acceptsPods: boolean
+  /** Names and `prefix*` patterns. */
+  readonly allowedUnsafeSysctls?: readonly string[] | undefined
   /** Undefined until the agent has reported its version. */
   readonly agentFeatures?: readonly string[] | undefined
 }

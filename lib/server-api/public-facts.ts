@@ -18,6 +18,7 @@ export function toMachineInfo(machine: Readonly<Machine>): MachineInfo {
     architecture: status?.architecture,
     hasDocker: !lacksDocker(machine),
     acceptsPods: isMachineReady(machine) && !isRestricted && status?.allocatable?.pods !== undefined,
+    allowedUnsafeSysctls: status?.allowedUnsafeSysctls,
     agentFeatures: status?.agentVersion ? AGENT_FEATURES.filter((name) => hasAgentFeature(machine, name)) : undefined,
   }
 }

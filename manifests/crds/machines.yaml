@@ -305,6 +305,11 @@ spec:
                 agentVersion:
                   description: Version of the Flotilla agent.
                   type: string
+                allowedUnsafeSysctls:
+                  description: Unsafe sysctls that the agent lets pods set.
+                  type: array
+                  items:
+                    type: string
                 agentFeatures:
                   description: Features that the agent supports and older ones ignore.
                   type: object

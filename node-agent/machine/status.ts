@@ -58,6 +58,7 @@ type Status = NonNullable<Machine['status']>
 export interface MachineFacts {
   readonly facts: Facts
   readonly agentVersion: string
+  readonly allowedUnsafeSysctls?: readonly string[]
   readonly agentFeatures?: readonly string[]
   readonly driver: UnitDriver['kind']
   /** Why the service manager is unreachable. */
@@ -116,6 +117,7 @@ export function statusChange(
     ...(seen.network &&
       (seen.network.serviceCIDR ?? before.serviceCIDR) && { serviceCIDR: seen.network.serviceCIDR ?? (null as never) }),
     ...(seen.listens && { listens: seen.listens }),
+    ...buildOptionalList('allowedUnsafeSysctls', before, seen),
     ...buildOptionalList('portConflicts', before, seen),
     ...buildOptionalList('loadedImages', before, seen),
     ...(seen.cloudConfig && { cloudConfig: seen.cloudConfig }),
@@ -140,7 +142,7 @@ export function listValidConditions(status: Status | undefined, bootID: string |
 
 /** The field is absent while the list is empty, because older servers do not know it. */
 function buildOptionalList(
-  field: 'portConflicts' | 'loadedImages',
+  field: 'allowedUnsafeSysctls' | 'portConflicts' | 'loadedImages',
   before: Status,
   seen: MachineFacts,
 ): Partial<Status> {

@@ -2,6 +2,7 @@
 import { posix } from 'node:path'
 import type { ContainerCreateOptions, HostConfig, MountSettings } from 'dockerode'
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { withDockerBehavior } from './docker-behavior.ts'
 import { LABEL } from './engine.ts'
 import { hostPortsOf } from './host-ports.ts'
 import { OOM_GROUP_LABEL } from './oom.ts'
@@ -172,7 +173,7 @@ export function containerOptions(
     OpenStdin: stdin === true,
     StdinOnce: stdinOnce === true,
     HostConfig: {
-      ...hostConfigOf(pod, container, sandboxId, contents),
+      ...withDockerBehavior(pod, container, hostConfigOf(pod, container, sandboxId, contents)),
       OomScoreAdj: containerOomScoreAdj(pod, container, memory),
       ...(openFiles && { Ulimits: [{ Name: 'nofile', Soft: openFiles, Hard: openFiles }] }),
       ...(hasOomPolicy && { Annotations: OOM_POLICY_ANNOTATIONS }),

@@ -1,7 +1,8 @@
 /** Runs `docker compose config`, which needs no Docker daemon. */
+
 import { parse } from 'yaml'
-import { recordAt } from '../../../crds/kind/record.ts'
 import { type CommandResult, run } from '../../../lib/os/command.ts'
+import { ProjectError } from './error.ts'
 import type { ComposeCommand } from './program.ts'
 import { ComposeConfig } from './schema.ts'
 
@@ -33,14 +34,15 @@ export async function runConfig(
 ): Promise<{ readonly config: ComposeConfig; readonly messages: readonly string[] }> {
   const { code, stdout, stderr } = await runCompose(command, signal, options)
   const messages = [...new Set(stderr.split('\n').map(parseLogLine))].filter((message) => message !== '')
-  if (code !== 0) throw new Error(`Compose cannot load the project: ${messages.join('; ') || `exit status ${code}`}`)
+  if (code !== 0)
+    throw new ProjectError(`Compose cannot load the project: ${messages.join('; ') || `exit status ${code}`}`)
 
   // The JSON format drops the x- keys of services. Compose doubles every $, so that its output is valid input.
   const document: unknown = parse(stdout.replaceAll('$$', '$'), YAML_OPTIONS)
   const { data: config, error } = ComposeConfig.safeParse(document)
   if (config !== undefined) return { config, messages }
   const paths = error.issues.map(({ path }) => path.join('.')).join(', ')
-  throw new Error(`Compose printed ${paths} in an unknown form; check those keys, or upgrade Compose`)
+  throw new ProjectError(`Compose printed ${paths} in an unknown form; check those keys, or upgrade Compose`)
 }
 
 /** Without a terminal, Compose logs `time="…" level=warning msg="…"`. */
@@ -68,11 +70,12 @@ export async function readVariables(
   return new Map(entries.flatMap(([name, value]) => (value === null ? [] : [[name, value] as const])))
 }
 
-/** The services with their variables unresolved. Undefined if the project needs them to load, as for an `include`. */
-export async function readWrittenServices(
+/** The project without one step of loading. Undefined if it needs that step, as for a variable in an `include`. */
+export async function readUnresolved(
   command: ComposeCommand,
+  flag: '--no-interpolate' | '--no-env-resolution',
   signal: AbortSignal,
 ): Promise<Record<string, unknown> | undefined> {
-  const { code, stdout } = await runCompose([...command, 'config', '--no-interpolate'], signal)
-  return code === 0 ? recordAt(parse(stdout, YAML_OPTIONS), 'services') : undefined
+  const { code, stdout } = await runCompose([...command, 'config', flag], signal)
+  return code === 0 ? parse(stdout, YAML_OPTIONS) : undefined
 }

@@ -1,8 +1,10 @@
 /** Finds the files of a project by Compose's rules. Compose itself does not print which files it has read. */
+
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, relative, resolve } from 'node:path'
 import { readVariables } from './config.ts'
+import { ProjectError } from './error.ts'
 import { isWithin } from './mapping/names.ts'
 import type { ComposeCommand } from './program.ts'
 
@@ -104,7 +106,7 @@ function searchFrom(start: string, listed: readonly string[]): Selection {
     const file = findFirst(directory, DEFAULT_FILES)
     if (file !== undefined) return { files: withOverride(file), notes: [] }
     if (directory === dirname(directory))
-      throw new Error(
+      throw new ProjectError(
         `no compose.yaml was found in ${start} or its parents; change to the project's directory, or use -f`,
       )
   }
@@ -117,7 +119,8 @@ function expand(path: string, directory: string, listed: readonly string[]): Sel
     return { files: listed, notes: [`reading ${shown} from COMPOSE_FILE, as "docker compose up" does`] }
   }
   const main = path === directory ? findFirst(directory, DEFAULT_FILES) : path
-  if (main === undefined) throw new Error(`${directory} has no compose.yaml; pass the Compose file to -f by itself`)
+  if (main === undefined)
+    throw new ProjectError(`${directory} has no compose.yaml; pass the Compose file to -f by itself`)
   const files = withOverride(main)
   const notes = files.slice(1).map((file) => `also reading ${relative('', file)}, as "docker compose up" does`)
   if (listed.length > 0) notes.push(`COMPOSE_FILE is ignored, because it names no file in ${directory}`)

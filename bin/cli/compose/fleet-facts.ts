@@ -8,6 +8,7 @@ import { CLAIMS, DATA_COPIES, DEPLOYMENTS, JOBS, PODS, STATEFUL_SETS, VOLUMES } 
 import { hasFeature, readFleetInfo, readMachineInfo } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import { listAll, readRouting } from '../ingress/objects.ts'
+import { describeContainers } from './container-facts.ts'
 import { isPersistent } from './data/attachments.ts'
 import { readDeployedAttachments } from './data/record.ts'
 import { objectsOf, type ProjectState } from './deploy/state.ts'
@@ -33,6 +34,7 @@ export async function readFleetFacts(
     needsMachine(project) ? readMachines(session, state) : undefined,
   ])
   return {
+    ...describeContainers((await readFleetInfo(session)).machines, state),
     claims: describeClaims(state),
     routing,
     machines,

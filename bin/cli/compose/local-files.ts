@@ -4,7 +4,7 @@ import { opendir, readFile, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { describeFileError } from '../terminal/failure.ts'
-import type { LocalFile, LocalPath } from './mapping/input.ts'
+import type { LocalEntry, LocalFile, LocalPath } from './mapping/input.ts'
 import { MAX_SECRET_BYTES } from './mapping/secrets.ts'
 import type { ComposeProject } from './schema.ts'
 
@@ -16,11 +16,21 @@ const PLACEHOLDERS = ['.gitkeep', '.gitignore', '.keep', '.placeholder', '.DS_St
 const DATABASE_FILE =
   /^(?:PG_VERSION|ibdata1|aria_log_control|WiredTiger|MANIFEST-\d+|node\.lock)$|\.(?:rdb|aof|db|sqlite3?)$/
 const SQLITE_HEADER = 'SQLite format 3\0'
+/** Programs refuse such a file or directory if others can read it. */
+const KEY_NAME = /key|pass|secret|token|credential|private|cookie|ssh|gnupg|netrc/i
 
 /** Why a path cannot be uploaded. */
 class UnusablePath extends Error {}
 
+/** The Compose file and its directory show the owner and umask of the checkout. */
+interface Checkout {
+  readonly file: Stats
+  readonly directory: Stats
+}
+
 interface Tree {
+  readonly checkout: Checkout
+  readonly directories: LocalEntry[]
   readonly files: LocalFile[]
   entries: number
   bytes: number
@@ -30,21 +40,30 @@ interface Tree {
 export async function readLocalPaths(project: ComposeProject): Promise<Map<string, LocalPath>> {
   const fileSources = [...Object.values(project.secrets), ...Object.values(project.configs)]
   const paths = new Set([...project.relativeSources.keys(), ...fileSources.flatMap(({ file }) => file ?? [])])
-  return new Map(await Promise.all([...paths].map(async (path) => [path, await readLocalPath(path)] as const)))
+  const [file, directory] = await Promise.all([stat(project.files[0] ?? ''), stat(project.directory)])
+  const checkout = { file, directory }
+  return new Map(
+    await Promise.all([...paths].map(async (path) => [path, await readLocalPath(path, checkout)] as const)),
+  )
 }
 
-async function readLocalPath(path: string): Promise<LocalPath> {
+async function readLocalPath(path: string, checkout: Checkout): Promise<LocalPath> {
   // A path that cannot even be inspected is below a database's private directory.
   let isDirectory = true
   try {
     const stats = await stat(path).catch(ignoreErrno('ENOENT'))
     if (stats === undefined) return { type: 'absent' }
     isDirectory = stats.isDirectory()
-    const tree: Tree = { files: [], entries: 0, bytes: 0 }
+    const tree: Tree = { checkout, directories: [], files: [], entries: 0, bytes: 0 }
     await readEntry(path, '', stats, tree)
-    const files = tree.files.toSorted((first, second) => (first.path < second.path ? -1 : 1))
+    const files = sortByPath(tree.files)
     if (isDirectory && files.every((file) => PLACEHOLDERS.includes(basename(file.path)))) return { type: 'empty' }
-    return { type: isDirectory ? 'directory' : 'file', files, databaseFile: findDatabaseFile(path, files) }
+    return {
+      type: isDirectory ? 'directory' : 'file',
+      files,
+      directories: sortByPath(tree.directories),
+      databaseFile: findDatabaseFile(path, files),
+    }
   } catch (error) {
     const problem = error instanceof UnusablePath ? error.message : `cannot be read (${describeFileError(error)})`
     return { type: 'unusable', isDirectory, problem }
@@ -56,7 +75,9 @@ async function readEntry(root: string, path: string, stats: Stats, tree: Tree): 
   const fullPath = join(root, path)
   tree.entries += 1
   if (tree.entries > MAX_ENTRIES) throw new UnusablePath(`has more than ${MAX_ENTRIES} entries, too many to upload`)
+  const hasKeyName = KEY_NAME.test(basename(fullPath))
   if (stats.isDirectory()) {
+    tree.directories.push(describeEntry(path, stats, tree.checkout, hasKeyName))
     for await (const { name } of await opendir(fullPath))
       await readEntry(root, join(path, name), await stat(join(fullPath, name)), tree)
     return
@@ -64,9 +85,23 @@ async function readEntry(root: string, path: string, stats: Stats, tree: Tree): 
   if (!stats.isFile()) throw new UnusablePath(`${path ? 'contains' : 'is'} a socket, pipe or device`)
   tree.bytes += stats.size
   if (tree.bytes > MAX_SECRET_BYTES) throw new UnusablePath('is larger than 1 MiB, too large to upload')
-  // Write permission means nothing in a read-only copy. Without it, the umask of a checkout restarts no service.
-  const mode = stats.mode & 0o755
-  tree.files.push({ path, content: await readFile(fullPath), mode, ownerId: stats.uid })
+  const content = await readFile(fullPath)
+  const isKey = hasKeyName || content.includes('PRIVATE KEY')
+  tree.files.push({ ...describeEntry(path, stats, tree.checkout, isKey), content })
+}
+
+/** Removes the effect of the checkout's umask, so that it restarts no service. Special bits are dropped too. */
+function describeEntry(path: string, stats: Stats, { file, directory }: Checkout, isKey: boolean): LocalEntry {
+  const hasCheckoutOwner = stats.uid === file.uid && stats.gid === file.gid
+  const hasStrictUmask = ((file.mode | directory.mode) & 0o004) === 0
+  const isFromUmask = hasStrictUmask && hasCheckoutOwner && !isKey && (stats.mode & 0o644) === (file.mode & 0o644)
+  const usualMode = stats.mode & 0o100 ? 0o755 : 0o644
+  const mode = isFromUmask ? usualMode : stats.mode & 0o755
+  return { path, mode, ownerId: stats.uid, groupId: stats.gid, hasCheckoutOwner }
+}
+
+function sortByPath<Entry extends LocalEntry>(entries: readonly Entry[]): Entry[] {
+  return entries.toSorted((first, second) => (first.path < second.path ? -1 : 1))
 }
 
 function findDatabaseFile(root: string, files: readonly LocalFile[]): string | undefined {

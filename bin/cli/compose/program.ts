@@ -1,5 +1,7 @@
 /** Finds Docker Compose on the user's host. */
+
 import { isProgramMissing, run } from '../../../lib/os/command.ts'
+import { ProjectError } from './error.ts'
 
 /** The argv prefix that runs Compose. */
 export type ComposeCommand = readonly [program: string, ...args: string[]]
@@ -20,7 +22,7 @@ export async function findCompose(signal: AbortSignal): Promise<ComposeCommand> 
     outdated = `"${command.join(' ')}" is version ${version}`
   }
   const cause = outdated ?? 'neither "docker compose" nor "docker-compose" was found'
-  throw new Error(`reading a Compose file requires Docker Compose 2 or newer, but ${cause}; ${INSTALL_ADVICE}`)
+  throw new ProjectError(`reading a Compose file requires Docker Compose 2 or newer, but ${cause}; ${INSTALL_ADVICE}`)
 }
 
 /** Undefined if the program or the plugin is not installed. */

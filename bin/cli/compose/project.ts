@@ -1,10 +1,12 @@
 /** Loads a Compose project, with Compose as the parser. */
+
 import { readFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { relative, resolve } from 'node:path'
 import { recordAt } from '../../../crds/kind/record.ts'
 import { describeFileError } from '../terminal/failure.ts'
-import { readVariables, readWrittenServices, runConfig } from './config.ts'
+import { readUnresolved, readVariables, runConfig } from './config.ts'
+import { ProjectError } from './error.ts'
 import { type FileOptions, findFiles } from './find-files.ts'
 import { isMachineSpecific, listBindSources } from './mapping/mounts.ts'
 import { isWithin } from './mapping/names.ts'
@@ -56,7 +58,7 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
   const { config, messages } = await runConfig([...command, 'config'], signal)
   const { name, services, volumes, networks, secrets, configs, ...otherKeys } = config
   if (Object.keys(services).length === 0)
-    throw new Error(`${files.join(', ')} has no active service; if its services have profiles, use --profile`)
+    throw new ProjectError(`${files.join(', ')} has no active service; if its services have profiles, use --profile`)
 
   const fileVariables = [...Object.values(secrets), ...Object.values(configs)].flatMap((file) => file.environment ?? [])
   const variableCommand: ComposeCommand = [...compose, '--project-directory', directory, ...envFlags]
@@ -69,6 +71,7 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
     name,
     directory,
     files,
+    envFiles,
     command,
     services,
     volumes,
@@ -89,7 +92,7 @@ async function requireReadable(file: string): Promise<void> {
   try {
     await readFile(file)
   } catch (cause) {
-    throw new Error(`cannot read the Compose file ${file}: ${describeFileError(cause)}`, { cause })
+    throw new ProjectError(`cannot read the Compose file ${file}: ${describeFileError(cause)}`, { cause })
   }
 }
 
@@ -106,7 +109,8 @@ async function findSubstitutions(
   }
   const allWords = compareWith(undefined)
   if (allWords.size === 0) return allWords
-  return compareWith(await readWrittenServices(command, signal))
+  const written = await readUnresolved(command, '--no-interpolate', signal)
+  return compareWith(written?.services)
 }
 
 /** `config` makes all paths absolute, but `../shared` is part of the project, and `/srv/shared` belongs to a machine. */

@@ -66,7 +66,7 @@ const Mount = z.looseObject({
   read_only: z.boolean().optional(),
   bind: z.looseObject({ propagation: z.string().optional(), create_host_path: z.boolean().optional() }).optional(),
   volume: z.looseObject({ nocopy: z.boolean().optional(), subpath: z.string().optional() }).optional(),
-  tmpfs: z.looseObject({ size: Numeric.optional() }).optional(),
+  tmpfs: z.looseObject({ size: Numeric.optional(), mode: FileMode.optional() }).optional(),
 })
 
 const Port = z.looseObject({
@@ -194,6 +194,8 @@ export interface ComposeProject {
   readonly directory: string
   /** Absolute paths, including an override file that was found beside the first. */
   readonly files: readonly string[]
+  /** The files that variables are read from. Empty for Compose's default. */
+  readonly envFiles: readonly string[]
   /** The argv prefix that runs Compose on this project. Run it with the user's environment. */
   readonly command: ComposeCommand
   /** Only those of the active profiles. */

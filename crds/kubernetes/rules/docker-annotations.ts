@@ -5,6 +5,8 @@ import {
   type Annotated,
   checkServiceAlias,
   DOCKER_DNS,
+  DOCKER_INIT,
+  FILE_OWNERS,
   FILL_FROM_IMAGE,
   IMAGE_HEALTH_CHECK,
   listAnnotation,
@@ -14,7 +16,9 @@ import {
   RESTART_POLICY,
   RUN_AS_USER,
   SERVICE_ALIASES,
+  TMPFS,
 } from '../docker-annotations.ts'
+import { checkFileOwners, checkTmpfs } from '../docker-mounts.ts'
 import { forbidden } from '../shared/violations.ts'
 import { readSharedNetworks, SHARED_NETWORKS } from '../shared-networks.ts'
 
@@ -31,6 +35,9 @@ const POD_RULES: Readonly<Record<string, PodRule>> = {
   [FILL_FROM_IMAGE]: checkFilledVolumes,
   [IMAGE_HEALTH_CHECK]: checkHealthCheckTiming,
   [RESTART_POLICY]: checkRestartPolicy,
+  [DOCKER_INIT]: checkInit,
+  [TMPFS]: checkTmpfs,
+  [FILE_OWNERS]: checkFileOwners,
   [RUN_AS_USER]: checkUser,
   [DOCKER_DNS]: checkDockerDns,
   [OWN_NAMES]: checkOwnNames,
@@ -102,6 +109,10 @@ function checkUser(value: string): string | undefined {
     return 'must be USER or USER:GROUP, each a name or a number'
   const isOutOfRange = parts.some((part) => /^\d+$/.test(part) && Number(part) > MAX_ID)
   return isOutOfRange ? `an ID must be between 0 and ${MAX_ID}, inclusive` : undefined
+}
+
+function checkInit(value: string): string | undefined {
+  return value === 'true' || value === 'false' ? undefined : 'must be "true" or "false"'
 }
 
 function checkOwnNames(_value: string, pod: Json): string | undefined {

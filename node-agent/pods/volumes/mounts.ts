@@ -73,7 +73,8 @@ async function prepare(mount: Mount, index: number, request: MountsRequest, host
   const resolve = async () => {
     if (subPath === '') return root.path
     const name = `${container.name}.${index}`
-    if (type.prepareSubPath) return type.prepareSubPath({ root: root.path, subPath, name }, context)
+    if (type.prepareSubPath)
+      return type.prepareSubPath({ root: root.path, subPath, target: targetOf(mount), name }, context)
     return stageSubPath({ uid: uidOf(pod), name, volume: root.path, subPath, sandboxPid: sandbox.pid })
   }
   const what = `failed to prepare subPath for volumeMount "${mount.name}" of container "${container.name}"`

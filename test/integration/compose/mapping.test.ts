@@ -1,6 +1,6 @@
 // deadline: 90 s
 /** Projects that real Compose loads, and whose objects a real API server validates. */
-import { mkdirSync, symlinkSync } from 'node:fs'
+import { chmodSync, mkdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { isComposeFile, loadProject } from '../../../bin/cli/compose/project.ts'
@@ -102,10 +102,43 @@ test('the override file is read unless several files are given', async () => {
   assert.equal([several.services.web?.image, several.services.web?.user, several.notes], ['base', 'app', []])
 })
 
+test('files are found through COMPOSE_FILE and in parent directories, unless they are given', async () => {
+  const directory = writeProject('shop', {
+    'compose.yaml': 'services: {web: {image: base}}',
+    'compose.override.yaml': 'services: {web: {image: override}}',
+    'deploy/live.yaml': 'services: {web: {image: live, profiles: [all]}}',
+    '.env': 'COMPOSE_PATH_SEPARATOR=,\nCOMPOSE_FILE=deploy/live.yaml\nCOMPOSE_PROFILES=all\nCOMPOSE_PROJECT_NAME=named',
+  })
+  const selections = [
+    { files: [directory], expandsDefaultFile: true },
+    { files: [join(directory, 'compose.yaml')] },
+    { files: [], projectDirectory: join(directory, 'deploy') },
+  ]
+  const projects = await Promise.all(selections.map((selection) => loadProject(selection, signal)))
+  assert.equal(
+    projects.map(({ name, services }) => `${name} ${services.web?.image}`),
+    ['named live', 'named base', 'deploy override'],
+  )
+})
+
+test("a checkout's umask changes no object, and a key stays private", async () => {
+  const files = {
+    'compose.yaml': 'services: {web: {image: a, volumes: ["./conf:/conf:ro"]}}',
+    'conf/site': 'a',
+    'conf/tls.key': 'b',
+  }
+  const project = await load('shop', files)
+  chmodSync(join(project.directory, 'conf/tls.key'), 0o600)
+  const { objects } = await translateProject(project)
+  for (const path of Object.keys(files)) chmodSync(join(project.directory, path), 0o600)
+  for (const path of ['.', 'conf']) chmodSync(join(project.directory, path), 0o700)
+  assert.equal((await translateProject(project)).objects, objects)
+})
+
 test('a missing variable is named', async () => {
   const withValue = (value: string) => load('shop', { 'compose.yaml': `services: {a: {image: a, user: "$${value}"}}` })
-  const { refusals } = await translateProject(await withValue('{SHOP_USER}'))
-  assert.match(refusals.join(), /SHOP_USER.* is not set/)
+  const { warnings } = await translateProject(await withValue('{SHOP_USER}'))
+  assert.match(warnings.join(), /SHOP_USER.* is not set/)
   assert.match(await withValue('{SHOP_USER:?choose one}').then(() => 'loaded', String), /SHOP_USER.*choose one/)
 })
 

@@ -4,12 +4,16 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import {
   DOCKER_DNS,
+  DOCKER_INIT,
+  FILE_OWNERS,
   FILL_FROM_IMAGE,
   IMAGE_HEALTH_CHECK,
   RUN_AS_USER,
   SERVICE_ALIASES,
+  TMPFS,
 } from '../../../crds/kubernetes/docker-annotations.ts'
 import { PersistentVolume, PersistentVolumeClaim, Pod, Secret, type Service } from '../../../crds/kubernetes/index.ts'
 import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER, DIRECTORY_STATE } from '../../../crds/machine/volume-directories.ts'
@@ -63,9 +67,14 @@ test.after(async () => {
   await machine?.[Symbol.asyncDispose]()
 })
 
-async function createPod(name: string, annotations: Record<string, string>, fields: object): Promise<void> {
+async function createPod(
+  name: string,
+  annotations: Record<string, string>,
+  fields: object,
+  labels = {},
+): Promise<void> {
   const spec = { nodeName: 'm1', automountServiceAccountToken: false, ...fields } as Pod['spec']
-  await machine.admin.create(Pod, { metadata: { name, annotations }, spec }, IN_DEFAULT)
+  await machine.admin.create(Pod, { metadata: { name, annotations, labels }, spec }, IN_DEFAULT)
 }
 
 const isRunning = ({ status }: Pod) => status?.phase === 'Running'
@@ -254,6 +263,33 @@ test('a pod with a shared process namespace reaps orphans, and gets its stop sig
   await machine.admin.delete(Pod, 'plain', IN_DEFAULT)
   await machine.waitForDeletion('plain')
   assert.equal(readdirSync(signals).toSorted(), ['field-USR2', 'image-USR1'])
+})
+
+test("a Compose service restarts with empty memory, Docker's init and the owners of its files", async () => {
+  await machine.admin.create(Secret, { metadata: { name: 'keys' }, stringData: { key: 'text' } }, IN_DEFAULT)
+  const annotations = {
+    [DOCKER_INIT]: 'true',
+    [TMPFS]: '{"/pids":"uid=5,mode=750"}',
+    [FILE_OWNERS]: '{"/keys":"7:8:700","/keys/key":"7:0:600"}',
+  }
+  const volumes = [
+    { name: 'pids', emptyDir: { medium: 'Memory' } },
+    { name: 'plain', emptyDir: { medium: 'Memory' } },
+    { name: 'state', emptyDir: {} },
+    { name: 'keys', secret: { secretName: 'keys', items: [{ key: 'key', path: 'content/key' }] } },
+  ]
+  const volumeMounts = volumes.map(({ name, secret }) => ({
+    name,
+    mountPath: `/${name}`,
+    ...(secret && { subPath: 'content' }),
+  }))
+  const crashOnce = `test -e /state/ran && ${IDLE}; busybox touch /pids/a /plain/a /dev/shm/a && : >/state/ran; exit 1`
+  const containers = [shell(crashOnce, { image: APP, volumeMounts })]
+  await createPod('service', annotations, { containers, volumes }, { [MANAGED_BY_LABEL]: MANAGED_BY })
+  await machine.waitForPod('service', (pod) => isReady(pod) && pod.status?.containerStatuses?.[0]?.restartCount === 1)
+  const id = await containerId('service')
+  assert.is(await exec(id, 'busybox find /pids /plain /dev/shm -type f; busybox cat /proc/1/comm'), 'docker-init')
+  assert.is(await exec(id, 'busybox stat -c %u:%g:%a /pids /keys /keys/key'), '5:0:750\n7:8:700\n7:0:600')
 })
 
 test.run()

@@ -11,6 +11,7 @@ import { type Problem, ProjectError } from '../error.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
 import type { ComposeProject } from '../schema.ts'
 import { translateProject } from '../translate.ts'
+import { checkBlankedValues } from '../variables/index.ts'
 import { checkPlan } from './checks.ts'
 import { withDirectory, withoutDirectory } from './directory-record.ts'
 import { dryRunProject } from './dry-run.ts'
@@ -57,6 +58,7 @@ export async function prepareProject(
   const foreignOwner = findForeignOwner(state)
   if (foreignOwner !== undefined) throw new ProjectError([foreignOwner, ...mapped.refusals, ...checkPlan(plan)])
   const problems = await findProblems(transaction, plan, mapped.refusals)
+  problems.push(...(await checkBlankedValues(project, plan, session.signal)))
   const isChanging = hasChanges(transaction, plan, listClosedNetworks(project, state).length > 0)
   const namesake = isChanging ? findNamesake(project, state, session.api.namespace) : undefined
   if (namesake !== undefined) problems.unshift(namesake)

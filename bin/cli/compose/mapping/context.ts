@@ -62,3 +62,13 @@ export function objectMetadata({ namespace, labels }: ServiceContext, name: stri
 export function sortedEntries<Value>(record: Readonly<Record<string, Value>> = {}): [string, Value][] {
   return Object.entries(record).toSorted(([first], [second]) => (first < second ? -1 : 1))
 }
+
+/** Whether all agents provide Docker's init, tmpfs and file owners. If not, warns once. */
+export function useDockerContainers({ fleet, report }: ServiceContext): boolean {
+  if (!fleet.hasDockerContainers)
+    report.warn(
+      'init, tmpfs and file owners',
+      'they differ from Docker\'s, because the fleet is too old; run "flotilla upgrade", and apply again',
+    )
+  return fleet.hasDockerContainers
+}

@@ -6,6 +6,8 @@ import { checkKeys } from './check-keys.ts'
 import { buildClaims } from './claims.ts'
 import { createServiceContexts, type ServiceContext, sortedEntries } from './context.ts'
 import { mapDns } from './dns.ts'
+import { warnOfDockerClients } from './docker-clients.ts'
+import { mapInit, mapMountAnnotations } from './docker-containers.ts'
 import { createFindings, type Findings } from './findings.ts'
 import { mapHttps } from './https.ts'
 import type { MappingInput } from './input.ts'
@@ -30,6 +32,7 @@ export function mapProject(input: MappingInput): MappedProject {
   checkKeys(project, findings)
 
   const contexts = createServiceContexts(input, findings)
+  for (const context of contexts) warnOfDockerClients(context)
   const mounted = contexts.map((context) => ({ context, mounts: resolveMounts(context, findings) }))
   const routes = mapHttps(contexts)
   const services = planPlacements(mounted).map(({ service, placement }) =>
@@ -54,14 +57,14 @@ export function mapProject(input: MappingInput): MappedProject {
   }
 }
 
-/** Compose only warns, and would start a database with an empty password or mount the wrong directory. */
+/** ../variables refuses those that would blank a deployed value. */
 function checkVariables({ name, unsetVariables }: ComposeProject, findings: Findings): void {
   for (const variable of unsetVariables)
     findings
       .about('project', name)
-      .refuse(
+      .warn(
         `\${${variable}}`,
-        `the variable is not set; set it, or add "${variable}=" to .env if it may be empty (a literal $ is written $$)`,
+        `the variable is not set, so it is empty; set it, or add "${variable}=" to .env if it may be empty (a literal $ is written $$)`,
       )
 }
 
@@ -72,6 +75,8 @@ function mapService(
 ): MappedService {
   const parts = [
     mapProcess(context),
+    mapInit(context),
+    mapMountAnnotations(context, mounts),
     mapSecurity(context),
     mapResources(context),
     mapVolumes(context, mounts, placement.anchorClaim),

@@ -1,13 +1,20 @@
 /** Everything that the mapping depends on, so that it can be a pure function. */
+import type { FileAccess } from '../../../../crds/kubernetes/docker-mounts.ts'
 import type { Routing } from '../../ingress/objects.ts'
 import type { ComposeProject } from '../schema.ts'
 
-export interface LocalFile {
-  /** Relative to its directory; empty for a file that is mounted by itself. */
+export interface LocalEntry {
+  /** Relative to the mounted path; empty for that path itself. */
   readonly path: string
-  readonly content: Buffer
   readonly mode: number
   readonly ownerId: number
+  readonly groupId: number
+  /** False if it was given another owner or group than the Compose file has. */
+  readonly hasCheckoutOwner: boolean
+}
+
+export interface LocalFile extends LocalEntry {
+  readonly content: Buffer
 }
 
 /** What a path on the user's host contains. */
@@ -16,13 +23,25 @@ export type LocalPath =
   | {
       readonly type: 'file' | 'directory'
       readonly files: readonly LocalFile[]
+      readonly directories?: readonly LocalEntry[]
       /** A file that belongs to a database. */
       readonly databaseFile: string | undefined
     }
   /** `problem` completes a sentence about the path, such as "is larger than 1 MiB". */
   | { readonly type: 'unusable'; readonly isDirectory: boolean; readonly problem: string }
 
-export interface FleetFacts {
+export interface ContainerFacts {
+  /** Whether all agents provide Docker's init, tmpfs mounts and file owners. */
+  readonly hasDockerContainers: boolean
+  /** By machine: the patterns of the unsafe sysctls that its agent allows. */
+  readonly allowedSysctls: ReadonlyMap<string, readonly string[]>
+  /** The Pod Security level that the namespace enforces. */
+  readonly securityLevel: string
+  /** The uploaded files and directories, by workload name and path in the container. */
+  readonly deployedFiles: ReadonlyMap<string, ReadonlyMap<string, FileAccess>>
+}
+
+export interface FleetFacts extends ContainerFacts {
   /** The claims in the project's namespace. One that is not bound has never held data. */
   readonly claims: ReadonlyMap<string, { readonly isBound: boolean }>
   /** Read only if a service has a host name. */
@@ -48,6 +67,10 @@ export interface FleetMachines {
 }
 
 export const EMPTY_FLEET: FleetFacts = {
+  hasDockerContainers: true,
+  allowedSysctls: new Map(),
+  securityLevel: 'privileged',
+  deployedFiles: new Map(),
   claims: new Map(),
   routing: { ingresses: [], classes: [] },
   machines: undefined,

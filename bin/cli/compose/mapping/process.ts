@@ -20,6 +20,8 @@ export function mapProcess(context: ServiceContext): ServicePart {
   const environment: Environment = new Map(
     variables.flatMap(([name, value]) => (value === null ? [] : [[name, value]])),
   )
+  if (/^[/:]|[/:@]$/.test(service.image ?? ''))
+    context.report.refuse('image', `"${service.image}" is incomplete; set the variables that it uses`)
   const command = mapCommand(context, environment)
   const health = mapHealthCheck(context, environment)
   const lifecycle = mapLifecycle(context, environment)
@@ -37,8 +39,6 @@ export function mapProcess(context: ServiceContext): ServicePart {
     },
     pod: {
       terminationGracePeriodSeconds: parseDurationSeconds(service.stop_grace_period) ?? STOP_SECONDS,
-      // The sandbox's process then reaps orphans, and the container's process is not PID 1.
-      ...(service.init && service.pid !== 'host' && { shareProcessNamespace: true }),
       enableServiceLinks: false,
       automountServiceAccountToken: false,
     },

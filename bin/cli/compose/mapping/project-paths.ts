@@ -45,8 +45,11 @@ export function planProjectPath(
   if (content.type === 'unusable' || problem !== undefined)
     return refuse(`${problem}; ${describeRemedy(input, path, isDirectory)}`)
   if (!mount.read_only) {
-    const otherwise = isDirectory ? `, or make it a volume with "${importCommand(input, path)}"` : ''
-    report.warn('volumes', `${shown} is uploaded, so the container cannot write to it; mark it ":ro"${otherwise}`)
+    const remedy = isDirectory ? `make it a volume with "${importCommand(input, path)}"` : 'move it into a volume'
+    report.warn(
+      'volumes',
+      `${shown} is uploaded, so the container cannot write to it; if it only reads, mark it ":ro". Otherwise it cannot work until you ${remedy}`,
+    )
   }
   return { type: 'upload', isDirectory, files: content.files }
 }

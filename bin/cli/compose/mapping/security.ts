@@ -1,6 +1,6 @@
 /** Maps a service's user, privileges and kernel namespaces. Pure. */
 import { RUN_AS_USER } from '../../../../crds/kubernetes/docker-annotations.ts'
-import { SAFE_SYSCTLS } from '../../../../crds/kubernetes/pod/sysctls.ts'
+import { matchesSysctl, SAFE_SYSCTLS, sysctlNamespace } from '../../../../crds/kubernetes/pod/sysctls.ts'
 import {
   type ContainerFields,
   type PodFields,
@@ -71,7 +71,8 @@ function mapSecurityOption(name: string, value: string, earlier: ContainerSecuri
   return { seLinuxOptions: { ...earlier.seLinuxOptions, [part]: value.slice(part.length + 1) } }
 }
 
-function mapPodSecurity({ service, report }: ServiceContext): PodFields {
+function mapPodSecurity(context: ServiceContext): PodFields {
+  const { service, report } = context
   const groups = (service.group_add ?? []).map((group) => (group === 'root' ? '0' : group))
   for (const group of groups.filter((name) => !NUMBER.test(name)))
     report.refuse(
@@ -80,8 +81,9 @@ function mapPodSecurity({ service, report }: ServiceContext): PodFields {
     )
 
   const sysctls = sortedEntries(service.sysctls).flatMap(([name, value]) => {
-    if (SAFE_SYSCTLS.has(name)) return { name, value }
-    report.warn('sysctls', `${name} is ignored: machines refuse pods that set it, unless their agent allows it`)
+    const obstacle = findSysctlObstacle(context, name)
+    if (obstacle === undefined) return { name, value }
+    report.warn('sysctls', `${name} is ignored, so a service that needs it cannot work: ${obstacle}`)
     return []
   })
   const securityContext = {
@@ -89,6 +91,22 @@ function mapPodSecurity({ service, report }: ServiceContext): PodFields {
     ...(sysctls.length > 0 && { sysctls }),
   }
   return Object.keys(securityContext).length > 0 ? { securityContext } : {}
+}
+
+/** Why a pod with this sysctl would not start, with the remedy. */
+function findSysctlObstacle({ service, extension, fleet }: ServiceContext, name: string): string | undefined {
+  const namespace = sysctlNamespace(name)
+  const mode = namespace === 'net' ? service.network_mode : service.ipc
+  if (namespace === undefined || mode === 'host') return 'it affects the whole machine; set it there, in /etc/sysctl.d'
+  if (SAFE_SYSCTLS.has(name)) return undefined
+  if (fleet.securityLevel !== 'privileged')
+    return `the namespace's Pod Security level "${fleet.securityLevel}" forbids it; an administrator can change the level`
+  const machines = extension.machine === undefined ? [...fleet.allowedSysctls.keys()] : [extension.machine]
+  const refusing = machines.filter(
+    (machine) => !fleet.allowedSysctls.get(machine)?.some((pattern) => matchesSysctl(pattern, name)),
+  )
+  if (machines.length > 0 && refusing.length === 0) return undefined
+  return `start the agent of ${refusing.join(', ') || 'each machine'} with "--allowed-unsafe-sysctls ${name}", and apply again`
 }
 
 function mapNamespaces({ service, report }: ServiceContext): PodFields {

@@ -1,8 +1,10 @@
 /** Resolves each mount of a service to the storage behind it. Pure. */
 import { posix } from 'node:path'
+import { isTmpfsOption, TUN_DEVICE } from '../../../../crds/kubernetes/docker-mounts.ts'
 import type { ComposeFileReference, ComposeVolume } from '../schema.ts'
 import type { ServiceContext } from './context.ts'
 import { readVolumeExtension } from './extension.ts'
+import { type Owners, planDeclaredAccess, planUpload } from './file-access.ts'
 import type { Findings } from './findings.ts'
 import type { LocalFile } from './input.ts'
 import { type ListedMount, listMounts } from './mounts.ts'
@@ -19,9 +21,11 @@ export interface ClaimStorage {
   readonly isExternal?: boolean | undefined
 }
 
+type UploadedFile = Pick<LocalFile, 'path' | 'content' | 'mode'>
+
 export type Storage =
   | ClaimStorage
-  | { readonly type: 'upload'; readonly isDirectory: boolean; readonly files: readonly LocalFile[] }
+  | { readonly type: 'upload'; readonly isDirectory: boolean; readonly files: readonly UploadedFile[] }
   | { readonly type: 'secret'; readonly secretName: string; readonly key: string; readonly mode: number }
   | { readonly type: 'host'; readonly path: string }
   | { readonly type: 'nfs'; readonly server: string; readonly path: string }
@@ -35,12 +39,11 @@ export interface ResolvedMount {
   readonly subPath?: string | undefined
   readonly propagation?: string | undefined
   readonly fillsFromImage?: boolean | undefined
+  readonly tmpfsOptions?: readonly string[] | undefined
+  readonly owners?: Owners | undefined
 }
 
 const SIZE_FACTORS: Readonly<Record<string, number>> = { '': 1, k: 2 ** 10, m: 2 ** 20, g: 2 ** 30 }
-/** The options that a tmpfs of a pod has anyway. */
-const TMPFS_OPTIONS = ['', 'rw', 'exec', 'mode=1777']
-const READABLE = 0o444
 
 /** A refused mount is left out. */
 export function resolveMounts(context: ServiceContext, findings: Findings): ResolvedMount[] {
@@ -65,7 +68,7 @@ export function listClaims(mounts: readonly ResolvedMount[]): ClaimStorage[] {
 
 function resolveMount(context: ServiceContext, mount: ListedMount, findings: Findings): ResolvedMount | undefined {
   const { type, source, target, read_only: isReadOnly = false } = mount
-  if (type === 'tmpfs') return { ...memoryMount(target, mount.tmpfs?.size), isReadOnly }
+  if (type === 'tmpfs') return resolveTmpfsMount(mount)
   if (type === 'bind') return resolveBind(context, mount)
   if (type !== 'volume') {
     context.report.refuse(
@@ -86,22 +89,11 @@ function resolveBind(context: ServiceContext, mount: ListedMount): ResolvedMount
   const plan = planProjectPath(context, mount, context.report)
   if (plan === undefined) return undefined
   if (plan.type === 'upload') {
-    const storage = { ...plan, files: keepReadable(context, path, plan.files) }
-    return { storage, target, isReadOnly: true }
+    const { files, owners } = planUpload(context, { key: 'volumes', source: path, target, files: plan.files })
+    return { storage: { ...plan, files }, target, isReadOnly: true, owners }
   }
   const storage = { type: 'claim', claimName: plan.claimName, origin: displayPath(context, plan.root) } as const
   return { storage, target, isReadOnly, subPath: posix.relative(plan.root, path) }
-}
-
-/** Uploaded files belong to root, so a user who could read them as their owner needs a wider mode. */
-function keepReadable(context: ServiceContext, path: string, files: readonly LocalFile[]): readonly LocalFile[] {
-  const isPrivate = ({ mode, ownerId }: LocalFile): boolean => ownerId !== 0 && (mode & 0o004) === 0
-  const [user = ''] = (context.service.user ?? '').split(':')
-  if (!files.some(isPrivate) || user === 'root' || user === '0') return files
-  if (user !== '') return files.map((file) => ({ ...file, mode: file.mode | ((file.mode >> 6) & 0o005) }))
-  const shown = displayPath(context, path)
-  context.report.warn('volumes', `only root can read some files of ${shown}; if the image has another user, set "user"`)
-  return files
 }
 
 /** Compose keeps an anonymous volume when it recreates the container. */
@@ -151,11 +143,16 @@ function memoryMount(target: string, bytes: number | undefined): ResolvedMount {
 
 function resolveTmpfs({ report }: ServiceContext, entry: string): ResolvedMount {
   const [target = '', optionText = ''] = entry.split(':')
-  const options = optionText.split(',')
-  const ignored = options.filter((option) => !TMPFS_OPTIONS.includes(option) && findSize([option]) === undefined)
-  if (ignored.length > 0)
-    report.warn('tmpfs', `${ignored.join(',')} is ignored: ${target} has mode 1777, and allows programs to run`)
-  return memoryMount(target, findSize(options))
+  const options = optionText.split(',').filter((option) => option !== '')
+  const ignored = options.filter((option) => !isTmpfsOption(option))
+  if (ignored.length > 0) report.warn('tmpfs', `${ignored.join(',')} is not supported, and is ignored at ${target}`)
+  return { ...memoryMount(target, findSize(options)), tmpfsOptions: options.filter(isTmpfsOption) }
+}
+
+function resolveTmpfsMount({ target, tmpfs = {}, read_only: isReadOnly = false }: ListedMount): ResolvedMount {
+  const { size, mode } = tmpfs
+  const tmpfsOptions = [size ? `size=${size}` : [], mode ? `mode=${(mode & 0o7777).toString(8)}` : []].flat()
+  return { ...memoryMount(target, size), isReadOnly, tmpfsOptions }
 }
 
 function findSize(options: readonly string[]): number | undefined {
@@ -173,18 +170,21 @@ function resolveFile(
   const { source: key, uid, gid } = reference
   const { name = key, external, file, environment, content } = project[`${kind}s`][key] ?? {}
   const target = posix.resolve(kind === 'secret' ? '/run/secrets' : '/', reference.target ?? key)
-  const hasOtherOwner = [uid, gid].some((id) => id !== undefined && id !== '0')
-  const mode = ((reference.mode ?? READABLE) | (hasOtherOwner ? READABLE : 0)) & 0o777
-  const mountFile = (storage: Storage): ResolvedMount => ({ storage, target, isReadOnly: true })
+  const mountFile = (storage: Storage, owners: Owners | undefined): ResolvedMount => ({
+    storage,
+    target,
+    isReadOnly: true,
+    owners,
+  })
   const report = findings.about(kind, key)
-  if (external) return mountFile({ type: 'secret', secretName: toObjectName(name), key: name, mode })
-
-  if (file === undefined) {
+  if (external || file === undefined) {
+    const { mode, owners } = planDeclaredAccess(context, `${kind}s`, target, reference)
+    if (external) return mountFile({ type: 'secret', secretName: toObjectName(name), key: name, mode }, owners)
     const text = environment === undefined ? (content ?? '') : project.variables.get(environment)
     if (text === undefined)
       report.refuse('environment', `the variable ${environment} is not set; set it, or add it to .env`)
-    const files = [{ path: '', content: Buffer.from(text ?? ''), mode, ownerId: 0 }]
-    return mountFile({ type: 'upload', isDirectory: false, files })
+    const files = [{ path: '', content: Buffer.from(text ?? ''), mode }]
+    return mountFile({ type: 'upload', isDirectory: false, files }, owners)
   }
   const local = localPaths.get(file)
   if (local === undefined || !('files' in local)) {
@@ -192,18 +192,19 @@ function resolveFile(
     report.refuse('file', `${displayPath(context, file)} ${problem}; name a readable file of at most 1 MiB`)
     return undefined
   }
-  // Compose mounts the file itself, so a script stays executable.
-  const keepsExecutable = reference.mode === undefined
-  const files = local.files.map((entry) => ({ ...entry, mode: keepsExecutable && entry.mode & 0o100 ? 0o555 : mode }))
-  return mountFile({ type: 'upload', isDirectory: local.type === 'directory', files })
+  if ((uid ?? gid ?? reference.mode) !== undefined)
+    report.warn('file', 'as in Compose, "uid", "gid" and "mode" do not apply to a file; use chown and chmod on it')
+  const upload = { key: `${kind}s`, source: file, target, files: local.files, declaredMode: reference.mode } as const
+  const { files, owners } = planUpload(context, upload)
+  return mountFile({ type: 'upload', isDirectory: local.type === 'directory', files }, owners)
 }
 
 /** Without privileges, the device cgroup would deny access to a mounted device. */
-function resolveDevices({ service: { devices = [], privileged }, report }: ServiceContext): ResolvedMount[] {
-  if (devices.length > 0 && !privileged)
-    report.refuse('devices', 'only a privileged pod can use a device; add "privileged: true", or remove the key')
+function resolveDevices({ service: { devices = [], privileged }, fleet, report }: ServiceContext): ResolvedMount[] {
   return devices.map((device) => {
     const [path = '', target] = typeof device === 'string' ? device.split(':') : [device.source, device.target]
+    if (!privileged && !(path === TUN_DEVICE && fleet.hasDockerContainers))
+      report.refuse('devices', 'only a privileged pod can use a device; add "privileged: true", or remove the key')
     if (!path.startsWith('/')) report.refuse('devices', `${path} is not supported; name the device by its path`)
     return { storage: { type: 'host', path }, target: target?.startsWith('/') ? target : path, isReadOnly: false }
   })

@@ -2,6 +2,7 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { uidOf } from '../../../bound-objects.ts'
+import { setFileOwners } from '../file-owners.ts'
 import { buildVolumeFiles } from '../files.ts'
 import { statIfExists } from '../host-path.ts'
 import { mountPointsIn } from '../mount-paths.ts'
@@ -17,13 +18,15 @@ export const projectedVolume: VolumeType = {
     await writeFiles(directory, context)
     return { path: directory }
   },
-  async prepareSubPath({ root, subPath, name }, { pod, volume, sources }) {
-    return copySubPath(
+  async prepareSubPath({ root, subPath, target, name }, { pod, volume, sources }) {
+    const copy = await copySubPath(
       `${root}.${name}`,
       await buildVolumeFiles(volume, sources),
       subPath,
       pod.spec.securityContext?.fsGroup,
     )
+    if (volume.secret) await setFileOwners(pod, copy, target)
+    return copy
   },
   async createMountPoints({ source, subPath, nested }, context) {
     for (const { path, isDirectory } of nested) await createMountPoint(source, path, isDirectory)

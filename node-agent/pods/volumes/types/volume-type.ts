@@ -33,6 +33,8 @@ export interface SubPathRequest {
   /** The path from `setUp`. */
   readonly root: string
   readonly subPath: string
+  /** The path in the container. */
+  readonly target: string
   /** Unique within the pod. */
   readonly name: string
 }

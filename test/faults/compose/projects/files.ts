@@ -26,7 +26,7 @@ services:
     user: app
     read_only: true
     shm_size: 128m
-    tmpfs: [/tmp, '/scratch:size=16m']
+    tmpfs: [/tmp, '/scratch:size=16m', '/private:uid=1000,mode=700']
     secrets:
       - from_file
       - { source: from_file, target: renamed }
@@ -35,7 +35,7 @@ services:
   configured:
     image: ${PROBE_IMAGE}
     user: app
-    configs: [inline]
+    configs: [inline, { source: inline, target: /owned, uid: '1000', gid: '7', mode: 0440 }]
     secrets: [from_environment]
 volumes:
   filled:
@@ -147,6 +147,13 @@ const PROJECT_FILE_PROBES: readonly Probe[] = [
     script: `${describe('/run/secrets/from_environment')}; cat /run/secrets/from_environment`,
     expected: '444 0:0\nto$ken',
   },
+  {
+    name: 'the mode of a secret from a file',
+    service: 'locked',
+    script: describe('/run/secrets/renamed'),
+    expected: '644 0:0',
+  },
+  { name: 'a config with an owner', service: 'configured', script: describe('/owned'), expected: '440 1000:7' },
   { name: 'a config from a file', service: 'locked', script: 'cat /etc/file.conf', expected: 'price=$$5 $(NAME)' },
   { name: 'a config with content', service: 'configured', script: 'cat /inline', expected: 'price=$5 token=to$ken' },
 ]
@@ -165,13 +172,13 @@ const MEMORY_PROBES: readonly Probe[] = [
     script: `${describeFileSystem('/scratch')}; ${canWrite('/scratch/new')}`,
     expected: 'tmpfs 16\nwritable',
   },
+  { name: 'tmpfs with an owner', service: 'locked', script: describe('/private'), expected: '700 1000:0' },
   { name: 'the mode of a tmpfs', service: 'locked', script: describe('/tmp'), expected: '1777 0:0' },
   {
     name: 'programs on a tmpfs',
     service: 'locked',
     script: "grep ' /tmp ' /proc/mounts | grep -c noexec",
     expected: '1',
-    acceptedDifference: { onFlotilla: '0', reason: 'an emptyDir has no mount options' },
   },
   {
     name: 'read_only',

@@ -92,7 +92,6 @@ export const STARTUP: ProbedProject = {
       service: 'with-init',
       script: 'cat /proc/1/comm',
       expected: 'docker-init',
-      acceptedDifference: { onFlotilla: 'pause', reason: "the pod's sandbox is the init process" },
     },
   ],
 }

@@ -50,6 +50,7 @@ export function map(services: Readonly<Record<string, object>>, scenario: Scenar
     otherKeys,
     directory: DIRECTORY,
     files: [`${DIRECTORY}/compose.yaml`],
+    envFiles: [],
     command: ['docker-compose'],
     variables: new Map(),
     substitutedWords: new Map(),

@@ -187,8 +187,8 @@ test('the table lists each key once, and the parent of each nested key', () => {
   }
 })
 
-test('an unset variable, a mistyped extension and colliding names are refused', () => {
-  assertMessages(map({ web: {} }, { unsetVariables: ['TAG'] }).refusals, /TAG.*add "TAG=" to .env/)
+test('an unset variable causes a warning, and a mistyped extension and colliding names are refused', () => {
+  assertMessages(map({ web: {} }, { unsetVariables: ['TAG'] }).warnings, /TAG.*add "TAG=" to .env/)
   assertMessages(map({ web: { 'x-flotilla': { hots: 'a' } } }).refusals, /x-flotilla.hots: unknown key; use host/)
   assertMessages(map({ my_db: {}, 'my-db': {} }).refusals, /my-db and my_db both need the Service my-db/)
 })

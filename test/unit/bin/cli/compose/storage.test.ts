@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { FleetMachines, LocalPath } from '../../../../../bin/cli/compose/mapping/input.ts'
-import { FILL_FROM_IMAGE } from '../../../../../crds/kubernetes/docker-annotations.ts'
+import { FILE_OWNERS, FILL_FROM_IMAGE } from '../../../../../crds/kubernetes/docker-annotations.ts'
 import { SAME_MACHINE_AS } from '../../../../../crds/machine/volume-directories.ts'
 import type { Json } from '../../../../support/raw-api.ts'
 import { assertMessages, DIRECTORY, type Mapped, map } from './mapped-project.ts'
@@ -18,7 +18,7 @@ const bind = (path: string, target: string, settings = {}) => {
 const directory = (path: string, databaseFile?: string): LocalPath => {
   return {
     type: 'directory',
-    files: [{ path, content: Buffer.from('text'), mode: 0o600, ownerId: 1000 }],
+    files: [{ path, content: Buffer.from('text'), mode: 0o600, ownerId: 1000, groupId: 1000, hasCheckoutOwner: true }],
     databaseFile,
   }
 }
@@ -108,7 +108,8 @@ test("an uploaded directory is read-only, and readable by the service's user", (
   const [{ secret }] = mapped.template('web').spec.volumes
   const [{ key, path, mode }] = secret.items
   const [{ subPath, readOnly }] = mapped.container('web').volumeMounts
-  assert.equal([path, mode, readOnly], [`${subPath}/a/b`, 0o604, true])
+  assert.equal([path, mode, readOnly], [`${subPath}/a/b`, 0o600, true])
+  assert.is(mapped.template('web').metadata.annotations[FILE_OWNERS], '{"/conf/a/b":"1000:0:600"}')
   assert.is(mapped.secret(secret.secretName)[key], 'text')
   assertMessages(mapped.warnings, /\.\/conf is uploaded, so the container cannot write to it/)
 })

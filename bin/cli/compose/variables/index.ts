@@ -1,0 +1,97 @@
+/** Keeps a checkout that lacks a variable or an env file from blanking what is deployed. Messages contain no values. */
+import { relative } from 'node:path'
+import { BUILD_REGISTRY } from '../../../../crds/image/reference.ts'
+import type { ProjectPlan, ServicePlan } from '../deploy/plan.ts'
+import { isServiceWorkload, type ProjectState, serviceName } from '../deploy/state.ts'
+import type { ComposeProject } from '../schema.ts'
+import { readSettings, type Setting } from './settings.ts'
+import { isShortened, listVariables, losesText } from './templates.ts'
+import { readWrittenServices, type WrittenService } from './written.ts'
+
+interface ChangedSetting extends Setting {
+  readonly service: string
+  /** Undefined if the setting is removed. */
+  readonly next: string | undefined
+}
+
+/** Their values in the objects do not resemble the file's text, so any change counts as a loss. */
+const STRUCTURED_KEYS = ['volumes', 'ports', 'user']
+
+/** Returns the refusals. Runs Compose again only if a deployed value is at risk. */
+export async function checkBlankedValues(
+  project: ComposeProject,
+  { services, state }: Pick<ProjectPlan, 'services' | 'state'>,
+  signal: AbortSignal,
+): Promise<string[]> {
+  const { unsetVariables } = project
+  const changes = services
+    .flatMap((service) => listChanges(project, service, state))
+    .filter(({ key, next }) => unsetVariables.length > 0 || (key === 'environment' && next === undefined))
+  if (changes.length === 0) return []
+  const writtenServices = await readWrittenServices(project, signal)
+  const refusals = changes.flatMap((change) => {
+    const written = writtenServices.get(change.service)
+    const cause = written && findCause(change, written, unsetVariables)
+    const subject = change.entry === undefined ? 'the deployed value' : `the deployed value of ${change.entry}`
+    return cause ? `service ${change.service}: ${change.key}: ${subject} would be lost, because ${cause}` : []
+  })
+  return [...new Set(refusals)]
+}
+
+function listChanges(
+  project: ComposeProject,
+  { name, workload, resources }: ServicePlan,
+  state: ProjectState,
+): ChangedSetting[] {
+  const deployed = state.own.filter(({ object }) => serviceName(object) === serviceName(workload.object))
+  const current = deployed.find(isServiceWorkload)
+  if (current === undefined) return []
+  const before = readSettings(
+    current.object,
+    deployed.map(({ object }) => object),
+  )
+  const after = readSettings(
+    workload.object,
+    resources.map(({ object }) => object),
+  )
+  // The name of a build follows its content.
+  const isBuilt =
+    project.services[name]?.build !== undefined ||
+    before.some(({ key, value }) => key === 'image' && value.startsWith(BUILD_REGISTRY))
+  return before.flatMap((setting) => {
+    if (setting.value === '' || (setting.key === 'image' && isBuilt)) return []
+    const values = after
+      .filter(({ key, entry }) => key === setting.key && entry === setting.entry)
+      .map(({ value }) => value)
+    return values.includes(setting.value) ? [] : { ...setting, service: name, next: values[0] }
+  })
+}
+
+/** Includes the remedy. Undefined if the change is the user's own. */
+function findCause(change: ChangedSetting, written: WrittenService, unset: readonly string[]): string | undefined {
+  const { key, entry = '', value, next } = change
+  if (key === 'environment' && next === undefined) {
+    if (written.inherits(entry)) return describeUnset([entry])
+    return written.missingEnvFiles.length > 0 ? describeMissing(written.missingEnvFiles, entry) : undefined
+  }
+  const template = written.findTemplate(change)
+  if (template === undefined) {
+    const isSuspect = !written.isComplete && unset.length > 0 && isShortened(value, next ?? '')
+    return isSuspect ? describeUnset(unset) : undefined
+  }
+  const names = unset.filter((name) => listVariables(template).includes(name))
+  if (names.length === 0) return undefined
+  const isLost = STRUCTURED_KEYS.includes(key) || losesText(template, names, value, next ?? '')
+  return isLost ? describeUnset(names) : undefined
+}
+
+function describeUnset(names: readonly string[]): string {
+  const assignments = names.map((name) => `"${name}="`).join(', ')
+  const problem = names.length === 1 ? 'is not set; set it' : 'are not set; set them'
+  return `${names.join(', ')} ${problem}, or add ${assignments} to .env if you mean an empty value`
+}
+
+function describeMissing(files: readonly string[], name: string): string {
+  const shown = files.map((file) => relative('', file)).join(', ')
+  return `the env_file ${shown} is missing; restore it or, if you mean the change, create it, empty or with "${name}="`
+}

@@ -1,0 +1,132 @@
+/** Finds the templates of a service's settings, in the Compose files and the env files. */
+import { readFile } from 'node:fs/promises'
+import { join, posix, resolve } from 'node:path'
+import { isRecord, recordAt, recordsAt } from '../../../../crds/kind/record.ts'
+import { readUnresolved } from '../config.ts'
+import type { ComposeProject } from '../schema.ts'
+import type { Setting } from './settings.ts'
+import { inlineDefinitions } from './templates.ts'
+
+export interface WrittenService {
+  /** False if Compose cannot print the project without its variables. */
+  readonly isComplete: boolean
+  findTemplate(setting: Setting): string | undefined
+  /** Whether the variable is listed without a value, so that it comes from the user's environment. */
+  inherits(name: string): boolean
+  readonly missingEnvFiles: readonly string[]
+}
+
+/** Null is a variable without a value. */
+type Variables = Map<string, string | null>
+
+const ENV_LINE = /^[ \t]*(?:export +)?([\w.-]+)[ \t]*(?:[=:][ \t]*("(?:[^"\\]|\\.)*"|'[^']*'|.*)|$)/gm
+
+export async function readWrittenServices(
+  project: ComposeProject,
+  signal: AbortSignal,
+): Promise<Map<string, WrittenService>> {
+  const [written, withEnvFiles, shared] = await Promise.all([
+    readUnresolved(project.command, '--no-interpolate', signal),
+    // The path of an env file may have variables too. Early versions of Compose lack this flag.
+    readUnresolved(project.command, '--no-env-resolution', signal),
+    readEnvFiles(project.envFiles.length > 0 ? project.envFiles : [join(project.directory, '.env')]),
+  ])
+  const services = new Map<string, WrittenService>()
+  for (const name of Object.keys(project.services)) {
+    const service = recordAt(written?.services, name) ?? {}
+    const envFiles = toList(recordAt(withEnvFiles?.services, name)?.env_file ?? service.env_file)
+    const own = await readEnvFiles(
+      envFiles.map((file) => resolve(project.directory, String(isRecord(file) ? file.path : file))),
+    )
+    const environment = new Map([...own.variables, ...parseEnvironment(service.environment)])
+    const definitions = new Map<string, string>()
+    for (const [variable, value] of [...own.variables, ...shared.variables])
+      if (value !== null && process.env[variable] === undefined) definitions.set(variable, value)
+    services.set(name, {
+      isComplete: written !== undefined,
+      findTemplate(setting) {
+        const template = selectTemplate(setting, service, environment, written?.configs)
+        return template && inlineDefinitions(template, definitions)
+      },
+      inherits: (variable) =>
+        environment.get(variable) === null || project.services[name]?.environment?.[variable] === null,
+      missingEnvFiles: own.missing,
+    })
+  }
+  return services
+}
+
+function selectTemplate(
+  { key, entry = '' }: Setting,
+  service: Record<string, unknown>,
+  environment: Variables,
+  configs: unknown,
+): string | undefined {
+  if (key === 'environment') {
+    const value = environment.get(entry)
+    return value === null ? `\${${entry}}` : value
+  }
+  const written = service[key]
+  if (written === undefined) return undefined
+  switch (key) {
+    case 'volumes':
+    case 'ports':
+      return JSON.stringify(toList(written).filter((item) => mayHaveTarget(item, entry)))
+    case 'configs': {
+      const references = toList(written).map((item) => (isRecord(item) ? item : { source: item, target: item }))
+      const reference = references.find(({ source, target = source }) => posix.resolve('/', String(target)) === entry)
+      return toLine(recordAt(configs, String(reference?.source))?.content)
+    }
+    case 'healthcheck':
+      return toLine(recordAt(service, key)?.test).replace(/^CMD(?:-SHELL)? /, '')
+    case 'post_start':
+    case 'pre_stop':
+      return recordsAt(service, key)
+        .map(({ command }) => toLine(command))
+        .join(' && ')
+    case 'x-flotilla':
+      return toLine(recordAt(service, key)?.host)
+    default:
+      return toLine(written)
+  }
+}
+
+/** Compose leaves a mount or port in its short form if it cannot parse it with the variables. */
+function mayHaveTarget(item: unknown, target: string): boolean {
+  const parts = isRecord(item) ? [String(item.target)] : String(item).split(/:(?![-?+])/)
+  const isTarget = (part: string): boolean => part.replace(/\/(?:tcp|udp)?$/, '') === target
+  return parts.some(isTarget) || /\$|^\d+-\d/.test(parts.at(-1) ?? '')
+}
+
+function toList(value: unknown): unknown[] {
+  return [value ?? []].flat()
+}
+
+function toLine(words: unknown): string {
+  return toList(words).join(' ')
+}
+
+function parseEnvironment(written: unknown): Variables {
+  if (isRecord(written))
+    return new Map(Object.entries(written).map(([name, value]) => [name, value === null ? null : String(value)]))
+  const entries = toList(written).map((line) => String(line).split('='))
+  return new Map(entries.map(([name = '', ...rest]) => [name, rest.length > 0 ? rest.join('=') : null]))
+}
+
+/** Only locates the variables in the values. Compose remains the parser of what is deployed. */
+async function readEnvFiles(files: readonly string[]): Promise<{ variables: Variables; missing: string[] }> {
+  const variables: Variables = new Map()
+  const missing: string[] = []
+  for (const file of files) {
+    const text = await readFile(file, 'utf8').catch(() => undefined)
+    if (text === undefined) missing.push(file)
+    for (const [, name = '', value] of (text ?? '').matchAll(ENV_LINE))
+      variables.set(name, value === undefined ? null : toTemplate(value))
+  }
+  return { variables, missing }
+}
+
+function toTemplate(value: string): string {
+  if (value.startsWith("'")) return value.split('$').join('$$')
+  return value.startsWith('"') ? value : value.replace(/ #.*/, '')
+}

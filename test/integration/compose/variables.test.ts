@@ -1,0 +1,69 @@
+// extended, deadline: 120 s
+/** Applies from a checkout that lacks variables. Compose is real, and the pods are simulated. */
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { writeFiles } from '../../support/compose.ts'
+import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { createProject, createTenantProject } from './deployed-project.ts'
+
+const test = suiteOf('unset variables in a Compose project', { needs: ['compose'] })
+let fleet: ControlPlane
+let pods: SimulatedPods
+
+test.before(async () => {
+  fleet = await startControlPlane()
+  pods = simulatePods(fleet.admin)
+})
+test.after(async () => {
+  await pods[Symbol.asyncDispose]()
+  await fleet[Symbol.asyncDispose]()
+})
+
+test('each deployed value that would be lost is refused, until its variable is set to be empty', async () => {
+  const words = ['WHOLE', 'PART', 'INHERITED', 'IN_FILE', 'INDIRECT', 'FLAG', 'VARIANT', 'CHECK', 'CONFIG', 'ZONE']
+  const values = { ...Object.fromEntries(words.map((name) => [name, 'hunter2'])), WEB_PORT: '18080', WEB_UID: '5' }
+  const toEnvFile = (lines: readonly string[]) => ({ '.env': [...lines, 'DERIVED=a-$INDIRECT'].join('\n') })
+  const project = createProject(fleet, 'blanked', {
+    ...toEnvFile(Object.entries(values).map((entry) => entry.join('='))),
+    'web.env': 'C="x $IN_FILE"',
+  })
+  const web = {
+    image: 'busybox:1$VARIANT',
+    command: 'serve "$FLAG" --quiet',
+    user: '$WEB_UID',
+    environment: ['A=$WHOLE', 'B=db://app:$PART@db', 'INHERITED', 'D=$DERIVED'],
+    env_file: 'web.env',
+    healthcheck: { test: 'check $CHECK' },
+    ports: ['$WEB_PORT:80'],
+    volumes: ['/usr/share/zoneinfo/$ZONE:/zone:ro'],
+    configs: ['site'],
+  }
+  project.write({ web }, { configs: { site: { content: 'token=$CONFIG' } } })
+  await project.apply(0)
+
+  writeFiles(project.directory, toEnvFile([]))
+  const { stderr } = await project.apply(1)
+  for (const name of Object.keys(values))
+    assert.match(stderr, `because ${name} is not set; set it, or add "${name}="`, stderr)
+  assert.not.match(stderr, 'hunter2')
+  writeFiles(project.directory, toEnvFile(Object.keys(values).map((name) => `${name}=`)))
+  await project.apply(0)
+})
+
+test('a variable that was never set blocks no edit, but a missing env file does', async () => {
+  const project = await createTenantProject(fleet, 'optional', { 'local.env': 'TOKEN=hunter2' })
+  const envFile = [{ path: 'local.env', required: false }]
+  project.write({ web: { command: 'serve $EXTRA --workers 10', env_file: envFile } })
+  assert.match((await project.apply(0)).stderr, /Warning: .*EXTRA.* is not set/)
+  project.write({ web: { command: 'serve $EXTRA --workers 1', env_file: envFile } })
+  await project.apply(0)
+  rmSync(join(project.directory, 'local.env'))
+  assert.match((await project.apply(1)).stderr, /TOKEN would be lost, because the env_file \S*local.env is missing/)
+  writeFiles(project.directory, { 'local.env': '' })
+  await project.apply(0)
+})
+
+test.run()
