@@ -1,7 +1,9 @@
 /** Lists the objects that name images, and their earlier revisions that `flotilla undo` can restore. */
+
 import { Unit } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
-import { APPS, ConfigMap, CronJob, Job, Pod } from '../../crds/kubernetes/index.ts'
+import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../crds/kubernetes/compose-labels.ts'
+import { APPS, ConfigMap, CronJob, Job, Pod, Secret } from '../../crds/kubernetes/index.ts'
 import { type ImageUser, resolveConfigMaps, toImageUser } from '../../lib/images/usage.ts'
 import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { type Entry, kindPrefix, objectOf } from './entry.ts'
@@ -19,7 +21,7 @@ export async function listImageUsers(registry: Registry): Promise<ImageUser[]> {
   await registry.cacheSync.ensure()
   const historicalUsers = await listHistoricalUsers(registry)
   const { find } = createRelatedLookup(registry, UNITS_NAMESPACE)
-  return [...listStoredUsers(registry), ...historicalUsers].map((user) =>
+  return [...listStoredUsers(registry), ...historicalUsers, ...listProjectRevisions(registry)].map((user) =>
     resolveConfigMaps(user, ({ name, key }) => (find(ConfigMap, name) as ConfigMap | undefined)?.data?.[key]),
   )
 }
@@ -31,6 +33,19 @@ function listStoredUsers({ feed }: Registry): ImageUser[] {
     usersByEntry.set(entry, user)
     return user
   })
+}
+
+/** A Compose project's previous revision can outlast the history of its workloads. */
+function listProjectRevisions({ feed }: Registry): ImageUser[] {
+  const entries = [...feed.cache(Secret).entries.from('')].filter(({ name }) => name === HISTORY_SECRET)
+  return entries.map((entry) => ({
+    name: `namespace/${entry.namespace}`,
+    namespace: entry.namespace,
+    references: new Set(objectOf(entry).metadata.annotations?.[ROLLBACK_IMAGES]?.split(',')),
+    configMapKeys: [],
+    isRevision: true,
+    isOwned: true,
+  }))
 }
 
 async function listHistoricalUsers(registry: Registry): Promise<ImageUser[]> {

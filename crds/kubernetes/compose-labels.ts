@@ -14,6 +14,11 @@ interface LabeledObject {
   readonly metadata: { readonly labels?: Readonly<Record<string, string>> | undefined }
 }
 
+/** The Secret with the revision that `flotilla compose rollback` restores. */
+export const HISTORY_SECRET = 'flotilla-compose-history'
+/** On that Secret: the comma-separated images of the revision, which the server keeps. */
+export const ROLLBACK_IMAGES = 'flotilla.dev/compose-rollback-images'
+
 export function isComposeObject({ metadata }: LabeledObject): boolean {
   return metadata.labels?.[MANAGED_BY_LABEL] === MANAGED_BY
 }

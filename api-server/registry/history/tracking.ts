@@ -3,6 +3,7 @@
 import { isCredentialSecret } from '../../../crds/access/credential-secret.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
+import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
 import { isMirror } from '../../../crds/machine/mirror.ts'
 
 const UNTRACKED_RESOURCES: ReadonlySet<string> = new Set([
@@ -40,5 +41,7 @@ export function untrackedReason(kind: Kind, object: ApiObject | undefined): stri
 
 function whySecretUntracked(secret: ApiObject): string | undefined {
   if (isCredentialSecret(secret)) return 'tokens are not recorded, so that a revoked one cannot be restored'
+  if (secret.metadata.name === HISTORY_SECRET)
+    return 'it is the history of a Compose project; use "flotilla compose rollback"'
   return secret.type === 'helm.sh/release.v1' ? 'it is a Helm release record; use "helm history"' : undefined
 }

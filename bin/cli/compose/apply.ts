@@ -6,17 +6,19 @@ import { executePlan } from './deploy/execute.ts'
 import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
 import { type Prepared, prepareProject } from './deploy/prepare.ts'
 import { reviewPlan } from './deploy/rollout-review.ts'
+import { selectServices, withScale } from './deploy/selection.ts'
 import { reportDryRun, reportPlan, reportResult } from './deploy/summary.ts'
+import { readWaitLimits } from './deploy/wait-limits.ts'
 import { ProjectError } from './error.ts'
 import { type PreparedImages, prepareImages } from './images/index.ts'
-import { parseDurationMs } from './mapping/duration.ts'
 import { loadSelectedProject } from './options.ts'
 import type { ComposeProject } from './schema.ts'
 
 export async function applyProject(session: Session, files: readonly string[], options: DeployOptions): Promise<void> {
   if (options.serverSide) throw new ProjectError('--server-side does not work with a Compose file; omit it')
-  const project = await loadSelectedProject(session, files, options)
-  const settings = { projectName: project.name, options, extraTimeMs: longestStartPeriodMs(project) }
+  const project = withScale(await loadSelectedProject(session, files, options), options)
+  const limits = [...selectServices(project, options)].map((name) => readWaitLimits(project.services[name]))
+  const settings = { projectName: project.name, options, limits, remedy: 'the next apply continues from here' }
   await runOperation(session, settings, async (operation) => {
     const prepared = await lockAndPrepare(operation, () => prepareWithImages(operation, project))
     reportPlan(operation, prepared)
@@ -25,8 +27,8 @@ export async function applyProject(session: Session, files: readonly string[], o
       await reportDryRun(operation, prepared.plan)
       return []
     }
-    await executePlan(operation, prepared, project)
-    await reportResult(operation, prepared.plan)
+    await executePlan(operation, prepared)
+    await reportResult(operation, prepared)
     return prepared.plan.manifests
   })
 }
@@ -44,8 +46,4 @@ async function prepareWithImages(
   // Only the final images show which services change.
   const review = await reviewPlan(transaction, prepared.plan)
   return { ...prepared, images, warnings: [...prepared.warnings, ...review.warnings, ...images.warnings] }
-}
-
-function longestStartPeriodMs({ services }: ComposeProject): number {
-  return Math.max(...Object.values(services).map(({ healthcheck }) => parseDurationMs(healthcheck?.start_period) ?? 0))
 }

@@ -21,6 +21,7 @@ const RENEW_INTERVAL_MS = 3_000
 /** How long after a renewal a write may start. The rest of the lease is the time for it to arrive. */
 const WRITE_WINDOW_MS = 7_000
 const REQUEST_TIMEOUT_MS = 10_000
+const NAMESPACE_DELETION_MS = 60_000
 const POLL_MS = 250
 
 /** Runs `work` under the lock. The session that it gets refuses to write once the lock is lost. */
@@ -95,6 +96,15 @@ export class ProjectLock {
       // The holder cannot renew while the server is unavailable.
       lease = await retryTransient(signal, read, { untilMs, onRetry: restartExpiry })
     }
+    if (seen !== undefined) await this.#waitForNamespace(signal, untilMs)
+  }
+
+  /** If the holder has deleted the project, its Lease disappears shortly before the namespace. */
+  async #waitForNamespace(signal: AbortSignal, untilMs: number): Promise<void> {
+    const read = () => readObjectIfExists(this.#api, NAMESPACES, this.#namespace, { signal })
+    const endMs = Math.min(untilMs, performance.now() + NAMESPACE_DELETION_MS)
+    while (performance.now() < endMs && (await read())?.metadata.deletionTimestamp)
+      await sleep(systemClock, POLL_MS, signal)
   }
 
   /** `unavailable` means that the namespace is missing or being deleted, or that the caller may not create Leases. */

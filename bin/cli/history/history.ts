@@ -1,9 +1,10 @@
 /** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
 
 import { age } from '../../../crds/kind/age.ts'
-import { isApiError } from '../../../lib/client/api-error.ts'
+import { PROJECT_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
-import { objectPath, STATEFUL_SETS } from '../../../lib/client/resources.ts'
+import { DEPLOYMENTS, JOBS, NAMESPACES, objectPath, STATEFUL_SETS } from '../../../lib/client/resources.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { toYaml } from '../../../lib/encoding/yaml.ts'
 import {
@@ -16,6 +17,7 @@ import {
 } from '../../../lib/history/api.ts'
 import { requireSupportedServer } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
+import { listObjects } from '../client/objects.ts'
 import { formatReference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type Paint, printable } from '../terminal/output.ts'
@@ -52,6 +54,7 @@ export async function undo(
 ): Promise<void> {
   const { api, out, signal } = session
   const { reference, path, subject } = await locate(session, word, options)
+  if (reference.type.kind === NAMESPACES.kind && options.to === undefined) await refuseProject(session, reference.name)
   const request = { body: { to: options.to }, query: { dryRun: options.dryRun ? 'All' : undefined }, signal }
   const { value } = await api.request('POST', `${path}/${UNDO}`, request).catch((error: unknown) => {
     if (!isApiError(error, 422) || !isImmutableFieldChange(error)) return explainUnsupported(session, error)
@@ -65,6 +68,19 @@ export async function undo(
   const isStatefulSet = reference.type.kind === STATEFUL_SETS.kind && reference.type.group === STATEFUL_SETS.group
   if (isStatefulSet && result.action === 'Updated' && !options.dryRun)
     await restartStuckPods(session, reference).catch(warnIfForbidden(session, 'no failed pod was restarted'))
+}
+
+/** The undo would only change the labels of the Namespace, and no service. */
+async function refuseProject({ api, signal }: Session, namespace: string): Promise<void> {
+  const selection = { namespace, labelSelector: PROJECT_LABEL, signal }
+  const lists = await Promise.all(
+    [DEPLOYMENTS, STATEFUL_SETS, JOBS].map((type) => listObjects(api, type, selection).catch(ignoreApiError(403))),
+  )
+  const project = lists.flatMap((list) => list?.items ?? [])[0]?.metadata.labels?.[PROJECT_LABEL]
+  if (project === undefined) return
+  throw new Error(
+    `namespace/${namespace} holds a Compose project; to return to its previous apply, run: flotilla compose -p ${project} rollback\nTo restore only the Namespace object, add --to REVISION.`,
+  )
 }
 
 function formatUndoResult(subject: string, result: UndoResult, isDryRun: boolean, paint: Paint): string {

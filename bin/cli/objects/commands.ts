@@ -26,7 +26,7 @@ function addApply(program: Command, io: Io): void {
     .option('--timeout <duration>', 'how long the objects may take to become healthy; 0 means no limit (default: 5m)')
     .option(
       '--min-ready <duration>',
-      'how long they must then stay healthy without a restart (default: 10s; 0 for Compose with --wait)',
+      'how long they must then stay healthy without a restart (default: 10s; 6s for Compose with --wait)',
     )
     .option('-o, --output <format>', 'output format: yaml, json or name')
   addComposeOptions(command)
@@ -84,7 +84,10 @@ function addDelete(program: Command, io: Io): void {
     .option('--all', 'delete all objects of the kind')
     .option('-n, --namespace <name>', 'namespace, for namespaced kinds, or the name of a Compose project')
     .option('--wait [bool]', 'wait for the deletion; --wait=false returns immediately', 'true')
-    .option('--timeout <duration>', 'how long to wait; 0 means no limit', '60s')
+    .option(
+      '--timeout <duration>',
+      'how long to wait; 0 means no limit (default: 60s, plus stop_grace_period for Compose)',
+    )
     .option('--ignore-not-found', 'succeed if an object does not exist')
   addComposeOptions(command)
     .option('--volumes', 'Compose: also delete the volumes and their data')

@@ -29,7 +29,7 @@ export interface DeleteOptions {
   readonly all?: boolean
   readonly namespace?: string
   readonly wait?: string | boolean
-  readonly timeout: string
+  readonly timeout?: string | undefined
   readonly ignoreNotFound?: boolean
 }
 
@@ -37,6 +37,7 @@ type Item = Manifest | ManifestError
 type PropagationPolicy = 'Background' | 'Foreground'
 type Outcome = { readonly target: Reference; readonly uid?: string | undefined } | { readonly failure: unknown }
 
+export const DEFAULT_DELETE_SECONDS = 60
 const CONCURRENCY = 16
 const FIRST_POLL_MS = 50
 const MAX_POLL_MS = 1_000
@@ -75,7 +76,7 @@ export async function deleteTargets(
   propagationPolicy: PropagationPolicy = 'Background',
 ): Promise<void> {
   const { out, signal } = session
-  const timeoutMs = parseDurationMs(options.timeout)
+  const timeoutMs = parseDurationMs(options.timeout ?? `${DEFAULT_DELETE_SECONDS}s`)
   const failures: string[] = []
   const deleting: { readonly target: Reference; readonly uid?: string | undefined }[] = []
   await mapConcurrentlyInOrder(

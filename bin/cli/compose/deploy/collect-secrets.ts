@@ -2,6 +2,7 @@
 
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
+import { HISTORY_SECRET } from '../../../../crds/kubernetes/compose-labels.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
 import { objectPath, PODS, REPLICA_SETS, WORKLOAD_TYPES } from '../../../../lib/client/resources.ts'
@@ -18,25 +19,28 @@ const REVISIONS = {
 }
 
 /**
- * Keeps those of pods, of workloads, of the revisions that a rollback uses, and of what this apply has replaced, for
- * `flotilla undo`. Considers only the Secrets that predate the plan, because a concurrent apply may need a newer one.
+ * Keeps those of pods, of workloads and their revisions, of the `retained` manifests of a rollback, and of what this
+ * apply has replaced, for `flotilla undo`.
  */
 export async function collectSecrets(
   { transaction, report }: Operation,
   { state, manifests }: ProjectPlan,
+  retained: readonly ApiObject[],
 ): Promise<void> {
   const { session, changes, deletions } = transaction
   const { api, signal } = session
   const { namespace } = state
   const wanted = new Set(manifests.map(({ object }) => objectKey(object)))
-  const superseded = state.own.filter(({ object }) => object.kind === 'Secret' && !wanted.has(objectKey(object)))
+  const superseded = state.own.filter(
+    ({ name, object }) => object.kind === 'Secret' && name !== HISTORY_SECRET && !wanted.has(objectKey(object)),
+  )
   if (superseded.length === 0) return
 
   const lists = await Promise.all(
     [PODS, ...WORKLOAD_TYPES, REVISIONS].map((type) => listObjects(api, type, { namespace, signal })),
   )
   const replaced = [...changes, ...deletions].flatMap(({ before }) => before ?? [])
-  const used = new Set([...lists.flatMap(({ items }) => items), ...replaced].flatMap(listSecretNames))
+  const used = new Set([...lists.flatMap(({ items }) => items), ...replaced, ...retained].flatMap(listSecretNames))
   for (const { type, name, object } of superseded.filter((secret) => !used.has(secret.name))) {
     const body = { preconditions: { uid: object.metadata.uid } }
     await api.request('DELETE', objectPath(type, name, namespace), { body, signal }).catch(ignoreApiError(404, 409))

@@ -3,12 +3,14 @@ import { createHash } from 'node:crypto'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
 import { canonicalJson } from '../../../../lib/encoding/json.ts'
-import { specOf } from '../../../../lib/history/content.ts'
+import { filterKeys, specOf } from '../../../../lib/history/content.ts'
 import type { MappedService } from '../mapping/result.ts'
 import { podTemplate } from './state.ts'
 
 export const CONFIG_HASH = 'flotilla.dev/compose-config-hash'
 const HASH_LENGTH = 16
+/** On a pod template: how often `--force-recreate` has replaced its pods. The hash does not cover it. */
+export const RECREATION = 'flotilla.dev/compose-recreation'
 
 /**
  * The hash also covers the dependencies with `restart: true`. Their update thus rolls the service out, even if the
@@ -19,13 +21,17 @@ export function withConfigHashes(services: readonly MappedService[]): MappedServ
   return services.map((service) => {
     const triggers = service.dependsOn.filter(({ restart }) => restart).map((dependency) => dependency.service)
     const hashes = [service.name, ...triggers.toSorted()].map((name) => ownHashes.get(name))
-    return { ...service, workload: annotateTemplate(service.workload, hash(hashes)) }
+    return { ...service, workload: withTemplateAnnotation(service.workload, CONFIG_HASH, hash(hashes)) }
   })
 }
 
 export function readConfigHash(workload: ApiObject): string | undefined {
+  return readTemplateAnnotation(workload, CONFIG_HASH)
+}
+
+export function readTemplateAnnotation(workload: ApiObject, key: string): string | undefined {
   const annotations = recordAt(recordAt(podTemplate(workload), 'metadata'), 'annotations')
-  return annotations?.[CONFIG_HASH] as string | undefined
+  return annotations?.[key] as string | undefined
 }
 
 /** Scaling restarts no pod, but any change to a Job needs a new one. */
@@ -37,12 +43,12 @@ function hash(value: unknown): string {
   return createHash('sha256').update(canonicalJson(value)).digest('hex').slice(0, HASH_LENGTH)
 }
 
-function annotateTemplate(workload: ApiObject, configHash: string): ApiObject {
+/** An undefined value removes the annotation. */
+export function withTemplateAnnotation(workload: ApiObject, key: string, value: string | undefined): ApiObject {
   const template = podTemplate(workload)
-  const metadata = recordAt(template, 'metadata')
-  const annotations = { ...recordAt(metadata, 'annotations'), [CONFIG_HASH]: configHash }
-  return {
-    ...workload,
-    spec: { ...specOf(workload), template: { ...template, metadata: { ...metadata, annotations } } },
-  }
+  const { annotations: _annotations, ...rest } = recordAt(template, 'metadata') ?? {}
+  const others = filterKeys(recordAt(template.metadata, 'annotations'), (each) => each !== key)
+  const annotations = value === undefined ? others : { ...others, [key]: value }
+  const metadata = { ...rest, ...(annotations && { annotations }) }
+  return { ...workload, spec: { ...specOf(workload), template: { ...template, metadata } } }
 }

@@ -1,43 +1,66 @@
 /** Executes a checked plan: rolls it out, confirms the result, and cleans up. */
 
+import { isApiError } from '../../../../lib/client/api-error.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import { confirmHealth, recordBaseline, stablePeriodMs } from '../../objects/atomic/apply-and-wait.ts'
 import { toDeletion } from '../../objects/atomic/deletions.ts'
 import { trackRegressions } from '../../objects/atomic/regressions.ts'
-import { dryRunAll, hasWritten, isUnchanged } from '../../objects/atomic/transaction.ts'
 import { forgetAppliedMounts } from '../data/record.ts'
-import type { ComposeProject } from '../schema.ts'
+import { dryRunAll, isUnchanged } from '../../objects/atomic/transaction.ts'
+import { type History, planHistory } from '../revisions/revision.ts'
+import { listRetainedObjects, readHistory, writeHistory } from '../revisions/store.ts'
 import { collectSecrets } from './collect-secrets.ts'
 import type { Operation } from './operation.ts'
 import { listDeletions } from './plan.ts'
 import type { Prepared } from './prepare.ts'
 import { rollOutProject } from './roll-out.ts'
 
-export async function executePlan(operation: Operation, prepared: Prepared, project: ComposeProject): Promise<void> {
+export async function executePlan(operation: Operation, prepared: Prepared): Promise<void> {
   const { transaction, options, report } = operation
   const { plan, isChanging } = prepared
   const isWaiting = options.wait || options.atomic
   // Only for a caller who could not check the objects without creating the namespace.
   await dryRunAll(transaction, plan.manifests)
   if (isWaiting && isChanging) {
-    const regressions = await trackRegressions(transaction.writeSession, transaction.changes)
+    // Only --atomic answers for other projects, which can fail for reasons of their own.
+    const scope = options.atomic ? undefined : plan.state.namespace
+    const regressions = await trackRegressions(transaction.writeSession, transaction.changes, scope)
     transaction.baseline = { ...transaction.baseline, regressions }
     if (!plan.state.isNamespaceMissing) await recordBaseline(transaction, listDeletions(plan).map(toDeletion))
   }
   await skipUnchanged(operation, prepared)
 
-  const untilMs = await rollOutProject(operation, plan, project)
+  const history = planHistory(readHistory(plan.state), plan, prepared.restored)
+  if (isChanging && history.before) await recordStart(operation, prepared, history.before)
+  const untilMs = await rollOutProject(operation, plan)
   const stableMs = options.atomic ? stablePeriodMs(transaction) : (transaction.minReadyMs ?? 0)
   if (isWaiting) await confirmHealth(transaction, untilMs, stableMs)
-  if (!hasWritten(transaction)) return
+  if (!isChanging) return
 
   // The apply has succeeded, and must not be reverted because of what follows.
   await forgetAppliedMounts(transaction.session, plan).catch((error: unknown) =>
     report.warn(`the record of the previous mounts was not deleted: ${errorMessage(error)}`),
   )
-  await collectSecrets(operation, plan).catch((error: unknown) =>
+  await writeHistory(transaction.writeSession, plan.state, history.after).catch((error: unknown) =>
+    report.warn(describeUnrecorded(error)),
+  )
+  await collectSecrets(operation, plan, listRetainedObjects(history.after)).catch((error: unknown) =>
     report.warn(`superseded Secrets were not deleted: ${errorMessage(error)}`),
   )
+}
+
+/** A quota or a role that has no room for the history must not block the apply. */
+async function recordStart({ transaction, report }: Operation, { plan }: Prepared, history: History): Promise<void> {
+  try {
+    await writeHistory(transaction.session, plan.state, history)
+  } catch (error) {
+    if (!isApiError(error, 403)) throw error
+    report.warn(describeUnrecorded(error))
+  }
+}
+
+function describeUnrecorded(error: unknown): string {
+  return `this apply was not recorded for "flotilla compose rollback": ${errorMessage(error)}`
 }
 
 /** Counts the unchanged objects as applied, so that no request is sent for them. */

@@ -13,6 +13,7 @@ import { createReporter, type Reporter } from '../report.ts'
 import { requireApplyPermissions } from './permissions.ts'
 import type { Prepared } from './prepare.ts'
 import { hasSameObjects, readProjectState } from './state.ts'
+import type { WaitLimits } from './wait-limits.ts'
 
 export type DeployOptions = Omit<ApplyCommandOptions, 'filename'> & ComposeOptions
 
@@ -27,14 +28,16 @@ export interface Operation {
 export interface OperationSettings {
   readonly projectName: string
   readonly options: DeployOptions
-  /** The time that the services may take to stop and start, in addition to the default timeout. */
-  readonly extraTimeMs: number
+  /** The next step after a failure. */
+  readonly remedy: string
+  /** Of the services. The slowest one extends the default timeout. */
+  readonly limits: readonly WaitLimits[]
 }
 
 /** `work` returns the manifests that it has applied. The lock also covers the revert of `--atomic`. */
 export async function runOperation(
   session: Session,
-  { projectName, options, extraTimeMs }: OperationSettings,
+  { projectName, options, remedy, limits }: OperationSettings,
   work: (operation: Operation) => Promise<readonly Manifest[]>,
 ): Promise<void> {
   const report = createReporter(session, options)
@@ -44,8 +47,8 @@ export async function runOperation(
   try {
     await runTransaction(lock.session, applyOptions, {
       run: (transaction) => work({ projectName, options, transaction, lock, report }),
-      remedy: 'the next apply continues from here',
-      defaultTimeoutMs: DEFAULT_TIMEOUT_MS + extraTimeMs,
+      remedy,
+      defaultTimeoutMs: DEFAULT_TIMEOUT_MS + Math.max(0, ...limits.map(({ extraTimeMs = 0 }) => extraTimeMs)),
       revoked: lock.lost,
     })
   } finally {

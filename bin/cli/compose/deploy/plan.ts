@@ -1,4 +1,5 @@
 /** Compares a mapped project with the fleet's state: what to apply, to replace and to delete. Pure. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { type Selector, selects } from '../../../../crds/kind/label-selector.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
@@ -6,24 +7,42 @@ import { CLAIMS } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/history/content.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
-import type { MappedProject, MappedService, ServiceDependency } from '../mapping/result.ts'
-import { readConfigHash, withConfigHashes } from './config-hash.ts'
+import type { MappedService, ServiceDependency } from '../mapping/result.ts'
+import { RECREATION, readConfigHash, readTemplateAnnotation, withTemplateAnnotation } from './config-hash.ts'
 import { listReruns, withReruns } from './reruns.ts'
 import { isServiceWorkload, objectKey, type ProjectState, podLabels, serviceName } from './state.ts'
+import type { WaitLimits } from './wait-limits.ts'
+
+/** Its workload has its config hash. */
+export interface DesiredService extends MappedService {
+  readonly limits: WaitLimits
+  /** Its containers are replaced even if it is unchanged. */
+  readonly isForced?: boolean
+}
+
+export interface DesiredProject {
+  /** The objects that belong to no single service. */
+  readonly shared: readonly ApiObject[]
+  /** Dependencies come first. The deployed services that are not listed stay as they are, unless they are orphans. */
+  readonly services: readonly DesiredService[]
+}
 
 export interface ServicePlan {
   readonly name: string
   readonly workload: Manifest
   /** The objects that must exist before its pods do. */
   readonly resources: readonly Manifest[]
+  readonly declaredDependencies: readonly ServiceDependency[]
+  /** Those of them that are part of the plan. */
   readonly dependsOn: readonly ServiceDependency[]
+  readonly limits: WaitLimits
   /** The workloads that must be gone first: one of another kind, or a Job that runs again. */
   readonly replaced: readonly Listed[]
 }
 
 export interface ProjectPlan {
   readonly state: ProjectState
-  /** In order. */
+  /** All objects to apply: the shared ones, and then those of each service. */
   readonly manifests: readonly Manifest[]
   /** The Namespace, the claims and the networks' policies. */
   readonly shared: readonly Manifest[]
@@ -39,19 +58,22 @@ export interface PlanOptions {
   /** The label values of all services in the files. One of an inactive profile is left alone. */
   readonly declaredServices: ReadonlySet<string>
   readonly removeOrphans: boolean
+  /** The planned services may be earlier versions, which are members of networks that have left the file. */
+  readonly keepsNetworks?: boolean | undefined
   readonly rerunsTasks?: boolean | undefined
 }
 
 /** Others also write to a Namespace or claim, and a Secret is named after its content. */
 const ADDITIVE_KINDS = new Set(['Namespace', 'PersistentVolumeClaim', 'Secret'])
 
-export function planProject(mapped: MappedProject, state: ProjectState, options: PlanOptions): ProjectPlan {
-  const services = withConfigHashes(mapped.services).map((service) => planService(service, state, options))
+export function planProject(desired: DesiredProject, state: ProjectState, options: PlanOptions): ProjectPlan {
+  const services = desired.services.map((service, index) =>
+    planService(service, desired.services.slice(0, index), state, options),
+  )
   const serviceManifests = services.flatMap(({ resources, workload }) => [...resources, workload])
-  const serviceKeys = new Set(serviceManifests.map(({ object }) => objectKey(object)))
-  const shared = mapped.objects
-    .filter((object) => !serviceKeys.has(objectKey(object)))
-    .map((object) => toManifest(withoutExistingClaimSpec(object, state), 'the Compose project'))
+  const shared = desired.shared.map((object) =>
+    toManifest(withoutExistingClaimSpec(object, state), 'the Compose project'),
+  )
   const manifests = [...shared, ...serviceManifests]
 
   const wanted = new Set(manifests.map(({ object }) => objectKey(object)))
@@ -61,7 +83,8 @@ export function planProject(mapped: MappedProject, state: ProjectState, options:
   )
   const isOrphan = ({ object }: Listed): boolean => !options.declaredServices.has(serviceName(object) ?? '')
   const remaining = unwanted.filter((each) => isServiceWorkload(each) && !(options.removeOrphans && isOrphan(each)))
-  const obsolete = unwanted.filter(({ object }) => !remaining.some((workload) => isNeededBy(workload.object, object)))
+  const running = [...remaining, ...(options.keepsNetworks ? services.map(({ workload }) => workload) : [])]
+  const obsolete = unwanted.filter(({ object }) => !running.some((workload) => isNeededBy(workload.object, object)))
   return { state, manifests, shared, services, obsolete, orphans: remaining.filter(isOrphan) }
 }
 
@@ -70,22 +93,34 @@ export function listDeletions({ obsolete, services }: ProjectPlan): Listed[] {
 }
 
 function planService(
-  { name, workload, objects, dependsOn }: MappedService,
+  service: DesiredService,
+  earlier: readonly DesiredService[],
   state: ProjectState,
   options: PlanOptions,
 ): ServicePlan {
+  const { name, workload, objects, dependsOn, limits, isForced = false } = service
   const source = `service ${name}`
   const deployed = state.own.filter((each) => isServiceWorkload(each) && each.name === workload.metadata.name)
   const reruns = deployed.flatMap(({ object }) => listReruns(object, state, options.rerunsTasks))
-  const replaced = deployed.filter(({ object }) => mustReplace(object, workload, reruns.length > 0))
+  const replaced = deployed.filter(({ object }) => mustReplace(object, workload, isForced || reruns.length > 0))
   const kept = deployed.find((each) => !replaced.includes(each))
+  const updated = withRecreation(withCompletions(workload, kept?.object), kept?.object, isForced)
   return {
     name,
-    workload: toManifest(withReruns(withCompletions(workload, kept?.object), kept ? reruns : []), source),
+    workload: toManifest(withReruns(updated, kept ? reruns : []), source),
     resources: objects.map((object) => toManifest(object, source)),
-    dependsOn,
+    declaredDependencies: dependsOn,
+    dependsOn: dependsOn.filter((dependency) => earlier.some((other) => other.name === dependency.service)),
+    limits,
     replaced,
   }
+}
+
+/** Later applies repeat the count, because its removal would restart the service again. */
+function withRecreation(workload: ApiObject, current: ApiObject | undefined, isForced: boolean): ApiObject {
+  if (current === undefined) return workload
+  const count = readTemplateAnnotation(current, RECREATION)
+  return withTemplateAnnotation(workload, RECREATION, isForced ? String((Number(count) || 0) + 1) : count)
 }
 
 /** A revert restores a completed Job with no completions, and that field is immutable. */

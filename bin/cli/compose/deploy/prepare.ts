@@ -9,6 +9,7 @@ import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.
 import { checkData } from '../data/check.ts'
 import { type Problem, ProjectError } from '../error.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
+import type { Revision } from '../revisions/revision.ts'
 import type { ComposeProject } from '../schema.ts'
 import { translateProject } from '../translate.ts'
 import { checkBlankedValues } from '../variables/index.ts'
@@ -19,6 +20,7 @@ import type { Operation } from './operation.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './ownership.ts'
 import { type ProjectPlan, planProject } from './plan.ts'
 import { isPublishingService, warnOfUncheckedPorts } from './ports.ts'
+import { selectDesired } from './selection.ts'
 import { listClosedNetworks, warnOfSharedNetworks } from './shared-networks.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './state.ts'
 
@@ -27,6 +29,8 @@ export interface Prepared {
   readonly plan: ProjectPlan
   readonly warnings: readonly string[]
   readonly isChanging: boolean
+  /** The revision that a rollback returns to. */
+  readonly restored?: Revision
 }
 
 const LIST_SERVICES_TIMEOUT_MS = 120_000
@@ -46,6 +50,7 @@ export async function prepareProject(
   const planOptions = {
     declaredServices,
     removeOrphans: options.removeOrphans === true,
+    keepsNetworks: options.noRecreate,
     rerunsTasks: options.rerunsTasks,
   }
   const patchNamespace = permissionFor('patch', NAMESPACES, { name: state.namespace })
@@ -53,7 +58,7 @@ export async function prepareProject(
   const objects = mapped.objects
     .filter(({ kind }) => writesNamespace || kind !== NAMESPACES.kind)
     .map((object) => withDirectory(object, project.directory))
-  const plan = planProject({ ...mapped, objects }, state, planOptions)
+  const plan = planProject(selectDesired(project, { ...mapped, objects }, state, options), state, planOptions)
 
   const foreignOwner = findForeignOwner(state)
   if (foreignOwner !== undefined) throw new ProjectError([foreignOwner, ...mapped.refusals, ...checkPlan(plan)])

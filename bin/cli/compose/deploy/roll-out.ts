@@ -14,7 +14,7 @@ import { checkHealth, deadlineAfter, explainFailure } from '../../workloads/wait
 import { ProjectError } from '../error.ts'
 import { PROJECT_LABEL, SERVICE_LABEL } from '../mapping/names.ts'
 import type { ServiceDependency } from '../mapping/result.ts'
-import type { ComposeProject, DependencyCondition } from '../schema.ts'
+import type { DependencyCondition } from '../schema.ts'
 import { type NamespaceWatch, watchNamespace } from './namespace-watch.ts'
 import type { Operation } from './operation.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
@@ -22,7 +22,6 @@ import { serviceName } from './state.ts'
 import { type ServiceWait, waitForService } from './wait-for-service.ts'
 
 interface Context extends Operation {
-  readonly project: ComposeProject
   readonly plan: ProjectPlan
   readonly watch: NamespaceWatch
   /** The services whose workload is written. */
@@ -33,26 +32,19 @@ interface Context extends Operation {
   untilMs: number
 }
 
-/** Compose gives up at the first exit of a service without a restart policy. Here it gets a second chance. */
-const MAX_RESTARTS_WITHOUT_POLICY = 2
-/** A container without a health check is ready for a moment even if it exits at once. Compose waits as long. */
-const HOLD_MS = 500
+/** How long `--wait` watches a changed service once it is up, because a bad setting often ends it seconds later. */
+const HOLD_MS = 6_000
 const POLL_MS = 200
 
 /**
  * Skips the manifests in `transaction.applied`. With `--wait` or `--atomic`, also waits until every service is up.
  * Returns the deadline that is left for further checks.
  */
-export async function rollOutProject(
-  operation: Operation,
-  plan: ProjectPlan,
-  project: ComposeProject,
-): Promise<number> {
+export async function rollOutProject(operation: Operation, plan: ProjectPlan): Promise<number> {
   const { transaction, options, report } = operation
   const { session, applied } = transaction
   const context: Context = {
     ...operation,
-    project,
     plan,
     watch: watchNamespace(session, report, plan.state.namespace),
     changed: new Set(plan.services.filter(({ workload }) => !applied.has(workload)).map(({ name }) => name)),
@@ -165,13 +157,15 @@ async function waitForDependency(context: Context, dependent: ServicePlan, depen
 
 /** Only a task that another service waits for is known not to be a server. */
 async function waitUntilUp(context: Context): Promise<void> {
-  const { watch, plan, changed } = context
+  const { options, watch, plan, changed } = context
+  // These flags have a period of their own, which follows the rollout.
+  const isHeld = !options.atomic && options.minReady === undefined
   const dependencies = plan.services.flatMap(({ dependsOn }) => dependsOn)
   const completed: DependencyCondition = 'service_completed_successfully'
   const waitUntilServiceIsUp = async ({ name }: ServicePlan): Promise<void> => {
     const isTask = dependencies.some(({ service, condition }) => service === name && condition === completed)
     const wait = describeWait(context, name, isTask ? completed : 'service_healthy')
-    const holdMs = changed.has(name) && wait.healthcheck?.test === undefined ? HOLD_MS : 0
+    const holdMs = changed.has(name) && isHeld ? HOLD_MS : 0
     const failure = await waitForService(context, watch, { ...wait, holdMs })
     if (failure !== undefined) throw await diagnose(context, `service ${name} ${failure}`, wait.workload)
   }
@@ -179,13 +173,10 @@ async function waitUntilUp(context: Context): Promise<void> {
 }
 
 function describeWait(context: Context, name: string, condition: DependencyCondition): ServiceWait {
-  const { transaction, project, plan, untilMs } = context
+  const { transaction, plan, untilMs } = context
   const service = plan.services.find((each) => each.name === name) as ServicePlan
   const workload = transaction.applied.get(service.workload) as Change
-  const { healthcheck, restart, deploy } = project.services[name] ?? {}
-  const hasRestartPolicy = restart !== undefined || deploy?.restart_policy !== undefined
-  const maxRestarts = hasRestartPolicy ? Number.POSITIVE_INFINITY : MAX_RESTARTS_WITHOUT_POLICY
-  return { name, workload, condition, healthcheck, holdMs: 0, maxRestarts, untilMs }
+  return { name, workload, condition, limits: service.limits, holdMs: 0, untilMs }
 }
 
 /** Adds the root cause and the last log lines to the failure of a service. */

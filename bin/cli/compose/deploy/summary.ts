@@ -1,19 +1,26 @@
 /** Selects what the user is told before and after a plan is executed. */
+
 import { recordsAt } from '../../../../crds/kind/record.ts'
 import { EVENTS } from '../../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../../lib/http/query.ts'
 import { HTTPS_REDIRECT } from '../../../../lib/ingress/annotations.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Session } from '../../client/session.ts'
+import { isDryRun } from '../../objects/apply.ts'
 import { hasWritten, isUnchanged } from '../../objects/atomic/transaction.ts'
 import { printable } from '../../terminal/output.ts'
+import { listInterruptions } from './interruptions.ts'
 import type { Operation } from './operation.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
 import type { Prepared } from './prepare.ts'
 import { listPlanWarnings } from './warnings.ts'
 
-export function reportPlan({ report }: Operation, { plan, warnings }: Prepared): void {
+export function reportPlan({ transaction, options, report }: Operation, { plan, warnings }: Prepared): void {
   for (const warning of [...warnings, ...listPlanWarnings(plan)]) report.warn(warning)
+  const { restarted, removed } = listInterruptions(plan, transaction.planned)
+  const verb = isDryRun(options.dryRun) ? 'would' : 'will'
+  if (restarted.length > 0) report.note(`running services that ${verb} restart: ${restarted.join(', ')}`)
+  if (removed.length > 0) report.note(`running services that ${verb} be removed: ${removed.join(', ')}`)
 }
 
 /** `-o yaml` prints the manifests and not the server's results, so that any tool can apply them. */
@@ -28,13 +35,19 @@ export async function reportDryRun({ transaction, report }: Operation, plan: Pro
 }
 
 /** Never rejects, because a successful apply must not be reverted. */
-export async function reportResult({ transaction, options, report }: Operation, plan: ProjectPlan): Promise<void> {
+export async function reportResult(
+  { transaction, options, report }: Operation,
+  { plan, restored }: Prepared,
+): Promise<void> {
   if (!hasWritten(transaction)) return
   const isWaiting = options.wait || options.atomic
   const warnings = isWaiting ? await readImageVolumeWarnings(transaction.session, plan).catch(() => []) : []
   for (const warning of warnings) report.warn(warning)
   for (const route of plan.services.flatMap(describeRoutes)) report.note(route)
-  if (!isWaiting) report.note('the project was applied; --wait also waits until its services are healthy')
+  if (restored)
+    report.note('the project is back at its previous apply; its data is unchanged, and no task was repeated')
+  if (!isWaiting)
+    report.note(`${restored ? '' : 'the project was applied; '}--wait also waits until its services are healthy`)
 }
 
 /** Only the agent knows which directories an image declares as volumes. */

@@ -7,21 +7,19 @@ import { isTransientError } from '../../client/watch.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { printable } from '../../terminal/output.ts'
 import { checkHealth } from '../../workloads/wait.ts'
-import { parseDurationMs } from '../mapping/duration.ts'
-import type { ComposeService, DependencyCondition } from '../schema.ts'
+import type { DependencyCondition } from '../schema.ts'
 import { describeFailure, evaluateCondition, listCurrentPods } from './conditions.ts'
 import type { NamespaceWatch } from './namespace-watch.ts'
 import type { Operation } from './operation.ts'
+import type { WaitLimits } from './wait-limits.ts'
 
 export interface ServiceWait {
   readonly name: string
   readonly workload: Change
   readonly condition: DependencyCondition
-  readonly healthcheck: ComposeService['healthcheck']
+  readonly limits: WaitLimits
   /** How long the condition must hold without a restart. */
   readonly holdMs: number
-  /** The wait fails after this many restarts of a container. */
-  readonly maxRestarts: number
   /** On the monotonic clock. */
   readonly untilMs: number
 }
@@ -33,10 +31,6 @@ const GOALS: Readonly<Record<DependencyCondition, string>> = {
 }
 
 const PROGRESS_INTERVAL_MS = 2_000
-/** Allows for the agent's reports. */
-const HEALTH_CHECK_MARGIN_MS = 5_000
-const DOCKER_INTERVAL_MS = 30_000
-const DOCKER_RETRIES = 3
 
 /** Resolves to undefined on success, and otherwise to a phrase that follows the service's name. Rejects on abort. */
 export async function waitForService(
@@ -48,23 +42,22 @@ export async function waitForService(
   const findFailure = createFailureDetector(wait)
   const reportProgress = createProgress(operation, wait)
   let nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
-  let held: { readonly runs: string; readonly endMs: number } | undefined
+  const hold = createHold(holdMs)
   for (;;) {
     const nowMs = performance.now()
     const observed = watch.observe()
     const pods = listCurrentPods(workload.after, observed)
     const state = evaluateCondition(workload.after, condition, observed)
     if (state === 'failed') return describeFailure(workload.after, observed)
-    if (state === 'met') {
-      const runs = pods.map(runId).join()
-      if (held?.runs !== runs) held = { runs, endMs: nowMs + holdMs }
-      if (nowMs >= held.endMs || pods.length === 0) return undefined
-      await watch.waitForChange(held.endMs - nowMs)
-      continue
-    }
-    held = undefined
+    const remainingMs = hold.update(state === 'met' ? pods : undefined, nowMs)
+    if (remainingMs === 0) return undefined
     const failure = findFailure(pods, nowMs)
     if (failure !== undefined) return failure
+    if (nowMs >= untilMs && hold.hasRelapsed()) return 'did not stay up before the timeout'
+    if (remainingMs !== undefined) {
+      await watch.waitForChange(remainingMs)
+      continue
+    }
     if (nowMs >= untilMs) return `did not ${GOALS[condition]} before the timeout`
     if (nowMs < nextProgressMs) {
       await watch.waitForChange(Math.min(nextProgressMs, untilMs) - nowMs)
@@ -75,19 +68,37 @@ export async function waitForService(
   }
 }
 
-/** How long Docker may take to call a container unhealthy. Infinite if the file does not say. */
-function healthCheckLimitMs(healthcheck: ComposeService['healthcheck']): number {
-  if (healthcheck?.test === undefined) return Number.POSITIVE_INFINITY
-  const startPeriodMs = parseDurationMs(healthcheck.start_period) ?? 0
-  const intervalMs = parseDurationMs(healthcheck.interval) || DOCKER_INTERVAL_MS
-  const attemptMs = intervalMs + (parseDurationMs(healthcheck.timeout) ?? 0)
-  const retries = Number(healthcheck.retries) || DOCKER_RETRIES
-  return startPeriodMs + (retries + 1) * attemptMs + HEALTH_CHECK_MARGIN_MS
+interface Hold {
+  /** Takes the pods while they meet the condition, and returns how much longer they must do so. */
+  update(pods: readonly Pod[] | undefined, nowMs: number): number | undefined
+  hasRelapsed(): boolean
+}
+
+/** A service that has failed once must last twice as long, or a slow crash loop would eventually pass. */
+function createHold(holdMs: number): Hold {
+  let heldRuns: string | undefined
+  let sinceMs = 0
+  let hasRelapsed = false
+  return {
+    update: (pods, nowMs) => {
+      const runs = pods?.map(runId).toSorted().join()
+      if (runs !== heldRuns) {
+        hasRelapsed ||= heldRuns !== undefined
+        heldRuns = runs
+        sinceMs = nowMs
+      }
+      if (pods === undefined) return undefined
+      const endMs = sinceMs + (hasRelapsed ? 2 * holdMs : holdMs)
+      return pods.length === 0 ? 0 : Math.max(0, endMs - nowMs)
+    },
+    hasRelapsed: () => hasRelapsed,
+  }
 }
 
 /** Counts only what happens during the wait, so that a repeated apply gives the service a new chance. */
-function createFailureDetector({ condition, healthcheck, maxRestarts }: ServiceWait) {
-  const limitMs = condition === 'service_healthy' ? healthCheckLimitMs(healthcheck) : Number.POSITIVE_INFINITY
+function createFailureDetector({ condition, limits }: ServiceWait) {
+  const { unhealthyAfterMs = Number.POSITIVE_INFINITY, maxRestarts = Number.POSITIVE_INFINITY } = limits
+  const limitMs = condition === 'service_healthy' ? unhealthyAfterMs : Number.POSITIVE_INFINITY
   const firstRestartCounts = new Map<string, number>()
   const unreadySinceMs = new Map<string, number>()
   return (pods: readonly Pod[], nowMs: number): string | undefined => {

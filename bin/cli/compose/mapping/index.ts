@@ -101,9 +101,9 @@ function listDependencies({ service, project }: ServiceContext): ServiceDependen
 }
 
 /** Compose has already rejected cycles. */
-function orderByDependencies(services: readonly MappedService[]): MappedService[] {
+export function orderByDependencies<T extends MappedService>(services: readonly T[]): T[] {
   const remaining = new Map(sortedEntries(Object.fromEntries(services.map((service) => [service.name, service]))))
-  const ordered: MappedService[] = []
+  const ordered: T[] = []
   const visit = (name: string): void => {
     const service = remaining.get(name)
     if (service === undefined) return

@@ -73,8 +73,12 @@ const findingsOf = ({ problems, progressing }: FleetReport): Finding[] => [
   ...progressing.filter(({ operation }) => operation?.type !== 'VolumeTransfer'),
 ]
 
-/** Call it before the first write. `changes` may grow later. */
-export async function trackRegressions(client: Client, changes: readonly Change[]): Promise<Regressions> {
+/** Call it before the first write. `changes` may grow later. With `namespace`, other namespaces are ignored. */
+export async function trackRegressions(
+  client: Client,
+  changes: readonly Change[],
+  namespace?: string,
+): Promise<Regressions> {
   const version = await readVersion(client)
   const [report, types] = await Promise.all([readFleetReport(client), discover(client.api, { signal: client.signal })])
   const ignored = new Set(findingsOf(report).map(({ object }) => formatRef(object)))
@@ -82,12 +86,13 @@ export async function trackRegressions(client: Client, changes: readonly Change[
   const find = async (): Promise<Reference[]> => {
     const found: Reference[] = []
     for (const finding of findingsOf(await readFleetReport(client))) {
+      if (namespace !== undefined && finding.object.namespace !== namespace) continue
       const reference = resolve(context, finding.object)
       if (reference && found.length < MAX_REGRESSIONS && (await isRegression(context, finding))) found.push(reference)
     }
     return found
   }
-  return { find, isPartial: report.notChecked.some((kind) => kind !== CONTROL_PLANE) }
+  return { find, isPartial: namespace === undefined && report.notChecked.some((kind) => kind !== CONTROL_PLANE) }
 }
 
 /** Any list has the store's revision, so this tries the kinds until one is allowed. */
@@ -124,7 +129,10 @@ async function isRegression(context: Context, { object, cause }: Finding): Promi
 /** Other namespaces affect a Service only through its workload, and an Ingress also by claiming its hosts. */
 function isInReach({ kind, namespace }: ObjectRef, changes: readonly Change[]): boolean {
   if (kind !== 'Service' && kind !== 'Ingress') return kind !== 'CronJob' && kind !== 'NotificationReceiver'
-  return changes.some((change) => (change.namespace ?? namespace) === namespace || change.type.kind === 'Ingress')
+  return changes.some((change) => {
+    const scope = change.type.kind === 'Namespace' ? change.name : change.namespace
+    return (scope ?? namespace) === namespace || (kind === 'Ingress' && change.type.kind === kind)
+  })
 }
 
 /** Whether the object was created, edited or deleted since the apply began, other than by an operator that it drives. */
