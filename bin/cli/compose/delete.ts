@@ -1,16 +1,20 @@
 /** `flotilla delete -f compose.yaml`: deletes a project's objects by their label, and its volumes only on request. */
 
-import { CLAIMS, NAMESPACES } from '../../../lib/client/resources.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { CLAIMS, NAMESPACES, PODS } from '../../../lib/client/resources.ts'
 import { hasPermission, permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { findDependents } from '../objects/atomic/cascade.ts'
 import type { Listed } from '../objects/atomic/references.ts'
-import { type DeleteOptions, deleteTargets } from '../objects/delete.ts'
+import { DEFAULT_DELETE_SECONDS, type DeleteOptions, deleteTargets } from '../objects/delete.ts'
+import { listAttachments } from './data/attachments.ts'
 import { forgetMounts, recordMounts } from './data/record.ts'
+import { planDeletion } from './deploy/deletion.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
-import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
+import { isServiceWorkload, objectsOf, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
 import { ProjectError } from './error.ts'
 import { describeClaims } from './fleet-facts.ts'
+import { withProjectLock } from './lock.ts'
 import { EMPTY_FLEET } from './mapping/input.ts'
 import { PROJECT_LABEL } from './mapping/names.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
@@ -21,8 +25,12 @@ import { translateProject } from './translate.ts'
 type Options = DeleteOptions & ComposeOptions
 
 export async function deleteProject(session: Session, files: readonly string[], options: Options): Promise<void> {
-  const report = createReporter(session)
   const project = await loadSelectedProject(session, files, options)
+  await withProjectLock(session, project.name, (locked) => takeDown(locked, project, options))
+}
+
+async function takeDown(session: Session, project: ComposeProject, options: Options): Promise<void> {
+  const report = createReporter(session)
   const state = await readProjectState(session, project.name)
   const ownsNamespace = state.namespaceObject?.metadata.labels?.[PROJECT_LABEL] === state.label
   if (!ownsNamespace && state.own.length === 0 && state.mountRecord === undefined) {
@@ -32,21 +40,24 @@ export async function deleteProject(session: Session, files: readonly string[], 
   const owner = findForeignOwner(state) ?? findNamesake(project, state, session.api.namespace)
   if (owner !== undefined) throw new ProjectError(`${owner}; nothing was deleted`)
 
-  const deleteOptions = { ...options, ignoreNotFound: true }
-  const claims = state.own.filter(({ type }) => type === CLAIMS)
-  const keptClaims = options.volumes ? await findUndeclaredClaims(project, state, claims) : claims
-  const deleted = state.own.filter((each) => !keptClaims.includes(each))
+  const deleteOptions = { ...options, ignoreNotFound: true, timeout: options.timeout ?? defaultTimeout(state) }
+  const { services = [], volumes } = options
+  const isPartial = services.length > 0
+  const declaredClaims = volumes ? await listDeclaredClaims(project, state, services) : new Set<string>()
+  const deleted = planDeletion(project, state, services, declaredClaims)
   await requirePermissions(
     session,
     deleted.map(({ type, namespace, name }) => permissionFor('delete', type, { namespace, name })),
   )
-  await (options.volumes ? forgetMounts(session, state) : recordMounts(session, state, !ownsNamespace))
+  await (volumes && !isPartial ? forgetMounts(session, state) : recordMounts(session, state, isPartial || !ownsNamespace))
   // The pods need their names, policies and Secrets until they have stopped.
-  for (const workloads of groupInStopOrder(project, state.own.filter(isServiceWorkload)))
+  for (const workloads of groupInStopOrder(project, deleted.filter(runsContainers)))
     await deleteTargets(session, workloads, deleteOptions, 'Foreground')
-  const rest = deleted.filter((each) => !isServiceWorkload(each))
+  const rest = deleted.filter((each) => !runsContainers(each))
   await deleteTargets(session, rest, deleteOptions)
+  if (isPartial) return
 
+  const keptClaims = state.own.filter((each) => each.type === CLAIMS && !deleted.includes(each))
   if (keptClaims.length > 0) {
     const names = keptClaims.map(({ name }) => `pvc/${name}`).join(', ')
     report.note(`kept the namespace ${state.namespace} and its volumes: ${names}`)
@@ -59,16 +70,28 @@ export async function deleteProject(session: Session, files: readonly string[], 
   if (ownsNamespace) await deleteNamespaceIfEmpty(session, state, deleteOptions)
 }
 
-/** As with Compose, `--volumes` does not delete a volume that has left the file. */
-async function findUndeclaredClaims(
+function runsContainers(target: Listed): boolean {
+  return isServiceWorkload(target) || target.type === PODS
+}
+
+/** The pods have the `stop_grace_period` that was deployed, which may not be the file's. */
+function defaultTimeout(state: ProjectState): string {
+  const gracePeriods = objectsOf<Pod>(state, PODS).map(({ spec }) => Number(spec.terminationGracePeriodSeconds ?? 0))
+  return `${DEFAULT_DELETE_SECONDS + Math.max(0, ...gracePeriods)}s`
+}
+
+/** The claims of the named services, or of all. As with Compose, `--volumes` spares a volume that has left the file. */
+async function listDeclaredClaims(
   project: ComposeProject,
   state: ProjectState,
-  claims: readonly Listed[],
-): Promise<Listed[]> {
+  names: readonly string[],
+): Promise<Set<string>> {
   const fleet = { ...EMPTY_FLEET, claims: describeClaims(state) }
-  const { objects } = await translateProject(project, { images: new Map(), fleet })
-  const declared = new Set(objects.filter(({ kind }) => kind === CLAIMS.kind).map(({ metadata }) => metadata.name))
-  return claims.filter(({ name }) => !declared.has(name))
+  const { objects, services } = await translateProject(project, { images: new Map(), fleet })
+  const declared = objects.filter(({ kind }) => kind === CLAIMS.kind).map(({ metadata }) => metadata.name)
+  const named = services.filter(({ name }) => names.includes(name))
+  const mounted = named.flatMap(({ workload }) => listAttachments(workload)).map(({ store }) => store)
+  return new Set(declared.filter((name) => names.length === 0 || mounted.includes(name)))
 }
 
 /** Dependents come first, so that an application can still reach its database while it stops. Pure. */

@@ -1,5 +1,7 @@
 /** `flotilla compose rollback`: returns a whole project to its previous apply, without that apply's files. */
 
+import { checkDetachments } from './data/check.ts'
+import { reviewPlan } from './deploy/rollout-review.ts'
 import type { Session } from '../client/session.ts'
 import { isDryRun } from '../objects/apply.ts'
 import { executePlan } from './deploy/execute.ts'
@@ -8,7 +10,7 @@ import { findProblems, hasChanges, type Prepared } from './deploy/prepare.ts'
 import { readProjectState } from './deploy/state.ts'
 import { reportDryRun, reportPlan, reportResult } from './deploy/summary.ts'
 import { ProjectError } from './error.ts'
-import { checkSources, planRollback } from './revisions/plan.ts'
+import { checkSources, listServices, planRollback } from './revisions/plan.ts'
 import { findRollbackTarget } from './revisions/revision.ts'
 import { readHistory } from './revisions/store.ts'
 
@@ -29,7 +31,8 @@ export async function rollbackProject(session: Session, projectName: string, opt
   })
 }
 
-async function prepareRollback({ projectName, transaction }: Operation): Promise<Prepared> {
+async function prepareRollback(operation: Operation): Promise<Prepared> {
+  const { projectName, transaction } = operation
   const state = await readProjectState(transaction.session, projectName)
   if (state.own.length === 0) throw new ProjectError(`the project ${projectName} is not deployed`)
   const history = readHistory(state)
@@ -42,10 +45,12 @@ async function prepareRollback({ projectName, transaction }: Operation): Promise
   const plan = planRollback(restored, state)
   const problems = [
     ...checkSources(plan),
+    ...checkDetachments(operation, plan, { declaredServices: listServices(restored), vacantPaths: new Map() }),
     ...(await findProblems(transaction, plan)),
   ]
   if (problems.length > 0) throw new ProjectError(problems)
   // A failed apply may have changed nothing but the history.
   const isChanging = hasChanges(transaction, plan) || history.unfinished !== undefined
-  return { plan, restored, isChanging, warnings: [] }
+  const { warnings } = await reviewPlan(transaction, plan)
+  return { plan, restored, isChanging, warnings }
 }

@@ -41,6 +41,9 @@ export const READY_STATUS = {
 
 const words = (line: string): string[] => line.split(' ').filter((word) => word !== '')
 
+/** Simulated pods do not crash by themselves, so `--wait` need not watch them. A later `--min-ready` still applies. */
+const withoutHold = (flags: string): string => (flags.includes('--wait') ? `--min-ready 0 ${flags}` : flags)
+
 const namespaceOf = (name: string): string => name.replaceAll('_', '-')
 
 /** Its commands run as a tenant of its namespace. Prefer it, unless the test is about the Namespace itself. */
@@ -59,7 +62,7 @@ export function createProject(fleet: ControlPlane, name: string, files: ProjectF
   const file = join(directory, 'compose.yaml')
   const namespace = namespaceOf(name)
   const start = (verb: string, flags = ''): RunningCommand =>
-    startCommand([verb, '-f', file, '--timeout', '30s', ...words(flags)], fleet)
+    startCommand([verb, '-f', file, '--timeout', '30s', ...words(withoutHold(flags))], fleet)
   const expect = async (code: number, command: RunningCommand): Promise<CommandResult> => {
     const result = await command.ended
     assert.is(result.code, code, result.stdout + result.stderr)

@@ -179,14 +179,15 @@ test('a superseded Secret is kept while a rollback or an undo needs it', async (
     return project.apply(0, '--wait')
   }
   for (const mode of ['a', 'b']) await applyMode(mode)
-  const superseded = await project.names('secrets')
+  const listSecrets = async () => (await project.names('secrets')).filter((name) => name.includes('-env-'))
+  const superseded = await listSecrets()
   await applyMode('c')
-  const all = await project.names('secrets')
+  const all = await listSecrets()
   assert.is(all.length, 6)
   project.write({ other: {} })
   await project.apply(0, '--remove-orphans')
   assert.equal(
-    await project.names('secrets'),
+    await listSecrets(),
     all.filter((name) => !superseded.includes(name)),
   )
 })

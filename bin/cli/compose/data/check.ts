@@ -10,18 +10,27 @@ import { findTwin } from './twin.ts'
 
 /** Returns the refusals. The plan must be complete: a refused mount would count as removed. */
 export async function checkData(
-  { transaction, options }: Operation,
+  operation: Operation,
   project: ComposeProject,
-  { state, services }: ProjectPlan,
+  plan: ProjectPlan,
   source: Pick<Comparison, 'declaredServices' | 'vacantPaths'>,
 ): Promise<string[]> {
+  const { state, services } = plan
+  const isFirstApply = readDeployedAttachments(state).size === 0 && describeClaims(state).size === 0
+  if (!isFirstApply) return checkDetachments(operation, plan, source)
+  const planned = groupAttachments(services.map(({ workload }) => workload.object))
+  const twin = await findTwin(operation.transaction.session, project, planned)
+  return twin === undefined ? [] : [twin]
+}
+
+export function checkDetachments(
+  { projectName, options }: Operation,
+  { state, services }: ProjectPlan,
+  source: Pick<Comparison, 'declaredServices' | 'vacantPaths'>,
+): string[] {
   const planned = groupAttachments(services.map(({ workload }) => workload.object))
   const comparison = { ...source, planned, deployed: readDeployedAttachments(state), claims: describeClaims(state) }
-  if (comparison.deployed.size === 0 && comparison.claims.size === 0) {
-    const twin = await findTwin(transaction.session, project, planned)
-    return twin === undefined ? [] : [twin]
-  }
-  const confirmed = new Set(options.allowDetach?.map((name) => toServiceLabel(project, name)))
+  const confirmed = new Set(options.allowDetach?.map((name) => toServiceLabel({ name: projectName }, name)))
   return findDetachments(comparison)
     .filter(({ service }) => !confirmed.has(service))
     .map((detachment) => describeDetachment(detachment, comparison))

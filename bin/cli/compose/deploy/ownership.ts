@@ -58,7 +58,7 @@ export function findNamesake(
 }
 
 /** The value of the label that marks the objects of a service. */
-export function toServiceLabel(project: ComposeProject, name: string): string {
+export function toServiceLabel(project: Pick<ComposeProject, 'name'>, name: string): string {
   return serviceLabels(project.name, name)[SERVICE_LABEL] ?? name
 }
 

@@ -17,11 +17,13 @@ export function planRollback(revision: Revision, state: ProjectState): ProjectPl
   const shared = revision.objects
     .filter((object) => serviceName(object) === undefined)
     .map((object) => (directory === undefined ? object : withDirectory(object, directory)))
-  const declaredServices = new Set(workloads.flatMap((workload) => serviceName(workload) ?? []))
-  return planProject({ shared, services: orderByDependencies(services) }, state, {
-    declaredServices,
-    removeOrphans: true,
-  })
+  const options = { declaredServices: listServices(revision), removeOrphans: true }
+  return planProject({ shared, services: orderByDependencies(services) }, state, options)
+}
+
+/** Returns their label values. */
+export function listServices({ objects }: Revision): Set<string> {
+  return new Set(objects.flatMap((object) => serviceName(object) ?? []))
 }
 
 /** Undefined for a task that is still deployed in this version, which thus keeps its result and its log. */
