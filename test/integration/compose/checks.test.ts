@@ -1,15 +1,18 @@
 // extended, deadline: 120 s
 /** Changes that are refused before a container stops. Compose and the scheduler are real, and the pods are simulated. */
 
-import { rmSync } from 'node:fs'
+import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { parse } from 'yaml'
 import { ResourceQuota } from '../../../crds/kubernetes/quota.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { rolloutReviewPath } from '../../../lib/server-api/rollout-review.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { createTenant, createUser, type TestUser } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 import {
   createProject,
@@ -73,6 +76,30 @@ test('a quota counts the pod that stops, unless the new one starts first', async
   project.write({ renamed: {} })
   assert.match(await refusalOf(project), 'exceeded quota: one')
   await project.apply(0, '--dry-run --remove-orphans')
+})
+
+test('a deployed service is not replaced by one whose external secret is missing', async () => {
+  const project = await createTenantProject(fleet, 'secretive')
+  project.write({ web: {} })
+  await project.apply(0)
+  project.write({ web: { secrets: ['api_key'] } }, { secrets: { api_key: { external: true } } })
+  assert.match(await refusalOf(project), 'needs the key api_key of secret/api-key')
+})
+
+test('a review requires the permission to change the workload', async () => {
+  const template = { spec: { containers: [{ name: 'web', image: 'busybox:1' }] } }
+  const workload = { kind: 'Deployment', metadata: { name: 'web' }, spec: { template } }
+  const body = { rollouts: [{ workload, podLabels: {}, mode: 'update' }] }
+  const tenant = await createTenant(fleet, 'reviewed')
+  const viewer = await createUser(fleet, 'viewer', { role: 'view', namespace: 'reviewed' })
+  const review = ({ kubeconfig }: TestUser, namespace: string) => {
+    const headers = { authorization: `Bearer ${parse(readFileSync(kubeconfig, 'utf8')).users[0].user.token}` }
+    return fleet.request('POST', rolloutReviewPath(namespace), { body, headers, as: fleet.anonymous })
+  }
+  assert.equal((await review(tenant, 'reviewed')).body, { verdicts: [{ name: 'web', machines: ['m1', 'm2'] }] })
+  assert.is((await review(tenant, 'default')).code, 403)
+  assert.is((await review(viewer, 'reviewed')).code, 403)
+  assert.is((await fleet.request('POST', rolloutReviewPath('reviewed'), { body: { rollouts: [{}] } })).code, 400)
 })
 
 test('the changed services must fit together, but a task frees its reservation', async () => {

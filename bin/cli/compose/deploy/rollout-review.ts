@@ -19,6 +19,7 @@ import { ProjectError } from '../error.ts'
 import { type Labels, PROJECT_LABEL, SERVICE_LABEL } from '../mapping/names.ts'
 import { countReplicas, listServicePods } from '../service-state.ts'
 import { readConfigHash } from './config-hash.ts'
+import { checkExternalSecrets } from './external-secrets.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
 import { describeRolloutProblem } from './rollout-problems.ts'
 import { isServiceWorkload, objectsOf, type ProjectState, podTemplate } from './state.ts'
@@ -41,6 +42,10 @@ export async function reviewPlan({ session, planned }: Transaction, plan: Projec
     return rollout ? { service, rollout } : []
   })
   if (changed.length === 0) return { machines, warnings: [] }
+  const missing = (
+    await Promise.all(changed.map(({ service }) => checkExternalSecrets(session, service, state)))
+  ).flat()
+  if (missing.length > 0) throw new ProjectError(missing)
   const verdicts = await requestReview(session, state.isNamespaceMissing ? STAND_IN_NAMESPACE : state.namespace, {
     rollouts: changed.map(({ rollout }) => rollout),
     claims: plan.shared.map(({ object }) => object).filter(({ kind, spec }) => kind === CLAIMS.kind && spec),
