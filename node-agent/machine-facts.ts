@@ -66,6 +66,7 @@ export function createMachineFactsReader(
       listens: manager.listens,
       portConflicts: manager.portConflicts,
       loadedImages: loadedImages.heldIds(),
+      preparedTemplates: loadedImages.preparedTemplates(),
       cloudConfig,
       diskFailures: manager.diskFailures,
       docker: manager.docker.isUsed ? manager.docker : idleEngineState(dockerSocket),

@@ -1,6 +1,7 @@
 /** Translates a Pod's spec into placement constraints. Pure. */
 
 import type { Selector } from '../../crds/kind/label-selector.ts'
+import { CONFIG_HASH, toTemplateKey } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { unmergedRequirements } from '../../crds/kubernetes/pod/label-keys.ts'
 import { PRESSURES, toleratesPressure } from '../../crds/machine/machine-pressure.ts'
@@ -46,7 +47,9 @@ export function buildPodConstraints(pod: Readonly<Pod>, name: string): PodConstr
     }
   })
   const toleratedPressures = PRESSURES.filter((type) => toleratesPressure(pod, type))
+  const configHash = pod.metadata.annotations?.[CONFIG_HASH]
   return {
+    ...(configHash && { template: toTemplateKey(pod.metadata.namespace ?? '', configHash) }),
     ...(toleratedPressures.length > 0 && { toleratedPressures }),
     ...(machines && { machines }),
     ...(ports.length > 0 && { ports }),

@@ -7,6 +7,8 @@ export const ONE_OFF_LABEL = 'flotilla.dev/compose-one-off'
 export const SERVICE_LABEL = 'app.kubernetes.io/name'
 export const MANAGED_BY_LABEL = 'app.kubernetes.io/managed-by'
 export const MANAGED_BY = 'flotilla-compose'
+/** An annotation of pods, which tells a service's current ones from its earlier ones. */
+export const CONFIG_HASH = 'flotilla.dev/compose-config-hash'
 /** Exists in every fleet and is empty, so it stands in for a namespace that must not be created before the checks. */
 export const STAND_IN_NAMESPACE = 'kube-public'
 
@@ -26,4 +28,9 @@ export function isComposeObject({ metadata }: LabeledObject): boolean {
 /** Whether a selector matches only pods of Compose projects. Those of `flotilla expose service/NAME` do too. */
 export function selectsComposePods(matchLabels: Readonly<Record<string, string>> | undefined): boolean {
   return matchLabels?.[MANAGED_BY_LABEL] === MANAGED_BY
+}
+
+/** An entry of a Machine's `status.preparedTemplates`. */
+export function toTemplateKey(namespace: string, configHash: string): string {
+  return `${namespace}/${configHash}`
 }

@@ -10,6 +10,9 @@ export const DOCKER_CONTAINERS = 'DockerContainers'
 /** Follows LoadedImages, and copies them from other machines. */
 export const IMAGE_SHARING = 'ImageSharing'
 
+/** Resolves and pulls an image on request, before a pod needs it. */
+export const IMAGE_PULLS = 'ImagePulls'
+
 /** Runs pods as the kubelet of Kubernetes 1.34 does. It decides the version that the Node reports. */
 export const KUBELET_1_34 = 'Kubelet1.34'
 
@@ -33,6 +36,7 @@ export const AGENT_FEATURES: readonly string[] = [
   DOCKER_ANNOTATIONS,
   DOCKER_CONTAINERS,
   IMAGE_SHARING,
+  IMAGE_PULLS,
   KUBELET_1_34,
   SHARED_NETWORK_NAMES,
   RESTART_POLICIES,

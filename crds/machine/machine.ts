@@ -184,6 +184,10 @@ export const Machine = defineKind({
           .array(z.string())
           .optional()
           .describe('IDs of the LoadedImages that the machine stores and can send to others.'),
+        preparedTemplates: z
+          .array(z.string())
+          .optional()
+          .describe('Pod templates of Compose services, as NAMESPACE/HASH, whose image was pulled in the last hour.'),
         keyHashes: z
           .array(z.string())
           .optional()

@@ -23,6 +23,8 @@ export const SERVER_FEATURES = [
   'DataWarnings',
   // `namespaces/NAME/images`, and the refusal to delete a LoadedImage that is in use.
   'NamespaceImages',
+  // The sessions of lib/agent-api/image-pulls.ts.
+  'ImagePulls',
   // Deleting a user's token ends their bindings and requested tokens; admission checks users and CA rotations.
   'AccessRevocation',
   // Every user with the role cluster-admin may take a backup.

@@ -1,4 +1,5 @@
 /** The state that the reconciler of loaded images, container starts and the agent's endpoint share. */
+
 import type { Logger } from 'pino'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild } from '../../crds/image/reference.ts'
@@ -13,6 +14,7 @@ import { copyImage } from './copy.ts'
 import { createImageIntegrity, type ImageIntegrity } from './integrity/index.ts'
 import type { Inventory } from './inventory.ts'
 import { addPending, assignName, type LocalStore } from './local-store.ts'
+import { createReservations, type Reservations } from './reservations.ts'
 
 export interface ContextOptions {
   readonly client: ApiClient
@@ -29,7 +31,8 @@ export interface CopiedImage {
   readonly image: ImageInfo
 }
 
-export interface ImageContext extends Pick<ContextOptions, 'client' | 'machineName' | 'log'> {
+export interface ImageContext extends Pick<ContextOptions, 'client' | 'machineName' | 'dataDir' | 'log'> {
+  readonly reservations: Reservations
   readonly integrity: ImageIntegrity
   readonly inventory: Inventory
   /** Does not contact Docker. */
@@ -53,7 +56,7 @@ export function createImageContext(
   onChange: () => void,
   signal: AbortSignal,
 ): ImageContext {
-  const { client, machineName, dockerSocket, log } = options
+  const { client, machineName, dockerSocket, dataDir, log } = options
   let opening: Promise<Engine> | undefined
   const openSharedEngine = (): Promise<Engine> => {
     opening ??= openEngine(dockerSocket)
@@ -82,7 +85,9 @@ export function createImageContext(
   return {
     client,
     machineName,
+    dataDir,
     log,
+    reservations: createReservations(client, machineName),
     inventory,
     integrity,
     openStore,

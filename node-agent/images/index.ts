@@ -2,11 +2,13 @@
  * The loaded images of this machine: receives and exports archives, provides images to containers, follows new builds
  * and removes old ones. A machine without loaded images neither watches LoadedImages nor contacts Docker for them.
  */
+
 import { EventEmitter, setMaxListeners } from 'node:events'
 import type { Readable } from 'node:stream'
 import { LoadedImage, WANTED_IMAGES } from '../../crds/image/loaded-image.ts'
 import { normalizeReference } from '../../crds/image/reference.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import type { PullResult } from '../../lib/agent-api/image-pulls.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { isApiError } from '../../lib/client/api-error.ts'
 import { createInformer } from '../../lib/client/informer.ts'
@@ -20,6 +22,7 @@ import type { CheckMode } from './integrity/checker.ts'
 import { type ImageIntegrity, RepairError } from './integrity/index.ts'
 import { openInventory } from './inventory.ts'
 import { removeReplacedBuilds, saveImage } from './local-store.ts'
+import { type PullOptions, pullAhead } from './pull-ahead.ts'
 import { type LoadOptions, receiveArchive } from './receive.ts'
 import { syncImages } from './reconciler.ts'
 import { type RecordImageEvent, resolveLoadedImage } from './resolve.ts'
@@ -31,6 +34,12 @@ export interface LoadedImages extends Runnable {
   heldIds(): string[]
   /** Takes Docker's ID. */
   isHeld(localId: string): boolean
+  /** Whether the image was pulled for a pod that may not exist yet. Takes Docker's ID. */
+  isReserved(localId: string): boolean
+  /** For the Machine's `status.preparedTemplates`. */
+  preparedTemplates(): string[]
+  /** See `pullAhead`. */
+  pull(options: PullOptions, signal: AbortSignal): Promise<PullResult>
   /** Calls `onChange` when an image or a name arrives or goes, until the returned function is called. */
   subscribe(onChange: () => void): () => void
   /** Returns a function that reports whether this name has since been given to another build, or was repaired. */
@@ -77,7 +86,7 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
   const { integrity } = context
   const listHeld = () =>
     inventory.list().filter(({ references, localId }) => references.length > 0 && integrity.isExportable(localId))
-  return {
+  const images: LoadedImages = {
     name: 'loaded images',
     integrity,
     start: async (signal) => {
@@ -86,6 +95,9 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
     },
     heldIds: () => [...new Set(listHeld().map(({ id }) => id))].toSorted(),
     isHeld: (localId) => inventory.list().some((image) => image.localId === localId),
+    isReserved: context.reservations.has,
+    preparedTemplates: context.reservations.listTemplates,
+    pull: (pull, signal) => pullAhead(context, images, pull, signal),
     subscribe: (onChange) => {
       changes.on('change', onChange)
       return () => void changes.off('change', onChange)
@@ -123,6 +135,7 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
       await syncImages(context, { wanted: [], isDiskFull: true }, stopping.signal)
     },
   }
+  return images
 }
 
 async function reconcile(context: ImageContext, state: ReconcileState, signal: AbortSignal): Promise<void> {

@@ -1,14 +1,16 @@
-/** The sessions that carry image archives to and from this machine. */
+/** The sessions that carry image archives to and from this machine, and that make it pull an image. */
+import type { IncomingHttpHeaders } from 'node:http'
 import { pipeline } from 'node:stream/promises'
+import { IMAGE_PULL_PATH, LOGINS_HEADER, PULL_PARAMETER, PullRequest } from '../../lib/agent-api/image-pulls.ts'
 import { IMAGE_EXPORT_PATH, IMAGE_LOAD_PATH, LOAD_NAMESPACE, RECORDED_LOAD } from '../../lib/agent-api/images.ts'
 import { splitUrl } from '../../lib/http/query.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { exitStatus, failureStatus } from '../server/channels.ts'
-import { acceptClient, type CommandClient } from '../server/pods/client.ts'
+import { acceptClient, type CommandClient, type RequestedStreams } from '../server/pods/client.ts'
 import type { UpgradeHandler } from '../server/server.ts'
 import type { LoadedImages } from './index.ts'
 
-type Session = (client: CommandClient, query: URLSearchParams) => Promise<void>
+type Session = (client: CommandClient, query: URLSearchParams, headers: IncomingHttpHeaders) => Promise<void>
 
 /** The handlers by path. */
 export function createImageSessions(images: LoadedImages): ReadonlyMap<string, UpgradeHandler> {
@@ -21,18 +23,32 @@ export function createImageSessions(images: LoadedImages): ReadonlyMap<string, U
   const send: Session = async ({ stdout, disconnected }, query) => {
     if (stdout) await pipeline(await images.export(query.get('id') ?? ''), stdout, { signal: disconnected })
   }
+  const pull: Session = async ({ stdout, stderr, disconnected }, query, headers) => {
+    const options = {
+      ...PullRequest.parse(JSON.parse(query.get(PULL_PARAMETER) ?? '')),
+      namespace: query.get(LOAD_NAMESPACE) ?? '',
+      logins: JSON.parse(Buffer.from(String(headers[LOGINS_HEADER]), 'base64').toString()),
+      isDryRun: query.has('dryRun'),
+      onProgress: (downloadedBytes: number) => stderr?.write(`${downloadedBytes}\n`),
+    }
+    // A write fails if the client has been interrupted.
+    stderr?.on('error', () => {})
+    const result = await images.pull(options, disconnected)
+    if (stdout) await pipeline([JSON.stringify(result)], stdout)
+  }
   return new Map([
+    [IMAGE_PULL_PATH, toHandler(pull, { stderr: true })],
     [IMAGE_LOAD_PATH, toHandler(load, { stdin: true })],
-    [IMAGE_EXPORT_PATH, toHandler(send, { stdin: false })],
+    [IMAGE_EXPORT_PATH, toHandler(send, {})],
   ])
 }
 
-function toHandler(session: Session, { stdin }: { readonly stdin: boolean }): UpgradeHandler {
+function toHandler(session: Session, { stdin = false, stderr = false }: Partial<RequestedStreams>): UpgradeHandler {
   return async (request, socket, head) => {
     const { query } = splitUrl(request.url ?? '/')
-    const client = await acceptClient(request, socket, head, { stdin, stdout: true, stderr: false, tty: false })
+    const client = await acceptClient(request, socket, head, { stdin, stdout: true, stderr, tty: false })
     if (client === undefined) return
-    const status = await session(client, query).then(
+    const status = await session(client, query, request.headers).then(
       () => exitStatus(0),
       (error: unknown) => failureStatus(errorMessage(error)),
     )

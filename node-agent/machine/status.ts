@@ -88,6 +88,7 @@ export interface MachineFacts {
   readonly portConflicts?: readonly PortConflict[] | undefined
   /** The IDs of the loaded images on the machine. */
   readonly loadedImages?: readonly string[]
+  readonly preparedTemplates?: readonly string[]
   /** The agent's endpoint, if it has one. */
   readonly endpoint: { readonly address: string; readonly port: number } | undefined
   /** The trusted CAs, reported only if the Machine has the CA annotation. */
@@ -120,6 +121,7 @@ export function statusChange(
     ...buildOptionalList('allowedUnsafeSysctls', before, seen),
     ...buildOptionalList('portConflicts', before, seen),
     ...buildOptionalList('loadedImages', before, seen),
+    ...buildOptionalList('preparedTemplates', before, seen),
     ...(seen.cloudConfig && { cloudConfig: seen.cloudConfig }),
     ...(seen.update && { update: updateStatus(before.update, seen.update, now) }),
     ...(seen.update?.slots && { updateSlots: seen.update.slots }),
@@ -142,7 +144,7 @@ export function listValidConditions(status: Status | undefined, bootID: string |
 
 /** The field is absent while the list is empty, because older servers do not know it. */
 function buildOptionalList(
-  field: 'allowedUnsafeSysctls' | 'portConflicts' | 'loadedImages',
+  field: 'allowedUnsafeSysctls' | 'portConflicts' | 'loadedImages' | 'preparedTemplates',
   before: Status,
   seen: MachineFacts,
 ): Partial<Status> {

@@ -11,6 +11,7 @@ import type Dockerode from 'dockerode'
 import { IMAGE_OWNER_LABEL } from '../../crds/image/loaded-image.ts'
 import { mentionsSecretArgument } from '../../crds/kubernetes/secret-arguments.ts'
 import { type Limiter, limiter } from '../../lib/async/limiter.ts'
+import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { createInspector } from './broken-containers.ts'
@@ -23,6 +24,7 @@ import {
   listContainers,
   watchContainerEvents,
 } from './engine-listing.ts'
+import { awaitProgress, load, pull } from './engine-transfers.ts'
 import { type ImageHealthCheck, type ImageHealthConfig, parseImageHealthCheck } from './probes/health-check.ts'
 import { type ContainerSize, updateSettings } from './sandbox/resources.ts'
 import { SANDBOX_IMAGE, sandboxImage, withUniqueLayer } from './sandbox-image.ts'
@@ -47,13 +49,6 @@ export interface ImageInfo {
   readonly ownerNamespace?: string | undefined
   /** Its `VOLUME` paths. */
   readonly volumes?: readonly string[]
-}
-
-export interface RegistryLogin {
-  readonly username?: string
-  readonly password?: string
-  readonly identitytoken?: string
-  readonly serveraddress: string
 }
 
 export interface Engine {
@@ -84,7 +79,12 @@ export interface Engine {
   output(id: string, lines: number): Promise<string>
   image(reference: string): Promise<ImageInfo | undefined>
   /** Rejects with the registry's error message. */
-  pull(reference: string, login: RegistryLogin | undefined, signal: AbortSignal): Promise<void>
+  pull(
+    reference: string,
+    login: RegistryLogin | undefined,
+    signal: AbortSignal,
+    onProgress?: (downloadedBytes: number) => void,
+  ): Promise<void>
   /** Loads a `docker save` archive and resolves with its image names. */
   load(archive: Readable, signal: AbortSignal): Promise<readonly string[]>
   /** Yields when a container may have changed, until `signal` fires or Docker disconnects. */
@@ -178,7 +178,7 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
       ),
     output: (id, lines) => call(() => readOutput(docker, id, lines)),
     image: (reference) => call(() => inspectImage(docker, reference)),
-    pull: (reference, login, signal) => translateErrors(() => pull(docker, reference, login, signal)),
+    pull: (...request) => translateErrors(() => pull(docker, ...request)),
     load: (archive, signal) => translateErrors(() => load(docker, archive, signal)),
     changes: (signal) =>
       watchContainerEvents(
@@ -349,47 +349,4 @@ async function inspectImage(docker: Dockerode, reference: string): Promise<Image
     if (isStatus(error, 404)) return undefined
     throw error
   }
-}
-
-async function pull(
-  docker: Dockerode,
-  reference: string,
-  login: RegistryLogin | undefined,
-  signal: AbortSignal,
-): Promise<void> {
-  const tagged = /[:@][^/:@]*$/.test(reference) ? reference : `${reference}:latest`
-  const options = { abortSignal: signal, ...(login && { authconfig: login as Dockerode.AuthConfig }) }
-  await awaitProgress(docker, await docker.pull(tagged, options))
-}
-
-async function load(docker: Dockerode, archive: Readable, signal: AbortSignal): Promise<readonly string[]> {
-  const stop = () => archive.destroy(signal.reason)
-  signal.addEventListener('abort', stop, { once: true })
-  try {
-    // Docker keeps a partial archive for as long as the request is open.
-    const options = { quiet: true, abortSignal: signal }
-    const progressEvents = await awaitProgress(docker, await docker.loadImage(archive, options))
-    return progressEvents.flatMap(({ stream = '' }) => /^Loaded image(?: ID)?: (.+)$/m.exec(stream)?.[1] ?? [])
-  } finally {
-    signal.removeEventListener('abort', stop)
-  }
-}
-
-interface ProgressLine {
-  readonly stream?: string
-  /** Deprecated in favor of `errorDetail`. */
-  readonly error?: string
-  readonly errorDetail?: { readonly message?: string }
-}
-
-/** Docker responds with 200 and reports a failure in the last line of the stream. */
-function awaitProgress(docker: Dockerode, stream: NodeJS.ReadableStream): Promise<readonly ProgressLine[]> {
-  return new Promise((resolve, reject) => {
-    docker.modem.followProgress(stream, (error: Error | null, lines: ProgressLine[]) => {
-      const failed = lines?.find((line) => line.error || line.errorDetail)
-      const failure = error?.message ?? (failed && (failed.errorDetail?.message || failed.error || 'unknown error'))
-      if (failure === undefined) resolve(lines)
-      else reject(new Error(failure, { cause: error ?? undefined }))
-    })
-  })
 }

@@ -31,47 +31,39 @@ const CLEAN_MS = 120_000
 const HIGH_THRESHOLD = 0.85
 const LOW_THRESHOLD = 0.8
 
+const serializeUpdates = limiter(1)
+
 export function createImageCleaner(
   { docker }: Pick<Engine, 'docker'>,
   dataDir: string,
   log: Logger,
-  loadedImages?: { isHeld(localId: string): boolean },
+  loadedImages?: { isHeld(localId: string): boolean; isReserved(localId: string): boolean },
 ): ImageCleaner {
-  const file = join(dataDir, RECORD_FILE)
-  /** Least recently used first. */
-  let pulled: Promise<string[]> | undefined
-  const known = () => (pulled ??= listPulledImages(dataDir))
-  const keep = async (ids: string[]) => {
-    pulled = Promise.resolve(ids)
-    await mkdir(dirname(file), { recursive: true })
-    await replaceSynced(file, JSON.stringify(ids))
-  }
   const serialize = limiter(1)
   const clean = async (highThreshold: number, lowThreshold: number): Promise<readonly string[]> => {
-    const ids = await known()
+    const ids = await serializeUpdates(() => listPulledImages(dataDir))
     if (ids.length === 0) return []
     const used = new Set((await docker.listContainers({ all: true })).map(({ ImageID }) => ImageID))
     const isNeeded = (id: string): boolean => used.has(id) || loadedImages?.isHeld(id) === true
-    const [unused, inUse] = [ids.filter((id) => !isNeeded(id)), ids.filter(isNeeded)]
-    pulled = Promise.resolve([...unused, ...inUse])
+    const unused = ids.filter((id) => !isNeeded(id))
+    const usedLast = (all: string[]): string[] => [...all.filter((id) => !isNeeded(id)), ...all.filter(isNeeded)]
+    await updatePulledImages(dataDir, usedLast).catch(() => undefined) // the disk may be full
     const { images } = await findDockerDirectories({ docker })
     if ((await usedFraction(images)) <= highThreshold) return []
     const gone: string[] = []
-    for (const id of unused)
+    for (const id of unused) {
+      // A reservation yields only if pods would otherwise be evicted.
+      if (lowThreshold > 0 && loadedImages?.isReserved(id)) continue
       if ((await usedFraction(images)) > lowThreshold && (await remove(docker, id))) gone.push(id)
-    if (gone.length > 0) await keep((await known()).filter((id) => !gone.includes(id)))
+    }
+    await updatePulledImages(dataDir, (all) => all.filter((id) => !gone.includes(id)))
     const part = await usedFraction(images)
     if (part > lowThreshold)
       log.warn({ used: part, removed: gone.length }, 'disk usage is still high, but no more images can be removed')
     return gone
   }
   return {
-    pulled: (id) => {
-      const add = async () => keep([...(await known()).filter((one) => one !== id), id])
-      serialize(add).catch((error) =>
-        log.warn({ err: error, image: id }, 'failed to record the pulled image; it will not be garbage collected'),
-      )
-    },
+    pulled: (id) => recordPulledImage(dataDir, id, log),
     clean: (highThreshold, lowThreshold) => serialize(() => clean(highThreshold, lowThreshold)),
     run: async (signal) => {
       const sync = async (): Promise<Result> => {
@@ -99,7 +91,24 @@ async function usedFraction(directory: string): Promise<number> {
   return 1 - bavail / blocks
 }
 
-/** The IDs of the images that the agent has pulled. */
+export function recordPulledImage(dataDir: string, id: string, log: Logger): void {
+  updatePulledImages(dataDir, (all) => [...all.filter((other) => other !== id), id]).catch((err: unknown) =>
+    log.warn({ err, image: id }, 'failed to record the pulled image; it will not be garbage collected'),
+  )
+}
+
+function updatePulledImages(dataDir: string, change: (ids: string[]) => string[]): Promise<void> {
+  return serializeUpdates(async () => {
+    const before = await listPulledImages(dataDir)
+    const after = change(before)
+    if (after.join() === before.join()) return
+    const file = join(dataDir, RECORD_FILE)
+    await mkdir(dirname(file), { recursive: true })
+    await replaceSynced(file, JSON.stringify(after))
+  })
+}
+
+/** The IDs of the images that the agent has pulled, least recently used first. */
 export async function listPulledImages(dataDir: string): Promise<string[]> {
   try {
     return JSON.parse(await readFile(join(dataDir, RECORD_FILE), 'utf8')) as string[]

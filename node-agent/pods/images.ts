@@ -2,6 +2,7 @@
 
 import { limiter } from '../../lib/async/limiter.ts'
 import { canRun } from '../../lib/images/holders.ts'
+import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { LoadedImages } from '../images/index.ts'
@@ -10,14 +11,7 @@ import { describeDamage, RepairError } from '../images/integrity/index.ts'
 import { findImageId, isFromRegistry } from '../images/integrity/names.ts'
 import type { RecordImageEvent } from '../images/resolve.ts'
 import { machineArchitecture } from '../machine/facts.ts'
-import {
-  call,
-  type Engine,
-  type EngineContainer,
-  type ImageInfo,
-  importSandboxImage,
-  type RegistryLogin,
-} from './engine.ts'
+import { call, type Engine, type EngineContainer, type ImageInfo, importSandboxImage } from './engine.ts'
 import type { PodContainer } from './plan.ts'
 import { SANDBOX_IMAGE } from './sandbox-image.ts'
 import { ContainerError, type StartFailure } from './start-failure.ts'
@@ -29,6 +23,8 @@ const LOAD_REMEDY = 'load it with "flotilla image load FILE.tar"'
 
 const serializeSandboxBuilds = limiter(1)
 
+type ImageUse = Pick<PodContainer, 'image' | 'imagePullPolicy'>
+
 export interface ImageSources {
   readonly onPulled: (id: string) => void
   /** Without it, images come only from registries, and are not verified. */
@@ -39,6 +35,7 @@ interface ImageCallbacks extends ImageSources {
   /** That of the pod. Without it, the images of all namespaces are refused. */
   readonly namespace?: string | undefined
   readonly recordEvent: RecordImageEvent
+  readonly onProgress?: (downloadedBytes: number) => void
   /** Default: `background`. */
   readonly checkMode?: CheckMode
 }
@@ -46,7 +43,7 @@ interface ImageCallbacks extends ImageSources {
 /** A loaded image takes precedence over a registry's. Loading the image ends the backoff after a failure. */
 export async function ensureImage(
   engine: Engine,
-  container: PodContainer,
+  container: ImageUse,
   logins: readonly RegistryLogin[],
   callbacks: ImageCallbacks,
   signal: AbortSignal,
@@ -76,7 +73,7 @@ function isForeign(image: ImageInfo | undefined, { namespace }: ImageCallbacks):
 
 async function pullByPolicy(
   engine: Engine,
-  { image = '', imagePullPolicy }: PodContainer,
+  { image = '', imagePullPolicy }: ImageUse,
   logins: readonly RegistryLogin[],
   callbacks: ImageCallbacks,
   signal: AbortSignal,
@@ -119,14 +116,16 @@ interface PullRequest {
 async function pullImage(
   engine: Engine,
   { image, logins, presentId, problem }: PullRequest,
-  { onPulled, recordEvent, loadedImages }: ImageCallbacks,
+  { onPulled, onProgress, recordEvent, loadedImages }: ImageCallbacks,
   signal: AbortSignal,
 ): Promise<ImageInfo> {
   const integrity = loadedImages?.integrity
   recordEvent('Normal', 'Pulling', `Pulling image "${image}"`)
   const begunMs = performance.now()
   const pull = async (): Promise<string> => {
-    await withDeadline(signal, PULL_MS, (stop) => pullWithAny(engine, image, logins, stop))
+    await withDeadline(signal, PULL_MS, (stop) =>
+      tryEachLogin(logins, stop, (login) => engine.pull(image, login, stop, onProgress)),
+    )
     const id = await findImageId(engine, image)
     if (id === undefined) throw new Error(`"${image}" was pulled, but Docker does not have it`)
     if (id !== presentId || problem) onPulled(id)
@@ -187,17 +186,16 @@ export function chooseCheckMode(last: EngineContainer | undefined, failure: Star
   return lastedMs < EARLY_EXIT_MS ? 'thorough' : 'background'
 }
 
-/** Tries each login until one works, and pulls anonymously if there is none. Rejects with all distinct errors. */
-async function pullWithAny(
-  engine: Engine,
-  image: string,
+/** Tries each login until one works, and is anonymous if there is none. Rejects with all distinct errors. */
+export async function tryEachLogin<T>(
   logins: readonly RegistryLogin[],
   signal: AbortSignal,
-): Promise<void> {
+  request: (login: RegistryLogin | undefined) => Promise<T>,
+): Promise<T> {
   const failures = new Set<string>()
   for (const login of logins.length > 0 ? logins : [undefined]) {
     try {
-      return await engine.pull(image, login, signal)
+      return await request(login)
     } catch (error) {
       signal.throwIfAborted()
       failures.add(errorMessage(error))

@@ -2,9 +2,10 @@
  * Proxies to a machine's agent over mTLS: `units/NAME/{log,status-text,exec,action}`,
  * `machines/NAME/{log,exec,images}`, `volumetransfers/NAME/{data,import}`, `persistentvolumeclaims/NAME/export`,
  * `loadedimages/NAME/archive`, `ingresses/NAME/log` and `pods/NAME/{log,exec,attach,portforward}`.
- * Bytes are copied without parsing, so the sockets provide backpressure and half-close. The exception is
+ * Bytes are copied without parsing, so the sockets provide backpressure and half-close. The exception is a load at
  * `namespaces/NAME/images`, whose archive the server checks.
  */
+
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
@@ -17,6 +18,7 @@ import type { Machine as MachineObject } from '../../../crds/machine/machine.ts'
 import { IMPORT_SUBRESOURCE, TRANSFER_STREAM, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit as UnitObject } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
+import { PULL_PARAMETER } from '../../../lib/agent-api/image-pulls.ts'
 import { IMAGE_EXPORT_PATH } from '../../../lib/agent-api/images.ts'
 import { MOVE_SOURCE_PATH, sourceQuery } from '../../../lib/agent-api/move-source.ts'
 import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery } from '../../../lib/agent-api/tunnel.ts'
@@ -45,6 +47,7 @@ import {
   type Outgoing,
   type Route,
 } from './agent-dialer.ts'
+import { routeImagePull } from './image-pull.ts'
 import { resolveImageSource } from './image-source.ts'
 import { acceptImageUpload } from './image-upload.ts'
 import { sendLogOverSocket } from './log-socket.ts'
@@ -151,16 +154,18 @@ export function createAgentProxy(
       target.kind === Pod ? verbOf(method, target, query) : 'create',
     upgrade: async (target, query, request, socket, head) => {
       track(socket)
-      if (target.kind === Namespace)
+      if (target.kind === Namespace && !query.has(PULL_PARAMETER))
         return acceptImageUpload({ registry, openSocket, namespace: target.name ?? '', query }, request, socket, head)
       if (target.kind === Pod && target.subresource === 'log') {
         const incoming = await requestResponse(dial({ ...routeOf(registry, target, query), method: 'GET' }, query))
         if (incoming.statusCode !== 200) throw await readAgentError(incoming)
         return sendLogOverSocket(incoming, request, socket, head)
       }
-      const headers = Object.fromEntries(
-        Object.entries(request.headers).filter(([name]) => isUpgradeHeader(name)),
-      ) as Record<string, string>
+      const headers = selectUpgradeHeaders(request)
+      if (target.kind === Namespace) {
+        const pull = await routeImagePull(registry, target.name ?? '', query, headers)
+        return upgrade(dial(pull.route, pull.query), socket, head)
+      }
       const stream = resolveVolumeStream(registry, target, query)
       if (stream) {
         const { machine, path } = stream
@@ -191,8 +196,11 @@ function methodOf({ kind, subresource = '' }: ResourceRequest): string | undefin
   return STREAMS.get(kind)?.get(subresource)
 }
 
-function isUpgradeHeader(name: string): boolean {
-  return /^(?:connection|upgrade|sec-websocket-.*|x-stream-protocol-version)$/.test(name)
+function selectUpgradeHeaders({ headers }: IncomingMessage): Route['headers'] {
+  const selected = Object.entries(headers).filter(([name]) =>
+    /^(?:connection|upgrade|sec-websocket-.*|x-stream-protocol-version)$/.test(name),
+  )
+  return Object.fromEntries(selected) as Route['headers']
 }
 
 /** A unit is routed to the machine that runs it, or else to the one that it is assigned to. */

@@ -1,4 +1,5 @@
 /** The registry of placement rules. To add a rule, create a file and list it here. */
+
 import { claims } from './claims.ts'
 import { conflicts } from './conflicts.ts'
 import { disk } from './disk.ts'
@@ -13,6 +14,7 @@ import { podAffinity } from './pod-affinity.ts'
 import { podNetwork } from './pod-network.ts'
 import { podSpread } from './pod-spread.ts'
 import { preferred } from './preferred.ts'
+import { preparedImage } from './prepared-image.ts'
 import { pressure } from './pressure.ts'
 import { ready } from './ready.ts'
 import { replaces } from './replaces.ts'
@@ -65,6 +67,7 @@ export const PREFERENCES: readonly Rule[] = [
   podAffinity,
   spread,
   podSpread,
+  preparedImage,
 ]
 
 /**

@@ -15,6 +15,8 @@ export interface PodConstraints {
   readonly ignoresCordon?: true
   /** Machines with these conditions accept the pod too. */
   readonly toleratedPressures?: readonly Pressure[]
+  /** The pod's template, as a Machine's `status.preparedTemplates` would list it. */
+  readonly template?: string
   /** Higher priorities are scheduled first. */
   readonly priority?: number
 }

@@ -1,13 +1,16 @@
 /** Stamps each pod template with a hash, which tells a service's current pods from its earlier ones. Pure. */
+
 import { createHash } from 'node:crypto'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
+import { CONFIG_HASH } from '../../../../crds/kubernetes/compose-labels.ts'
 import { canonicalJson } from '../../../../lib/encoding/json.ts'
 import { filterKeys, specOf } from '../../../../lib/history/content.ts'
 import type { MappedService } from '../mapping/result.ts'
 import { podTemplate } from './state.ts'
 
-export const CONFIG_HASH = 'flotilla.dev/compose-config-hash'
+export { CONFIG_HASH }
+
 const HASH_LENGTH = 16
 /** On a pod template: how often `--force-recreate` has replaced its pods. The hash does not cover it. */
 export const RECREATION = 'flotilla.dev/compose-recreation'

@@ -1,8 +1,14 @@
 /** Selects registry credentials from a pod's imagePullSecrets, by the rules of the kubelet's keyring. Pure. */
 import { compileGlob } from '../../crds/kind/glob.ts'
 import type { Secret } from '../../crds/kubernetes/index.ts'
-import { trimEnd } from '../../lib/encoding/trim.ts'
-import type { RegistryLogin } from './engine.ts'
+import { trimEnd } from '../encoding/trim.ts'
+
+export interface RegistryLogin {
+  readonly username?: string
+  readonly password?: string
+  readonly identitytoken?: string
+  readonly serveraddress: string
+}
 
 /** An entry of a Docker configuration. `auth` is `username:password` in base64. The values are not validated. */
 type Entry = Readonly<Partial<Record<'username' | 'password' | 'auth' | 'identitytoken', unknown>>>

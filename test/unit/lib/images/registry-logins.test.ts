@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Secret } from '../../../../crds/kubernetes/index.ts'
-import { findRegistryLogins } from '../../../../node-agent/pods/registry-logins.ts'
+import { findRegistryLogins } from '../../../../lib/images/registry-logins.ts'
 
 const test = suite('pods: registry credentials')
 
