@@ -15,9 +15,9 @@ export class Trial {
     this.#cluster = cluster
   }
 
-  /** Places a new unit where the scheduler would. Returns false if no machine fits. */
-  start(unit: Readonly<Unit>): boolean {
-    return placeGroup([this.#add(unit)], new Map(), this.#cluster) !== undefined
+  /** Places a new unit where the scheduler would. Returns that machine, or undefined if none fits. */
+  start(unit: Readonly<Unit>): string | undefined {
+    return placeGroup([this.#add(unit)], new Map(), this.#cluster)?.name
   }
 
   /** Evaluates every machine for a new unit that has not started. */

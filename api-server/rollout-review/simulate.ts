@@ -46,7 +46,10 @@ const MAX_ATTEMPTS = 2_000
 export function simulateRollouts(simulator: PlacementSimulator, scenario: Scenario): RolloutVerdict[] {
   const machines = simulator.runTrial((trial) => findMachines(trial, scenario))
   const results = simulator.runTrial((trial) => new Simulation(trial, scenario).run())
-  return results.map(({ name, problem }, index) => ({ name, machines: machines[index] ?? [], problem }))
+  return results.map(({ name, problem, newPods }, index) => {
+    const chosen = newPods.flatMap(({ spec }) => spec.nodeName ?? [])
+    return { name, machines: [...new Set([...chosen, ...(machines[index] ?? [])])], problem }
+  })
 }
 
 /** The real pods may start in another order, so every machine counts that fits once the old pods are gone. */
@@ -125,12 +128,13 @@ class Simulation {
     const excess = quotas.findExcess(pod)
     if (excess !== undefined) return { cause: 'Quota', message: excess }
     const [unit] = asUnits([pod], storage)
-    const rejections = unit && !this.#trial.start(unit) ? this.#trial.diagnose(unit) : []
+    const nodeName = unit && this.#trial.start(unit)
+    const rejections = unit && !nodeName ? this.#trial.diagnose(unit) : []
     // A fleet in which no machine runs pods yet rejects nothing: its workloads wait for the first one.
     const isRejected = rejections.some(({ refusals }) => refusals.every(({ rule }) => rule !== runsPods.name))
     if (isRejected) return { cause: 'Unschedulable', message: explainRejections(rejections) }
     quotas.add(pod)
-    started.push(pod)
+    started.push({ ...pod, spec: { ...pod.spec, nodeName } })
     this.#changes += 1
     return undefined
   }

@@ -38,7 +38,7 @@ export interface RolloutProblem {
 export interface RolloutVerdict {
   /** The workload's name. */
   readonly name: string
-  /** The machines on which a new pod may start. */
+  /** The machines on which a new pod may start, beginning with those that the scheduler would choose. */
   readonly machines: readonly string[]
   readonly problem?: RolloutProblem | undefined
 }

@@ -4,6 +4,7 @@ import type { Logger } from 'pino'
 import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { mentionsSecretArgument } from '../../crds/kubernetes/secret-arguments.ts'
+import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
@@ -12,13 +13,7 @@ import { uidOf } from '../bound-objects.ts'
 import { type IsInRotation, MAX_DEPARTURE_MS, waitForDeparture } from '../services/departures.ts'
 import type { ResolvedContents } from './contents.ts'
 import { dockerBackoffMs } from './docker-restarts.ts'
-import {
-  type Engine,
-  type EngineContainer,
-  EngineUnavailableError,
-  type RegistryLogin,
-  type Sandbox,
-} from './engine.ts'
+import { type Engine, type EngineContainer, EngineUnavailableError, type Sandbox } from './engine.ts'
 import { requestedRun } from './history.ts'
 import type { Hooks } from './hooks.ts'
 import { describeUnmountedVolumes } from './image-volumes.ts'

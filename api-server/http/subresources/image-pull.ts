@@ -1,10 +1,13 @@
 /** Routes a pull at `namespaces/NAME/images`. The caller chooses the machine and the image, but never the logins. */
+
 import { Secret, ServiceAccount } from '../../../crds/kubernetes/index.ts'
+import { Machine } from '../../../crds/machine/machine.ts'
 import { IMAGE_PULL_PATH, LOGINS_HEADER, PULL_PARAMETER, PullRequest } from '../../../lib/agent-api/image-pulls.ts'
 import { LOAD_NAMESPACE } from '../../../lib/agent-api/images.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { findRegistryLogins } from '../../../lib/images/registry-logins.ts'
-import { badRequest } from '../../registry/errors.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { badRequest, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
 import type { Route } from './agent-dialer.ts'
@@ -28,6 +31,8 @@ export async function routeImagePull(
 
   // The pull secret may have been created through another server a moment ago.
   await registry.cacheSync.ensure()
+  const target = createRelatedLookup(registry, undefined).find(Machine, machine) as Machine | undefined
+  if (target === undefined || !isMachineReady(target)) throw unavailable(`machine "${machine}" is not ready`)
   const logins = findRegistryLogins(request.image, listPullSecrets(registry, namespace))
   const forwarded = new URLSearchParams({ [PULL_PARAMETER]: JSON.stringify(request), [LOAD_NAMESPACE]: namespace })
   if (query.has('dryRun')) forwarded.set('dryRun', 'All')

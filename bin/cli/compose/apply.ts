@@ -1,18 +1,26 @@
 /** `flotilla apply -f compose.yaml` and `flotilla compose up`: checks a whole project, and then rolls it out. */
 
+import { isDeepStrictEqual } from 'node:util'
 import type { Session } from '../client/session.ts'
 import { isDryRun } from '../objects/apply.ts'
 import { executePlan } from './deploy/execute.ts'
 import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
 import { type Prepared, prepareProject } from './deploy/prepare.ts'
-import { reviewPlan } from './deploy/rollout-review.ts'
+import { type PlanReview, reviewPlan } from './deploy/rollout-review.ts'
 import { selectServices, withScale } from './deploy/selection.ts'
 import { reportDryRun, reportPlan, reportResult } from './deploy/summary.ts'
 import { readWaitLimits } from './deploy/wait-limits.ts'
 import { ProjectError } from './error.ts'
 import { type PreparedImages, prepareImages } from './images/index.ts'
+import { readPins, toPinnedReferences } from './images/pin-record.ts'
+import { pullAhead } from './images/pull-ahead.ts'
+import { namespaceName } from './mapping/names.ts'
 import { loadSelectedProject } from './options.ts'
 import type { ComposeProject } from './schema.ts'
+
+interface PreparedApply extends Prepared, Pick<PlanReview, 'machines'> {
+  readonly images: PreparedImages
+}
 
 export async function applyProject(session: Session, files: readonly string[], options: DeployOptions): Promise<void> {
   if (options.serverSide) throw new ProjectError('--server-side does not work with a Compose file; omit it')
@@ -27,6 +35,8 @@ export async function applyProject(session: Session, files: readonly string[], o
       await reportDryRun(operation, prepared.plan)
       return []
     }
+    await pullAhead(operation, prepared.plan, prepared.machines)
+    await prepared.images.record()
     await executePlan(operation, prepared)
     await reportResult(operation, prepared)
     return prepared.plan.manifests
@@ -34,16 +44,30 @@ export async function applyProject(session: Session, files: readonly string[], o
 }
 
 /** A build takes long, so the checks run before it, and again with its result. */
-async function prepareWithImages(
-  operation: Operation,
-  project: ComposeProject,
-): Promise<Prepared & { readonly images: PreparedImages }> {
-  const { transaction, options } = operation
-  const draft = await prepareProject(operation, project, new Map())
-  const imageOptions = { dryRun: isDryRun(options.dryRun), noBuild: options.build === false }
-  const images = await prepareImages(transaction.session, project, imageOptions)
-  const prepared = images.references.size > 0 ? await prepareProject(operation, project, images.references) : draft
+async function prepareWithImages(operation: Operation, project: ComposeProject): Promise<PreparedApply> {
+  const { transaction, options, report } = operation
+  const { session } = transaction
+  const namespace = namespaceName(project.name)
+  const recorded = await readPins(session, namespace)
+  const pinned = toPinnedReferences(project, recorded)
+  const draft = await prepareProject(operation, project, pinned)
+  const images = await prepareImages({ session, report, recorded, state: draft.plan.state }, project, {
+    services: selectServices(project, options),
+    pull: options.pull,
+    dryRun: isDryRun(options.dryRun),
+    noBuild: options.build === false,
+  })
+  const isDraftFinal = isDeepStrictEqual(images.references, pinned)
+  const prepared = isDraftFinal ? draft : await prepareProject(operation, project, images.references)
+  // Another command may have deployed a newer digest during the build, which this plan would take back.
+  if (prepared.isChanging && !isDeepStrictEqual(recorded, await readPins(session, namespace)))
+    return await prepareWithImages(operation, project)
   // Only the final images show which services change.
   const review = await reviewPlan(transaction, prepared.plan)
-  return { ...prepared, images, warnings: [...prepared.warnings, ...review.warnings, ...images.warnings] }
+  return {
+    ...prepared,
+    images,
+    machines: review.machines,
+    warnings: [...prepared.warnings, ...review.warnings, ...images.warnings],
+  }
 }

@@ -14,6 +14,7 @@ import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownersh
 import { isServiceWorkload, objectsOf, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
 import { ProjectError } from './error.ts'
 import { describeClaims } from './fleet-facts.ts'
+import { deletePins, readPins } from './images/pin-record.ts'
 import { withProjectLock } from './lock.ts'
 import { EMPTY_FLEET } from './mapping/input.ts'
 import { PROJECT_LABEL } from './mapping/names.ts'
@@ -49,7 +50,9 @@ async function takeDown(session: Session, project: ComposeProject, options: Opti
     session,
     deleted.map(({ type, namespace, name }) => permissionFor('delete', type, { namespace, name })),
   )
-  await (volumes && !isPartial ? forgetMounts(session, state) : recordMounts(session, state, isPartial || !ownsNamespace))
+  await (volumes && !isPartial
+    ? forgetMounts(session, state)
+    : recordMounts(session, state, isPartial || !ownsNamespace))
   // The pods need their names, policies and Secrets until they have stopped.
   for (const workloads of groupInStopOrder(project, deleted.filter(runsContainers)))
     await deleteTargets(session, workloads, deleteOptions, 'Foreground')
@@ -67,6 +70,10 @@ async function takeDown(session: Session, project: ComposeProject, options: Opti
     report.note(remedy)
     return
   }
+  const hasPins = (await readPins(session, state.namespace)).length > 0
+  if (hasPins && !options.volumes)
+    return report.note(`kept the namespace ${state.namespace} and its images' digests; --volumes deletes them`)
+  if (hasPins) await deletePins(session, state.namespace)
   if (ownsNamespace) await deleteNamespaceIfEmpty(session, state, deleteOptions)
 }
 

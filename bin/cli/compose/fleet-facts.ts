@@ -100,7 +100,7 @@ function locateWorkloads(state: ProjectState): Map<string, string> {
   return byWorkload
 }
 
-async function locateClaims(session: Reader, state: ProjectState): Promise<Map<string, string>> {
+export async function locateClaims(session: Reader, state: ProjectState): Promise<Map<string, string>> {
   const byVolume = await locateVolumes(session, state.namespace)
   const byClaim = new Map<string, string>()
   for (const { metadata, spec } of objectsOf<PersistentVolumeClaim>(state, CLAIMS)) {

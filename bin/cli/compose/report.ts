@@ -13,6 +13,8 @@ export interface Reporter {
   warn(text: string): void
   /** Announces long work, and shows that it is still running. */
   step<T>(title: string, work: () => Promise<T>): Promise<T>
+  /** Like `step`, but silent unless the work takes noticeable time. */
+  progress<T>(work: () => Promise<T>, describe: () => string): Promise<T>
   /** A line of the command's result. */
   line(text: string): Promise<void>
   /** Reports what happened to an object. `-o name` lists only those with an `after`. */
@@ -20,6 +22,9 @@ export interface Reporter {
   /** Prints only with `-o json` and `-o yaml`. */
   objects(objects: readonly ApiObject[]): Promise<void>
 }
+
+const FIRST_PROGRESS_MS = 1_000
+const PROGRESS_INTERVAL_MS = 5_000
 
 export function createReporter(session: Session, options: OutputOption = {}): Reporter {
   const { out } = session
@@ -31,6 +36,14 @@ export function createReporter(session: Session, options: OutputOption = {}): Re
       warned.add(text)
     },
     step: (title, work) => step(out, title, work),
+    progress: (work, describe) => {
+      const print = (): void => {
+        out.note(describe())
+        timer = setTimeout(print, PROGRESS_INTERVAL_MS)
+      }
+      let timer = setTimeout(print, FIRST_PROGRESS_MS)
+      return work().finally(() => clearTimeout(timer))
+    },
     line: out.line,
     outcome: ({ type, name, after }, outcome) => {
       const line = `${qualifiedName(type, name)} ${outcome}`

@@ -123,6 +123,7 @@ const Service = z.looseObject({
   pre_stop: z.array(Hook).optional(),
   privileged: z.boolean().optional(),
   pull_policy: z.string().optional(),
+  pull_refresh_after: z.string().optional(),
   read_only: z.boolean().optional(),
   restart: Text.optional(),
   runtime: z.string().optional(),

@@ -1,5 +1,5 @@
 /** Commands for objects of any kind: apply, get, delete and watch. */
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
 
@@ -30,6 +30,7 @@ function addApply(program: Command, io: Io): void {
     )
     .option('-o, --output <format>', 'output format: yaml, json or name')
   addComposeOptions(command)
+    .addOption(new Option('--pull <policy>', 'Compose: override pull_policy').choices(['always', 'missing', 'never']))
     .option('--no-build', 'Compose: use the images that exist instead of building them')
     .option('--remove-orphans', 'Compose: delete the services that have left the file, but not their volumes')
     .option(

@@ -78,10 +78,12 @@ function isComposeFile(item: Item): boolean {
   return 'error' in item && item.error instanceof ComposeFileError
 }
 
-function refuseComposeOptions({ profile, envFile, build, removeOrphans, allowDetach, volumes }: ComposeOptions): void {
+function refuseComposeOptions(options: ComposeOptions): void {
+  const { profile, envFile, pull, build, removeOrphans, allowDetach, volumes } = options
   const given = [
     profile && '--profile',
     envFile && '--env-file',
+    pull && '--pull',
     build === false && '--no-build',
     removeOrphans && '--remove-orphans',
     allowDetach && '--allow-detach',

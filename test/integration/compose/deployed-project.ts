@@ -2,9 +2,9 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
+import type { TestServer } from '../../support/api-server.ts'
 import { type CommandResult, type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
 import { type ProjectFiles, writeFiles, writeProject } from '../../support/compose.ts'
-import type { ControlPlane } from '../../support/control-plane.ts'
 import type { Json } from '../../support/raw-api.ts'
 import { createTenant } from '../../support/team.ts'
 
@@ -48,7 +48,7 @@ const namespaceOf = (name: string): string => name.replaceAll('_', '-')
 
 /** Its commands run as a tenant of its namespace. Prefer it, unless the test is about the Namespace itself. */
 export async function createTenantProject(
-  fleet: ControlPlane,
+  fleet: TestServer,
   name: string,
   files: ProjectFiles = {},
 ): Promise<DeployedProject> {
@@ -57,7 +57,7 @@ export async function createTenantProject(
 }
 
 /** Its commands run with the fleet's kubeconfig, so an apply creates the namespace. */
-export function createProject(fleet: ControlPlane, name: string, files: ProjectFiles = {}): DeployedProject {
+export function createProject(fleet: TestServer, name: string, files: ProjectFiles = {}): DeployedProject {
   const directory = writeProject(name, files)
   const file = join(directory, 'compose.yaml')
   const namespace = namespaceOf(name)

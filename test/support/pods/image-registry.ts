@@ -8,17 +8,21 @@ import { sandboxImage } from '../../../node-agent/pods/sandbox-image.ts'
 export interface ImageRegistry extends AsyncDisposable {
   /** `127.0.0.1:PORT`. Requests for `…/silent` hang, and `…/missing` is not found. */
   readonly host: string
+  /** Moves all tags of the repository to a new image, and returns its digest. */
+  push(name: string, architecture?: string): string
 }
 
 const digestOf = (bytes: Buffer) => `sha256:${createHash('sha256').update(bytes).digest('hex')}`
 const TYPE = 'application/vnd.docker'
 
-function imageNamed(name: string) {
+type Image = ReturnType<typeof imageNamed>
+
+function imageNamed(name: string, architecture = process.arch === 'x64' ? 'amd64' : (process.arch as string)) {
   const { archive } = sandboxImage()
   const layer = gzipSync(archive)
   const config = Buffer.from(
     JSON.stringify({
-      architecture: { x64: 'amd64' }[process.arch as string] ?? process.arch,
+      architecture,
       os: 'linux',
       config: { Entrypoint: ['/pause'], Labels: { name } },
       rootfs: { type: 'layers', diff_ids: [digestOf(archive)] },
@@ -34,10 +38,12 @@ function imageNamed(name: string) {
   return { manifest: Buffer.from(JSON.stringify(manifest)), blobs: [config, layer] }
 }
 
-function respond(url: string, response: ServerResponse): void {
+function respond(url: string, pushed: ReadonlyMap<string, readonly Image[]>, response: ServerResponse): void {
   const [, name = '', kind, reference] = /^\/v2\/(.+)\/(manifests|blobs)\/(.+)$/.exec(url) ?? []
   if (name === 'silent') return
-  const { manifest, blobs } = imageNamed(name)
+  const images = [...(pushed.get(name) ?? []), imageNamed(name)]
+  const manifest = (images.find((image) => digestOf(image.manifest) === reference) ?? images[0])?.manifest
+  const blobs = images.flatMap((image) => image.blobs)
   const body = kind === 'manifests' ? manifest : blobs.find((blob) => digestOf(blob) === reference)
   if (kind !== undefined && (name === 'missing' || body === undefined)) return void response.writeHead(404).end('{}')
   const type = kind === 'manifests' ? `${TYPE}.distribution.manifest.v2+json` : 'application/octet-stream'
@@ -54,13 +60,21 @@ function respond(url: string, response: ServerResponse): void {
 
 /** With `login` (`username:password`), the registry requires basic authentication. */
 export async function startImageRegistry(login?: string): Promise<ImageRegistry> {
+  /** By repository, newest first. */
+  const pushed = new Map<string, readonly Image[]>()
   const server = createServer(({ url = '', headers }, response) => {
-    if (login === undefined || headers.authorization === `Basic ${btoa(login)}`) respond(url, response)
+    if (login === undefined || headers.authorization === `Basic ${btoa(login)}`) respond(url, pushed, response)
     else response.writeHead(401, { 'www-authenticate': 'Basic realm="test"' }).end('{}')
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   return {
     host: `127.0.0.1:${(server.address() as AddressInfo).port}`,
+    push: (name, architecture) => {
+      const earlier = pushed.get(name) ?? []
+      const image = imageNamed(`${name}-${earlier.length}`, architecture)
+      pushed.set(name, [image, ...earlier])
+      return digestOf(image.manifest)
+    },
     [Symbol.asyncDispose]: async () => {
       server.closeAllConnections()
       server.close()

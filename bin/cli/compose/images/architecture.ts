@@ -1,7 +1,9 @@
 /** Checks that the machines can run the images from the user's Docker. */
+
 import { canRun } from '../../../../lib/images/holders.ts'
 import type { Session } from '../../client/session.ts'
 import { fleetArchitectures } from '../../images/index.ts'
+import { ProjectError } from '../error.ts'
 import { inspectPlatform } from './docker.ts'
 import type { LocalImage } from './local-image.ts'
 import type { ProjectImage } from './project-images.ts'
@@ -17,7 +19,7 @@ export async function matchArchitectures(
   for (const image of found) images.push(await selectPlatform(image, architectures, session.signal))
   const problems = images.flatMap((image) => checkArchitecture(image, image.local, architectures) ?? [])
   const messages = problems.map(({ message }) => message)
-  if (problems.some(({ isFatal }) => isFatal)) throw new Error(messages.join('\n'))
+  if (problems.some(({ isFatal }) => isFatal)) throw new ProjectError(messages)
   return { images, warnings: messages }
 }
 

@@ -4,6 +4,7 @@ import { spawn } from 'node:child_process'
 import { Readable, type Writable } from 'node:stream'
 import { type CommandResult, isProgramMissing, run } from '../../../../lib/os/command.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
+import { ProjectError } from '../error.ts'
 import type { ComposeProject } from '../project.ts'
 import { LocalImage } from './local-image.ts'
 
@@ -43,7 +44,7 @@ export async function inspectImage(name: string, signal: AbortSignal): Promise<L
   const { code, stdout, stderr } = await docker(['image', 'inspect', '--', name], COMMAND_TIMEOUT_MS, signal)
   if (code === 0) return LocalImage.parse(JSON.parse(stdout)[0])
   if (/no such image|image not known/i.test(stderr)) return undefined
-  throw new Error(`Docker cannot inspect the image ${name}: ${lastLine(stderr)}`)
+  throw new ProjectError(`Docker cannot inspect the image ${name}: ${lastLine(stderr)}`)
 }
 
 /** Of an image for several platforms, Docker otherwise uses its own. Undefined if the image or Docker lacks the choice. */
@@ -85,7 +86,7 @@ export async function buildServices(
   const code = await new Promise<number | null>((resolve, reject) => child.on('error', reject).on('close', resolve))
   if (code === 0) return
   const cause = code === null ? 'was killed or timed out' : 'failed'
-  throw new Error(
+  throw new ProjectError(
     `the build of ${services.join(', ')} ${cause}, and the fleet is unchanged; fix the error above and apply again`,
   )
 }
@@ -99,7 +100,7 @@ export async function withTags<T>(
   try {
     for (const [name, id] of tags) {
       const { code, stderr } = await docker(['tag', id, name], COMMAND_TIMEOUT_MS, signal)
-      if (code !== 0) throw new Error(`Docker cannot tag the image ${name}: ${lastLine(stderr)}`)
+      if (code !== 0) throw new ProjectError(`Docker cannot tag the image ${name}: ${lastLine(stderr)}`)
     }
     return await work()
   } finally {
@@ -125,7 +126,8 @@ export function saveImages(names: readonly string[], platform: string | undefine
     const exited = new Promise<number | null>((resolve) => child.on('close', resolve))
     try {
       yield* child.stdout
-      if ((await exited) !== 0) throw new Error(`"docker save" failed: ${lastLine(errorOutput) || 'it was killed'}`)
+      if ((await exited) !== 0)
+        throw new ProjectError(`"docker save" failed: ${lastLine(errorOutput) || 'it was killed'}`)
     } finally {
       child.kill()
     }

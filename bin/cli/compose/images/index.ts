@@ -1,21 +1,31 @@
-/** Provides the images of a Compose project that no registry has, from the user's Docker. */
+/** Chooses the image of each service: a build from the user's Docker, or a registry's image by its digest. */
+
 import type { Readable } from 'node:stream'
 import { toNamespaceReference } from '../../../../crds/image/reference.ts'
+import { isApiError } from '../../../../lib/client/api-error.ts'
 import type { LoadResult } from '../../../../lib/server-api/namespace-images.ts'
+import { errorMessage } from '../../../../lib/util/errors.ts'
 import { groupBy } from '../../../../lib/util/group-by.ts'
-import type { Session } from '../../client/session.ts'
 import { openProjectStore } from '../../images/index.ts'
-import { step } from '../../terminal/progress.ts'
+import { isServiceWorkload, type ProjectState } from '../deploy/state.ts'
+import { ProjectError } from '../error.ts'
 import { namespaceName } from '../mapping/names.ts'
+import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject } from '../project.ts'
 import { matchArchitectures } from './architecture.ts'
-import { listDeployedImages } from './deployed.ts'
+import { mainContainer } from './deployed-service.ts'
 import { saveImages, withTags } from './docker.ts'
 import { buildReference, isBuildReference } from './local-image.ts'
-import type { ProjectImage } from './project-images.ts'
+import { collectProblems } from './machine-pulls.ts'
+import { savePins, toPinnedReferences } from './pin-record.ts'
+import { choosePins, type ImageContext, omitLoadedImages } from './pins.ts'
+import { listProjectImages, type ProjectImage } from './project-images.ts'
+import { overridePolicy } from './pull-policy.ts'
 import { type FoundImage, resolveImages } from './resolve.ts'
 
-export interface ImageOptions {
+export interface ImageOptions extends Pick<ComposeOptions, 'pull'> {
+  /** The services whose tags may be resolved. The others keep the digests that they have. */
+  readonly services: ReadonlySet<string>
   /** Builds on the user's Docker as usual, but sends nothing. */
   readonly dryRun?: boolean | undefined
   readonly noBuild?: boolean | undefined
@@ -27,6 +37,8 @@ export interface PreparedImages {
   readonly warnings: readonly string[]
   /** Sends the images that the fleet lacks, once the namespace exists. Rejects if no machine received them. */
   send(): Promise<void>
+  /** Stores the digests for later applies, once the namespace exists. */
+  record(): Promise<void>
 }
 
 interface Choice {
@@ -39,13 +51,41 @@ interface Build extends Choice {
   readonly image: FoundImage
 }
 
-/** Writes nothing to the fleet. Rejects if an image cannot be built, or if no machine can run it. */
+/** Writes nothing to the fleet. Rejects if an image cannot be built or found, or if no machine can run it. */
 export async function prepareImages(
-  session: Session,
+  context: ImageContext,
   project: ComposeProject,
-  { dryRun = false, noBuild = false }: ImageOptions = {},
+  options: ImageOptions,
 ): Promise<PreparedImages> {
-  const { found, absent, warnings } = await resolveImages(session, project, noBuild)
+  const { session, state, recorded, report } = context
+  const entries = Object.entries(project.services).filter(([name]) => options.services.has(name))
+  const selected = new Map(entries.map(([name, settings]) => [name, overridePolicy(settings, options.pull)]))
+  const services = { ...project.services, ...Object.fromEntries(selected) }
+  const [builds, pullable] = await Promise.all([
+    prepareBuilds(context, { ...project, services }, options),
+    omitLoadedImages(session, state.namespace, listProjectImages(project)),
+  ])
+  const pulled = pullable.filter(({ service }) => !builds.references.has(service))
+  const pins = (await collectProblems(pulled.map((image) => choosePins({ ...context, selected }, image)))).flat()
+  return {
+    ...builds,
+    references: new Map([...toPinnedReferences(project, pins), ...builds.references]),
+    record: () =>
+      savePins(session, state.namespace, recorded, pins).catch((error: unknown) => {
+        // A quota may forbid the record. The workloads have the digests too, but an outdated record would override them.
+        if (recorded.length > 0 || !isApiError(error, 403)) throw error
+        report.warn(`the images' digests will not outlast "flotilla compose down": ${errorMessage(error)}`)
+      }),
+  }
+}
+
+async function prepareBuilds(
+  context: ImageContext,
+  project: ComposeProject,
+  { dryRun = false, noBuild = false }: ImageOptions,
+): Promise<Omit<PreparedImages, 'record'>> {
+  const { session, state, report } = context
+  const { found, absent, warnings } = await resolveImages(context, project, noBuild)
   const store = await openProjectStore(session, namespaceName(project.name))
   const unbuiltNames = absent.filter(({ settings }) => settings.image === undefined).map(({ name }) => name)
   // A project that uses only registries needs no permission to list images.
@@ -57,7 +97,7 @@ export async function prepareImages(
     image,
     reference: buildReference(project.name, image.name, image.local),
   }))
-  const existing = await chooseExistingImages(session, project.name, absent, available)
+  const existing = chooseExistingImages(state, project.name, absent, available)
   const choices: Choice[] = [...builds, ...existing]
   const unsent = builds.filter(({ reference }) => !available.has(reference))
   if (unsent.length > 0) await store.requirePermission()
@@ -67,21 +107,21 @@ export async function prepareImages(
     warnings: [...warnings, ...runnable.warnings, ...choices.flatMap(({ warning }) => warning ?? [])],
     send: async () => {
       for (const [platform, group] of groupBy(unsent, ({ image }) => image.platform)) {
-        if (dryRun) session.out.note(`would send ${listNames(group)}`)
-        else await sendBuilds(session, group, platform, (archive) => store.send(archive, kept))
+        if (dryRun) report.note(`would send ${listNames(group)}`)
+        else await sendBuilds(context, group, platform, (archive) => store.send(archive, kept))
       }
     },
   }
 }
 
 /** An apply from another host, or while Docker is stopped, must not replace a build with a name that no registry has. */
-async function chooseExistingImages(
-  session: Session,
+function chooseExistingImages(
+  state: ProjectState,
   projectName: string,
   images: readonly ProjectImage[],
   available: ReadonlySet<string>,
-): Promise<Choice[]> {
-  const deployed = images.length > 0 ? await listDeployedImages(session, projectName) : []
+): Choice[] {
+  const deployed = state.own.filter(isServiceWorkload).flatMap(({ object }) => mainContainer(object)?.image ?? [])
   return images.flatMap((image): Choice[] => {
     const { name, service, settings } = image
     const reference = deployed.find((candidate) => isBuildReference(candidate, projectName, name))
@@ -94,7 +134,7 @@ async function chooseExistingImages(
     const namespace = namespaceName(projectName)
     const loaded = [toNamespaceReference(namespace, name), name].find((candidate) => available.has(candidate))
     if (loaded !== undefined) return [{ image, reference: loaded }]
-    throw new Error(
+    throw new ProjectError(
       `service ${service}: neither your Docker nor the fleet has the image ${name}; apply without --no-build, ` +
         `or use "flotilla image load -n ${namespace}"`,
     )
@@ -107,19 +147,18 @@ function listNames(builds: readonly Build[]): string {
 
 /** One archive holds all images, so that the layers which they share are sent once. */
 async function sendBuilds(
-  session: Session,
+  { session: { signal }, report }: ImageContext,
   builds: readonly Build[],
   platform: string | undefined,
   sendArchive: (archive: Readable) => Promise<LoadResult>,
 ): Promise<void> {
-  const { out, signal } = session
   const tags = new Map(builds.map(({ image, reference }) => [reference, image.local.Id]))
   const send = () => sendArchive(saveImages([...tags.keys()], platform, signal))
   const title = `sending ${listNames(builds)}`
-  const { loaded, skipped, failed, warnings } = await step(out, title, () => withTags(tags, send, signal))
-  out.note(`loaded on ${loaded.map(({ machine }) => machine).join(', ')}`)
-  for (const { machine, reason } of skipped) out.note(`skipped ${machine}: ${reason}`)
+  const { loaded, skipped, failed, warnings } = await report.step(title, () => withTags(tags, send, signal))
+  report.note(`loaded on ${loaded.map(({ machine }) => machine).join(', ')}`)
+  for (const { machine, reason } of skipped) report.note(`skipped ${machine}: ${reason}`)
   for (const { machine, reason } of failed)
-    out.note(`Warning: ${machine} will copy the image from another machine when it needs it: ${reason}`)
-  for (const warning of warnings) out.note(`Warning: ${warning}`)
+    report.warn(`${machine} will copy the image from another machine when it needs it: ${reason}`)
+  for (const warning of warnings) report.warn(warning)
 }

@@ -1,11 +1,12 @@
 /** Finds or builds each image of a project on the user's Docker. */
+
 import { limiter } from '../../../../lib/async/limiter.ts'
-import type { Session } from '../../client/session.ts'
-import { step } from '../../terminal/progress.ts'
+import { ProjectError } from '../error.ts'
 import type { ComposeProject } from '../project.ts'
 import { buildServices, findDockerProblem, inspectImage, tryPull } from './docker.ts'
 import type { LocalImage } from './local-image.ts'
 import { addOrigin } from './origin.ts'
+import type { ImageContext } from './pins.ts'
 import { findPlanWarnings, planImage } from './plan.ts'
 import { listProjectImages, type ProjectImage } from './project-images.ts'
 
@@ -28,11 +29,11 @@ const CONCURRENT_INSPECTIONS = 4
 
 /** Rejects with all reasons, before the first build, if any image cannot be built. */
 export async function resolveImages(
-  session: Session,
+  context: ImageContext,
   project: ComposeProject,
   noBuild: boolean,
 ): Promise<ResolvedImages> {
-  const { signal } = session
+  const { signal } = context.session
   const dockerProblem = await findDockerProblem(signal)
   const limit = limiter(CONCURRENT_INSPECTIONS)
   const inspect = async ({ name }: ProjectImage): Promise<LocalImage | undefined> => {
@@ -48,7 +49,7 @@ export async function resolveImages(
     }),
   )
   const reasons = planned.flatMap(({ plan }) => (plan.source === 'none' ? plan.reason : []))
-  if (reasons.length > 0) throw new Error(reasons.join('\n'))
+  if (reasons.length > 0) throw new ProjectError(reasons)
 
   const found: FoundImage[] = []
   const absent: ProjectImage[] = []
@@ -57,35 +58,42 @@ export async function resolveImages(
     if (plan.source === 'local') found.push({ ...image, local: plan.local })
     else if (plan.source === 'fleet') absent.push(image)
     else if (plan.source === 'build') unbuilt.push(image)
-    else if (plan.source === 'pull-or-build' && !(await pull(session, image))) unbuilt.push(image)
+    else if (plan.source === 'pull-or-build' && !(await pull(context, image))) unbuilt.push(image)
     else if (image.settings.build !== undefined && !noBuild)
-      session.out.note(`${image.service} uses ${image.name} from its registry; to build it, set "pull_policy: build"`)
+      context.report.note(
+        `${image.service} uses ${image.name} from its registry; to build it, set "pull_policy: build"`,
+      )
   }
-  found.push(...(await build(session, project, unbuilt)))
+  found.push(...(await build(context, project, unbuilt)))
   return { found, absent, warnings: planned.flatMap(({ warnings }) => warnings) }
 }
 
 /** Resolves with whether the registry provided the image. */
-async function pull({ out, signal }: Session, { name, settings }: ProjectImage): Promise<boolean> {
-  const failure = await step(out, `pulling ${name}`, () => tryPull(name, settings.platform, signal))
-  if (failure !== undefined) out.note(`${name} is built instead, because it cannot be pulled: ${failure}`)
+async function pull(
+  { session: { signal }, recorded, report }: ImageContext,
+  { name, settings }: ProjectImage,
+): Promise<boolean> {
+  // A tag that is pinned stays the registry's, also on a host that cannot reach it.
+  if (recorded.some(({ image }) => image === name)) return true
+  const failure = await report.step(`pulling ${name}`, () => tryPull(name, settings.platform, signal))
+  if (failure !== undefined) report.note(`${name} is built instead, because it cannot be pulled: ${failure}`)
   return failure === undefined
 }
 
 async function build(
-  { io, out, signal }: Session,
+  { session: { io, signal }, report }: ImageContext,
   project: ComposeProject,
   images: readonly ProjectImage[],
 ): Promise<FoundImage[]> {
   if (images.length === 0) return []
   const services = images.map(({ service }) => service)
-  out.note(`building ${services.join(', ')}`)
+  report.note(`building ${services.join(', ')}`)
   await buildServices(project, services, io.stderr, signal)
   const built: FoundImage[] = []
   for (const image of images) {
     const local = await inspectImage(image.name, signal)
     if (local === undefined)
-      throw new Error(
+      throw new ProjectError(
         `Compose built service ${image.service}, but Docker has no image ${image.name}; ` +
           'choose a builder that loads its results, with "docker buildx use default"',
       )

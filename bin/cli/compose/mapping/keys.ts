@@ -30,7 +30,10 @@ const NO_LABELS = 'objects get only the labels of the project'
 
 const PROCESS_RULES: readonly KeyRule[] = [
   honored('extends env_file label_file profiles', 'resolved by Compose'),
-  honored('image build platform pull_policy', 'a periodic pull policy pulls at every start, with a warning'),
+  honored(
+    'image build platform pull_policy pull_refresh_after',
+    'a tag keeps its digest until the pull policy or a pull renews it',
+  ),
   honored('entrypoint command working_dir tty stdin_open init', 'as in Docker'),
   honored('environment', 'a Secret'),
   honored('user group_add', '`group_add` takes only numbers'),
@@ -55,7 +58,6 @@ const PROCESS_RULES: readonly KeyRule[] = [
   honored('attach develop', 'they affect only `docker compose up` and `watch` on your host'),
   warning('labels deploy.labels', 'no program on the fleet reads them; for a proxy\'s routes, use "x-flotilla"'),
   warning('logging', 'the machine keeps 50 MiB of logs for each container; read them with "flotilla logs"'),
-  warning('pull_refresh_after', 'use "pull_policy: always" to pull at every start'),
   warning(nested('deploy.restart_policy', 'delay window'), 'restarts back off exponentially'),
   warning(
     `deploy.rollback_config ${nested('deploy.update_config', 'delay failure_action monitor max_failure_ratio')}`,

@@ -1,7 +1,9 @@
 /** Maps what a container runs: its image, arguments, environment, health check and hooks. Pure. */
+
 import { IMAGE_HEALTH_CHECK } from '../../../../crds/kubernetes/docker-annotations.ts'
 import { type CommandKey, secretArgumentName } from '../../../../crds/kubernetes/secret-arguments.ts'
 import { configKey, environmentName } from '../../../../crds/kubernetes/shared/names.ts'
+import { refreshIntervalMs } from '../images/pull-policy.ts'
 import type { ComposeHook } from '../schema.ts'
 import { type ContainerFields, type ServiceContext, type ServicePart, sortedEntries } from './context.ts'
 import { parseDurationSeconds } from './duration.ts'
@@ -47,13 +49,12 @@ export function mapProcess(context: ServiceContext): ServicePart {
   }
 }
 
-function mapImage({ name, service, project, images, report }: ServiceContext): ContainerFields {
-  const built = images.get(name)
-  if (built !== undefined) return { image: built, imagePullPolicy: 'IfNotPresent' }
+function mapImage({ name, service, project, images }: ServiceContext): ContainerFields {
+  const resolved = images.get(name)
+  if (resolved !== undefined) return { image: resolved, imagePullPolicy: 'IfNotPresent' }
   const { image = `${project.name}-${name}`, pull_policy: policy = 'missing' } = service
-  const isPeriodic = /^(?:daily|weekly|refresh|every_)/.test(policy)
-  if (isPeriodic) report.warn('pull_policy', `${policy} is not supported: the image is pulled at every start`)
-  if (isPeriodic || policy === 'always') return { image, imagePullPolicy: 'Always' }
+  // Without a digest, only a container's start can renew the image.
+  if (Number.isFinite(refreshIntervalMs(service))) return { image, imagePullPolicy: 'Always' }
   return { image, imagePullPolicy: policy === 'never' ? 'Never' : 'IfNotPresent' }
 }
 

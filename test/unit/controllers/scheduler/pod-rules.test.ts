@@ -1,9 +1,11 @@
 /** Placement rules for Pods. The rules for Units are tested in rules.test.ts. */
+
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import type { Storage } from '../../../../controllers/scheduler/volume-claims.ts'
+import { CONFIG_HASH } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../../../crds/machine/volume-directories.ts'
@@ -263,5 +265,21 @@ for (const [title, pods, expect, machines = THREE] of rows)
   test(title, () => {
     assert.equal(plan({ units: asUnits(pods), machines, assumed: new Map() }).map(brief), expect)
   })
+
+test('a machine that has pulled the image of a template attracts one of its pods', () => {
+  const plain = host('m2', 'a')
+  const machines = [host('m1', 'a'), { ...plain, status: { ...plain.status, preparedTemplates: ['default/abc'] } }]
+  const replica = (name: string, spec: object = {}, namespace = 'default'): Pod => {
+    const object = pod(name, spec, {}, namespace)
+    return { ...object, metadata: { ...object.metadata, annotations: { [CONFIG_HASH]: 'abc' } } }
+  }
+  const place = (...pods: Pod[]): unknown[] =>
+    plan({ units: asUnits(pods), machines, assumed: new Map() }).flatMap((action) =>
+      action.do === 'bind' ? [action.machine] : [],
+    )
+  assert.equal(place(pod('load', on('m2')), replica('first')), ['m2'])
+  assert.equal(place(replica('first', on('m2')), replica('second')), ['m1'])
+  assert.equal(place(replica('stranger', {}, 'other')), ['m1'])
+})
 
 test.run()

@@ -333,6 +333,7 @@ const TESTED_SEPARATELY = [
   'podAffinity',
   'podNetwork',
   'podSpread',
+  'preparedImage',
   'pressure',
   'resourceClaims',
   'runsPods',

@@ -9,6 +9,7 @@ import {
 } from '../../../../../bin/cli/compose/images/local-image.ts'
 import { planImage, type Situation } from '../../../../../bin/cli/compose/images/plan.ts'
 import type { ProjectImage } from '../../../../../bin/cli/compose/images/project-images.ts'
+import { refreshIntervalMs } from '../../../../../bin/cli/compose/images/pull-policy.ts'
 import type { ComposeService } from '../../../../../bin/cli/compose/project.ts'
 
 const test = suite('the images of a Compose project')
@@ -104,6 +105,12 @@ test('a mixed fleet causes a warning unless the service names its platform', () 
   assert.is(check({})?.isFatal, false)
   assert.match(check({})?.message ?? '', '"platform: linux/amd64"')
   assert.is(check({ platform: 'linux/amd64' }), undefined)
+})
+
+test('a pull policy decides how long a digest stays valid', () => {
+  const hours = (policy?: string): number => refreshIntervalMs({ pull_policy: policy }) / 3_600_000
+  assert.equal(['always', 'daily', 'weekly', 'every_90m', 'every_1w2d3h'].map(hours), [0, 24, 168, 1.5, 219])
+  for (const policy of [undefined, 'missing', 'if_not_present', 'never', 'build']) assert.is(hours(policy), Infinity)
 })
 
 test.run()

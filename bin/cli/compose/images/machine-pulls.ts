@@ -1,0 +1,130 @@
+/** Has machines resolve and pull images. They have the namespace's pull secrets, and a route to the registry. */
+import { setMaxListeners } from 'node:events'
+import { isGeneratedBuild } from '../../../../crds/image/reference.ts'
+import { IMAGE_PULLS } from '../../../../crds/machine/agent-features.ts'
+import { PULL_PARAMETER, type PullRequest, type PullResult } from '../../../../lib/agent-api/image-pulls.ts'
+import { attachImageSession } from '../../../../lib/agent-api/images.ts'
+import { isApiError } from '../../../../lib/client/api-error.ts'
+import { captureOutput } from '../../../../lib/client/exec.ts'
+import { namespaceImagesPath } from '../../../../lib/server-api/namespace-images.ts'
+import { errorMessage } from '../../../../lib/util/errors.ts'
+import { readFleetInfo } from '../../client/fleet-info.ts'
+import { printable } from '../../terminal/output.ts'
+import type { Client } from '../../workloads/members.ts'
+import type { ProjectState } from '../deploy/state.ts'
+import { ProjectError } from '../error.ts'
+import type { Reporter } from '../report.ts'
+
+export interface PullContext {
+  readonly session: Client
+  readonly state: ProjectState
+  readonly report: Reporter
+}
+
+export interface MachinePull {
+  /** Named in messages. */
+  readonly service: string
+  readonly request: PullRequest
+  /** In order of preference. */
+  readonly machines: readonly string[]
+  /** How many of them should succeed. Default: 1. */
+  readonly count?: number
+  /** Only resolves the name. */
+  readonly isDryRun?: boolean
+  readonly onProgress?: (machine: string, downloadedBytes: number) => void
+}
+
+export interface MachineResult extends PullResult {
+  readonly machine: string
+}
+
+/** After this many refusals, further machines only check whether they have the image, which spares its registry. */
+const MAX_REGISTRY_REFUSALS = 3
+const OLD_FLEET_WARNING =
+  'a server or agent is too old to pin tags to digests, and to pull images before containers stop; run "flotilla upgrade"'
+
+/**
+ * Moves on to the next machine after each failure, and returns the successes. Rejects if refusals leave too few of
+ * them. A machine that is unavailable only causes a warning, so the result may be empty.
+ */
+export async function pullOnMachines(context: PullContext, pull: MachinePull): Promise<MachineResult[]> {
+  const { service, request, count = 1 } = pull
+  const remaining = await selectCapable(context, pull.machines)
+  const successes: MachineResult[] = []
+  const refusals: MachineResult[] = []
+  while (successes.length < count && remaining.length > 0) {
+    const sparesRegistry = refusals.length >= MAX_REGISTRY_REFUSALS
+    if (sparesRegistry && request.policy === 'Always') break
+    const attempt: MachinePull = sparesRegistry ? { ...pull, request: { ...request, policy: 'Never' } } : pull
+    const machines = remaining.splice(0, count - successes.length)
+    const results = await Promise.all(machines.map((machine) => tryMachine(context, machine, attempt)))
+    for (const result of results) {
+      if (result?.refusal !== undefined) refusals.push(result)
+      else if (result) successes.push(result)
+    }
+  }
+  const [first] = refusals
+  if (first === undefined) return successes
+  const problem = `service ${service}: ${first.machine} cannot pull ${request.image}: ${printable(first.refusal ?? '')}`
+  if (successes.length < count) throw new ProjectError(`${problem}; ${describeRemedy(context, request)}`)
+  context.report.warn(`${problem}; the service cannot move there`)
+  return successes
+}
+
+/** The machines that accept pods, after the preferred ones. Each architecture comes early, since an image may have one. */
+export async function listCandidates({ session }: PullContext, preferred: readonly string[]): Promise<string[]> {
+  const { machines = [] } = await readFleetInfo(session)
+  const available = machines.filter(({ acceptsPods }) => acceptsPods)
+  const firstOfEach = available.filter(
+    (one) => one === available.find((each) => each.architecture === one.architecture),
+  )
+  return [...new Set([...preferred, ...[...firstOfEach, ...available].map(({ name }) => name)])]
+}
+
+/** Waits for all, so that the user sees every problem at once. */
+export async function collectProblems<T>(tasks: readonly Promise<T>[]): Promise<T[]> {
+  const outcomes = await Promise.allSettled(tasks)
+  const errors: unknown[] = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason] : []))
+  if (errors.length > 0 && errors.every((error) => error instanceof ProjectError))
+    throw new ProjectError(errors.flatMap(({ problems }) => problems))
+  return await Promise.all(tasks)
+}
+
+async function selectCapable({ session, report }: PullContext, names: readonly string[]): Promise<string[]> {
+  const { features, machines = [] } = await readFleetInfo(session)
+  const isServerOld = !features.includes('ImagePulls')
+  const reported = names.flatMap((name) => machines.find((each) => each.name === name && each.agentFeatures) ?? [])
+  const capable = reported.filter(({ agentFeatures }) => !isServerOld && agentFeatures?.includes(IMAGE_PULLS))
+  if (isServerOld || capable.length < reported.length) report.warn(OLD_FLEET_WARNING)
+  return capable.map(({ name }) => name)
+}
+
+/** Undefined if the machine is unavailable. An interruption closes the session, which cancels the pull. */
+async function tryMachine(
+  { session: { api, signal }, state, report }: PullContext,
+  machine: string,
+  { request, isDryRun, onProgress }: MachinePull,
+): Promise<MachineResult | undefined> {
+  const query = new URLSearchParams({ machine, [PULL_PARAMETER]: JSON.stringify(request) })
+  if (isDryRun) query.set('dryRun', 'All')
+  const stderr = async (line: Buffer): Promise<void> => onProgress?.(machine, Number(line.toString()))
+  // Many sessions run at once, and each listens to the signal.
+  setMaxListeners(0, signal)
+  try {
+    const socket = await api.openSocket(`${namespaceImagesPath(state.namespace)}?${query}`, signal)
+    const { stdout } = await captureOutput((output) => attachImageSession(socket, { ...output, stderr }, signal))
+    return { ...(JSON.parse(stdout) as PullResult), machine }
+  } catch (error) {
+    signal.throwIfAborted()
+    if (isApiError(error, 400)) return { machine, refusal: errorMessage(error) }
+    const place = isApiError(error, 403) ? '' : ` on ${machine}`
+    report.warn(`images were not resolved or pulled in advance${place}: ${printable(errorMessage(error))}`)
+    return undefined
+  }
+}
+
+function describeRemedy({ state }: PullContext, { image }: PullRequest): string {
+  if (isGeneratedBuild(image)) return 'no container was stopped'
+  const check = `check "image", "platform" and the pull secret of the namespace ${state.namespace}`
+  return image.includes('@') ? `${check}, or resolve the tag again with "--pull always"` : check
+}
