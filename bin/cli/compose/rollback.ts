@@ -1,15 +1,17 @@
 /** `flotilla compose rollback`: returns a whole project to its previous apply, without that apply's files. */
 
-import { checkDetachments } from './data/check.ts'
-import { reviewPlan } from './deploy/rollout-review.ts'
 import type { Session } from '../client/session.ts'
 import { isDryRun } from '../objects/apply.ts'
+import { checkDetachments } from './data/check.ts'
 import { executePlan } from './deploy/execute.ts'
 import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
 import { findProblems, hasChanges, type Prepared } from './deploy/prepare.ts'
+import { type PlanReview, reviewPlan } from './deploy/rollout-review.ts'
 import { readProjectState } from './deploy/state.ts'
 import { reportDryRun, reportPlan, reportResult } from './deploy/summary.ts'
 import { ProjectError } from './error.ts'
+import { restorePins } from './images/pin-record.ts'
+import { pullAhead } from './images/pull-ahead.ts'
 import { checkSources, listServices, planRollback } from './revisions/plan.ts'
 import { findRollbackTarget } from './revisions/revision.ts'
 import { readHistory } from './revisions/store.ts'
@@ -25,13 +27,15 @@ export async function rollbackProject(session: Session, projectName: string, opt
       await reportDryRun(operation, prepared.plan)
       return []
     }
+    await pullAhead(operation, prepared.plan, prepared.machines)
+    await restorePins(operation.transaction.session, prepared.plan)
     await executePlan(operation, prepared)
     await reportResult(operation, prepared)
     return prepared.plan.manifests
   })
 }
 
-async function prepareRollback(operation: Operation): Promise<Prepared> {
+async function prepareRollback(operation: Operation): Promise<Prepared & PlanReview> {
   const { projectName, transaction } = operation
   const state = await readProjectState(transaction.session, projectName)
   if (state.own.length === 0) throw new ProjectError(`the project ${projectName} is not deployed`)
@@ -51,6 +55,6 @@ async function prepareRollback(operation: Operation): Promise<Prepared> {
   if (problems.length > 0) throw new ProjectError(problems)
   // A failed apply may have changed nothing but the history.
   const isChanging = hasChanges(transaction, plan) || history.unfinished !== undefined
-  const { warnings } = await reviewPlan(transaction, plan)
-  return { plan, restored, isChanging, warnings }
+  const { warnings, machines } = await reviewPlan(transaction, plan)
+  return { plan, restored, isChanging, warnings, machines }
 }

@@ -70,7 +70,7 @@ test('a tag keeps its digest for new services, after a delete, and without its r
   assert.equal(await cleaner.clean(0, Number.EPSILON), [])
 
   await own[Symbol.asyncDispose]()
-  await project.delete(0, '--wait=false')
+  assert.match((await project.flotilla(`delete -f ${project.directory}/compose.yaml --wait=false`)).stderr, 'digests')
   project.write({ api: { image }, worker: { image } })
   await project.apply(0)
   assert.equal(new Set(await listImages(project)), new Set([pinned]))
@@ -103,7 +103,6 @@ test('images that cannot be pulled or run are all reported, and change nothing',
     absent: { image: `${registry.host}/absent:1`, pull_policy: 'never' },
   })
   const { stderr } = await project.apply(1)
-  console.log(stderr)
   for (const text of ['service typo: m1 cannot pull', 'architecture wasm', '"never"']) assert.match(stderr, text)
   assert.equal(await project.names('deployments,services'), [])
 })

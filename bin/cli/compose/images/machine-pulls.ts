@@ -123,7 +123,8 @@ async function tryMachine(
   }
 }
 
-function describeRemedy({ state }: PullContext, { image }: PullRequest): string {
+function describeRemedy({ state }: PullContext, { image, policy }: PullRequest): string {
+  if (policy === 'Never') return 'allow the pull, or use "flotilla image load"'
   if (isGeneratedBuild(image)) return 'no container was stopped'
   const check = `check "image", "platform" and the pull secret of the namespace ${state.namespace}`
   return image.includes('@') ? `${check}, or resolve the tag again with "--pull always"` : check

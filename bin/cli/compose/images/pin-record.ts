@@ -1,4 +1,5 @@
 /** Stores the digests of a project's tags in a ConfigMap, which outlasts its workloads and is the same for all users. */
+
 import { createHash } from 'node:crypto'
 import * as z from 'zod'
 import { normalizeReference } from '../../../../crds/image/reference.ts'
@@ -9,7 +10,9 @@ import { CONFIG_MAPS, collectionPath, NAMESPACES, objectPath } from '../../../..
 import { tryParseObject } from '../../../../lib/encoding/json.ts'
 import { readObject } from '../../client/objects.ts'
 import type { Client } from '../../workloads/members.ts'
+import type { ProjectPlan } from '../deploy/plan.ts'
 import type { ComposeProject } from '../schema.ts'
+import { findDeployedImage, mainContainer } from './deployed-service.ts'
 
 /** There is one per service, because services that release 0.4.0 deployed may run different images of one tag. */
 const Pin = z.object({
@@ -56,6 +59,18 @@ export async function savePins(
   const ownerReferences = [{ apiVersion: 'v1', kind: NAMESPACES.kind, name: namespace, uid }]
   const body = { apiVersion: 'v1', kind: CONFIG_MAPS.kind, metadata: { name: RECORD_NAME, ownerReferences }, data }
   await api.request('POST', collectionPath(CONFIG_MAPS, namespace), { body, signal })
+}
+
+/** Records the digests that a rollback returns to, so that the next apply does not deploy the rejected image again. */
+export async function restorePins(client: Client, { state, services }: ProjectPlan): Promise<void> {
+  const recorded = await readPins(client, state.namespace)
+  const restored = services.flatMap(({ name: service, workload }) => {
+    const reference = mainContainer(workload.object)?.image ?? ''
+    const [tagged = '', digest] = reference.split('@')
+    const pin = recorded.find((each) => each.service === service && each.image === normalizeReference(tagged))
+    return pin && digest && reference !== findDeployedImage(state, service) ? { ...pin, digest } : []
+  })
+  await savePins(client, state.namespace, recorded, restored)
 }
 
 export async function deletePins({ api, signal }: Client, namespace: string): Promise<void> {
