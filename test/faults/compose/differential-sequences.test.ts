@@ -50,7 +50,11 @@ let fleet: ComposeFleet
 let registry: Registry
 
 const eventually = <T>(what: string, condition: () => Promise<T>) => until(condition, { what, timeoutMs: TIMEOUT_MS })
-const serveRegistry = async (machine: string) => registry.serveTo(await findInitPid(fleet.product.dataDir, machine))
+
+async function serveRegistry(machine: string): Promise<void> {
+  const pid = await eventually(`${machine} runs`, () => findInitPid(fleet.product.dataDir, machine))
+  await registry.serveTo(pid)
+}
 
 test.before(async () => {
   user = await startUserDocker()
