@@ -25,6 +25,9 @@ export const TMPFS = 'flotilla.dev/tmpfs'
 /** On a pod: `UID:GID:MODE` by path, for the files and directories of Secrets that are mounted with a `subPath`. */
 export const FILE_OWNERS = 'flotilla.dev/file-owners'
 
+/** On a pod with one container, if `true`: it starts only when a client attaches, which then gets its exit code. */
+export const START_ON_ATTACH = 'flotilla.dev/start-on-attach'
+
 /** On a Service: comma-separated additional DNS names within its namespace. They may contain `_` and dots. */
 export const SERVICE_ALIASES = 'flotilla.dev/aliases'
 
@@ -82,6 +85,10 @@ export function parseRetryLimit(policy: string): number | undefined {
   if (policy === 'no') return 0
   const match = /^on-failure(?::([1-9]\d*))?$/.exec(policy)
   return match ? Number(match[1] ?? Number.POSITIVE_INFINITY) : undefined
+}
+
+export function startsOnAttach({ metadata }: Annotated): boolean {
+  return metadata?.annotations?.[START_ON_ATTACH] === 'true'
 }
 
 export function wantsDockerDns({ metadata }: Annotated): boolean {

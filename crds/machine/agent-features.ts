@@ -7,6 +7,9 @@ const DOCKER_ANNOTATIONS = 'DockerAnnotations'
 /** The annotations for Docker's init, tmpfs mounts and file owners, and the TUN device of a Compose service. */
 export const DOCKER_CONTAINERS = 'DockerContainers'
 
+/** The annotation `flotilla.dev/start-on-attach`, and the parameters of lib/agent-api/exec-settings.ts. */
+export const DOCKER_SESSIONS = 'DockerSessions'
+
 /** Follows LoadedImages, and copies them from other machines. */
 export const IMAGE_SHARING = 'ImageSharing'
 
@@ -35,6 +38,7 @@ export const RESTART_POLICIES = 'RestartPolicies'
 export const AGENT_FEATURES: readonly string[] = [
   DOCKER_ANNOTATIONS,
   DOCKER_CONTAINERS,
+  DOCKER_SESSIONS,
   IMAGE_SHARING,
   IMAGE_PULLS,
   KUBELET_1_34,

@@ -2,6 +2,7 @@
 
 import type { Logger } from 'pino'
 import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
+import { startsOnAttach } from '../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { mentionsSecretArgument } from '../../crds/kubernetes/secret-arguments.ts'
 import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
@@ -11,6 +12,7 @@ import { errorMessage } from '../../lib/util/errors.ts'
 import { findRetryLimit, restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type IsInRotation, MAX_DEPARTURE_MS, waitForDeparture } from '../services/departures.ts'
+import { connectWaitingClient } from './attached-start.ts'
 import type { ResolvedContents } from './contents.ts'
 import { dockerBackoffMs } from './docker-restarts.ts'
 import { type Engine, type EngineContainer, EngineUnavailableError, type Sandbox } from './engine.ts'
@@ -210,6 +212,8 @@ async function start(
   await tools.sandboxes.dns.write(pod, sandbox)
   await tools.sandboxes.limitPod(pod, sandbox)
   if (sandbox.address) await tools.enforcePolicies(pod, sandbox.address)
+  if (startsOnAttach(pod) && name === pod.spec.containers[0]?.name)
+    await connectWaitingClient(subject.uid, id, tools.signal)
   const run = requestedRun(pod, { id, name, image: container.image ?? '', attempt, sandboxId: sandbox.id })
   await startOnce(run, !isAlwaysRestarted(pod, container), tools).catch((cause: unknown) => {
     if (cause instanceof EngineUnavailableError) throw cause

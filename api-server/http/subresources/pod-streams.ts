@@ -1,6 +1,9 @@
 /** Selects the container for `log`, `exec`, `attach` and `port-forward`. Errors use the kubelet's wording. */
+import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
+import { startsOnAttach } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { PodStatus } from '../../../crds/kubernetes/pod/status.ts'
+import { hasExecSettings, parseExecSettings } from '../../../lib/agent-api/exec-settings.ts'
 import { isTrue } from '../../../lib/http/query.ts'
 import { badRequest, StatusError } from '../../registry/errors.ts'
 
@@ -8,8 +11,22 @@ type ContainerStatus = NonNullable<PodStatus['containerStatuses']>[number]
 
 /** Returns the container's path on the agent. Throws 400 or 404. */
 export function containerPath(pod: Readonly<Pod>, verb: string, query: URLSearchParams): string {
+  if (verb === 'attach' && startsOnAttach(pod) && pod.status?.phase === 'Pending')
+    return `/pods/${pod.metadata.uid}/attach`
+  if (verb === 'exec') checkExecSettings(pod, query)
   const id = verb === 'portforward' ? anyRunning(pod) : idOf(pod, verb, query)
   return `/containers/${id.replace('docker://', '')}/${verb}`
+}
+
+/** In other pods, the permission to exec must not grant more than it does in Kubernetes. */
+function checkExecSettings(pod: Readonly<Pod>, query: URLSearchParams): void {
+  const settings = parseExecSettings(query)
+  if (!hasExecSettings(settings)) return
+  if (!isComposeObject(pod)) refuse('the parameters env, user, workdir and detach require a pod of a Compose project')
+  const { containers, initContainers = [], ephemeralContainers = [] } = pod.spec
+  const scopes = [pod.spec, ...containers, ...initContainers, ...ephemeralContainers]
+  if (settings.user !== undefined && scopes.some(({ securityContext }) => securityContext?.runAsNonRoot))
+    refuse(`pod ${pod.metadata.name} has runAsNonRoot, so a command cannot run as another user`)
 }
 
 /** All containers of a pod share one network namespace. */

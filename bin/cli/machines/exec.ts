@@ -7,11 +7,14 @@ import type { Session } from '../client/session.ts'
 import { findExecTarget } from '../workloads/exec-target.ts'
 import { isSameType } from '../workloads/members.ts'
 
-export interface ExecOptions {
-  readonly namespace?: string
-  readonly container?: string
+export interface StreamOptions {
   readonly stdin?: boolean
   readonly tty?: boolean
+}
+
+export interface ExecOptions extends StreamOptions {
+  readonly namespace?: string
+  readonly container?: string
 }
 
 /** Returns the command's exit code. Rejects if it could not start or the connection was lost. */
@@ -24,9 +27,21 @@ export async function exec(
   const leading = await resolveKindWord(session, [where, ...words.slice(0, 1)], options, MACHINES)
   const [target = where, ...command] = [...leading, ...words.slice(1)]
   if (command.length === 0) throw new Error(`specify a command after --: flotilla exec ${target} -- uptime`)
+  const { path, container } = await resolveDestination(session, target, options)
+  const query = new URLSearchParams(command.map((word): [string, string] => ['command', word]))
+  if (container !== undefined) query.set('container', container)
+  return await connectStreams(session, `${path}/exec`, query, options)
+}
+
+/** Connects the standard streams to the `exec` or `attach` subresource at `path`, and returns the exit code. */
+export async function connectStreams(
+  session: Session,
+  path: string,
+  query: URLSearchParams,
+  options: StreamOptions,
+): Promise<number> {
   const { api, io, out, signal } = session
-  const destination = await resolveDestination(session, target, options)
-  const socket = await api.openSocket(execUrl(session, destination, command, options), signal)
+  const socket = await api.openSocket(`${path}?${withStreams(session, query, options)}`, signal)
   const restore = options.tty ? enterRawMode(session, socket) : () => {}
   const stdin = options.stdin ? io.stdin : undefined
   try {
@@ -64,11 +79,8 @@ async function resolveDestination(session: Session, word: string, { container }:
   return { path: objectPath(PODS, metadata.name, metadata.namespace), container: target.container }
 }
 
-function execUrl({ io }: Session, destination: Destination, command: readonly string[], options: ExecOptions): string {
-  const { path, container } = destination
-  const { stdin, tty } = options
-  const query = new URLSearchParams(command.map((word): [string, string] => ['command', word]))
-  if (container !== undefined) query.set('container', container)
+function withStreams({ io }: Session, parameters: URLSearchParams, { stdin, tty }: StreamOptions): URLSearchParams {
+  const query = new URLSearchParams(parameters)
   if (stdin) query.set('stdin', 'true')
   query.set('stdout', 'true')
   // A terminal has one stream for both.
@@ -77,7 +89,7 @@ function execUrl({ io }: Session, destination: Destination, command: readonly st
     query.set('rows', String(io.stdout.rows))
     query.set('columns', String(io.stdout.columns))
   }
-  return `${path}/exec?${query}`
+  return query
 }
 
 /** Forwards raw keystrokes and window size changes. Returns a function that restores the terminal. */

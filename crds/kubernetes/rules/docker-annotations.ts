@@ -17,6 +17,7 @@ import {
   RUN_AS_USER,
   SERVICE_ALIASES,
   TMPFS,
+  START_ON_ATTACH,
 } from '../docker-annotations.ts'
 import { checkFileOwners, checkTmpfs } from '../docker-mounts.ts'
 import { forbidden } from '../shared/violations.ts'
@@ -33,6 +34,7 @@ type PodRule = (value: string, pod: Json) => string | undefined
 
 const POD_RULES: Readonly<Record<string, PodRule>> = {
   [FILL_FROM_IMAGE]: checkFilledVolumes,
+  [START_ON_ATTACH]: checkStartOnAttach,
   [IMAGE_HEALTH_CHECK]: checkHealthCheckTiming,
   [RESTART_POLICY]: checkRestartPolicy,
   [DOCKER_INIT]: checkInit,
@@ -61,6 +63,13 @@ export function checkPodAnnotations(pod: Json): Violation[] {
 export function checkRunAsUserUpdate({ metadata }: ApiObject, previous: ApiObject): Violation[] {
   if (metadata.annotations?.[RUN_AS_USER] === previous.metadata.annotations?.[RUN_AS_USER]) return []
   return [forbidden(annotationPath(RUN_AS_USER), 'may not be added, changed or removed; recreate the pod')]
+}
+
+function checkStartOnAttach(value: string, pod: Json): string | undefined {
+  if (value !== 'true') return 'must be "true"'
+  const containers = [...recordsAt(pod.spec, 'initContainers'), ...recordsAt(pod.spec, 'containers')]
+  const runsOnce = containers.length === 1 && recordAt(pod, 'spec')?.restartPolicy === 'Never'
+  return runsOnce ? undefined : 'requires a single container and the restartPolicy Never'
 }
 
 export function checkServiceAliases(service: ApiObject): Violation[] {

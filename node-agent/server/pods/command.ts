@@ -3,8 +3,11 @@ import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import type { Duplex } from 'node:stream'
 import type Dockerode from 'dockerode'
+import type { ExecSettings } from '../../../lib/agent-api/exec-settings.ts'
 import { retry } from '../../../lib/async/retry.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { connectBeforeStart } from '../../pods/attached-start.ts'
+import { call } from '../../pods/engine.ts'
 import { exitStatus } from '../channels.ts'
 import type { WindowSize } from '../terminal.ts'
 import type { CommandClient, RequestedStreams } from './client.ts'
@@ -24,9 +27,21 @@ export async function execIn(
   command: readonly string[],
   { stdin, tty }: RequestedStreams,
   client: CommandClient,
+  { env = [], user, workdir, detach }: ExecSettings = {},
 ): Promise<Buffer> {
-  const exec = await container.exec({
+  const settings = {
     Cmd: [...command],
+    Env: [...env],
+    ...(user && { User: user }),
+    ...(workdir && { WorkingDir: workdir }),
+  }
+  if (detach) {
+    const response = await call(async () => (await container.exec(settings)).start({ Detach: true }))
+    response.resume()
+    return exitStatus(0)
+  }
+  const exec = await container.exec({
+    ...settings,
     AttachStdin: stdin,
     AttachStdout: true,
     AttachStderr: !tty,
@@ -49,12 +64,38 @@ export async function attachTo(
   { stdin }: RequestedStreams,
   client: CommandClient,
 ): Promise<Buffer> {
-  const options = { stream: true, stdin, stdout: true, stderr: true, hijack: true, detachKeys: DETACH_KEYS }
-  const stream = (await container.attach(options)) as Duplex
+  const stream = await openStreams(container, stdin)
   if (hasTerminal) client.onResize((size) => void resize(container, size, client.disconnected))
   // Without StdinOnce, stdin stays open for the next client, and closing it would make Docker cut the output too.
   await join(stream, client, hasTerminal, endsWithInput)
   return exitStatus(0)
+}
+
+/** Waits for the container of a pod that starts on attach. Resolves with its exit Status. */
+export async function attachFromStart(
+  docker: Dockerode,
+  podUid: string,
+  { stdin }: RequestedStreams,
+  client: CommandClient,
+): Promise<Buffer> {
+  const { disconnected } = client
+  const connect = async (id: string) => {
+    const container = docker.getContainer(id)
+    const { Config: config } = await call(() => container.inspect())
+    return { container, config, stream: await call(() => openStreams(container, stdin)) }
+  }
+  const { container, config, stream } = await connectBeforeStart(podUid, connect, disconnected)
+  if (config.Tty) client.onResize((size) => void resize(container, size, disconnected))
+  await join(stream, client, config.Tty, config.StdinOnce && !config.Tty)
+  await container.wait({ abortSignal: disconnected })
+  const { State: state } = await call(() => container.inspect())
+  if (state.Error) throw new Error(state.Error)
+  return exitStatus(state.ExitCode)
+}
+
+async function openStreams(container: Dockerode.Container, stdin: boolean): Promise<Duplex> {
+  const options = { stream: true, stdin, stdout: true, stderr: true, hijack: true, detachKeys: DETACH_KEYS }
+  return (await container.attach(options)) as Duplex
 }
 
 /** One chunk at a time: a slow client slows the command. */

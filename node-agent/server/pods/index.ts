@@ -3,17 +3,19 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import type Dockerode from 'dockerode'
+import { parseExecSettings } from '../../../lib/agent-api/exec-settings.ts'
 import { isTrue } from '../../../lib/http/query.ts'
 import { isRefusal, LABEL, openEngine } from '../../pods/engine.ts'
 import { failureStatus } from '../channels.ts'
 import { refuseUpgrade, sendStatus } from '../reply.ts'
-import { acceptClient, type RequestedStreams } from './client.ts'
-import { attachTo, type ContainerConfig, execIn } from './command.ts'
+import { acceptClient, type CommandClient, type RequestedStreams } from './client.ts'
+import { attachFromStart, attachTo, type ContainerConfig, execIn } from './command.ts'
 import { parseLog, sendLog } from './log.ts'
 import { createPodDialer } from './pod-dialer.ts'
 import { forwardPorts } from './port-forward.ts'
 
 const PATH = /^\/containers\/([0-9a-f]{64})\/(log|exec|attach|portforward)$/
+const UNSTARTED_PATH = /^\/pods\/([\w-]{1,64})\/attach$/
 
 export interface ContainerRoutes {
   /** Returns undefined unless the path is a container's log. */
@@ -47,22 +49,26 @@ export function createContainerRoutes(socketPath: string | undefined): Container
       }
     },
     upgradeHandler: (url) => {
+      const [, podUid] = UNSTARTED_PATH.exec(url.pathname) ?? []
+      if (podUid !== undefined)
+        return (request, socket, head) =>
+          serveSession(url, request, socket, head, async (wanted, client) =>
+            attachFromStart((await openEngine(socketPath)).docker, podUid, wanted, client),
+          )
       const [, id = '', verb] = PATH.exec(url.pathname) ?? []
       if (verb === undefined || verb === 'log') return undefined
       return async (request, socket, head) => {
         const found = await find(id).catch((error: Error) => error)
         if (found instanceof Error) return refuseUpgrade(socket, 503, found.message)
         if (!found?.pid) return refuseUpgrade(socket, 404, notFound(url))
-        if (verb === 'portforward') await forwardInto(found, url, request, socket, head)
-        else
-          await runIn(
-            found,
-            verb === 'exec' ? url.searchParams.getAll('command') : undefined,
-            url,
-            request,
-            socket,
-            head,
-          )
+        if (verb === 'portforward') return forwardInto(found, url, request, socket, head)
+        const command = url.searchParams.getAll('command')
+        if (verb === 'exec' && command.length === 0) return refuseUpgrade(socket, 400, 'you must specify a command')
+        await serveSession(url, request, socket, head, (wanted, client) =>
+          verb === 'exec'
+            ? execIn(found.container, command, wanted, client, parseExecSettings(url.searchParams))
+            : attachTo(found.container, found.config, wanted, client),
+        )
       }
     },
   }
@@ -99,22 +105,20 @@ async function forwardInto(
   }
 }
 
-async function runIn(
-  { container, config }: FoundContainer,
-  command: readonly string[] | undefined,
+/** `run` resolves with the exit Status. */
+async function serveSession(
   { searchParams }: URL,
   request: IncomingMessage,
   socket: Duplex,
   head: Buffer,
+  run: (wanted: RequestedStreams, client: CommandClient) => Promise<Buffer>,
 ): Promise<void> {
   const isOn = (name: string): boolean => isTrue(searchParams.get(name))
   const tty = isOn('tty')
   const wanted: RequestedStreams = { stdin: isOn('stdin'), stdout: isOn('stdout'), stderr: isOn('stderr') && !tty, tty }
   if (!wanted.stdin && !wanted.stdout && !wanted.stderr)
     return refuseUpgrade(socket, 400, 'you must specify at least 1 of stdin, stdout, stderr')
-  if (command?.length === 0) return refuseUpgrade(socket, 400, 'you must specify a command')
   const client = await acceptClient(request, socket, head, wanted)
   if (client === undefined) return
-  const ended = command ? execIn(container, command, wanted, client) : attachTo(container, config, wanted, client)
-  await client.finish(await ended.catch((error: Error) => failureStatus(error.message)))
+  await client.finish(await run(wanted, client).catch((error: Error) => failureStatus(error.message)))
 }
