@@ -9,6 +9,7 @@ import { addReferenceRules } from './cli/client/reference-arguments.ts'
 import { acceptBeforeVerb } from './cli/client/session.ts'
 import { addStoreCommands } from './cli/cluster/commands.ts'
 import { addCompletion } from './cli/completion/commands.ts'
+import { addComposeCommands } from './cli/compose/commands/index.ts'
 import { addEtcdV2Commands } from './cli/etcd-v2/commands.ts'
 import { addHistoryCommands } from './cli/history/commands.ts'
 import { addImageCommands } from './cli/images/commands.ts'
@@ -59,6 +60,7 @@ export function createProgram(io: Io = processIo): Command {
   addJoinCommand(program, io)
   addBootstrapCommand(program, io)
   addObjectCommands(program, io)
+  addComposeCommands(program, io)
   addHistoryCommands(program, io)
   addSetCommands(program, io)
   addStatusCommand(program, io, checkProduction)

@@ -46,7 +46,7 @@ export async function startControlPlane(options: ControlPlaneOptions = {}): Prom
 }
 
 /** Returns a function that stops them. */
-function startControllers(client: ApiClient): () => Promise<void> {
+export function startControllers(client: ApiClient): () => Promise<void> {
   const stopping = new AbortController()
   const leaseDurationMs = scaledTimeout(DEFAULT_LEASE_DURATION_MS)
   const running = runControllers({ client, identity: 'test', log, leaseDurationMs, signal: stopping.signal })

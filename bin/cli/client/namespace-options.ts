@@ -33,6 +33,6 @@ function rejectBareNames(command: Command): void {
   if (!namespace || name === undefined || references.some((word) => word.includes('/'))) return
   if (startsWithKind(command.args.slice(0, Math.max(references.length, 2)))) return
   command.error(
-    `error: "${name}" names a unit or a machine, and these have no namespace; for an object in the namespace "${namespace}", add its kind, as in deployment/${name} or pod/${name}`,
+    `error: "${name}" names a unit or a machine, and these have no namespace; for an object in the namespace "${namespace}", add its kind, as in deployment/${name} or pod/${name}; for a Compose service, use "flotilla compose -p ${namespace} COMMAND ${name}"`,
   )
 }

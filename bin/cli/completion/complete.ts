@@ -57,9 +57,23 @@ const MAX_NAMES = 500
 const ACCEPT = 'application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,application/json'
 
 /** Returns the candidates that start with the current word. */
-async function candidates(api: Api, { command, before, current }: TypedLine, signal: AbortSignal): Promise<string[]> {
-  const all = await candidatesOf({ api, signal }, command, before, current)
+async function candidates(api: Api, line: TypedLine, signal: AbortSignal): Promise<string[]> {
+  const { command, before, current } = line
+  const all =
+    command === 'compose'
+      ? await composeServices({ api, signal }, line)
+      : await candidatesOf({ api, signal }, command, before, current)
   return all.filter((word) => word.startsWith(current))
+}
+
+async function composeServices(requestContext: RequestContext, { before, choice }: TypedLine): Promise<string[]> {
+  const [verb, service] = before
+  if (verb === 'rollback' || ((verb === 'exec' || verb === 'run') && service !== undefined)) return []
+  const { findProjectName } = await import('../compose/commands/project-name.ts')
+  const { readDeployed } = await import('../compose/commands/deployed.ts')
+  const project = choice.namespace ?? (await findProjectName({ files: [] }, requestContext.signal))
+  const { services } = await readDeployed(requestContext, project)
+  return services.map(({ name }) => name)
 }
 
 interface RequestContext {
@@ -217,6 +231,7 @@ export function readLine(words: readonly string[], commands: readonly CommandDes
 function readChoice(flag: string, value: string): KubeconfigChoice {
   if (flag === '--kubeconfig') return { kubeconfig: value }
   if (flag === '--data-dir') return { dataDir: value }
-  const isNamespace = flag === '--namespace' || (flag === '-n' && !LINE_COUNT.test(value))
+  const isNamespace =
+    ['--namespace', '--project-name', '-p'].includes(flag) || (flag === '-n' && !LINE_COUNT.test(value))
   return isNamespace ? { namespace: value } : {}
 }

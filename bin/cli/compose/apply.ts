@@ -24,7 +24,15 @@ interface PreparedApply extends Prepared, Pick<PlanReview, 'machines'> {
 
 export async function applyProject(session: Session, files: readonly string[], options: DeployOptions): Promise<void> {
   if (options.serverSide) throw new ProjectError('--server-side does not work with a Compose file; omit it')
-  const project = withScale(await loadSelectedProject(session, files, options), options)
+  await applyLoadedProject(session, await loadSelectedProject(session, files, options), options)
+}
+
+export async function applyLoadedProject(
+  session: Session,
+  loaded: ComposeProject,
+  options: DeployOptions,
+): Promise<void> {
+  const project = withScale(loaded, options)
   const limits = [...selectServices(project, options)].map((name) => readWaitLimits(project.services[name]))
   const settings = { projectName: project.name, options, limits, remedy: 'the next apply continues from here' }
   await runOperation(session, settings, async (operation) => {
@@ -44,7 +52,7 @@ export async function applyProject(session: Session, files: readonly string[], o
 }
 
 /** A build takes long, so the checks run before it, and again with its result. */
-async function prepareWithImages(operation: Operation, project: ComposeProject): Promise<PreparedApply> {
+export async function prepareWithImages(operation: Operation, project: ComposeProject): Promise<PreparedApply> {
   const { transaction, options, report } = operation
   const { session } = transaction
   const namespace = namespaceName(project.name)

@@ -21,9 +21,11 @@ import { PROJECT_LABEL } from './mapping/names.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
 import { createReporter } from './report.ts'
 import type { ComposeProject } from './schema.ts'
+import { listServicePods } from './service-state.ts'
 import { translateProject } from './translate.ts'
+import { deleteObject, withStopTimeout } from './writes.ts'
 
-type Options = DeleteOptions & ComposeOptions
+type Options = DeleteOptions & ComposeOptions & { readonly stopSeconds?: number | undefined }
 
 export async function deleteProject(session: Session, files: readonly string[], options: Options): Promise<void> {
   const project = await loadSelectedProject(session, files, options)
@@ -41,7 +43,11 @@ async function takeDown(session: Session, project: ComposeProject, options: Opti
   const owner = findForeignOwner(state) ?? findNamesake(project, state, session.api.namespace)
   if (owner !== undefined) throw new ProjectError(`${owner}; nothing was deleted`)
 
-  const deleteOptions = { ...options, ignoreNotFound: true, timeout: options.timeout ?? defaultTimeout(state) }
+  const deleteOptions = {
+    ...options,
+    ignoreNotFound: true,
+    timeout: options.timeout ?? defaultTimeout(state, options.stopSeconds),
+  }
   const { services = [], volumes } = options
   const isPartial = services.length > 0
   const declaredClaims = volumes ? await listDeclaredClaims(project, state, services) : new Set<string>()
@@ -54,9 +60,11 @@ async function takeDown(session: Session, project: ComposeProject, options: Opti
     ? forgetMounts(session, state)
     : recordMounts(session, state, isPartial || !ownsNamespace))
   // The pods need their names, policies and Secrets until they have stopped.
-  for (const workloads of groupInStopOrder(project, deleted.filter(runsContainers)))
+  for (const workloads of groupInStopOrder(project, deleted.filter(isServiceWorkload))) {
+    await applyStopTimeout(session, state, workloads, options.stopSeconds)
     await deleteTargets(session, workloads, deleteOptions, 'Foreground')
-  const rest = deleted.filter((each) => !runsContainers(each))
+  }
+  const rest = deleted.filter((each) => !isServiceWorkload(each))
   await deleteTargets(session, rest, deleteOptions)
   if (isPartial) return
 
@@ -77,14 +85,22 @@ async function takeDown(session: Session, project: ComposeProject, options: Opti
   if (ownsNamespace) await deleteNamespaceIfEmpty(session, state, deleteOptions)
 }
 
-function runsContainers(target: Listed): boolean {
-  return isServiceWorkload(target) || target.type === PODS
+async function applyStopTimeout(
+  session: Session,
+  state: ProjectState,
+  workloads: readonly Listed[],
+  stopSeconds: number | undefined,
+): Promise<void> {
+  if (stopSeconds === undefined) return
+  const pods = workloads.flatMap(({ object }) => listServicePods(object, objectsOf<Pod>(state, PODS)))
+  const deleteWorkloads = () => Promise.all(workloads.map(({ type, object }) => deleteObject(session, type, object)))
+  await withStopTimeout(session, pods, stopSeconds, deleteWorkloads)
 }
 
 /** The pods have the `stop_grace_period` that was deployed, which may not be the file's. */
-function defaultTimeout(state: ProjectState): string {
+function defaultTimeout(state: ProjectState, stopSeconds = 0): string {
   const gracePeriods = objectsOf<Pod>(state, PODS).map(({ spec }) => Number(spec.terminationGracePeriodSeconds ?? 0))
-  return `${DEFAULT_DELETE_SECONDS + Math.max(0, ...gracePeriods)}s`
+  return `${DEFAULT_DELETE_SECONDS + Math.max(stopSeconds, ...gracePeriods)}s`
 }
 
 /** The claims of the named services, or of all. As with Compose, `--volumes` spares a volume that has left the file. */

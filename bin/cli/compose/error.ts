@@ -16,6 +16,15 @@ export class ProjectError extends CommandFailure {
   }
 }
 
+/** Waits for all, so that the user sees every problem at once. */
+export async function collectProblems<T>(tasks: readonly Promise<T>[]): Promise<T[]> {
+  const outcomes = await Promise.allSettled(tasks)
+  const errors: unknown[] = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason] : []))
+  if (errors.length > 0 && errors.every((error) => error instanceof ProjectError))
+    throw new ProjectError(errors.flatMap(({ problems }) => problems))
+  return await Promise.all(tasks)
+}
+
 function formatProblem(problem: Problem): string {
   return typeof problem === 'string' ? `error: ${problem}` : problem.formatted
 }

@@ -38,10 +38,18 @@ export interface ComposeOptions {
 export async function loadSelectedProject(
   session: Session,
   files: readonly string[],
-  { namespace, profile, envFile, projectDirectory, expandsDefaultFile }: ComposeOptions,
+  { namespace, profile, envFile, projectDirectory, expandsDefaultFile, services }: ComposeOptions,
 ): Promise<ComposeProject> {
   const project = await loadProject(
-    { files, projectName: namespace, profiles: profile, envFiles: envFile, projectDirectory, expandsDefaultFile },
+    {
+      files,
+      projectName: namespace,
+      profiles: profile,
+      envFiles: envFile,
+      projectDirectory,
+      expandsDefaultFile,
+      services,
+    },
     session.signal,
   )
   const report = createReporter(session)

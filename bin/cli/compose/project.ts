@@ -19,6 +19,8 @@ export type { ComposeProject, ComposeService } from './schema.ts'
 export interface LoadOptions extends FileOptions {
   readonly projectName?: string | undefined
   readonly profiles?: readonly string[] | undefined
+  /** As in Compose, naming a service enables its profiles. */
+  readonly services?: readonly string[] | undefined
 }
 
 const UNSET_VARIABLE = /^The "([^"]+)" variable is not set/
@@ -57,6 +59,8 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
   ]
   const { config, messages } = await runConfig([...command, 'config'], signal)
   const { name, services, volumes, networks, secrets, configs, ...otherKeys } = config
+  const profiles = await findNeededProfiles(command, config, options.services ?? [], signal)
+  if (profiles.length > 0) return await loadProject({ ...options, profiles, services: [] }, signal)
   if (Object.keys(services).length === 0)
     throw new ProjectError(`${files.join(', ')} has no active service; if its services have profiles, use --profile`)
 
@@ -85,6 +89,25 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
     unsetVariables: messages.flatMap((message) => UNSET_VARIABLE.exec(message)?.[1] ?? []).toSorted(),
     warnings: messages.filter((message) => !UNSET_VARIABLE.test(message)).map((message) => `Compose: ${message}`),
     notes,
+  }
+}
+
+/** The profiles of the named and the active services. Empty unless that would enable a named one. */
+async function findNeededProfiles(
+  command: ComposeCommand,
+  { services }: ComposeConfig,
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<string[]> {
+  const inactive = names.filter((name) => !Object.hasOwn(services, name))
+  if (inactive.length === 0) return []
+  try {
+    const { config } = await runConfig([...command, 'config', '--', ...inactive], signal)
+    return Object.values({ ...services, ...config.services }).flatMap(({ profiles }) => profiles ?? [])
+  } catch (error) {
+    // The caller lists the known services, or accepts one that has left the file.
+    if (error instanceof ProjectError && error.message.includes('no such service')) return []
+    throw error
   }
 }
 

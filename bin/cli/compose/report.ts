@@ -26,6 +26,19 @@ export interface Reporter {
 const FIRST_PROGRESS_MS = 1_000
 const PROGRESS_INTERVAL_MS = 5_000
 
+/** Returns a session that prints all text to standard error, reworded. `line` returns undefined to omit a line. */
+export function rewordOutput(
+  session: Session,
+  wording: { note(text: string): string; line(text: string): string | undefined },
+): Session {
+  const { out } = session
+  const line = async (text: string): Promise<void> => {
+    const reworded = wording.line(text)
+    if (reworded !== undefined) out.note(reworded)
+  }
+  return { ...session, out: { ...out, note: (text) => out.note(wording.note(text)), line } }
+}
+
 export function createReporter(session: Session, options: OutputOption = {}): Reporter {
   const { out } = session
   const warned = new Set<string>()

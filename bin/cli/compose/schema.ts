@@ -122,6 +122,7 @@ const Service = z.looseObject({
   post_start: z.array(Hook).optional(),
   pre_stop: z.array(Hook).optional(),
   privileged: z.boolean().optional(),
+  profiles: Words.optional(),
   pull_policy: z.string().optional(),
   pull_refresh_after: z.string().optional(),
   read_only: z.boolean().optional(),

@@ -39,7 +39,7 @@ const STOPPED_REPLICAS = 'flotilla.dev/compose-stopped-replicas'
 /** The server adds these to a Job's template. */
 const GENERATED_JOB_LABEL = /^(batch\.kubernetes\.io\/)?(controller-uid|job-name)$/
 
-/** Selects the workload's pods from those of its namespace. One-off pods have no controller. */
+/** Selects the workload's pods from those of its namespace. */
 export function listServicePods({ kind, metadata }: ApiObject, pods: readonly Pod[]): Pod[] {
   return pods.filter((pod) => {
     const owner = controllerOf(pod.metadata)

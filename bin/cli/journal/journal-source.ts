@@ -188,7 +188,7 @@ function originOf({ machine, unit, namespace, pod, ingress }: JournalLine): stri
 }
 
 /** Assigns each source a color, cycling through the palette. */
-function colours(): (line: JournalLine, text: string) => string {
+export function colours(): (line: JournalLine, text: string) => string {
   const given = new Map<string, number>()
   return (line, text) => {
     const key = originOf(line)

@@ -88,7 +88,7 @@ function isMixed({ selections, machines }: Subjects, sources: readonly Source[])
   return sources.length > 1 || selections.length + machines.length > 1 || selections.some(({ isSingle }) => !isSingle)
 }
 
-type Print = (lines: readonly JournalLine[]) => Promise<void>
+export type Print = (lines: readonly JournalLine[]) => Promise<void>
 
 /** Writes once per batch. Awaiting the write propagates backpressure to the machines. */
 function printer({ out }: Session, output: string, hasMultipleSources: boolean): Print {
@@ -101,6 +101,11 @@ function printer({ out }: Session, output: string, hasMultipleSources: boolean):
 
 function linesOf({ lines, follow, since, afterCursor }: JournalOptions): number | undefined {
   if (lines === undefined) return follow && since === undefined && afterCursor === undefined ? FOLLOW_LINES : undefined
+  return parseLineCount(lines)
+}
+
+/** Undefined means all lines. */
+export function parseLineCount(lines: string): number | undefined {
   if (lines === 'all' || lines === '-1') return undefined
   if (!/^\d{1,6}$/.test(lines)) throw new Error(`--tail takes a whole number or "all", not "${lines}"`)
   return Number(lines)
@@ -117,7 +122,7 @@ interface ReadContext {
 }
 
 /** Returns false if any log could not be read. */
-async function printStoredLines(reading: ReadContext, print: Print): Promise<boolean> {
+export async function printStoredLines(reading: ReadContext, print: Print): Promise<boolean> {
   const { sources, lines } = reading
   // A container's log can span two instances, and each returns the requested number of lines.
   if (lines !== undefined && (sources.length > 1 || sources[0]?.container))

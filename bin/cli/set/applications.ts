@@ -169,7 +169,9 @@ export async function setBudget(session: Session, word: string, limit: string): 
 async function resolveApplication(session: Session, word: string): Promise<Reference> {
   const reference = await resolveReference(session, word)
   if (KINDS.some(({ group, kind }) => group === reference.type.group && kind === reference.type.kind)) return reference
-  throw new Error(`${word} is not a unit, a Deployment, a StatefulSet or a DaemonSet`)
+  const scale = `flotilla compose -p ${reference.namespace} scale ${reference.name}=COUNT`
+  const hint = reference.type.kind === 'Service' ? `; to scale a Compose service: ${scale}` : ''
+  throw new Error(`${word} is not a unit, a Deployment, a StatefulSet or a DaemonSet${hint}`)
 }
 
 async function readApplication({ api, signal }: Session, { type, namespace, name }: Reference): Promise<Application> {

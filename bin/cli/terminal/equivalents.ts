@@ -4,8 +4,11 @@ import type { Command } from 'commander'
 const useKubectl = (verb: string): string => `Use "kubectl ${verb}", which works with the same kubeconfig.`
 const KUBECTL_VERBS = [
   ...['annotate', 'api-resources', 'attach', 'auth', 'autoscale', 'config', 'cp', 'diff', 'edit', 'explain'],
-  ...['label', 'patch', 'port-forward', 'proxy', 'run', 'taint', 'wait', 'set image', 'set env'],
+  ...['label', 'patch', 'port-forward', 'proxy', 'taint', 'wait', 'set image', 'set env'],
 ]
+const useCompose = (verb: string): string => `Use "docker compose ${verb}", which does not involve the fleet.`
+const LOCAL_COMPOSE_VERBS = ['config', 'convert', 'push', 'publish', 'bridge']
+const COPY_FILES = 'Use "kubectl cp", or pipe the files through "flotilla compose exec SERVICE tar".'
 const LIST_OBJECTS = 'Use "flotilla get units" or "flotilla get pods -A".'
 const LIST_MACHINES = 'Use "flotilla machine list".'
 const APPLY = 'Use "flotilla apply -f FILE", which accepts manifests, unit files and Compose files.'
@@ -19,22 +22,24 @@ const LIST_BACKUPS =
 /** The advice for each command that does not exist, by the words after `flotilla`. */
 export const EQUIVALENTS: ReadonlyMap<string, string> = new Map([
   ...KUBECTL_VERBS.map((verb) => [verb, useKubectl(verb)] as const),
+  ...LOCAL_COMPOSE_VERBS.map((verb) => [`compose ${verb}`, useCompose(verb)] as const),
   ...Object.entries({
     describe: DESCRIBE,
     inspect: DESCRIBE,
-    scale: 'Use "flotilla set replicas KIND/NAME COUNT", or "kubectl scale".',
+    scale: 'Use "flotilla set replicas KIND/NAME COUNT", "flotilla compose scale SERVICE=2" or "kubectl scale".',
     rollout:
       'Use "flotilla status KIND/NAME", "flotilla restart KIND/NAME", "flotilla history KIND/NAME" or "flotilla undo KIND/NAME", or "kubectl rollout".',
-    rollback: UNDO,
+    rollback: `${UNDO} For a Compose project, use "flotilla compose rollback".`,
     revert: UNDO,
     create: APPLY,
     deploy: APPLY,
-    compose: APPLY,
+    run: 'Use "flotilla compose run SERVICE COMMAND" for a Compose service, or "kubectl run" for a bare image.',
+    pull: 'Use "flotilla compose pull".',
     submit: APPLY,
     rm: DELETE,
     remove: DELETE,
     destroy: DELETE,
-    ps: LIST_OBJECTS,
+    ps: `${LIST_OBJECTS} For a Compose project, use "flotilla compose ps".`,
     ls: LIST_OBJECTS,
     list: LIST_OBJECTS,
     'list-units': 'Use "flotilla get units".',
@@ -45,6 +50,26 @@ export const EQUIVALENTS: ReadonlyMap<string, string> = new Map([
     'cluster-info': 'Use "flotilla status" or "flotilla version".',
     ssh: 'Use "flotilla exec -it MACHINE -- bash".',
     init: 'Use "flotilla machine init HOST" for a fleet on your hosts, or "flotilla up" for one on this host.',
+    'compose attach': 'Use "flotilla compose logs -f SERVICE", or "kubectl attach".',
+    'compose build': 'Use "flotilla compose up", which builds and deploys, or "docker compose build" to only build.',
+    'compose commit': 'Change the Dockerfile instead, and use "flotilla compose up".',
+    'compose cp': COPY_FILES,
+    'compose export': COPY_FILES,
+    'compose create': 'Use "flotilla compose up -d", or "flotilla compose up --dry-run" to start nothing.',
+    'compose events': 'Use "flotilla get events -n PROJECT -w".',
+    'compose images': 'Use "flotilla compose ps -a", which lists the images.',
+    'compose kill': 'Use "flotilla compose stop -t 0", or "flotilla compose exec SERVICE kill -HUP 1" for a signal.',
+    'compose ls': 'Use "flotilla get pods -A -l flotilla.dev/compose-project"; each namespace is a project.',
+    'compose pause': 'Use "flotilla compose stop".',
+    'compose unpause': 'Use "flotilla compose start".',
+    'compose port': 'Use "flotilla compose ps", which lists the ports.',
+    'compose rm': 'Use "flotilla compose down SERVICE".',
+    'compose stats': 'Use "flotilla top namespace/PROJECT".',
+    'compose top': 'Use "flotilla compose exec SERVICE ps".',
+    'compose version': 'Use "flotilla version".',
+    'compose volumes': 'Use "flotilla volume list -n PROJECT".',
+    'compose wait': 'Use "flotilla compose run SERVICE", which waits and returns the exit code.',
+    'compose watch': 'Use "flotilla compose up -d" after each change.',
     'set resources': 'Use "flotilla set requests KIND/NAME --memory SIZE", or "kubectl set resources" for limits.',
     'backups status': LIST_BACKUPS,
     'backups list': LIST_BACKUPS,

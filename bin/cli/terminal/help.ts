@@ -10,6 +10,7 @@ const EVERYDAY: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   },
   'Deploy:': {
     apply: 'create or update objects from manifests, unit files or Compose',
+    compose: 'manage a Compose project: up, ps, logs, exec, run and more',
     get: 'list or show objects',
     expose: 'publish an application on a host name',
     restart: 'restart units, workloads or pods',
@@ -48,7 +49,7 @@ and "flotilla COMMAND --help" for the options and examples of a command.
 /** Sections of `flotilla help --all`, in order. */
 const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Getting started:': ['up', 'down', 'console'],
-  'Manage objects:': ['apply', 'get', 'watch', 'set', 'delete', 'history', 'undo', 'image'],
+  'Manage objects:': ['apply', 'compose', 'get', 'watch', 'set', 'delete', 'history', 'undo', 'image'],
   'Control units:': ['start', 'stop', 'load', 'unload', 'restart', 'reload', 'kill', 'cat'],
   'Publish sites:': ['expose', 'ingress', 'acme'],
   'Inspect and troubleshoot:': ['status', 'why', 'notify', 'journal', 'top', 'exec'],

@@ -40,7 +40,7 @@ interface WorkloadSpec {
 }
 
 /** The annotation of `kubectl rollout restart`. */
-const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt'
+export const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt'
 /** The kinds that replace a deleted pod. */
 const POD_OWNERS = [REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS]
 const RESTARTABLE = [UNITS, PODS, DEPLOYMENTS, ...POD_OWNERS]
@@ -88,6 +88,7 @@ function parseRestartable(word: string, namespace: string): Reference {
   const reference = parseReference(word, namespace)
   if (reference && RESTARTABLE.includes(reference.type)) return reference
   const hints: Readonly<Record<string, string>> = {
+    Service: `name its workload, or for a Compose service: flotilla compose -p ${reference?.namespace} restart ${reference?.name}`,
     Job: 'a Job runs once; delete it and apply it again',
     CronJob: `to run it now: kubectl -n ${reference?.namespace} create job NAME --from=cronjob/${reference?.name}`,
     Machine: `to reboot it: flotilla reboot ${reference?.name}`,

@@ -125,7 +125,9 @@ test.after(async () => {
 })
 
 test('every read command has a case', () => {
-  const covered = new Set(['watch', ...[...FLEET_CASES, ...SERVER_CASES].map(([command]) => command)])
+  // These need containers; see compose/commands.test.ts.
+  const ofProjects = ['compose ps', 'compose logs']
+  const covered = new Set(['watch', ...ofProjects, ...[...FLEET_CASES, ...SERVER_CASES].map(([command]) => command)])
   assert.equal([...covered].toSorted(), READ_COMMANDS.toSorted())
 })
 

@@ -59,6 +59,15 @@ export const FLEET_ACTIONS = [
   ...['fleet-socket enable', 'fleet-socket disable'],
 ]
 
+/** They only report on a Compose project. As in Compose, `-p` before the subcommand selects it. */
+const PROJECT_READS = ['compose ps', 'compose logs']
+
+/** They change a Compose project, or run something in it. */
+const PROJECT_ACTIONS = [
+  ...['compose up', 'compose down', 'compose exec', 'compose run', 'compose restart', 'compose stop'],
+  ...['compose start', 'compose scale', 'compose pull', 'compose rollback'],
+]
+
 /** They print text that is not data. */
 export const TEXT_COMMANDS = ['help', 'completion']
 
@@ -68,5 +77,7 @@ export const HIDDEN_COMMANDS = [
   ...['volume enable-backups', 'volume disable-backups', 'volume key', 'volume rotate-key', 'volume restic'],
 ]
 
-export const READ_COMMANDS = [...NAMESPACED_READS, ...FLEET_READS]
+export const READ_COMMANDS = [...NAMESPACED_READS, ...FLEET_READS, ...PROJECT_READS]
+export const ACTIONS = [...NAMESPACED_ACTIONS, ...FLEET_ACTIONS, ...PROJECT_ACTIONS]
+export const PROJECT_COMMANDS = [...PROJECT_READS, ...PROJECT_ACTIONS]
 export const NAMESPACED_COMMANDS = [...NAMESPACED_READS, ...NAMESPACED_ACTIONS]

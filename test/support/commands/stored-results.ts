@@ -207,6 +207,8 @@ export const STORE_ONLY_COMMANDS = [
   ...['volume check', 'volume accept', 'volume schedule', 'backups disable', 'notify add', 'notify remove'],
   ...['ingress add-class', 'ingress exclude', 'ingress include', 'network set', 'discovery new'],
   ...['acme enable', 'acme disable', 'acme zone set', 'acme zone remove', 'etcd remove', 'etcd defrag', 'etcd disarm'],
+  ...['compose up', 'compose down', 'compose restart', 'compose stop', 'compose start', 'compose scale'],
+  ...['compose pull', 'compose rollback'],
   ...['cordon', 'uncordon', 'drain', 'rebalance', 'reboot'],
   ...['update window', 'update pause', 'update resume', 'update approve', 'update rollback'],
   ...['legacy-clients allow', 'legacy-clients deny', 'fleet-socket enable', 'fleet-socket disable'],
@@ -215,7 +217,7 @@ export const STORE_ONLY_COMMANDS = [
 /** They run or signal a process, and acknowledge no stored result. */
 export const PROCESS_COMMANDS = [
   ...['up', 'down', 'console', 'server', 'controllers', 'agent', 'dns', 'exec', 'reload', 'kill', 'lock', 'elect'],
-  ...['notify test', 'backups restic', 'os run'],
+  ...['notify test', 'backups restic', 'os run', 'compose exec', 'compose run'],
 ]
 
 /** They write files, but no test cuts the power after them. */

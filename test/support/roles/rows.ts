@@ -171,6 +171,23 @@ export const COMPOSE_ROWS: readonly Row[] = [
   { command: `delete ${PROJECT} --volumes`, needs: 'tenant', prepare: [`apply ${PROJECT}`], prints: /"web" deleted/ },
 ]
 
+export const COMPOSE = 'compose -f {project} -p shop'
+const UP = `${COMPOSE} up -d`
+
+/** They need a machine that runs pods, the Compose file `{project}` with the service web, and a `{change}` to it. */
+export const CONTAINER_ROWS: readonly Row[] = [
+  { command: UP, needs: 'tenant', prepare: [`${COMPOSE} down`], optionalResource: 'namespaces' },
+  { command: `${COMPOSE} exec web true`, needs: 'tenant' },
+  { command: `${COMPOSE} run web true`, needs: 'tenant' },
+  { command: `${COMPOSE} restart`, needs: 'tenant' },
+  { command: `${COMPOSE} stop`, needs: 'tenant', prepare: [`${COMPOSE} start`] },
+  { command: `${COMPOSE} start`, needs: 'tenant', prepare: [`${COMPOSE} stop`] },
+  { command: `${COMPOSE} scale web=2`, needs: 'tenant', prepare: [`${COMPOSE} scale web=1`] },
+  { command: `${COMPOSE} pull`, needs: 'tenant' },
+  { command: `${COMPOSE} rollback`, needs: 'tenant', prepare: [UP, `${COMPOSE} -f {change} up -d`] },
+  { command: `${COMPOSE} down`, needs: 'tenant', prepare: [UP] },
+]
+
 const BACK_UP = `volume backup ${CLAIM}`
 /** The agent notices the loss only at its next check. */
 const loseData: Step = async (admin, expand) => {

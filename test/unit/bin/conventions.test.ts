@@ -6,10 +6,10 @@ import { EQUIVALENTS } from '../../../bin/cli/terminal/equivalents.ts'
 import { createProgram } from '../../../bin/program.ts'
 import { runCommand } from '../../support/cli.ts'
 import {
-  FLEET_ACTIONS,
+  ACTIONS,
   HIDDEN_COMMANDS,
-  NAMESPACED_ACTIONS,
   NAMESPACED_COMMANDS,
+  PROJECT_COMMANDS,
   READ_COMMANDS,
   TEXT_COMMANDS,
 } from '../../support/commands/classes.ts'
@@ -26,6 +26,8 @@ const test = suite('command conventions')
 const program = createProgram()
 const tree = listCommands(program)
 const commands = tree.filter((entry) => !isGroup(entry))
+/** The commands for a project have the flags of Compose instead. */
+const nativeCommands = commands.filter(({ path }) => !PROJECT_COMMANDS.includes(path))
 
 const pathsOf = (entries: readonly TreeEntry[]): string[] => entries.map(({ path }) => path).toSorted()
 const namesOf = (command: Command): string[] => [command.name(), ...command.aliases()]
@@ -42,7 +44,7 @@ function hasExamples(command: Command): boolean {
 }
 
 test('every command is classified once in test/support/commands/classes.ts', () => {
-  const classified = [...READ_COMMANDS, ...NAMESPACED_ACTIONS, ...FLEET_ACTIONS, ...TEXT_COMMANDS, ...HIDDEN_COMMANDS]
+  const classified = [...READ_COMMANDS, ...ACTIONS, ...TEXT_COMMANDS, ...HIDDEN_COMMANDS]
   assert.equal(pathsOf(commands), classified.toSorted())
   assert.equal(pathsOf(tree.filter(isHidden)), HIDDEN_COMMANDS.toSorted())
 })
@@ -50,7 +52,7 @@ test('every command is classified once in test/support/commands/classes.ts', () 
 test('every action has a power cut in test/support/commands/stored-results.ts, or is listed there without one', () => {
   const cut = new Set(STORED_RESULTS.flatMap((result) => result.commands))
   const listed = [...cut, ...STORE_ONLY_COMMANDS, ...PROCESS_COMMANDS, ...UNCUT_COMMANDS]
-  assert.equal(listed.toSorted(), [...NAMESPACED_ACTIONS, ...FLEET_ACTIONS].toSorted())
+  assert.equal(listed.toSorted(), ACTIONS.toSorted())
 })
 
 test('a command that is named like a read, or takes namespaced references, is classified so', () => {
@@ -76,7 +78,10 @@ test('every read command offers -o json', () => {
 
 test('exactly the commands with namespaced objects have --namespace and -n', () => {
   for (const flag of ['--namespace', '-n'])
-    assert.equal(pathsOf(commands.filter(({ command }) => findOption(command, flag))), NAMESPACED_COMMANDS.toSorted())
+    assert.equal(
+      pathsOf(nativeCommands.filter(({ command }) => findOption(command, flag))),
+      NAMESPACED_COMMANDS.toSorted(),
+    )
 })
 
 test('-n and --namespace set the namespace, before or after the command', () => {
@@ -92,7 +97,9 @@ test('-n and --namespace set the namespace, before or after the command', () => 
 
 test('a command with a line count has --tail, and reads a number after -n as that count', () => {
   const parse = createLineParser(createProgram())
-  const counting = commands.filter(({ command }) => findOption(command, '--lines') ?? findOption(command, '--tail'))
+  const counting = nativeCommands.filter(
+    ({ command }) => findOption(command, '--lines') ?? findOption(command, '--tail'),
+  )
   assert.equal(pathsOf(counting), ['journal', 'status'])
   for (const { path } of counting) {
     for (const flags of ['--tail 5', '--tail=5', '--lines 5', '-n 5', '-n5'])

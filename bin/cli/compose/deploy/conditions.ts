@@ -58,7 +58,7 @@ export function listCurrentPods(workload: ApiObject, { pods }: Observed): Pod[] 
 }
 
 /** The template's annotations include its hash, and the time of a requested restart. */
-function hasCurrentTemplate({ metadata }: Pod, workload: ApiObject): boolean {
+export function hasCurrentTemplate({ metadata }: Pod, workload: ApiObject): boolean {
   const owner = controllerOf(metadata)
   if (workload.kind === 'Job') return owner?.uid === workload.metadata.uid
   const annotations = Object.entries((workload as Deployment).spec.template.metadata?.annotations ?? {})

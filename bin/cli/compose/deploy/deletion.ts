@@ -1,7 +1,7 @@
 /** Selects the objects that `delete -f` and `compose down` remove. Pure. */
 import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
-import { CLAIMS, PODS, SECRETS } from '../../../../lib/client/resources.ts'
+import { CLAIMS, JOBS, SECRETS } from '../../../../lib/client/resources.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
 import type { ComposeProject } from '../schema.ts'
 import { toServiceLabel } from './ownership.ts'
@@ -21,11 +21,12 @@ export function planDeletion(
   const labels = services.map((name) => toServiceLabel(project, name))
   // While the project exists, a rollback may need the Secrets of a removed service.
   const isSelected = ({ type, object }: Listed): boolean =>
-    services.length === 0 || (type !== SECRETS && labels.includes(serviceName(object) ?? ''))
+    services.length === 0 ||
+    (type !== SECRETS && labels.includes(serviceName(object) ?? object.metadata.labels?.[ONE_OFF_LABEL] ?? ''))
 
   const remaining = own.filter((each) => isServiceWorkload(each) && !isSelected(each))
   const usedClaims = new Set(remaining.flatMap(({ object }) => podSources(podTemplate(object).spec).claims))
-  const oneOffs = others.filter(({ type, object }) => type === PODS && object.metadata.labels?.[ONE_OFF_LABEL])
+  const oneOffs = others.filter(({ type, object }) => type === JOBS && object.metadata.labels?.[ONE_OFF_LABEL])
   return [...oneOffs, ...own].filter((each) =>
     each.type === CLAIMS ? claims.has(each.name) && !usedClaims.has(each.name) : isSelected(each),
   )

@@ -2,6 +2,7 @@
 
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
+import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import {
   CLAIMS,
   CONFIG_MAPS,
@@ -32,7 +33,7 @@ export interface ProjectState {
   readonly isNamespaceMissing: boolean
   /** The value of the project's label. */
   readonly label: string
-  /** The objects with that label, except for generated ones such as pods. */
+  /** The objects with that label, except for generated ones such as pods, and for those of `compose run`. */
   readonly own: readonly Listed[]
   /** The other objects, except for Secrets. */
   readonly others: readonly Listed[]
@@ -65,7 +66,9 @@ export async function readProjectState({ api, signal }: Client, projectName: str
     ...[...PROJECT_TYPES, ...CHECKED_TYPES].map(list),
   ])
   const isOwn = ({ type, object }: Listed): boolean =>
-    PROJECT_TYPES.includes(type) && object.metadata.labels?.[PROJECT_LABEL] === label
+    PROJECT_TYPES.includes(type) &&
+    object.metadata.labels?.[PROJECT_LABEL] === label &&
+    !object.metadata.labels[ONE_OFF_LABEL]
   const all = lists.flat()
   return { ...state, mountRecord, own: all.filter(isOwn), others: all.filter((each) => !isOwn(each)) }
 }

@@ -81,15 +81,6 @@ export async function listCandidates({ session }: PullContext, preferred: readon
   return [...new Set([...preferred, ...[...firstOfEach, ...available].map(({ name }) => name)])]
 }
 
-/** Waits for all, so that the user sees every problem at once. */
-export async function collectProblems<T>(tasks: readonly Promise<T>[]): Promise<T[]> {
-  const outcomes = await Promise.allSettled(tasks)
-  const errors: unknown[] = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason] : []))
-  if (errors.length > 0 && errors.every((error) => error instanceof ProjectError))
-    throw new ProjectError(errors.flatMap(({ problems }) => problems))
-  return await Promise.all(tasks)
-}
-
 async function selectCapable({ session, report }: PullContext, names: readonly string[]): Promise<string[]> {
   const { features, machines = [] } = await readFleetInfo(session)
   const isServerOld = !features.includes('ImagePulls')

@@ -1,18 +1,14 @@
 /** Puts the images of new containers on their machines, while the old containers still run. */
+
 import type { PullRequest } from '../../../../lib/agent-api/image-pulls.ts'
 import { formatBytes } from '../../../../lib/util/quantities.ts'
 import { readConfigHash } from '../deploy/config-hash.ts'
 import type { Operation } from '../deploy/operation.ts'
 import type { ProjectPlan } from '../deploy/plan.ts'
+import { collectProblems } from '../error.ts'
 import { countReplicas } from '../service-state.ts'
 import { listServiceMachines, mainContainer } from './deployed-service.ts'
-import {
-  collectProblems,
-  type MachinePull,
-  type MachineResult,
-  type PullContext,
-  pullOnMachines,
-} from './machine-pulls.ts'
+import { type MachinePull, type MachineResult, type PullContext, pullOnMachines } from './machine-pulls.ts'
 
 /**
  * `feasible` has the machines on which each changed service may start. One per replica pulls the image, and the

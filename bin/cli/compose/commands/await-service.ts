@@ -1,0 +1,139 @@
+/** Waits until the containers of a deployed service have reached a state. */
+import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import { isReady } from '../../../../lib/workloads/pod-state.ts'
+import { formatReference } from '../../client/reference.ts'
+import { retryTransient } from '../../client/retry.ts'
+import type { Session } from '../../client/session.ts'
+import { DEFAULT_TIMEOUT_MS } from '../../objects/atomic/apply-and-wait.ts'
+import { deadlineAfter } from '../../workloads/wait.ts'
+import { hasCurrentTemplate } from '../deploy/conditions.ts'
+import { ProjectError } from '../error.ts'
+import type { ServiceDependency } from '../mapping/result.ts'
+import type { Reporter } from '../report.ts'
+import type { DependencyCondition } from '../schema.ts'
+import { countReplicas, isStopped, type ServiceContainer } from '../service-state.ts'
+import { graceSecondsOf } from '../writes.ts'
+import { describeHealth, describeStatus, findStartFailure } from './container-status.ts'
+import { type DeployedProject, type DeployedService, hasEnded, readDeployed } from './deployed.ts'
+
+export type Goal = DependencyCondition | 'stopped'
+
+export interface ServiceWaiter {
+  /** Rejects if the service fails, or at the timeout. `replaced` are the UIDs of the pods that must be gone. */
+  until(name: string, goal: Goal, replaced?: ReadonlySet<string | undefined>): Promise<void>
+  /** The failure of an optional dependency causes only a warning. */
+  untilMet(dependencies: readonly ServiceDependency[]): Promise<void>
+}
+
+const VERBS: Readonly<Record<Goal, string>> = {
+  service_started: 'start',
+  service_healthy: 'become healthy',
+  service_completed_successfully: 'complete',
+  stopped: 'stop',
+}
+const POLL_MS = 200
+const PROGRESS_INTERVAL_MS = 10_000
+
+export function createServiceWaiter(
+  session: Session,
+  report: Reporter,
+  projectName: string,
+  timeoutSeconds?: number,
+): ServiceWaiter {
+  const poll = createSharedPoll(session, projectName)
+  const read = async (name: string): Promise<DeployedService> => {
+    const service = (await poll()).services.find((each) => each.name === name)
+    if (service === undefined) throw new ProjectError(`service ${name} is not deployed; run "flotilla compose up"`)
+    return service
+  }
+  const until: ServiceWaiter['until'] = async (name, goal, replaced = new Set()) => {
+    let service = await read(name)
+    const untilMs = deadlineAfter(timeoutSeconds === undefined ? defaultTimeoutMs(service) : timeoutSeconds * 1_000)
+    let nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
+    for (; ; service = await read(name)) {
+      const verdict = evaluateGoal(service, goal, replaced, new Date())
+      if (verdict === 'met') return
+      const status = service.containers.map((container) => describeStatus(container, new Date())).join(', ')
+      if (verdict === 'failed' || performance.now() >= untilMs)
+        throw new ProjectError(`service ${name} did not ${VERBS[goal]}: ${status}; ${suggestNextStep(service)}`)
+      if (performance.now() < nextProgressMs) continue
+      report.note(`  waiting for ${name} to ${VERBS[goal]}: ${status}`)
+      nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
+    }
+  }
+  const untilMet: ServiceWaiter['untilMet'] = async (dependencies) => {
+    for (const { service, condition, required } of dependencies)
+      await until(service, condition).catch((error: unknown) => {
+        if (required || !(error instanceof ProjectError)) throw error
+        report.warn(`the optional ${error.message}`)
+      })
+  }
+  return { until, untilMet }
+}
+
+/** Concurrent waits share their reads. Each gets one that starts after its call, and thus after its own write. */
+function createSharedPoll(session: Session, projectName: string): () => Promise<DeployedProject> {
+  const { signal } = session
+  let next: Promise<DeployedProject> | undefined
+  let earliestMs = 0
+  const read = async (): Promise<DeployedProject> => {
+    await sleep(systemClock, Math.max(0, earliestMs - performance.now()), signal)
+    next = undefined
+    const options = { untilMs: deadlineAfter(DEFAULT_TIMEOUT_MS) }
+    const project = await retryTransient(signal, () => readDeployed(session, projectName), options)
+    earliestMs = performance.now() + POLL_MS
+    return project
+  }
+  return () => {
+    signal.throwIfAborted()
+    next ??= read()
+    return next
+  }
+}
+
+/** Replicas may stop one after the other. */
+function defaultTimeoutMs({ workload, containers }: DeployedService): number {
+  const graceSeconds = containers.map(({ pod }) => pod?.metadata.deletionGracePeriodSeconds ?? graceSecondsOf(workload))
+  return graceSeconds.reduce((totalMs, seconds) => totalMs + seconds * 1_000, DEFAULT_TIMEOUT_MS)
+}
+
+function suggestNextStep({ name, type, workload: { metadata }, containers }: DeployedService): string {
+  const hasRun = containers.every(({ since }) => since !== undefined)
+  const reference = formatReference({ type, namespace: metadata.namespace, name: metadata.name })
+  return hasRun ? `see "flotilla compose logs ${name}"` : `run "flotilla why ${reference}"`
+}
+
+/** Pure. */
+function evaluateGoal(
+  { workload, containers }: DeployedService,
+  goal: Goal,
+  replaced: ReadonlySet<string | undefined>,
+  now: Date,
+): 'met' | 'pending' | 'failed' {
+  if (goal === 'stopped' || isStopped(workload)) {
+    if (containers.some(({ state }) => state === 'unknown')) return 'failed'
+    return containers.every(hasEnded) ? 'met' : 'pending'
+  }
+  const reachable = containers.filter(({ state }) => state !== 'unknown')
+  const current = reachable.filter(
+    ({ pod }) => pod === undefined || (hasCurrentTemplate(pod, workload) && !replaced.has(pod.metadata.uid)),
+  )
+  // An update replaces the remaining containers only once the new ones are healthy.
+  const isUpdating = reachable.some((container) => container.state === 'running' && !current.includes(container))
+  if (current.some((container) => hasFailed(container, isUpdating ? 'service_healthy' : goal, now))) return 'failed'
+  const isComplete = current.length === reachable.length && current.length === countReplicas(workload)
+  return isComplete && current.every((container) => meets(container, goal)) ? 'met' : 'pending'
+}
+
+function hasFailed(container: ServiceContainer, goal: DependencyCondition, now: Date): boolean {
+  const { state, pod, exitCode } = container
+  if (state === 'starting' && pod && findStartFailure(pod)) return true
+  if (goal === 'service_healthy' && describeHealth(container, now) === 'unhealthy') return true
+  return goal !== 'service_started' && state === 'exited' && exitCode !== 0
+}
+
+function meets({ state, pod }: ServiceContainer, goal: DependencyCondition): boolean {
+  if (state === 'exited') return true
+  if (goal === 'service_started') return state === 'running' || state === 'restarting'
+  return goal === 'service_healthy' && state === 'running' && pod !== undefined && isReady(pod)
+}

@@ -1,0 +1,110 @@
+/** `flotilla compose up`, `down`, `pull` and `rollback`: translate Compose's flags for the operations on a project. */
+
+import type { Session } from '../../client/session.ts'
+import { applyLoadedProject } from '../apply.ts'
+import { deleteProject } from '../delete.ts'
+import type { DeployOptions } from '../deploy/operation.ts'
+import { selectServices } from '../deploy/selection.ts'
+import { collectProblems } from '../error.ts'
+import { type PullOptions, pullProject } from '../images/pull.ts'
+import { loadSelectedProject } from '../options.ts'
+import { createReporter, type Reporter } from '../report.ts'
+import { rollbackProject } from '../rollback.ts'
+import { createServiceWaiter } from './await-service.ts'
+import { readDeployed } from './deployed.ts'
+import type { LogFormatOptions } from './log-format.ts'
+import { logs } from './logs.ts'
+import { findProjectName, type ProjectFlags } from './project-name.ts'
+import { inServiceTerms } from './service-output.ts'
+
+interface RolloutFlags extends ProjectFlags, DeployOptions {
+  readonly waitTimeout?: number
+}
+
+interface UpFlags extends RolloutFlags, LogFormatOptions {
+  readonly detach?: boolean
+  readonly deps?: boolean
+  readonly recreate?: boolean
+}
+
+interface DownFlags extends ProjectFlags {
+  readonly volumes?: boolean
+  readonly timeout?: number
+}
+
+interface PullFlags extends ProjectFlags, Omit<PullOptions, 'services'> {
+  readonly includeDeps?: boolean
+  readonly quiet?: boolean
+}
+
+/** A service that was already running may have a long log. */
+const ATTACHED_LINES = '1000'
+
+export async function up(session: Session, services: readonly string[], flags: UpFlags): Promise<void> {
+  const options = {
+    ...toDeployOptions(flags),
+    services,
+    noDeps: flags.deps === false,
+    noRecreate: flags.recreate === false,
+    rerunsTasks: true,
+  }
+  const project = await loadSelectedProject(session, flags.files, options)
+  await inServiceTerms(session, flags, (inner) => applyLoadedProject(inner, project, options))
+  await awaitStart(session, project.name, [...selectServices(project, options)], flags)
+  if (flags.detach || flags.wait || flags.atomic || flags.dryRun) return
+
+  const report = createReporter(session)
+  report.note('following the logs; Ctrl-C only detaches')
+  try {
+    await logs(session, services, { ...flags, namespace: project.name, follow: true, tail: ATTACHED_LINES })
+  } finally {
+    if (session.signal.aborted)
+      report.note('detached; the services keep running until "flotilla compose stop" or "down"')
+  }
+}
+
+export async function down(
+  session: Session,
+  services: readonly string[],
+  { timeout, ...flags }: DownFlags,
+): Promise<void> {
+  const options = { ...flags, services, stopSeconds: timeout, ignoreNotFound: true }
+  await inServiceTerms(session, flags, (inner) => deleteProject(inner, flags.files, options))
+}
+
+export async function pull(session: Session, names: readonly string[], flags: PullFlags): Promise<void> {
+  const project = await loadSelectedProject(session, flags.files, { ...flags, services: names })
+  const services = selectServices(project, { services: names, noDeps: !flags.includeDeps })
+  const report = createReporter(session)
+  const quiet: Reporter = { ...report, note: () => {}, progress: (work) => work() }
+  const isQuiet = flags.quiet || flags.progress === 'quiet'
+  await pullProject(session, project, { ...flags, services }, isQuiet ? quiet : report)
+}
+
+export async function rollback(session: Session, _arguments: unknown, flags: RolloutFlags): Promise<void> {
+  const name = await findProjectName(flags, session.signal)
+  await inServiceTerms(session, flags, (inner) => rollbackProject(inner, name, toDeployOptions(flags)))
+  const { services } = await readDeployed(session, name)
+  await awaitStart(
+    session,
+    name,
+    services.map((service) => service.name),
+    flags,
+  )
+}
+
+/** An apply returns after its last write, but Compose only when the new containers have started. */
+async function awaitStart(
+  session: Session,
+  projectName: string,
+  services: readonly string[],
+  flags: RolloutFlags,
+): Promise<void> {
+  if (flags.wait || flags.atomic || flags.dryRun) return
+  const waiter = createServiceWaiter(session, createReporter(session), projectName, flags.waitTimeout)
+  await collectProblems(services.map((name) => waiter.until(name, 'service_started')))
+}
+
+function toDeployOptions({ waitTimeout, ...flags }: RolloutFlags): DeployOptions {
+  return { ...flags, ...(waitTimeout !== undefined && { timeout: `${waitTimeout}s` }) }
+}

@@ -1,0 +1,200 @@
+/** `flotilla compose stop`, `start`, `restart` and `scale`. They change the deployed services, in dependency order. */
+import { isApiError } from '../../../../lib/client/api-error.ts'
+import { JOBS } from '../../../../lib/client/resources.ts'
+import { listWritableClaims } from '../../../../lib/workloads/writable-claims.ts'
+import { permissionFor, requirePermissions } from '../../client/permissions.ts'
+import type { Session } from '../../client/session.ts'
+import { RESTARTED_AT } from '../../workloads/restart.ts'
+import { readProjectState } from '../deploy/state.ts'
+import { ProjectError } from '../error.ts'
+import { withProjectLock } from '../lock.ts'
+import { namespaceName } from '../mapping/names.ts'
+import { createReporter, type Reporter } from '../report.ts'
+import { readHistory } from '../revisions/store.ts'
+import {
+  countReplicas,
+  isStopped,
+  planScale,
+  planStart,
+  planStop,
+  recreateJob,
+  type WorkloadChange,
+} from '../service-state.ts'
+import { createObject, deleteJob, deleteObject, patchObject, uninterrupted, withStopTimeout } from '../writes.ts'
+import { createServiceWaiter, type ServiceWaiter } from './await-service.ts'
+import {
+  type DeployedProject,
+  type DeployedService,
+  hasEnded,
+  readDeployed,
+  SERVICE_TYPES,
+  selectServices,
+} from './deployed.ts'
+import { dependsOn, expandSelection, inOrder, isNeededBy, triggersRestartOf } from './order.ts'
+import { findProjectName, type ProjectFlags } from './project-name.ts'
+import { inServiceTerms } from './service-output.ts'
+
+export interface LifecycleOptions extends ProjectFlags {
+  /** The seconds until a container is killed. */
+  readonly timeout?: number
+  readonly deps?: boolean
+  readonly wait?: boolean
+  readonly waitTimeout?: number
+}
+
+interface Context {
+  readonly session: Session
+  readonly project: DeployedProject
+  readonly options: LifecycleOptions
+  readonly report: Reporter
+  readonly waiter: ServiceWaiter
+}
+
+export function stop(session: Session, names: readonly string[], options: LifecycleOptions): Promise<void> {
+  return changeProject(session, options, (context) =>
+    inOrder(selectServices(context.project, names), isNeededBy, async (service) => {
+      const change = planStop(service.workload, context.project.pods)
+      if (change) await applyChange(context, service, change)
+      await context.waiter.until(service.name, 'stopped')
+      await context.report.line(`service ${service.name} stopped`)
+    }),
+  )
+}
+
+export function start(session: Session, names: readonly string[], options: LifecycleOptions): Promise<void> {
+  return changeProject(session, options, async (context) => {
+    const { project, waiter } = context
+    const services = expandSelection(project.services, selectServices(project, names), dependsOn)
+    await inOrder(services, dependsOn, (service) => startService(context, service))
+    for (const { name } of options.wait ? services : []) await waiter.until(name, 'service_healthy')
+  })
+}
+
+export function restart(session: Session, names: readonly string[], options: LifecycleOptions): Promise<void> {
+  return changeProject(session, options, async (context) => {
+    const { project } = context
+    const named = selectServices(project, names)
+    const services = options.deps === false ? named : expandSelection(project.services, named, triggersRestartOf)
+    await inOrder(services, dependsOn, async (service) => {
+      await awaitDependencies(context, service, services)
+      await restartService(context, service)
+    })
+  })
+}
+
+export function scale(
+  session: Session,
+  [counts]: readonly [ReadonlyMap<string, number>],
+  options: LifecycleOptions,
+): Promise<void> {
+  return changeProject(session, options, async (context) => {
+    const { project, report, waiter } = context
+    const named = selectServices(project, [...counts.keys()])
+    const starting = named.filter(({ name }) => options.deps !== false && counts.get(name) !== 0)
+    const services = [...new Set([...named, ...expandSelection(project.services, starting, dependsOn)])]
+    for (const service of named) await checkScale(context, service, counts.get(service.name) ?? 0)
+    await inOrder(services, dependsOn, async (service) => {
+      const replicas = counts.get(service.name)
+      if (replicas === undefined) return await startService(context, service)
+      await awaitDependencies(context, service, services)
+      const change = planScale(service.workload, replicas)
+      if (change) await applyChange(context, service, change)
+      await waiter.until(service.name, 'service_started')
+      await report.line(`service ${service.name} scaled to ${replicas}`)
+    })
+  })
+}
+
+async function changeProject(
+  outer: Session,
+  options: LifecycleOptions,
+  change: (context: Context) => Promise<void>,
+): Promise<void> {
+  const name = await findProjectName(options, outer.signal)
+  const scope = { namespace: namespaceName(name) }
+  const replacing = [permissionFor('delete', JOBS, scope), permissionFor('create', JOBS, scope)]
+  await requirePermissions(outer, [...SERVICE_TYPES.map((type) => permissionFor('patch', type, scope)), ...replacing])
+  await withProjectLock(outer, name, (locked) =>
+    inServiceTerms(locked, options, async (session) => {
+      const report = createReporter(session)
+      const { settings } = readHistory(await readProjectState(session, name))
+      const waiter = createServiceWaiter(session, report, name, options.waitTimeout)
+      await change({ session, project: await readDeployed(session, name, settings), options, report, waiter })
+    }),
+  )
+}
+
+function awaitDependencies(
+  { waiter }: Context,
+  { dependencies }: DeployedService,
+  among: readonly DeployedService[],
+): Promise<void> {
+  return waiter.untilMet(dependencies.filter(({ service }) => among.some(({ name }) => name === service)))
+}
+
+async function startService(context: Context, service: DeployedService): Promise<void> {
+  const { project, report, waiter } = context
+  const { name, workload, containers } = service
+  const change = planStart(workload, project.pods)
+  if (change === undefined && isStopped(workload)) return report.note(describeScaledToZero(name))
+  if (change) {
+    await awaitDependencies(context, service, project.services)
+    await applyChange(context, service, change)
+  }
+  await waiter.until(name, 'service_started', new Set(containers.filter(hasEnded).map(({ pod }) => pod?.metadata.uid)))
+  await report.line(`service ${name} ${change ? 'started' : 'is already started'}`)
+}
+
+/** A changed template replaces the containers as an update does, so `start-first` and replicas avoid an outage. */
+async function restartService(context: Context, service: DeployedService): Promise<void> {
+  const { project, report, waiter } = context
+  const { name, type, workload, containers } = service
+  const annotations = { [RESTARTED_AT]: new Date().toISOString() }
+  const replacement: WorkloadChange =
+    type === JOBS
+      ? recreateJob(workload, countReplicas(workload))
+      : { do: 'patch', patch: { spec: { template: { metadata: { annotations } } } } }
+  const change = isStopped(workload) || containers.every(hasEnded) ? planStart(workload, project.pods) : replacement
+  if (change === undefined) return report.note(describeScaledToZero(name))
+  await applyChange(context, service, change)
+  await waiter.until(name, 'service_started', new Set(containers.map(({ pod }) => pod?.metadata.uid)))
+  await report.line(`service ${name} restarted`)
+}
+
+function describeScaledToZero(name: string): string {
+  return `service ${name} is scaled to 0; run "flotilla compose scale ${name}=1"`
+}
+
+/** Finds a refusal before any service is changed. The server cannot check a Job that does not exist yet. */
+async function checkScale(
+  { session }: Context,
+  { name, type, workload }: DeployedService,
+  replicas: number,
+): Promise<void> {
+  const [claim] = listWritableClaims(workload)
+  if (claim === undefined || replicas <= 1) return
+  const refusal = new ProjectError(
+    `service ${name}: ${replicas} containers would write to the volume ${claim}; run one, or mount it ":ro"`,
+  )
+  if (type === JOBS) throw refusal
+  await patchObject(session, type, workload, { spec: { replicas } }, { dryRun: 'All' }).catch((error: unknown) => {
+    throw isApiError(error, 403, 422) ? refusal : error
+  })
+}
+
+async function applyChange(
+  { session, options }: Context,
+  { type, workload, containers }: DeployedService,
+  change: WorkloadChange,
+): Promise<void> {
+  const pods = containers.flatMap(({ pod }) => pod ?? [])
+  if (change.do === 'patch')
+    return await withStopTimeout(session, pods, options.timeout, () =>
+      patchObject(session, type, workload, change.patch),
+    )
+  // Between the deletion and the creation, only this process has the service's definition.
+  const client = uninterrupted(session)
+  await withStopTimeout(client, pods, options.timeout, () => deleteObject(client, JOBS, workload))
+  await deleteJob(client, workload, options.timeout)
+  await createObject(client, JOBS, change.object)
+}

@@ -1,0 +1,129 @@
+/** `flotilla compose logs`: reads the logs as `flotilla logs` does, and prints them as Compose does. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import { childController } from '../../../../lib/async/abort.ts'
+import { PODS } from '../../../../lib/client/resources.ts'
+import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import type { Session } from '../../client/session.ts'
+import { type Print, parseLineCount, printStoredLines } from '../../journal/journal.ts'
+import { type FollowRequest, followLogs } from '../../journal/journal-follow.ts'
+import { type Subjects, sourcesOf } from '../../journal/journal-subjects.ts'
+import type { Source } from '../../journal/log-types.ts'
+import { parseSinceMs } from '../../journal/since.ts'
+import { listMembers, type Members } from '../../workloads/members.ts'
+import { serviceName } from '../deploy/state.ts'
+import { ProjectError } from '../error.ts'
+import { createReporter } from '../report.ts'
+import {
+  type DeployedProject,
+  filterByName,
+  hasEnded,
+  readDeployed,
+  selectContainers,
+  selectProject,
+  selectServices,
+} from './deployed.ts'
+import { createLogFormat, type LogFormatOptions } from './log-format.ts'
+import { findProjectName, type ProjectFlags } from './project-name.ts'
+
+export interface LogsOptions extends ProjectFlags, LogFormatOptions {
+  readonly follow?: boolean
+  readonly tail?: string
+  readonly since?: string
+  readonly until?: string
+  readonly index?: number
+}
+
+const END_POLL_MS = 2_000
+
+export async function logs(session: Session, names: readonly string[], options: LogsOptions): Promise<void> {
+  const { api, out, signal } = session
+  const report = createReporter(session)
+  const lines = parseLineCount(options.tail ?? 'all')
+  const notBeforeUs = parseTimeUs(options.since) ?? 0
+  const untilUs = parseTimeUs(options.until) ?? Number.POSITIVE_INFINITY
+  const project = await readDeployed(session, await findProjectName(options, signal))
+  const services = selectServices(project, names)
+  for (const { name } of services.filter(({ containers }) => !containers.some(({ pod }) => pod)))
+    report.note(`service ${name} has no container, and thus no log`)
+
+  const format = createLogFormat(out, services, options)
+  const selection = selectLogs(project, names, options.index, format.addPod)
+  const subjects: Subjects = { machines: [], ingresses: [], selections: [selection], container: undefined }
+  const print: Print = async (batch) => {
+    const shown = batch.filter(({ timestampUs }) => timestampUs < untilUs)
+    if (shown.length > 0) await report.line(shown.map(format.render).join('\n'))
+  }
+  const listing = await listMembers(session, selection)
+  const sources = listing.items.flatMap((pod) => sourcesOf(pod, subjects)).map((source) => ({ ...source, notBeforeUs }))
+  const onNotice = (text: string): void => report.note(`-- ${text} --`)
+  // Whole logs are merged by time, but --tail applies to each container.
+  const groups = lines === undefined ? [sources] : sources.map((source) => [source])
+  const results: boolean[] = []
+  for (const group of groups)
+    results.push(await printStoredLines({ api, sources: group, lines, signal, onNotice, isStrict: false }, print))
+
+  if (options.follow && !haveAllEnded(project, names)) {
+    const isOver = async (): Promise<boolean> => haveAllEnded(await readDeployed(session, project.name), names)
+    await followUntil(session, { subjects, listings: [listing], sources, signal, onNotice }, print, isOver)
+  } else if (results.includes(false)) throw new ProjectError('some logs are missing from this output')
+}
+
+function parseTimeUs(text: string | undefined): number | undefined {
+  return text === undefined ? undefined : parseSinceMs(text, Date.now()) * 1_000
+}
+
+function selectLogs(
+  project: DeployedProject,
+  names: readonly string[],
+  index: number | undefined,
+  onPod: (pod: ApiObject) => void,
+): Members {
+  const replicas = filterByName(project.services, names).flatMap((service) => selectContainers(service, index))
+  const matches = (pod: ApiObject): boolean => {
+    onPod(pod)
+    if (index) return replicas.some(({ name }) => name === pod.metadata.name)
+    return !pod.metadata.labels?.[ONE_OFF_LABEL] && (names.length === 0 || names.includes(serviceName(pod) ?? ''))
+  }
+  return { type: PODS, query: selectProject(project.name), matches }
+}
+
+function haveAllEnded({ services }: DeployedProject, names: readonly string[]): boolean {
+  return filterByName(services, names).every(({ containers }) => containers.every(hasEnded))
+}
+
+async function followUntil(
+  session: Session,
+  request: FollowRequest,
+  print: Print,
+  isOver: () => Promise<boolean>,
+): Promise<void> {
+  const { api, signal } = session
+  const { subjects, onNotice } = request
+  const following = childController(signal)
+  const watchForEnd = async (): Promise<void> => {
+    // `followLogs` reports a lost connection.
+    while (await sleep(systemClock, END_POLL_MS, following.signal))
+      if (await isOver().catch(() => false)) following.abort()
+  }
+  const watching = watchForEnd()
+  const cursors = new Map(request.sources.map(({ container, cursor }) => [container?.pod, cursor]))
+  try {
+    for await (const batch of followLogs(api, { ...request, signal: following.signal })) {
+      for (const { pod, cursor } of batch) if (cursor > (cursors.get(pod) ?? '')) cursors.set(pod, cursor)
+      await print(batch)
+    }
+  } finally {
+    following.abort()
+    await watching
+  }
+  if (signal.aborted) return
+
+  // The last lines may still have been on their way.
+  const listings = await Promise.all(subjects.selections.map((selection) => listMembers(session, selection)))
+  const notBeforeUs = request.sources[0]?.notBeforeUs ?? 0
+  const sources = listings
+    .flatMap(({ items }) => items.flatMap((pod) => sourcesOf(pod, subjects)))
+    .map((source): Source => ({ ...source, notBeforeUs, cursor: cursors.get(source.container?.pod) }))
+  await printStoredLines({ api, sources, lines: undefined, signal, onNotice, isStrict: false }, print)
+}
