@@ -96,7 +96,8 @@ test('a review requires the permission to change the workload', async () => {
     const headers = { authorization: `Bearer ${parse(readFileSync(kubeconfig, 'utf8')).users[0].user.token}` }
     return fleet.request('POST', rolloutReviewPath(namespace), { body, headers, as: fleet.anonymous })
   }
-  assert.equal((await review(tenant, 'reviewed')).body, { verdicts: [{ name: 'web', machines: ['m1', 'm2'] }] })
+  const [{ machines, ...verdict }] = (await review(tenant, 'reviewed')).body.verdicts
+  assert.equal([verdict, machines.toSorted()], [{ name: 'web' }, ['m1', 'm2']])
   assert.is((await review(tenant, 'default')).code, 403)
   assert.is((await review(viewer, 'reviewed')).code, 403)
   assert.is((await fleet.request('POST', rolloutReviewPath('reviewed'), { body: { rollouts: [{}] } })).code, 400)

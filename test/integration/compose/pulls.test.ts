@@ -1,4 +1,4 @@
-// extended, deadline: 120 s
+// deadline: 120 s
 /** How a tenant's applies pin and pull images, with a real agent, Docker and registry. No controller creates pods. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -8,6 +8,7 @@ import { Machine, Pod, Secret, ServiceAccount } from '../../../crds/index.ts'
 import { createImageCleaner } from '../../../node-agent/pods/image-cleaner.ts'
 import { runCommand } from '../../support/cli.ts'
 import { USER_DOCKER_REQUIREMENTS } from '../../support/compose.ts'
+import { NEWEST_DOCKER, overlayPackages } from '../../support/lab/debian-packages.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { buildImageArchive } from '../../support/pods/image-archive.ts'
@@ -17,14 +18,18 @@ import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { createTenantProject, type DeployedProject } from './deployed-project.ts'
 
+const HAS_CONTAINERD_STORE = process.env.FLOTILLA_TEST_IMAGE_STORE === 'containerd'
+
 moveToOwnNetwork()
+if (HAS_CONTAINERD_STORE) overlayPackages(NEWEST_DOCKER)
 const test = suiteOf('the pulled images of a Compose project', { needs: USER_DOCKER_REQUIREMENTS })
 let machine: PodMachine
 let registry: ImageRegistry
 
 test.before(async () => {
   registry = await startImageRegistry()
-  machine = await startPodMachine({ network: 'shared' })
+  const options = HAS_CONTAINERD_STORE ? ['--feature', 'containerd-snapshotter=true'] : []
+  machine = await startPodMachine({ network: 'shared', options })
   await reportStatus({ allocatable: { pods: '100' } })
 })
 test.after(async () => {
