@@ -451,6 +451,11 @@ spec:
                   type: array
                   items:
                     type: string
+                preparedTemplates:
+                  description: Pod templates of Compose services, as NAMESPACE/HASH, whose image was pulled in the last hour.
+                  type: array
+                  items:
+                    type: string
                 keyHashes:
                   description: SHA-256 hashes of the public keys that the machine may authenticate with. Removing a hash revokes the key.
                   type: array

@@ -1,5 +1,5 @@
 // deadline: 400 s
-/** The tests of builds, with BuildKit and the containerd image store of Debian's newest Docker, as in Docker Desktop. */
+/** Builds and pulls, with BuildKit and the containerd image store of Debian's newest Docker, as in Docker Desktop. */
 import { USER_DOCKER_REQUIREMENTS } from '../../support/compose.ts'
 import { NEWEST_DOCKER, overlayPackages } from '../../support/lab/debian-packages.ts'
 import { expectTestsToPass } from '../../support/nested-run.ts'
@@ -12,6 +12,11 @@ const test = suiteOf('the containerd image store', { needs: ['lab', ...USER_DOCK
 test('the tests of builds pass', async () => {
   process.env.FLOTILLA_TEST_IMAGE_STORE = 'containerd'
   await expectTestsToPass('test/integration/compose/build')
+})
+
+test('the tests of pulls pass', async () => {
+  process.env.FLOTILLA_TEST_IMAGE_STORE = 'containerd'
+  await expectTestsToPass('test/integration/compose/pulls')
 })
 
 test.run()

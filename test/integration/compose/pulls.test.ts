@@ -8,7 +8,6 @@ import { Machine, Pod, Secret, ServiceAccount } from '../../../crds/index.ts'
 import { createImageCleaner } from '../../../node-agent/pods/image-cleaner.ts'
 import { runCommand } from '../../support/cli.ts'
 import { USER_DOCKER_REQUIREMENTS } from '../../support/compose.ts'
-import { NEWEST_DOCKER, overlayPackages } from '../../support/lab/debian-packages.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { buildImageArchive } from '../../support/pods/image-archive.ts'
@@ -21,7 +20,6 @@ import { createTenantProject, type DeployedProject } from './deployed-project.ts
 const HAS_CONTAINERD_STORE = process.env.FLOTILLA_TEST_IMAGE_STORE === 'containerd'
 
 moveToOwnNetwork()
-if (HAS_CONTAINERD_STORE) overlayPackages(NEWEST_DOCKER)
 const test = suiteOf('the pulled images of a Compose project', { needs: USER_DOCKER_REQUIREMENTS })
 let machine: PodMachine
 let registry: ImageRegistry
