@@ -1,6 +1,7 @@
 /** The streams of an exec or attach client, over WebSocket or SPDY. */
 import type { IncomingMessage } from 'node:http'
 import { type Duplex, Readable, Writable } from 'node:stream'
+import { finished } from 'node:stream/promises'
 import type { WebSocket } from 'ws'
 import {
   CHANNEL,
@@ -121,16 +122,20 @@ function overWebSocket(socket: WebSocket, protocol: ChannelProtocol, wanted: Req
   const output = (channel: Channel) =>
     new Writable({
       write: (chunk, _encoding, done) => void send(socket, frame(channel, chunk)).then(() => done(), done),
-    })
+    }).on('error', () => socket.terminate())
+  const stdout = wanted.stdout ? output(CHANNEL.stdout) : undefined
+  const stderr = wanted.stderr ? output(CHANNEL.stderr) : undefined
   return {
     stdin,
-    stdout: wanted.stdout ? output(CHANNEL.stdout) : undefined,
-    stderr: wanted.stderr ? output(CHANNEL.stderr) : undefined,
+    stdout,
+    stderr,
     onResize,
     disconnected: left.signal,
     finish: async (status) => {
       // Discard remaining input, because the client's close frame is queued behind it.
       stdin?.resume()
+      // With a slow client, the last chunks are still queued in these streams.
+      await Promise.race([gone, Promise.allSettled([stdout, stderr].map((stream) => stream && finished(stream.end())))])
       const outcome = encodeStatus(status)
       if (outcome) await send(socket, frame(CHANNEL.status, outcome)).catch(() => undefined)
       socket.close(CLOSE_NORMAL)
