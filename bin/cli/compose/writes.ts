@@ -4,12 +4,16 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { waitFor } from '../../../lib/async/wait-for.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, JOBS, objectPath, PODS, type ResourceType } from '../../../lib/client/resources.ts'
+import type { RequestOptions } from '../../../lib/client/transport.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import type { Client } from '../workloads/members.ts'
 import { podTemplate } from './deploy/state.ts'
 
-type WriteQuery = { readonly dryRun?: 'All' }
+type WriteOptions = Pick<RequestOptions, 'query' | 'onWarning'>
+
+/** The warnings of a dry run only predict where pods would start. */
+export const DRY_RUN: WriteOptions = { query: { dryRun: 'All' }, onWarning: () => {} }
 
 const DELETION_MARGIN_MS = 60_000
 /** With 0, the server would forget the pod while its container still runs. */
@@ -20,9 +24,13 @@ export async function createObject(
   { api, signal }: Client,
   type: ResourceType,
   body: ApiObject,
-  query: WriteQuery = {},
+  options: WriteOptions = {},
 ): Promise<ApiObject> {
-  const { value } = await api.request('POST', collectionPath(type, body.metadata.namespace), { body, query, signal })
+  const { value } = await api.request('POST', collectionPath(type, body.metadata.namespace), {
+    ...options,
+    body,
+    signal,
+  })
   return value as ApiObject
 }
 
@@ -31,10 +39,15 @@ export async function patchObject(
   type: ResourceType,
   { metadata }: ApiObject,
   body: object,
-  query: WriteQuery = {},
+  options: WriteOptions = {},
 ): Promise<void> {
   const contentType = 'application/merge-patch+json'
-  await api.request('PATCH', objectPath(type, metadata.name, metadata.namespace), { body, contentType, query, signal })
+  await api.request('PATCH', objectPath(type, metadata.name, metadata.namespace), {
+    ...options,
+    body,
+    contentType,
+    signal,
+  })
 }
 
 export async function deleteObject(

@@ -20,7 +20,15 @@ import {
   recreateJob,
   type WorkloadChange,
 } from '../service-state.ts'
-import { createObject, deleteJob, deleteObject, patchObject, uninterrupted, withStopTimeout } from '../writes.ts'
+import {
+  createObject,
+  DRY_RUN,
+  deleteJob,
+  deleteObject,
+  patchObject,
+  uninterrupted,
+  withStopTimeout,
+} from '../writes.ts'
 import { createServiceWaiter, type ServiceWaiter } from './await-service.ts'
 import {
   type DeployedProject,
@@ -177,7 +185,7 @@ async function checkScale(
     `service ${name}: ${replicas} containers would write to the volume ${claim}; run one, or mount it ":ro"`,
   )
   if (type === JOBS) throw refusal
-  await patchObject(session, type, workload, { spec: { replicas } }, { dryRun: 'All' }).catch((error: unknown) => {
+  await patchObject(session, type, workload, { spec: { replicas } }, DRY_RUN).catch((error: unknown) => {
     throw isApiError(error, 403, 422) ? refusal : error
   })
 }

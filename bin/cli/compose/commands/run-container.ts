@@ -15,7 +15,7 @@ import { deadlineAfter } from '../../workloads/wait.ts'
 import { podTemplate } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
 import type { Reporter } from '../report.ts'
-import { createObject, deleteJob, patchObject, uninterrupted } from '../writes.ts'
+import { createObject, DRY_RUN, deleteJob, patchObject, uninterrupted } from '../writes.ts'
 import { describeWait, findStartFailure } from './container-status.ts'
 import type { OneOff } from './one-off.ts'
 
@@ -57,7 +57,7 @@ async function createJob(session: Session, job: ApiObject): Promise<ApiObject> {
   const { metadata, spec } = podTemplate(job) as Pod
   // A quota or a security level would otherwise refuse the pod only to the Job's controller.
   const pod = { apiVersion: 'v1', kind: PODS.kind, metadata: { ...job.metadata, ...metadata }, spec }
-  await createObject(session, PODS, pod, { dryRun: 'All' })
+  await createObject(session, PODS, pod, DRY_RUN)
   return await createObject(uninterrupted(session), JOBS, job).catch((error: unknown) => {
     throw isApiError(error, 409)
       ? new ProjectError(`the name ${name} is in use; choose another one, or run "${deleteCommand(job)}"`)
