@@ -89,14 +89,14 @@ step('release 0.4.0 deploys the project, and an upgrade of the fleet restarts no
 })
 
 step('the first new apply names exactly the services that it then restarts, and keeps their data', async () => {
-  const findAnnouncement = (output: string) => /^.*will restart.*$/m.exec(output)?.[0] ?? ''
+  const findAnnouncement = (output: string) => /that (?:will|would) restart: (.+)/.exec(output)?.[1] ?? ''
   const announcement = findAnnouncement(await flotilla('apply -f compose.yaml --dry-run'))
   assert.equal(await listRestarted(), [])
 
   const output = await flotilla('apply -f compose.yaml --wait')
   const [beforeFirstWrite = ''] = output.split(/ (?:configured|created|deleted)$/m)
   assert.is(findAnnouncement(beforeFirstWrite), announcement, output)
-  const announced = SERVERS.filter((name) => announcement.split(/\W/).includes(name))
+  const announced = SERVERS.filter((name) => announcement.split(', ').includes(name))
   assert.ok(announced.includes('cache'), output)
   assert.equal(await listRestarted(), announced, output)
   await expectData()
