@@ -1,6 +1,7 @@
 /** `flotilla delete -f compose.yaml`: deletes a project's objects by their label, and its volumes only on request. */
 
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { CLAIMS, NAMESPACES, PODS } from '../../../lib/client/resources.ts'
 import { hasPermission, permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
@@ -56,9 +57,13 @@ async function takeDown(session: Session, project: ComposeProject, options: Opti
     session,
     deleted.map(({ type, namespace, name }) => permissionFor('delete', type, { namespace, name })),
   )
-  await (volumes && !isPartial
-    ? forgetMounts(session, state)
-    : recordMounts(session, state, isPartial || !ownsNamespace))
+  const recording =
+    volumes && !isPartial ? forgetMounts(session, state) : recordMounts(session, state, isPartial || !ownsNamespace)
+  // A quota or a role that forbids ConfigMaps must not keep a project running.
+  await recording.catch((error: unknown) => {
+    if (!isApiError(error, 403)) throw error
+    report.warn(`the next apply cannot be compared with the current mounts: ${error.message}`)
+  })
   // The pods need their names, policies and Secrets until they have stopped.
   for (const workloads of groupInStopOrder(project, deleted.filter(isServiceWorkload))) {
     await applyStopTimeout(session, state, workloads, options.stopSeconds)

@@ -8,6 +8,7 @@ import { parse } from 'yaml'
 import { ResourceQuota } from '../../../crds/kubernetes/quota.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { rolloutReviewPath } from '../../../lib/server-api/rollout-review.ts'
+import { runCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
@@ -46,6 +47,12 @@ async function refusalOf(project: DeployedProject, flags = ''): Promise<string> 
   return (await project.apply(1, flags)).stderr
 }
 
+async function refusalOfCommand({ directory }: DeployedProject, ...words: string[]): Promise<string> {
+  const { code, stderr } = await runCommand(['compose', '-f', join(directory, 'compose.yaml'), ...words], fleet)
+  assert.is(code, 1, stderr)
+  return stderr
+}
+
 function setCordon(name: string, unschedulable: boolean): Promise<unknown> {
   return fleet.admin.patch(Machine, name, { type: 'merge', body: { spec: { unschedulable } } })
 }
@@ -73,6 +80,7 @@ test('a quota counts the pod that stops, unless the new one starts first', async
   await project.apply(0, '--dry-run')
   project.write({ web: { command: 'new', ...START_FIRST } })
   assert.match(await refusalOf(project), /exceeded quota: one.*stop-first/)
+  assert.match(await refusalOfCommand(project, 'scale', 'web=2'), /would be rejected: exceeded quota/)
   project.write({ renamed: {} })
   assert.match(await refusalOf(project), 'exceeded quota: one')
   await project.apply(0, '--dry-run --remove-orphans')
@@ -125,6 +133,7 @@ test('volumes on two machines, or on a cordoned one, block only the services tha
   assert.match(await refusalOf(project), 'flotilla volume move pvc/split/uploads --to m1')
 
   await setCordon('m1', true)
+  assert.match(await refusalOfCommand(project, 'restart', 'db'), /fits on no machine.*uncordon m1/)
   project.write({ db: { ...db, command: 'new' }, web }, volumes)
   assert.match(await refusalOf(project), /service db: .*uncordon m1/)
   project.write({ db, web }, volumes)

@@ -1,10 +1,14 @@
 /** `flotilla compose stop`, `start`, `restart` and `scale`. They change the deployed services, in dependency order. */
+
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
 import { JOBS } from '../../../../lib/client/resources.ts'
+import { specOf } from '../../../../lib/history/content.ts'
 import { listWritableClaims } from '../../../../lib/workloads/writable-claims.ts'
 import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { RESTARTED_AT } from '../../workloads/restart.ts'
+import { requireStartable } from '../deploy/rollout-review.ts'
 import { readProjectState } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
 import { withProjectLock } from '../lock.ts'
@@ -83,6 +87,11 @@ export function restart(session: Session, names: readonly string[], options: Lif
     const { project } = context
     const named = selectServices(project, names)
     const services = options.deps === false ? named : expandSelection(project.services, named, triggersRestartOf)
+    const running = services.filter(({ containers }) => !containers.every(hasEnded))
+    await requireStartable(
+      context.session,
+      running.map(({ workload }) => ({ workload, mode: 'update' })),
+    )
     await inOrder(services, dependsOn, async (service) => {
       await awaitDependencies(context, service, services)
       await restartService(context, service)
@@ -101,6 +110,11 @@ export function scale(
     const starting = named.filter(({ name }) => options.deps !== false && counts.get(name) !== 0)
     const services = [...new Set([...named, ...expandSelection(project.services, starting, dependsOn)])]
     for (const service of named) await checkScale(context, service, counts.get(service.name) ?? 0)
+    const scaled = named.map(({ name, workload }) => withReplicas(workload, counts.get(name) ?? 0))
+    await requireStartable(
+      context.session,
+      scaled.map((workload) => ({ workload, mode: workload.kind === JOBS.kind ? 'recreate' : 'scale' })),
+    )
     await inOrder(services, dependsOn, async (service) => {
       const replicas = counts.get(service.name)
       if (replicas === undefined) return await startService(context, service)
@@ -167,6 +181,12 @@ async function restartService(context: Context, service: DeployedService): Promi
   await applyChange(context, service, change)
   await waiter.until(name, 'service_started', new Set(containers.map(({ pod }) => pod?.metadata.uid)))
   await report.line(`service ${name} restarted`)
+}
+
+function withReplicas(workload: ApiObject, replicas: number): ApiObject {
+  const size =
+    workload.kind === JOBS.kind ? { parallelism: replicas, completions: replicas, suspend: false } : { replicas }
+  return { ...workload, spec: { ...specOf(workload), ...size } }
 }
 
 function describeScaledToZero(name: string): string {

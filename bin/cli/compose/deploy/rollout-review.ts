@@ -71,10 +71,10 @@ export async function reviewPlan({ session, planned }: Transaction, plan: Projec
 /** For a restart or a change of scale. Rejects unless the pods of all workloads, as they will be written, can start. */
 export async function requireStartable(
   client: Client,
-  namespace: string,
   changes: readonly Pick<Rollout, 'workload' | 'mode'>[],
 ): Promise<void> {
-  if (changes.length === 0) return
+  const namespace = changes[0]?.workload.metadata.namespace
+  if (namespace === undefined) return
   const rollouts = changes.map((change) => ({ ...change, podLabels: selectService(change.workload) }))
   const verdicts = await requestReview(client, namespace, { rollouts })
   const problems = changes.flatMap(({ workload }, index) => {
