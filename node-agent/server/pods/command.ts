@@ -20,6 +20,8 @@ const DETACH_KEYS = 'ctrl-@,ctrl-^,ctrl-@,ctrl-^'
 const POLL_MS = 50
 /** A resize fails until the terminal has been created. */
 const SIZE_TRIES = 20
+/** The terminal of a container that has yet to start takes longer. */
+const STARTING_SIZE_TRIES = 600
 
 /** Resolves with the exit Status. */
 export async function execIn(
@@ -85,7 +87,7 @@ export async function attachFromStart(
     return { container, config, stream: await call(() => openStreams(container, stdin)) }
   }
   const { container, config, stream } = await connectBeforeStart(podUid, connect, disconnected)
-  if (config.Tty) client.onResize((size) => void resize(container, size, disconnected))
+  if (config.Tty) client.onResize((size) => void resize(container, size, disconnected, STARTING_SIZE_TRIES))
   await join(stream, client, config.Tty, config.StdinOnce && !config.Tty)
   await container.wait({ abortSignal: disconnected })
   const { State: state } = await call(() => container.inspect())
@@ -136,9 +138,10 @@ async function resize(
   what: Dockerode.Exec | Dockerode.Container,
   { rows, columns }: WindowSize,
   left: AbortSignal,
+  attempts = SIZE_TRIES,
 ): Promise<void> {
   if (left.aborted) return
-  const options = { attempts: SIZE_TRIES, delayMs: POLL_MS, signal: left }
+  const options = { attempts, delayMs: POLL_MS, signal: left }
   // The session also works with the wrong size.
   await retry(() => what.resize({ h: rows, w: columns }), options).catch(() => undefined)
 }

@@ -7,8 +7,8 @@ import type { ProjectFlags } from './project-name.ts'
 
 /** `statefulset.apps/db created`, or `statefulset.apps "db" deleted`. */
 const OUTCOME = /^([a-z]+)(?:\.[a-z0-9.]+)?(?:\/| ")([^\s"]+)"? (.+)$/
-/** A reference that begins a line is the subject of a sentence. Others may be arguments of a suggested command. */
-const WORKLOAD_SUBJECT = /^( {0,4})(?:deployment|statefulset|job)\/[\w-]+\/(?=[\w-]+[ :])/gm
+/** Only the subject of a line. Other references may be the arguments of a suggested command. */
+const WORKLOAD_SUBJECT = /^( {0,4}(?:waiting until )?)(?:deployment|statefulset|job)\/[\w-]+\/(?=[\w-]+[ :])/gm
 const NOUNS: Readonly<Record<string, string>> = {
   deployment: 'service',
   statefulset: 'service',

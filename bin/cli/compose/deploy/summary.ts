@@ -46,7 +46,7 @@ export async function reportResult(
   for (const route of plan.services.flatMap(describeRoutes)) report.note(route)
   if (restored)
     report.note('the project is back at its previous apply; its data is unchanged, and no task was repeated')
-  if (!isWaiting)
+  if (!isWaiting && !options.services?.length)
     report.note(`${restored ? '' : 'the project was applied; '}--wait also waits until its services are healthy`)
 }
 
