@@ -115,6 +115,9 @@ const CONTROLLERS: Role = {
     { verbs: ['create'], groups: [''], resources: ['secrets'], subresources: OBJECT },
     // Upgrades run a script on each machine. Creating Units already lets the controllers run code there as root.
     { verbs: ['create', 'get'], groups: [FLOTILLA], resources: ['machines'], subresources: ['exec'] },
+    // Loaded images are streamed to and from the backup repository.
+    { verbs: ['create'], groups: [FLOTILLA], resources: ['loadedimages'], subresources: [IMAGE_ARCHIVE] },
+    { verbs: ['create'], groups: [FLOTILLA], resources: ['machines'], subresources: ['images'] },
   ],
   paths: [
     ...DISCOVERY_PATHS,

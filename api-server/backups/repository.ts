@@ -29,7 +29,7 @@ import {
   retryFailedTasks,
   saveRepository,
 } from './repository-objects.ts'
-import { haveVolumesChanged, uploadServerBackup } from './upload.ts'
+import { hasNewImageBackup, haveVolumesChanged, uploadServerBackup } from './upload.ts'
 
 export interface KeyResult {
   readonly key: Buffer
@@ -180,7 +180,8 @@ export class RepositoryManager {
     const attemptedMs = Date.parse(lastAttemptTime) || 0
     if (nowMs - attemptedMs >= (error ? RETRY_MS : this.#intervalMs)) return true
     if (!error && this.#uploadedCaHash !== this.#deps.pki.caHash) return true
-    return haveVolumesChanged(this.#deps.registry, attemptedMs, nowMs)
+    const { registry } = this.#deps
+    return haveVolumesChanged(registry, attemptedMs, nowMs) || hasNewImageBackup(registry, attemptedMs, nowMs)
   }
 
   /** Records the outcome in the status, and returns whether the upload succeeded. */

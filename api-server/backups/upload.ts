@@ -2,6 +2,7 @@
  * Uploads the server's backups to the repository. They are encrypted with the fleet's key before restic gets them,
  * because machines know the repository's password.
  */
+
 import { createReadStream } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -10,10 +11,12 @@ import { pipeline } from 'node:stream/promises'
 import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { encodeImageList } from '../../lib/restic/images.ts'
 import type { Repository } from '../../lib/restic/repository.ts'
 import { restic } from '../../lib/restic/run.ts'
 import { SERVER_SOURCE, tagOptions } from '../../lib/restic/snapshots.ts'
 import { objectOf } from '../registry/entry.ts'
+import { listLoadedImages } from '../registry/loaded-images.ts'
 import type { Registry } from '../registry/registry.ts'
 import { BackupDirectory } from './directory.ts'
 import { ensureFleetKey } from './fleet-key.ts'
@@ -26,9 +29,19 @@ export async function uploadServerBackup(repository: Repository, deps: BackupDep
   try {
     await clean()
     await directory.prepare()
+    const imagesBefore = listLoadedImages(deps.registry)
     const { path } = await takeBackup({ ...deps, directory, secret: await ensureFleetKey(deps, signal), signal })
+    // An image may have been loaded or removed meanwhile, also through another server.
+    await deps.registry.cacheSync.ensure()
+    const images = encodeImageList([...imagesBefore, ...listLoadedImages(deps.registry)])
     const feed = (input: Writable) => pipeline(createReadStream(path), input, { end: false })
-    const args = ['backup', '--stdin', '--stdin-filename', SERVER_SOURCE, ...tagOptions({ source: SERVER_SOURCE })]
+    const args = [
+      'backup',
+      '--stdin',
+      '--stdin-filename',
+      SERVER_SOURCE,
+      ...tagOptions({ source: SERVER_SOURCE, images }),
+    ]
     await restic(repository, args, { signal, feed, onLine: () => {} })
   } finally {
     await clean()
@@ -44,6 +57,12 @@ export function haveVolumesChanged(registry: Registry, sinceMs: number, nowMs: n
   const backups = listObjects<VolumeBackup>(registry, VolumeBackup)
   if (backups.some(({ status }) => status?.phase === 'Running')) return false
   return backups.some(({ status }) => status?.phase === 'Completed' && isNew(status.completionTime))
+}
+
+/** A restored fleet can use the backup of an image only if it has the image's record. */
+export function hasNewImageBackup(registry: Registry, sinceMs: number, nowMs: number): boolean {
+  const uploadTimesMs = listLoadedImages(registry).map(({ status }) => Date.parse(status?.backup?.time ?? ''))
+  return uploadTimesMs.some((timeMs) => timeMs > sinceMs && timeMs <= nowMs)
 }
 
 function listObjects<T>(registry: Registry, kind: Kind): T[] {

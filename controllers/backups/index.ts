@@ -1,7 +1,9 @@
 /** Runs the controllers of volume backups, and the caches that they share. */
+
 import { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repository.ts'
 import { backupTimeMs, VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Namespace } from '../../crds/kubernetes/index.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
@@ -38,6 +40,7 @@ export function createBackups(options: Options): Runnable {
   const policies = informer(BackupPolicy)
   const backups = informer(VolumeBackup)
   const namespaces = informer(Namespace)
+  const images = informer(LoadedImage)
   const context = { ...options, backups, policies }
   const assigned = () => backups.inGroup(byActivity, ALL).filter(({ status }) => status?.machineName)
   const maintenance = createMaintenance({
@@ -46,6 +49,7 @@ export function createBackups(options: Options): Runnable {
     policies,
     backups,
     namespaces,
+    images,
     isIdle: () => assigned().length === 0,
     onUnlocked: () => controller.enqueue(ALL),
   })
@@ -77,6 +81,7 @@ export function createBackups(options: Options): Runnable {
     policies,
     backups,
     namespaces,
+    images,
     controller,
     trigger,
     maintenance,

@@ -70,6 +70,8 @@ export const BackupRepository = defineKind({
     status: z
       .strictObject({
         serverBackup: ServerBackupTask.optional().describe('The upload of a backup of the control plane.'),
+        imageBackup: Task.optional().describe('The upload of the loaded images that workloads need.'),
+        imageRestore: Task.optional().describe('The restore of the loaded images that no machine has.'),
         retention: RetentionTask.optional().describe('Listing the snapshots and deleting expired ones.'),
         prune: Task.optional().describe('Freeing the space of deleted snapshots.'),
         verification: VerificationTask.optional().describe('The integrity check.'),

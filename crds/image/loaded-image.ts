@@ -29,12 +29,21 @@ const Spec = z.strictObject({
     .describe('If fewer Ready machines store the image, the other machines copy it.'),
 })
 
+const Backup = z.strictObject({
+  snapshotID: z
+    .string()
+    .regex(/^[0-9a-f]{8,64}$/)
+    .describe('ID of the restic snapshot.'),
+  time: z.string().describe('Time of the upload.'),
+})
+
 const Status = z.strictObject({
   usage: z
     .enum(['New', 'InUse', 'Rollback', 'Unused', 'Obsolete'])
     .describe('A New image has not been used yet. Only an Obsolete one is deleted automatically.'),
   since: z.string().describe('Time at which the usage last changed.'),
   usedBy: z.array(z.string()).describe('Some of the objects that need the image, or whose rollback does.'),
+  backup: Backup.optional().describe('Present if the backup repository has the image.'),
   observedGeneration: z.int().describe('Generation of the spec that this status refers to.'),
 })
 

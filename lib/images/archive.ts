@@ -94,11 +94,15 @@ export async function* extractBuilds(chunks: AsyncIterable<Buffer>, builds: read
 }
 
 /**
- * Rewrites an archive from an untrusted source, so that loading it can add only the image with this ID, and no name.
- * Only layers and configurations pass. Docker loads nothing without the manifest, which is written last and only if the
- * configuration has the right digest; Docker then checks the layers against that configuration.
+ * Rewrites an archive from an untrusted source, so that loading it can add only the image with this ID, and no name but
+ * `reference`. Only layers and configurations pass. Docker loads nothing without the manifest, which is written last and
+ * only if the configuration has the right digest; Docker then checks the layers against that configuration.
  */
-export async function* restrictArchive(chunks: AsyncIterable<Buffer>, id: string): AsyncGenerator<Buffer> {
+export async function* restrictArchive(
+  chunks: AsyncIterable<Buffer>,
+  id: string,
+  reference?: string,
+): AsyncGenerator<Buffer> {
   const index = createIndex()
   for await (const entry of readTar(chunks)) {
     const smallContent = await addToIndex(entry, index)
@@ -115,7 +119,7 @@ export async function* restrictArchive(chunks: AsyncIterable<Buffer>, id: string
       throw new Error('the archive lacks a file of the image')
     return resolved
   })
-  yield finishArchive([{ Config: config, RepoTags: null, Layers: layers }])
+  yield finishArchive([{ Config: config, RepoTags: reference ? [reference] : null, Layers: layers }])
 }
 
 function finishArchive(entries: readonly ManifestEntry[]): Buffer {

@@ -5,7 +5,7 @@ import { isDraining } from '../../crds/machine/drain.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { findCondition } from '../controller/conditions.ts'
-import { isMachineWritable } from '../workloads/machine-state.ts'
+import { isMachineReady, isMachineWritable } from '../workloads/machine-state.ts'
 
 type Image = Readonly<LoadedImage>
 
@@ -30,6 +30,10 @@ export function holdsImage({ status }: Readonly<Machine>, imageId: string): bool
 
 export function lacksDocker({ status }: Readonly<Machine>): boolean {
   return findCondition(status?.conditions, 'DockerReady')?.status === 'False'
+}
+
+export function canSendImage(machine: Readonly<Machine>, imageId: string): boolean {
+  return holdsImage(machine, imageId) && isMachineReady(machine) && !lacksDocker(machine)
 }
 
 /** Whether a copy on this machine is available, and is expected to stay so. */

@@ -17,17 +17,19 @@ export interface FleetImage {
   readonly offlineMachines: readonly string[]
   readonly usage: LoadedImageStatus['usage']
   readonly usedBy: readonly string[]
+  /** Present if the backup repository has the image. */
+  readonly backup?: LoadedImageStatus['backup']
 }
 
 export function describeImages(records: readonly LoadedImage[], fleet: readonly Machine[]): FleetImage[] {
   const toName = ({ metadata }: Machine): string => metadata.name
   const images = records.map((record): FleetImage => {
     const { reference, id, architecture, sizeBytes, loadedAt } = record.spec
-    const { usage = 'New', usedBy = [] } = currentImageStatus(record) ?? {}
+    const { usage = 'New', usedBy = [], backup } = currentImageStatus(record) ?? {}
     const holders = fleet.filter((machine) => holdsImage(machine, id))
     const machines = holders.filter(isMachineReady).map(toName)
     const offlineMachines = holders.filter((machine) => !isMachineReady(machine)).map(toName)
-    return { name: reference, id, architecture, sizeBytes, loadedAt, machines, offlineMachines, usage, usedBy }
+    return { name: reference, id, architecture, sizeBytes, loadedAt, machines, offlineMachines, usage, usedBy, backup }
   })
   return images.toSorted((a, b) => a.name.localeCompare(b.name))
 }

@@ -28,6 +28,8 @@ export interface ResticOptions {
   readonly prefix?: readonly string[]
   /** Receives each line of both streams. Standard output is then not collected. If it throws, restic is stopped. */
   readonly onLine?: (line: string) => void
+  /** Receives standard output as bytes instead, and is not ended. */
+  readonly output?: Writable
   /** Replaces the default limits on the time without progress, and on the retries of one request. */
   readonly stallLimitMs?: number
   /** Called every second with the number of bytes written so far. */
@@ -134,6 +136,7 @@ async function runOnce(repository: Repository, args: readonly string[], director
     if (stopping.signal.aborted) return
     stopping.abort(reason)
     child.kill('SIGINT') // lets restic remove its lock
+    if (options.output) child.stdout.unpipe().resume() // its reader may be gone
     killTimer = setTimeout(() => child.pid && tryKill(-child.pid), STOP_GRACE_MS)
   }
   const cancel = () => stop(signal.reason)
@@ -179,11 +182,13 @@ function monitor(child: ChildProcessWithoutNullStreams, options: ResticOptions, 
       giveUp(error)
     }
   }
-  createInterface(child.stdout).on('line', (line) => {
+  const collect = (line: string): void => {
     if (options.onLine) deliver(line)
     else if (output.text.length < MAX_OUTPUT_CHARS) output.text += `${line}\n`
     else giveUp()
-  })
+  }
+  if (options.output) child.stdout.pipe(options.output, { end: false })
+  else createInterface(child.stdout).on('line', collect)
   createInterface(child.stderr).on('line', (line) => {
     deliver(line)
     output.errors = [...output.errors.slice(1 - MAX_ERROR_LINES), line.slice(0, 1_000)]

@@ -31,6 +31,14 @@ const Tags = z.object({
   set: z.string().optional(),
   /** An encoded `Verdict`. Such a snapshot has no other tag and no data. */
   verdict: z.string().optional(),
+  /** The ID of the loaded image that the snapshot contains. */
+  image: z.string().optional(),
+  /** One of that image's names, for users of restic. */
+  imageName: z.string().optional(),
+  /** When that name was first loaded. */
+  imageSince: z.string().optional(),
+  /** The loaded images that a server's backup has records of. Release 0.4.0 does not write it. */
+  images: z.string().optional(),
 })
 export type SnapshotTags = Readonly<z.output<typeof Tags>>
 

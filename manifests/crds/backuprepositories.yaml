@@ -96,6 +96,32 @@ spec:
                     warning:
                       description: Why the backup key needs attention.
                       type: string
+                imageBackup:
+                  description: The upload of the loaded images that workloads need.
+                  type: object
+                  properties:
+                    lastAttemptTime:
+                      description: When the task last ran.
+                      type: string
+                    lastSuccessTime:
+                      description: When the task last succeeded.
+                      type: string
+                    error:
+                      description: Why the last attempt failed. Absent after a success.
+                      type: string
+                imageRestore:
+                  description: The restore of the loaded images that no machine has.
+                  type: object
+                  properties:
+                    lastAttemptTime:
+                      description: When the task last ran.
+                      type: string
+                    lastSuccessTime:
+                      description: When the task last succeeded.
+                      type: string
+                    error:
+                      description: Why the last attempt failed. Absent after a success.
+                      type: string
                 retention:
                   description: Listing the snapshots and deleting expired ones.
                   type: object

@@ -116,6 +116,20 @@ spec:
                   items:
                     type: string
                   description: Some of the objects that need the image, or whose rollback does.
+                backup:
+                  description: Present if the backup repository has the image.
+                  type: object
+                  properties:
+                    snapshotID:
+                      type: string
+                      pattern: ^[0-9a-f]{8,64}$
+                      description: ID of the restic snapshot.
+                    time:
+                      type: string
+                      description: Time of the upload.
+                  required:
+                    - snapshotID
+                    - time
                 observedGeneration:
                   type: integer
                   description: Generation of the spec that this status refers to.

@@ -1,14 +1,11 @@
 /** Copies a loaded image from another machine, through the API server. */
-import { PassThrough, Readable } from 'node:stream'
-import { IMAGE_ARCHIVE, type LoadedImage } from '../../crds/image/loaded-image.ts'
+
+import type { Readable } from 'node:stream'
+import type { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { Machine } from '../../crds/machine/machine.ts'
-import { attachImageSession } from '../../lib/agent-api/images.ts'
-import { childController } from '../../lib/async/abort.ts'
-import { drained } from '../../lib/async/drained.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
-import { LOADED_IMAGES, objectPath } from '../../lib/client/resources.ts'
-import { restrictArchive } from '../../lib/images/archive.ts'
 import { holdsImage, lacksDocker } from '../../lib/images/holders.ts'
+import { machineSource, transferImage } from '../../lib/images/transfer.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isMachineWritable } from '../../lib/workloads/machine-state.ts'
@@ -65,42 +62,14 @@ function orderSources(holders: readonly Readonly<Machine>[]): string[] {
 }
 
 async function receiveFrom(
-  source: string,
-  { metadata, spec }: Readonly<LoadedImage>,
+  machine: string,
+  image: Readonly<LoadedImage>,
   { client, engine }: CopyOptions,
   signal: AbortSignal,
 ): Promise<string> {
-  const query = new URLSearchParams({ machine: source })
-  const socket = await client.openSocket(
-    `${objectPath(LOADED_IMAGES, metadata.name)}/${IMAGE_ARCHIVE}?${query}`,
-    signal,
-  )
-  const session = childController(signal)
-  const received = new PassThrough()
-  const stdout = async (chunk: Buffer): Promise<void> => {
-    if (!received.destroyed && !received.write(chunk)) await drained(received)
-  }
-  const receiving = attachImageSession(socket, { stdout, stderr: async () => {} }, session.signal).then(
-    () => void received.end(),
-    (error: Error) => void received.destroy(error),
-  )
-  // Docker's client would report a failure of the archive as a lost connection to Docker.
-  let archiveError: unknown
-  const noteError = (error: unknown): void => {
-    archiveError ??= error
-  }
-  received.on('error', noteError)
-  const archive = Readable.from(restrictArchive(received, spec.id), { objectMode: false }).on('error', noteError)
-  try {
-    const [localId] = await engine.load(archive, signal)
-    if (localId === undefined) throw new Error('Docker loaded no image')
-    return localId
-  } catch (error) {
-    throw archiveError ?? error
-  } finally {
-    session.abort()
-    received.destroy()
-    archive.destroy()
-    await receiving
-  }
+  const source = machineSource(client, machine, image)
+  const consume = (archive: Readable): Promise<readonly string[]> => engine.load(archive, signal)
+  const [localId] = await transferImage({ id: image.spec.id, source, consume }, signal)
+  if (localId === undefined) throw new Error('Docker loaded no image')
+  return localId
 }

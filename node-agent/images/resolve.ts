@@ -1,5 +1,5 @@
 /** Provides the loaded image that a container names, regardless of its pull policy. */
-import type { LoadedImage } from '../../crds/image/loaded-image.ts'
+import { currentImageStatus, type LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild, isTaggedReference, normalizeReference, shortImageId } from '../../crds/image/reference.ts'
 import { canRun, selectBuild } from '../../lib/images/holders.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
@@ -67,7 +67,7 @@ async function provideBuild(
   } catch (error) {
     if (error instanceof EngineUnavailableError) throw error
     if (error instanceof RepairError) throw new ContainerError('ImageDamaged', error.message)
-    const remedy = error instanceof NoSourceError ? `; ${describeReload(reference)}` : ''
+    const remedy = error instanceof NoSourceError ? `; ${describeRecovery(build)}` : ''
     if (damage)
       throw new ContainerError(
         'ImageDamaged',
@@ -120,10 +120,15 @@ async function useOwnBuild(
   throw new ContainerError('ImageArchitectureMismatch', mismatch)
 }
 
+function describeRecovery(build: Readonly<LoadedImage>): string {
+  const reload = describeReload(build.spec.reference)
+  return currentImageStatus(build)?.backup ? `wait for its restore from the backup repository, or ${reload}` : reload
+}
+
 function describeReload(reference: string): string {
   if (isGeneratedBuild(reference)) {
     const [, namespace] = reference.split('/')
-    return `build it again with "flotilla apply -f compose.yaml", or load it with "flotilla image load FILE.tar -n ${namespace}"`
+    return `build it again with "flotilla compose up", or load it with "flotilla image load FILE.tar -n ${namespace}"`
   }
   return `load it again with "docker save ${reference} | flotilla image load -", or run "flotilla image remove ${reference} --force" to use a registry`
 }

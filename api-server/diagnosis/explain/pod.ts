@@ -23,9 +23,12 @@ export interface PodSnapshot {
   readonly diagnosis: Diagnosis | undefined
   /** The data that only its machine stores, if that machine is not ready. */
   readonly localVolumes?: readonly string[]
+  /** The next steps for each container whose image can be restored or built again. */
+  readonly imageRemedies?: ReadonlyMap<string, readonly string[]>
 }
 
-export function explainPod({ pod, machine, isMachineHidden, diagnosis, localVolumes = [] }: PodSnapshot): Explanation {
+export function explainPod(snapshot: PodSnapshot): Explanation {
+  const { pod, machine, isMachineHidden, diagnosis, localVolumes = [] } = snapshot
   const { metadata, spec } = pod
   const where = { name: metadata.name, namespace: metadata.namespace ?? 'default' }
   const describe = `kubectl describe pod ${where.name} -n ${where.namespace}`
@@ -43,7 +46,7 @@ export function explainPod({ pod, machine, isMachineHidden, diagnosis, localVolu
   // With --all-containers, kubectl stops at the first container that has not started.
   const init = findBlockingInitContainer(pod)
   const logs = `kubectl logs ${where.name} -n ${where.namespace} ${init ? `-c ${init.name}` : '--all-containers'}`
-  return onMachine(pod, [...remedies(pod, isMachineHidden), describe, logs])
+  return onMachine(pod, [...remedies(snapshot), describe, logs])
 }
 
 function onLostMachine(
@@ -106,12 +109,14 @@ const REMEDIES: Readonly<Record<string, string>> = {
     'create the object that the volume references, or use another type: emptyDir, hostPath, configMap, secret',
 }
 
-function remedies(pod: Readonly<Pod>, isMachineHidden = false): string[] {
+function remedies({ pod, isMachineHidden, imageRemedies }: PodSnapshot): string[] {
   const { name, namespace = 'default' } = pod.metadata
   const steps = listContainerStatuses(pod).flatMap(({ name: container, image = '', state }) => {
     const reason = state?.waiting?.reason ?? ''
     if (reason === 'CrashLoopBackOff')
       return `read the log of the crashed container: kubectl logs ${name} -n ${namespace} -c ${container} --previous`
+    const imageSteps = imageRemedies?.get(container)
+    if (imageSteps) return imageSteps
     const load = LOAD_REMEDIES[reason]
     if (load === undefined) return REMEDIES[reason] ?? []
     const command = 'flotilla image load FILE.tar'

@@ -9,6 +9,7 @@ import { HEALTHY, toBriefAssessment, toObjectRef } from './result.ts'
 
 const TASK_FAILURES: readonly { task: RepositoryTask; reason: string; summary: string }[] = [
   { task: 'serverBackup', reason: 'ServerBackupFailed', summary: "has not received the server's backup" },
+  { task: 'imageBackup', reason: 'ImageBackupFailed', summary: 'has not received a loaded image' },
   { task: 'retention', reason: 'RetentionFailed', summary: 'cannot delete expired backups' },
   { task: 'prune', reason: 'PruneFailed', summary: 'cannot free its unused space' },
   { task: 'verification', reason: 'VerificationFailed', summary: 'could not be verified' },
@@ -41,6 +42,8 @@ export function findRepositoryProblems(repository: Readonly<BackupRepository>): 
   }
   const keyWarning = status?.serverBackup?.warning
   if (keyWarning) add('has a key that needs attention', 'BackupKeyPending', keyWarning)
+  const restore = status?.imageRestore
+  if (restore?.error) add('cannot restore a loaded image', 'ImageRestoreFailed', restore.error, restore.lastAttemptTime)
   if (spec.suspend || spec.readOnly) return problems
   for (const { task, reason, summary } of TASK_FAILURES) {
     const { error, lastAttemptTime } = status?.[task] ?? {}

@@ -27,6 +27,7 @@ import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner } from '../owners.ts'
 import type { View } from '../view.ts'
 import { checkBoundMachine, checkMachineFault, describeVolumesOn } from './machine.ts'
+import { findImageRemedies } from './missing-image.ts'
 import {
   APPLY_GRACE_MS,
   afterGrace,
@@ -74,7 +75,8 @@ export async function assessPod(pod: Readonly<Pod>, view: View): Promise<Assessm
   const diagnosis = name ? undefined : await diagnoseScheduling(pod, view)
   const isLost = pod.status?.reason === 'NodeLost' || (machine !== undefined && !isMachineReady(machine))
   const localVolumes = name && isLost ? await describeVolumesOn(name, view) : []
-  const explanation = explainPod({ pod, machine, isMachineHidden, diagnosis, localVolumes })
+  const imageRemedies = findImageRemedies(pod, view)
+  const explanation = explainPod({ pod, machine, isMachineHidden, diagnosis, localVolumes, imageRemedies })
   const result = await checkPod(pod, view)
   const egress = findEgressLimit(pod, result, view)
   // A cause with this reason already quotes the probe.
@@ -114,8 +116,9 @@ export async function checkPod(pod: Readonly<Pod>, view: View): Promise<HealthRe
   const result = await checkPodState(pod, view)
   const { cause } = result
   if (cause?.object.kind !== pod.kind) return result
-  // No edit of the workload explains a crash of its host.
-  if (cause.reason === HOST_CRASHED) return { ...result, cause: { ...cause, machine: pod.spec.nodeName, inputs: [] } }
+  // No edit of the workload explains a crash of its host, or the loss of its image.
+  if (cause.reason === HOST_CRASHED || findImageRemedies(pod, view).has(cause.container ?? ''))
+    return { ...result, cause: { ...cause, machine: pod.spec.nodeName, inputs: [] } }
   const egress = findEgressLimit(pod, result, view)
   const message = egress?.isBlocking ? `${cause.message}; ${egress.description}` : cause.message
   const policies = (egress?.policies ?? []).map((name) => createObjectRef(NetworkPolicy, pod.metadata.namespace, name))

@@ -37,6 +37,7 @@ export function planStatus(
     usage,
     since: before?.usage === usage ? before.since : now.toISOString(),
     usedBy: nameUsers(active.length > 0 ? active : users).slice(0, MAX_LISTED_USERS),
+    ...(before?.backup && { backup: before.backup }),
     observedGeneration: image.metadata.generation ?? 0,
   }
 }

@@ -11,7 +11,9 @@ import { tablePrinter } from '../terminal/table.ts'
 import { listMachines, listRecords, requireFleetImages } from './fleet.ts'
 import { listNamespaceImages } from './namespace.ts'
 
-const COLUMNS = ['Name', 'ID', 'Arch', 'Size', 'Age', 'Machines', 'Usage', 'Used by'].map((name) => ({ name }))
+const COLUMNS = ['Name', 'ID', 'Arch', 'Size', 'Age', 'Machines', 'Usage', 'Used by', 'Backup'].map((name) => ({
+  name,
+}))
 
 /** One item per name and architecture. */
 export async function listFleetImages(session: Session): Promise<FleetImage[]> {
@@ -34,7 +36,11 @@ export async function printImages(
   const now = new Date()
   const rows = images.map((image) => ({ cells: formatCells(image, now) }))
   await out.write(tablePrinter(COLUMNS, { paint: out.paint }).print(rows))
-  const lost = images.filter(({ machines, offlineMachines }) => machines.length + offlineMachines.length === 0)
+  const unavailable = images.filter(({ machines }) => machines.length === 0)
+  const restorable = unavailable.filter(({ backup }) => backup).map(({ name }) => name)
+  if (restorable.length > 0)
+    out.note(`no ready machine has ${restorable.join(', ')}; it is restored from its backup if a workload needs it`)
+  const lost = unavailable.filter(({ backup, offlineMachines }) => !backup && offlineMachines.length === 0)
   if (lost.length > 0) out.note(`warning: no machine has ${lost.map(({ name }) => name).join(', ')}; load it again`)
 }
 
@@ -57,5 +63,6 @@ function formatCells(image: FleetImage, now: Date): string[] {
     abbreviateList(holders, 4, ',') || '<none>',
     image.usage,
     abbreviateList(image.usedBy, 2, ',') || '<none>',
+    image.backup ? `${age(image.backup.time, now)} ago` : '<none>',
   ]
 }

@@ -23,6 +23,7 @@ export interface Catalog {
   readonly backups: readonly Backup[]
   /** Newest first. */
   readonly serverSnapshots: readonly Snapshot[]
+  readonly imageSnapshots: readonly Snapshot[]
   /** Snapshots that can be deleted while no backup runs. */
   readonly leftoverIDs: readonly string[]
   /** Verdicts that only the fleet's objects hold. The other fields already take them into account. */
@@ -71,6 +72,7 @@ export function buildCatalog(snapshots: readonly Snapshot[], { records, hasSourc
   return {
     backups: describeBackups(valid, records, verdicts),
     serverSnapshots: valid.filter(({ source }) => source === SERVER_SOURCE),
+    imageSnapshots: valid.filter(({ image }) => image !== undefined),
     leftoverIDs: snapshots.filter(isLeftover).map(({ id }) => id),
     unsavedVerdicts,
   }

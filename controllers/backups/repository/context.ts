@@ -1,11 +1,14 @@
 /** What the controllers of the repository share. */
+
 import type { Logger } from 'pino'
 import type { BackupPolicy } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { parseSourceKey, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import type { Metadata } from '../../../crds/kind/kind.ts'
 import type { Namespace, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import type { DataCopy } from '../../../crds/machine/data-copy.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
@@ -23,6 +26,8 @@ export interface RepositoryDeps {
   readonly claims: Informer<PersistentVolumeClaim>
   readonly copies: Informer<DataCopy>
   readonly units: Informer<Unit>
+  readonly images: Informer<LoadedImage>
+  readonly machines: Informer<Machine>
   /** Whether no backup is assigned to a machine. */
   readonly isIdle: () => boolean
   /** Called when backups may be assigned again. */

@@ -2,6 +2,7 @@
  * The controllers of the backup repository. The catalog has its own, because a verification or prune can take hours, and
  * a restore must not wait that long for its backups to be listed.
  */
+
 import { existsSync, mkdtempSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -21,6 +22,7 @@ import { LeaderPausedError } from '../../../lib/controller/leader-gate.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { loadRepository } from '../../../lib/restic/repository.ts'
 import { aborted } from '../../../lib/time/clock.ts'
+import { createImageBackups } from '../images/index.ts'
 import type { Catalog } from './catalog.ts'
 import type { RepositoryDeps, Session } from './context.ts'
 import { createKeptReasonWriter } from './kept-reasons.ts'
@@ -45,8 +47,15 @@ export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked()
     const repository = await loadRepository(client, signal)
     return { ...deps, repository, cacheDir: cache.ensureDirectory(), signal }
   }
+  const onSnapshotsChanged = (): void => catalog.enqueue(REPOSITORY_NAME)
+  const imageBackups = createImageBackups({
+    ...deps,
+    openSession,
+    isLocked: () => isLocked,
+    onFinished: onSnapshotsChanged,
+  })
   const tryLock = (): boolean => {
-    isLocked ||= deps.isIdle()
+    isLocked ||= deps.isIdle() && !imageBackups.isUploading()
     return isLocked
   }
 
@@ -59,18 +68,19 @@ export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked()
     if (listing.status === 'rejected' && listing.reason instanceof LeaderPausedError) throw listing.reason
     maintenance.enqueue(REPOSITORY_NAME)
     if (listing.status === 'rejected') return { requeueAfterMs: LISTING_RETRY_MS }
+    imageBackups.onListed(listing.value.imageSnapshots)
     await measureImports(session)
     return { requeueAfterMs: HOUR_MS }
   }
   const reconcileMaintenance: Reconcile = async (_, { signal }) => {
     const object = repositories.get(REPOSITORY_NAME)
     if (object === undefined || latestCatalog === undefined) return DONE
-    const onSnapshotsChanged = (): void => catalog.enqueue(REPOSITORY_NAME)
     try {
       await maintain({ ...(await openSession(signal)), latestCatalog, readers, tryLock, onSnapshotsChanged })
     } finally {
       isLocked = false
       deps.onUnlocked()
+      imageBackups.onUnlocked()
     }
     return { requeueAfterMs: nextRunMs(object.spec.verifySchedule, Date.now()) - Date.now() }
   }
@@ -89,6 +99,7 @@ export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked()
     createKeptReasonWriter(deps),
     catalog,
     maintenance,
+    imageBackups,
     ...triggers,
   ])
   return { ...all, isLocked: () => isLocked }

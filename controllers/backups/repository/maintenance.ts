@@ -1,10 +1,12 @@
 /** The tasks that write to the repository: storing verdicts, deleting expired snapshots, freeing space and verifying. */
+
 import {
   BackupRepository,
   findDamage,
   REPOSITORY_NAME,
   type RepositoryTask,
 } from '../../../crds/backup/backup-repository.ts'
+import { findExpiredImages } from '../../../lib/restic/images.ts'
 import { recordTask } from '../../../lib/restic/repository.ts'
 import { lowPriority, restic } from '../../../lib/restic/run.ts'
 import { saveVerdict } from '../../../lib/restic/verdicts.ts'
@@ -92,7 +94,12 @@ function pruneDueMs({ metadata, status }: Readonly<BackupRepository>): number {
 }
 
 function findDeletions(catalog: Catalog, session: Session): Deletion[] {
-  return planDeletions(catalog, observeRetention(session))
+  const loadedIds = new Set(session.images.list().map(({ spec }) => spec.id))
+  // Expired backups of the server count until they are gone, so an interrupted deletion leaves none without its images.
+  const images = findExpiredImages(catalog.imageSnapshots, catalog.serverSnapshots, loadedIds).map(
+    ({ id, imageName }): Deletion => ({ snapshotID: id, reason: `no backup of the server needs ${imageName}` }),
+  )
+  return [...planDeletions(catalog, observeRetention(session)), ...images]
 }
 
 async function saveVerdicts(session: MaintenanceSession): Promise<void> {

@@ -1,6 +1,6 @@
 // deadline: 900 s
 /** Loses a whole fleet of installed hosts, and plays the manual's page that brings it back from SeaweedFS. */
-import { writeFileSync } from 'node:fs'
+import { copyFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type Storage, startS3 } from '../../support/backup-repository.ts'
@@ -36,8 +36,7 @@ spec:
     spec:
       containers:
       - name: db
-        image: busybox:1
-        imagePullPolicy: Never
+        image: flotilla.invalid/default/busybox:1
         command: [sh, -c, '[ -s /data/id ] || cat /proc/sys/kernel/random/uuid >/data/id; cat /data/id; exec sleep 9999']
         volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
@@ -49,8 +48,8 @@ let storage: Storage
 let key: string
 let before: string
 
-const write = (host: string, name: string, text: string) =>
-  writeFileSync(join(`/proc/${hosts.machine(host).pid()}/root`, 'root', name), text)
+const pathOn = (host: string, name: string) => join(`/proc/${hosts.machine(host).pid()}/root`, 'root', name)
+const write = (host: string, name: string, text: string) => writeFileSync(pathOn(host, name), text)
 const credentials = () =>
   Object.entries(storage.env)
     .map(([name, value]) => `${name}=${value}\n`)
@@ -63,7 +62,6 @@ async function createServer(name: string): Promise<void> {
 }
 
 async function readState(server: string, machine: string): Promise<string> {
-  await hosts.on(machine, importBusyboxScript('busybox:1', '/bin/busybox'))
   const read = () => hosts.on(server, `flotilla journal pod/db-0 -o cat | grep -Ex '[0-9a-f-]{36}'`)
   return `${await until(read, { what: "the pod's value", ...SLOW })} ${await hosts.on(machine, 'cat /var/lib/registry/id')}`
 }
@@ -85,6 +83,10 @@ step('a fleet with a StatefulSet and a Unit is backed up by one command', async 
   await hosts.on('old', 'apt install ./flotilla_*.deb && flotilla install server')
   await hosts.on('old-1', 'apt install ./flotilla_*.deb busybox-static')
   await hosts.on('old-1', /^flotilla join .*$/m.exec(await hosts.on('old', 'flotilla token create'))?.[0] ?? 'false')
+  await hosts.on('old-1', importBusyboxScript('busybox:1', '/bin/busybox'))
+  await hosts.on('old-1', 'docker save busybox:1 >/root/busybox.tar')
+  copyFileSync(pathOn('old-1', 'busybox.tar'), pathOn('old', 'busybox.tar'))
+  await until(() => hosts.on('old', 'flotilla image load busybox.tar -n default'), { what: 'the load', ...SLOW })
   await hosts.on('old', 'flotilla apply -f workloads.yaml')
   before = await readState('old', 'old-1')
   const output = await hosts.on(
@@ -97,14 +99,14 @@ step('a fleet with a StatefulSet and a Unit is backed up by one command', async 
     return list.match(/ ago$/gm)?.length === 2 || Promise.reject(new Error(list))
   }
   await until(hasBackups, { what: 'both backups', ...SLOW })
+  await until(() => hosts.on('old', `flotilla image list | grep ' ago$'`), { what: "the image's backup", ...SLOW })
 })
 
-step('new hosts with other names and addresses get the same data', async () => {
+step('new hosts with other names and addresses get the same data and image', async () => {
   await Promise.all([createServer('server'), hosts.create('web-1')])
   for (const name of ['old', 'old-1']) await hosts.destroy(name)
   write('server', 's3.env', credentials())
   write('server', 'backup.key', `${key}\n`)
-  await hosts.on('web-1', 'apt install busybox-static')
   const shells = { server: hosts.shell('server'), 'web-1': hosts.shell('web-1') }
   const follow = createManualRunner(shells, new Map([['s3:https://s3.example/backups', storage.url]]), {
     retried: /volume list/,

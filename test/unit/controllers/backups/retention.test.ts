@@ -99,7 +99,7 @@ test('the first policy of a volume is a reduction', () => {
 
 test('backups that a fleet finds in the repository stay for a day', () => {
   const backups = ['05T02', '05T01', '01T00'].map((time) => backup(time))
-  const catalog = { backups, serverSnapshots: [], leftoverIDs: [], unsavedVerdicts: [] }
+  const catalog = { backups, serverSnapshots: [], imageSnapshots: [], leftoverIDs: [], unsavedVerdicts: [] }
   const retentions = new Map([[TRACKED.source, { ...TRACKED, requested: { keepLast: 1 } }]])
   const plan = (time: string) =>
     planDeletions(catalog, { retentions, copies: [], nowMs: Date.parse(time) }).map(({ snapshotID }) => snapshotID)
