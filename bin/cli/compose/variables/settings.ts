@@ -25,7 +25,8 @@ export function readSettings(workload: ApiObject, objects: readonly ApiObject[])
   const toLine = (words: readonly string[] = []): string => words.map((word) => revealWord(word, environment)).join(' ')
   const { runAsUser, runAsGroup } = container.securityContext ?? {}
   const values = {
-    image: container.image?.split('@')[0],
+    // A resolved image has gained a digest, and the default tag.
+    image: container.image?.split('@')[0]?.replace(/:latest$/, ''),
     entrypoint: toLine(container.command),
     // With an empty entrypoint, the command takes its place.
     command: toLine(container.args ?? container.command),
