@@ -6,12 +6,12 @@ import { LabelSelector } from '../kind/metadata.ts'
 import type { Annotated } from './docker-annotations.ts'
 
 /**
- * On a Service: a JSON object with the names of its networks, each with a selector of the namespaces that it admits.
+ * On a Service: a JSON object with the names of its networks, each with selectors of the namespaces that it admits.
  * Namespaces that admit each other resolve the names of each other's Services in that network.
  */
 export const SHARED_NETWORKS = 'flotilla.dev/networks'
 
-const SharedNetworks = z.record(z.string(), LabelSelector)
+const SharedNetworks = z.record(z.string(), z.array(LabelSelector))
 
 /** By the name of the namespace. */
 export type NamespaceLabels = Readonly<Record<string, Readonly<Record<string, string>>>>
@@ -19,11 +19,11 @@ export type NamespaceLabels = Readonly<Record<string, Readonly<Record<string, st
 export interface Membership {
   readonly network: string
   readonly namespace: string
-  readonly admitted: Selector
+  readonly admitted: readonly Selector[]
 }
 
 /** Undefined if the annotation is invalid. */
-export function readSharedNetworks({ metadata }: Annotated): Readonly<Record<string, Selector>> | undefined {
+export function readSharedNetworks({ metadata }: Annotated): Readonly<Record<string, Selector[]>> | undefined {
   const value = metadata?.annotations?.[SHARED_NETWORKS]
   if (value === undefined) return {}
   try {
@@ -40,5 +40,6 @@ export function listMemberships(service: Pick<ApiObject, 'metadata'>): Membershi
 }
 
 export function admits(member: Membership, other: Membership, labels: NamespaceLabels): boolean {
-  return selects(member.admitted, { ...labels[other.namespace], 'kubernetes.io/metadata.name': other.namespace })
+  const otherLabels = { ...labels[other.namespace], 'kubernetes.io/metadata.name': other.namespace }
+  return member.admitted.some((selector) => selects(selector, otherLabels))
 }

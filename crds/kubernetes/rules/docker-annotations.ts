@@ -16,8 +16,8 @@ import {
   RESTART_POLICY,
   RUN_AS_USER,
   SERVICE_ALIASES,
-  TMPFS,
   START_ON_ATTACH,
+  TMPFS,
 } from '../docker-annotations.ts'
 import { checkFileOwners, checkTmpfs } from '../docker-mounts.ts'
 import { forbidden } from '../shared/violations.ts'
@@ -85,7 +85,7 @@ export function checkServiceAliases(service: ApiObject): Violation[] {
 export function checkSharedNetworks(service: ApiObject): Violation[] {
   const networks = readSharedNetworks(service)
   if (networks !== undefined && Object.keys(networks).length <= MAX_NETWORKS) return []
-  const message = `must be a JSON object with at most ${MAX_NETWORKS} network names, each with a label selector`
+  const message = `must be a JSON object with at most ${MAX_NETWORKS} network names, each with a list of label selectors`
   return [forbidden(annotationPath(SHARED_NETWORKS), message)]
 }
 

@@ -18,7 +18,7 @@ import {
   listNetworks,
   type Network,
   namespaceLabels,
-  selectNamespaces,
+  selectNameSources,
 } from '../mapping/network-members.ts'
 import { PROJECTS_KEY } from '../mapping/networks.ts'
 import type { ComposeProject } from '../schema.ts'
@@ -93,7 +93,7 @@ function describeMissingPeers(network: Network, namespace: string, { members, la
       `network ${key}: no other project shares ${name} yet; apply those that use it, also if 0.4.0 has deployed them`,
     ]
 
-  const own = { network: name, namespace, admitted: selectNamespaces(network) }
+  const own = { network: name, namespace, admitted: selectNameSources(network) }
   const wanted = others.filter((other) => listed?.includes(other.namespace) ?? true)
   const unconnected = wanted.filter((other) => !admits(other, own, labels) || !admits(own, other, labels))
   const names = [...new Set(unconnected.map((other) => other.namespace))]

@@ -10,6 +10,11 @@ import { type Labels, namespaceName, projectLabels, toObjectName } from './names
 
 const NAMESPACE_NAME_LABEL = 'kubernetes.io/metadata.name'
 
+interface Peer {
+  readonly namespaceSelector: Selector
+  readonly podSelector: Selector
+}
+
 export interface Network {
   /** Its key in the file. */
   readonly key: string
@@ -61,11 +66,13 @@ export function admissionLabels(network: Network): Labels {
 }
 
 export function namespaceLabels(project: ComposeProject): Labels {
-  return Object.assign({}, projectLabels(project.name), ...listNetworks(project).map(admissionLabels))
+  const isPrivate = ({ listed }: Network): boolean => listed?.length === 1
+  const shared = listNetworks(project).filter((network) => network.isNamed && !isPrivate(network))
+  return Object.assign({}, projectLabels(project.name), ...shared.map(nameLabel))
 }
 
 /** A project that defines a network has not asked to share it, so its guests need a label for that very network. */
-export function selectNamespaces(network: Network): Selector {
+function selectNamespaces(network: Network): Selector {
   const { listed, isExternal } = network
   if (listed) return { matchExpressions: [{ key: NAMESPACE_NAME_LABEL, operator: 'In', values: [...listed] }] }
   return { matchLabels: isExternal ? { [MANAGED_BY_LABEL]: MANAGED_BY } : nameLabel(network) }
@@ -76,12 +83,13 @@ export function selectMembers(network: Network): object[] {
   return [
     { podSelector: { matchLabels: ownMemberLabel(network) } },
     { namespaceSelector: selectNamespaces(network), podSelector: { matchLabels: nameLabel(network) } },
-    ...(network.isNamed ? selectDefaultOwners(network) : []),
+    ...selectDefaultOwners(network),
   ]
 }
 
 /** The name may be another project's default, `PROJECT_KEY`, whose pods have only the key. Both parts may contain `_`. */
-function selectDefaultOwners(network: Network): object[] {
+function selectDefaultOwners(network: Network): Peer[] {
+  if (!network.isNamed) return []
   const admitted = selectNamespaces(network)
   return [...network.name.matchAll(/_/g)].map(({ index }) => {
     const owner = namespaceName(network.name.slice(0, index))
@@ -92,7 +100,17 @@ function selectDefaultOwners(network: Network): object[] {
   })
 }
 
+/**
+ * The namespaces whose names the project resolves. An external network accepts connections from every labeled
+ * namespace, but a tenant who has only guessed its name must not answer for the names in it.
+ */
+export function selectNameSources(network: Network): Selector[] {
+  if (network.listed) return [selectNamespaces(network)]
+  const owners = selectDefaultOwners(network).map(({ namespaceSelector }) => namespaceSelector)
+  return [{ matchLabels: nameLabel(network) }, ...owners]
+}
+
 /** The value of a Service's annotation `SHARED_NETWORKS`. */
 export function formatSharedNetworks(networks: readonly Network[]): string {
-  return JSON.stringify(Object.fromEntries(networks.map((network) => [network.name, selectNamespaces(network)])))
+  return JSON.stringify(Object.fromEntries(networks.map((network) => [network.name, selectNameSources(network)])))
 }

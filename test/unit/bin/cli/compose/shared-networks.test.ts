@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../../crds/kubernetes/compose-labels.ts'
 import { buildDnsRecords, qualifiedName } from '../../../../../node-agent/dns/records.ts'
+import { listSharedNames } from '../../../../../node-agent/dns/shared-names.ts'
 import { isPeer, peerSelectorsOf } from '../../../../../node-agent/network-policy/plan.ts'
 import type { Json } from '../../../../support/raw-api.ts'
 import { type Mapped, map } from './mapped-project.ts'
@@ -56,6 +57,7 @@ test("an administrator's projects share a network by its name", () => {
   assert.is(describeGuest(NAMED, NAMED), ALL)
   assert.is(describeGuest(EXTERNAL, EXTERNAL), ALL)
   assert.is(describeGuest({}, OF_OWNER), ALL)
+  assert.is(describeGuest(EXTERNAL, listing(EXTERNAL, 'my_shop')), ALL)
   assert.is(describeGuest({}, {}), '')
 })
 
@@ -69,6 +71,29 @@ test('a list admits exactly its projects', () => {
   assert.is(describeGuest(listing({}, 'guest'), listing(OF_OWNER, 'my_shop'), {}), ALL)
   assert.is(describeGuest(listing(NAMED, 'other'), EXTERNAL), 'accepts')
   assert.is(describeGuest(listing({}), listing(OF_OWNER)), '')
+})
+
+test('a tenant cannot answer for the names of an external network by guessing its name', () => {
+  assert.is(describeGuest(EXTERNAL, EXTERNAL, LABELED), 'connects accepts')
+})
+
+test('only one network answers for a name, and one with a list is preferred', () => {
+  const resolveDb = (second: object) => {
+    const networks = { first: { name: 'first' }, second }
+    const client = map({ app: { networks: { first: {}, second: {} } } }, { definitions: { name: 'client', networks } })
+    const members = [
+      [client, 'app'],
+      [project('two', 'db', { name: 'second' }), 'db'],
+      [project('one', 'db', { name: 'first' }), 'db'],
+    ] as const
+    const services = members.map(([{ find }, name]) => find('Service', name))
+    const labels = members.map(([{ find, namespace }]) => [namespace, find('Namespace', namespace).metadata.labels])
+    return listSharedNames(services, Object.fromEntries(labels))
+      .filter(({ namespace, names }) => namespace === 'client' && names.includes('db'))
+      .map(({ service }) => service.metadata.namespace)
+  }
+  assert.equal(resolveDb({ name: 'second' }), ['one'])
+  assert.equal(resolveDb(listing({ name: 'second' }, 'two')), ['two'])
 })
 
 test.run()
