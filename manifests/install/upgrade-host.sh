@@ -275,12 +275,14 @@ try_new_package() {
 # An older agent discards the rules of all Services if their table has elements of a set that it does not know.
 # Those sets are emptied just before it starts, because the running agent would fill them again.
 prepare_table_for_old_agent() {
-  local commands='flush set ip flotilla forwarders; flush set ip flotilla published'
+  # One transaction for each release, because it fails if the table lacks one of its sets.
+  local transactions=('flush set ip flotilla forwarders; flush set ip flotilla published')
   if dpkg --compare-versions "$1" lt 0.4.0; then
-    commands+='; add chain ip flotilla tunnelsource; flush chain ip flotilla tunnelsource; flush set ip flotilla vteps'
-    commands+='; flush map ip flotilla wvip; flush map ip flotilla weps'
+    local commands='add chain ip flotilla tunnelsource; flush chain ip flotilla tunnelsource; flush set ip flotilla vteps'
+    transactions+=("$commands; flush map ip flotilla wvip; flush map ip flotilla weps")
   fi
-  mkdir -p "${agent_drop_in%/*}" && printf '%s\n' '[Service]' "ExecStartPre=-nft \"$commands\"" >"$agent_drop_in"
+  mkdir -p "${agent_drop_in%/*}" || return
+  { echo '[Service]' && printf 'ExecStartPre=-nft "%s"\n' "${transactions[@]}"; } >"$agent_drop_in"
 }
 
 # 0.3.0 clients read $state/result.
