@@ -56,7 +56,6 @@ export interface BalancingMode {
   readonly affinityS?: number | undefined
 }
 
-/** `n2`, `x2` with masquerading, `a2t10800` and `m2t10800` with affinity; `i2` for internal clients. */
 /**
  * Masquerading would give the client of a published port an address of the pod network, which programs such as Postfix
  * trust. A local pod sees an external client's own address. The replies of a remote pod must return through this
@@ -73,6 +72,7 @@ function publishedClient({ own, all }: Ranges): string[] {
   ]
 }
 
+/** `n2`, `x2` with masquerading, `a2t10800` and `m2t10800` with affinity; `i2` for internal clients. */
 export function chainOf({ endpoints, isMasqueraded, affinityS }: BalancingMode): string {
   if (affinityS === undefined) return `${isMasqueraded ? 'x' : 'n'}${endpoints}`
   return `${isMasqueraded ? 'm' : 'a'}${endpoints}t${Math.min(affinityS, MAX_AFFINITY_S)}`

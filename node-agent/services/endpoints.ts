@@ -43,6 +43,8 @@ export interface HostPort extends Port {
   readonly hostIP?: string
   readonly podAddress: string
   readonly containerPort: number
+  /** The pod belongs to a Compose service; see `Frontend`. */
+  readonly isPublished?: true
 }
 
 /** The local address that listens on a port: 0.0.0.0 for all, undefined for none. Of several, `preferred` comes first. */

@@ -94,12 +94,17 @@ export function unitFrontends({ units, gateway }: MachineContext): Frontend[] {
 
 /** Pods see the address of the client, unless that is on the machine's loopback interface. */
 export function hostPortFrontends({ hostPorts = [], addresses, gateway }: MachineContext): Frontend[] {
-  return hostPorts.flatMap(({ protocol, port, hostIP = ANY_ADDRESS, podAddress, containerPort }) => {
+  return hostPorts.flatMap(({ protocol, port, hostIP = ANY_ADDRESS, podAddress, containerPort, isPublished }) => {
     const targets = hostIP === ANY_ADDRESS || hostIP === '::' ? [...addresses, gateway, '127.0.0.1'] : [hostIP]
     const common = { protocol, port, endpoints: [endpointAt(podAddress, containerPort)], containers: [podAddress] }
     return targets
       .filter((address) => parseAddress(address) !== undefined)
-      .map((address) => ({ ...common, address, isMasqueraded: isLoopback(address) }))
+      .map((address) => ({
+        ...common,
+        address,
+        isMasqueraded: isLoopback(address),
+        ...(isPublished && { isPublished }),
+      }))
   })
 }
 

@@ -4,6 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
+import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { type Ipv4Range, parseEnclosingRange } from '../../../crds/subnet/ipv4-range.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
@@ -120,6 +121,7 @@ function hostPortsAt(pod: Readonly<Pod>, cidr: string | undefined): HostPort[] {
     ...(hostIP && { hostIP }),
     podAddress: withoutPrefix(cidr),
     containerPort,
+    ...(isComposeObject(pod) && { isPublished: true as const }),
   }))
 }
 

@@ -40,7 +40,8 @@ export function mapProcess(context: ServiceContext): ServicePart {
       ...(service.stdin_open && { stdin: true }),
     },
     pod: {
-      terminationGracePeriodSeconds: parseDurationSeconds(service.stop_grace_period) ?? STOP_SECONDS,
+      // With 0, the server would remove the pod while its container still gets traffic and writes to its volumes.
+      terminationGracePeriodSeconds: Math.max(1, parseDurationSeconds(service.stop_grace_period) ?? STOP_SECONDS),
       enableServiceLinks: false,
       automountServiceAccountToken: false,
     },

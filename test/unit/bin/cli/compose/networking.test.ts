@@ -117,4 +117,8 @@ test('routes of one host share a certificate, and map the same way once they exi
   assertMessages(map({ web: route('/') }, { fleet: routingWith(foreign) }).refusals, /cannot expose shop.example/)
 })
 
+test('a pod without a grace period still leaves its Service before it is removed', () => {
+  assert.is(map({ web: { stop_grace_period: '0s' } }).template('web').spec.terminationGracePeriodSeconds, 1)
+})
+
 test.run()
