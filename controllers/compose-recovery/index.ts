@@ -7,7 +7,7 @@ import { MACHINE_LEASES } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
-import { Deployment, Job, type Lease, Namespace, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
+import { Deployment, Job, type Lease, Namespace, type Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
@@ -15,15 +15,14 @@ import { type ControllerDeps, createController, DONE, type Reconcile } from '../
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
 import { systemClock } from '../../lib/time/clock.ts'
-import { hasExitedByItself, startExitedPatch } from '../../lib/workloads/exits.ts'
+import { startExitedPatch } from '../../lib/workloads/exits.ts'
 import { controllerUid } from '../../lib/workloads/owner-references.ts'
-import { isTracked } from '../workloads/job/tracking-finalizer.ts'
 import { withWatches } from '../workloads/shared/controller.ts'
 import { watch } from '../workloads/shared/dependents.ts'
 import { Displacement, plan, type Restart, type Service } from './plan.ts'
 
 interface Options extends ControllerDeps {
-  readonly client: Pick<ApiClient, 'get' | 'patch' | 'delete'>
+  readonly client: Pick<ApiClient, 'get' | 'patch'>
   readonly pods: Informer<Pod>
   readonly deployments: Informer<Deployment>
   readonly statefulSets: Informer<StatefulSet>
@@ -96,30 +95,10 @@ function readRecord(namespace: Readonly<Namespace> | undefined): Displacement | 
   }
 }
 
-async function startAgain(restart: Restart, { client, events }: Options, signal: AbortSignal): Promise<void> {
-  const { workload, exits } = restart
+async function startAgain({ workload, exits }: Restart, { client, events }: Options, signal: AbortSignal): Promise<void> {
   const { name, namespace = '' } = workload.metadata
-  const call = { namespace, signal }
-  if (workload.kind === Job.kind) {
-    const body = planJobReset(restart)
-    if (body === undefined) return
-    await client.patch(Job, name, { ...call, type: 'merge', subresource: 'status', body })
-    for (const { podName, uid } of exits) await client.delete(Pod, podName, { ...call, uid }).catch(ignoreApiError(404))
-  } else {
-    const kind = workload.kind === Deployment.kind ? Deployment : StatefulSet
-    await client.patch(kind, name, { ...call, type: 'merge', body: startExitedPatch(exits) })
-  }
+  const kind = [Deployment, StatefulSet].find((each) => each.kind === workload.kind) ?? Job
+  await client.patch(kind, name, { namespace, type: 'merge', body: startExitedPatch(exits), signal })
   const message = 'Starting the service again: it failed while another service of its project was displaced'
   events.record(workload, { type: 'Normal', reason: 'StartedAgain', message })
-}
-
-/** The patch that takes the failures back. Undefined until the Job has counted them. */
-function planJobReset({ workload, pods, exits }: Restart): object | undefined {
-  const { metadata, status } = workload as Job
-  const failed = pods.filter((pod) => hasExitedByItself(pod) && pod.status?.phase === 'Failed')
-  if (failed.some(isTracked) || status?.uncountedTerminatedPods?.failed?.length) return undefined
-  return {
-    metadata: { resourceVersion: metadata.resourceVersion },
-    status: { failed: failed.length - exits.length, conditions: null },
-  }
 }

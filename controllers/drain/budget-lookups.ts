@@ -1,6 +1,6 @@
 /** Finds the limits on disrupting a unit or pod in the informers, for drains and volume moves. */
 import type { ApiObject } from '../../crds/kind/kind.ts'
-import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import { ReplicaSet, StatefulSet, type Pod, type PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { parentName, parentUid } from '../../crds/unit/unit-set.ts'
@@ -11,6 +11,8 @@ import { createSelectorIndex } from '../selector-index.ts'
 import type { BudgetLookups } from './budget.ts'
 import { workloadKey } from './last-replica.ts'
 import { canStartFirst } from './start-first.ts'
+import { listExits } from '../../lib/workloads/exits.ts'
+import { controllerOf } from '../../crds/kind/owners.ts'
 
 export type Indexed<T> = Pick<Informer<T>, 'get' | 'list' | 'inGroup' | 'groups' | 'subscribe'>
 
@@ -62,7 +64,7 @@ export function createBudgetLookups(
       if (scale === undefined || overlay.isLeaving(pod) || findBudgets(pod).length > 0) return undefined
       const replicas = pods.inGroup(workloadKey, workloadKey(pod) ?? '')
       return {
-        desired: scale.replicas,
+        desired: scale.replicas - countExited(pod, find),
         pods: replicas.filter((replica) => !overlay.isLeaving(replica)),
         canStartFirst: canStartFirst(pod, find),
       }
@@ -79,4 +81,12 @@ export function createBudgetLookups(
       }
     },
   }
+}
+
+/** No replacement will start for these replicas of the pod's workload. */
+function countExited({ metadata }: Readonly<Pod>, find: BudgetContext['find']): number {
+  const owner = controllerOf(metadata)
+  const kind = [ReplicaSet, StatefulSet].find((each) => each.kind === owner?.kind)
+  const set = owner && kind && find(kind, owner.name)
+  return set ? listExits(set).length : 0
 }

@@ -21,6 +21,6 @@ export function canStartFirst(pod: Readonly<Pod>, find: BudgetContext['find']): 
 /** Such a pod is not evicted, but deleted by its ReplicaSet. False once it is known that no machine has room. */
 export function needsReplacementFirst(pod: Readonly<Pod>, findReplicas: FindReplicas): boolean {
   const replicas = isPodAvailable(pod) ? findReplicas(pod) : undefined
-  if (!replicas?.canStartFirst || replicas.desired !== 1) return false
+  if (!replicas?.canStartFirst || replicas.desired > 1) return false
   return !replicas.pods.filter(isActive).some(isUnschedulable)
 }

@@ -22,6 +22,7 @@ import { atomic, atomicList } from './shared/lists.ts'
 import { CoreConditions, ObjectReference } from './shared/references.ts'
 import { oneOf, required } from './shared/violations.ts'
 import { checkWorkloadFields } from './workload.ts'
+import { isComposeObject } from './compose-labels.ts'
 
 const count = z.int().optional()
 const text = z.string().optional()
@@ -273,7 +274,10 @@ function checkJob(object: ApiObject, previous: ApiObject | undefined): Violation
   const spec = recordAt(object, 'spec') ?? {}
   const before = recordAt(previous, 'spec')
   const violations = notNegative(spec, ['parallelism', 'completions', 'backoffLimit', 'ttlSecondsAfterFinished'])
-  for (const field of before ? FIXED : [])
+  // A Compose service is scaled without restarting its containers.
+  const isScalable = previous !== undefined && isComposeObject(previous) && spec.completionMode !== 'Indexed'
+  const fixed = FIXED.filter((field) => !isScalable || field !== 'completions')
+  for (const field of before ? fixed : [])
     if (!isDeepStrictEqual(fixedPart(before ?? {}, field, previous), fixedPart(spec, field, previous)))
       violations.push({ path: ['spec', field], message: 'field is immutable' })
   if (spec.completionMode === 'Indexed' && spec.completions === undefined)

@@ -12,5 +12,5 @@ export function isRestrictedNodeLabel(key: string): boolean {
   return `.${key}`.includes('.node-restriction.kubernetes.io/')
 }
 
-/** On a Deployment or StatefulSet: the comma-separated UIDs of exited pods whose replicas are to start again. */
+/** On a Compose service's workload: the comma-separated UIDs of exited pods whose replicas are to start again. */
 export const START_EXITED = 'flotilla.dev/start-exited'

@@ -79,7 +79,7 @@ export function recordExits(
   return text === (metadata?.annotations?.[EXITS] ?? '[]') ? undefined : { [EXITS]: text }
 }
 
-/** The merge patch that starts these replicas of a Deployment or StatefulSet again. */
+/** The merge patch that starts these replicas again. */
 export function startExitedPatch(exits: readonly ReplicaExit[]): { metadata: { annotations: Record<string, string> } } {
   return { metadata: { annotations: { [START_EXITED]: exits.map(({ uid }) => uid).join(',') } } }
 }

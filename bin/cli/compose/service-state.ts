@@ -4,7 +4,7 @@ import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { specOf } from '../../../lib/history/content.ts'
 import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
-import {
+import { hasExitedByItself,
   isFailure,
   listExits,
   type ReplicaExit,
@@ -104,29 +104,41 @@ export function planStop(workload: ApiObject, pods: readonly Pod[]): WorkloadCha
   return setReplicas(0, String(countReplicas(workload)))
 }
 
+/** Whether the Job has containers that keep running while others are added or started again. */
+export function isRunningJob(job: ApiObject, pods: readonly Pod[]): boolean {
+  const own = listServicePods(job, pods)
+  // An older agent does not mark exits, and the Job cannot take those back.
+  const isMarked = ({ uid }: ReplicaExit): boolean => own.some((pod) => pod.metadata.uid === uid && hasExitedByItself(pod))
+  return !isStopped(job) && own.some(isActive) && listServiceExits(job, own).every(isMarked)
+}
+
 /** Starts the stopped and exited containers. Undefined if there are none. */
 export function planStart(workload: ApiObject, pods: readonly Pod[]): WorkloadChange | undefined {
   const exits = listServiceExits(workload, pods)
-  if (workload.kind === 'Job')
-    return exits.length > 0 || isStopped(workload) ? recreateJob(workload, countReplicas(workload)) : undefined
-  if (!isStopped(workload)) return exits.length > 0 ? { do: 'patch', patch: startExitedPatch(exits) } : undefined
+  if (exits.length === 0 && !isStopped(workload)) return undefined
+  if (workload.kind === 'Job' && !isRunningJob(workload, pods)) return recreateJob(workload, countReplicas(workload))
+  if (!isStopped(workload)) return { do: 'patch', patch: startExitedPatch(exits) }
   const replicas = Number(workload.metadata.annotations?.[STOPPED_REPLICAS] ?? 1)
   return replicas > 0 ? setReplicas(replicas, null) : undefined
 }
 
-/** Undefined if the service has that size. A service that was scaled to zero has no container to start. */
-export function planScale(workload: ApiObject, replicas: number): WorkloadChange | undefined {
-  if (replicas === countReplicas(workload) && !isStopped(workload)) return undefined
-  if (workload.kind === 'Job') return recreateJob(workload, replicas)
-  return setReplicas(replicas, replicas === 0 ? '0' : null)
+/** Like Compose, also starts the exited containers. `scalesJobs` is false for a server that cannot resize a Job. */
+export function planScale(workload: ApiObject, replicas: number, pods: readonly Pod[], scalesJobs: boolean): WorkloadChange | undefined {
+  if (replicas === countReplicas(workload) && !isStopped(workload)) return planStart(workload, pods)
+  const exits = listServiceExits(workload, pods)
+  const annotations = exits.length > 0 ? startExitedPatch(exits).metadata.annotations : {}
+  // A service that was scaled to zero has no container for a later start.
+  if (workload.kind !== 'Job') return setReplicas(replicas, replicas === 0 ? '0' : null, annotations)
+  if (!scalesJobs || !isRunningJob(workload, pods)) return recreateJob(workload, replicas)
+  return { do: 'patch', patch: { metadata: { annotations }, spec: { completions: replicas, parallelism: replicas } } }
 }
 
-function setReplicas(replicas: number, stoppedReplicas: string | null): WorkloadChange {
-  const metadata = { annotations: { [STOPPED_REPLICAS]: stoppedReplicas } }
+function setReplicas(replicas: number, stoppedReplicas: string | null, annotations: object = {}): WorkloadChange {
+  const metadata = { annotations: { ...annotations, [STOPPED_REPLICAS]: stoppedReplicas } }
   return { do: 'patch', patch: { metadata, spec: { replicas } } }
 }
 
-/** Also restarts a Job, whose template and completions are immutable. */
+/** Also restarts a Job, whose template is immutable. */
 export function recreateJob(job: ApiObject, replicas: number): WorkloadChange {
   const { name, namespace, labels, annotations } = job.metadata
   const { selector: _selector, suspend: _suspend, template, ...rest } = (job as Job).spec

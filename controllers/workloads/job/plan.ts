@@ -6,7 +6,7 @@ import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../
 import { finishedAt, sortForDeletion } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
 import { decideOutcome, type Outcome } from './completion.ts'
-import { hasIndependentPods, mayFailOver, wasInterrupted } from './compose.ts'
+import { planRerun, hasIndependentPods, mayFailOver, wasInterrupted } from './compose.ts'
 import { type Tally, tally } from './counts.ts'
 import { indexOf } from './indexes.ts'
 import { type Condition, finalCondition, type Observed } from './observed.ts'
@@ -29,6 +29,8 @@ export interface Plan {
 
 export function plan(observed: Observed): Plan {
   const { job, pods, nowMs } = observed
+  const rerun = planRerun(job, pods)
+  if (rerun) return { status: rerun.status, actions: rerun.pods.map((pod) => ({ do: 'delete', pod })) }
   const end = finalCondition(job)
   if (end !== undefined || job.metadata.deletionTimestamp) return cleanUp(observed, end)
   const counted = tally(job, pods)
@@ -83,7 +85,7 @@ function planPods({ job, pods, nowMs }: Observed, active: readonly Readonly<Pod>
   const ended = counted.succeeded + (hasIndependentPods(job) ? counted.failed : 0)
   const left = completions === undefined ? (counted.succeeded > 0 ? 0 : parallelism) : completions - ended
   const isFinishing = completions === undefined && counted.succeeded > 0
-  const wanted = isFinishing ? Math.min(active.length, parallelism) : Math.min(parallelism, left)
+  const wanted = isFinishing ? Math.min(active.length, parallelism) : Math.max(0, Math.min(parallelism, left))
   const redundant = completionMode === 'Indexed' ? findRedundantPods(active, counted, completions ?? 0) : []
   const rest = active.filter((pod) => !redundant.includes(pod))
   const surplus = [...redundant, ...sortForDeletion(rest).slice(0, Math.max(0, rest.length - wanted))]

@@ -78,14 +78,18 @@ interface ActivePods {
   readonly replaced: readonly Readonly<Pod>[]
 }
 
-function classifyActive({ spec }: Readonly<PodSet>, active: readonly Readonly<Pod>[], nowMs: number): ActivePods {
+function classifyActive(set: Readonly<PodSet>, active: readonly Readonly<Pod>[], nowMs: number): ActivePods {
+  const { spec } = set
   const marked = active.filter(awaitsReplacement)
   // A mark that every new pod inherits would create pods without end.
   const isInherited = spec.template?.metadata?.annotations?.[REPLACE_ANNOTATION] !== undefined
   if (marked.length === 0 || isInherited) return { staying: active, outgoing: [], replaced: [] }
   const staying = active.filter((pod) => !awaitsReplacement(pod))
   const available = staying.filter((pod) => isAvailableFor(pod, spec, nowMs))
-  const needed = Math.max(0, (spec.replicas ?? 1) - available.length)
+  const { replicas = 1 } = spec
+  // Exited replicas need no substitute, but a replacement that has exited must not end the service.
+  const running = Math.max(Math.min(replicas, 1), replicas - listExits(set).length)
+  const needed = Math.max(0, running - available.length)
   return { staying, outgoing: marked.slice(0, needed), replaced: marked.slice(needed) }
 }
 

@@ -23,7 +23,7 @@ function findDataReplacementMs(state: ProjectState): number {
   return Math.max(0, ...times)
 }
 
-/** Adds the request to a Deployment or StatefulSet. A Job is replaced instead. */
+/** Adds the request to a workload that is not replaced. */
 export function withReruns(workload: ApiObject, reruns: readonly ReplicaExit[]): ApiObject {
   if (reruns.length === 0) return workload
   const annotations = { ...workload.metadata.annotations, ...startExitedPatch(reruns).metadata.annotations }
