@@ -95,7 +95,11 @@ function readRecord(namespace: Readonly<Namespace> | undefined): Displacement | 
   }
 }
 
-async function startAgain({ workload, exits }: Restart, { client, events }: Options, signal: AbortSignal): Promise<void> {
+async function startAgain(
+  { workload, exits }: Restart,
+  { client, events }: Options,
+  signal: AbortSignal,
+): Promise<void> {
   const { name, namespace = '' } = workload.metadata
   const kind = [Deployment, StatefulSet].find((each) => each.kind === workload.kind) ?? Job
   await client.patch(kind, name, { namespace, type: 'merge', body: startExitedPatch(exits), signal })

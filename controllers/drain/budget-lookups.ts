@@ -1,18 +1,18 @@
 /** Finds the limits on disrupting a unit or pod in the informers, for drains and volume moves. */
 import type { ApiObject } from '../../crds/kind/kind.ts'
-import { ReplicaSet, StatefulSet, type Pod, type PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
+import { controllerOf } from '../../crds/kind/owners.ts'
+import { type Pod, type PodDisruptionBudget, ReplicaSet, StatefulSet } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { parentName, parentUid } from '../../crds/unit/unit-set.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import { findLabelCandidates } from '../../lib/client/label-index.ts'
 import { type BudgetContext, scaleFor, UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
+import { listExits } from '../../lib/workloads/exits.ts'
 import { createSelectorIndex } from '../selector-index.ts'
 import type { BudgetLookups } from './budget.ts'
 import { workloadKey } from './last-replica.ts'
 import { canStartFirst } from './start-first.ts'
-import { listExits } from '../../lib/workloads/exits.ts'
-import { controllerOf } from '../../crds/kind/owners.ts'
 
 export type Indexed<T> = Pick<Informer<T>, 'get' | 'list' | 'inGroup' | 'groups' | 'subscribe'>
 

@@ -6,6 +6,7 @@ import type { ApiObject, Column, Kind, ObjectOf, Violation } from '../kind/kind.
 import { LabelSelector, ObjectMeta } from '../kind/metadata.ts'
 import { isRecord, type Json, recordAt, recordsAt } from '../kind/record.ts'
 import { isTimeZone } from '../kind/time-zone.ts'
+import { isComposeObject } from './compose-labels.ts'
 import { parseSchedule } from './cron-schedule.ts'
 import {
   applyTemplateDefaults,
@@ -22,7 +23,6 @@ import { atomic, atomicList } from './shared/lists.ts'
 import { CoreConditions, ObjectReference } from './shared/references.ts'
 import { oneOf, required } from './shared/violations.ts'
 import { checkWorkloadFields } from './workload.ts'
-import { isComposeObject } from './compose-labels.ts'
 
 const count = z.int().optional()
 const text = z.string().optional()

@@ -1,6 +1,7 @@
-/** Distinguishes the socket of an installed Docker from the file that an uninstalled one has left behind. */
+/** Checks Docker's socket: whether Docker accepts connections, or an uninstalled one has left the file behind. */
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { httpRequest } from '../../lib/http/request.ts'
 import { toolEnv } from '../../lib/os/command.ts'
 
 const SNAP_DIRECTORY = '/snap/docker/current/bin'
@@ -26,4 +27,8 @@ export function isLeftoverSocket(path: string): boolean {
 function readIdentity(path: string): string | undefined {
   const stats = statSync(path, { throwIfNoEntry: false })
   return stats && `${stats.ino}/${stats.ctimeMs}`
+}
+
+export async function pingDocker(socketPath: string, timeoutMs: number): Promise<void> {
+  await httpRequest('http://localhost/_ping', { timeoutMs, connection: { socketPath, agent: false } }, () => undefined)
 }

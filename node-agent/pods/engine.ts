@@ -15,7 +15,7 @@ import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { createInspector } from './broken-containers.ts'
-import { isLeftoverSocket } from './docker-socket.ts'
+import { isLeftoverSocket, pingDocker } from './docker-socket.ts'
 import { type EngineContainer, LABEL, NOT_STARTED } from './engine-container.ts'
 import {
   inspectAndEnforce,
@@ -56,6 +56,8 @@ export interface Engine {
   version(): string | undefined
   /** All of the agent's containers, including exited ones. Calls must not overlap while `changes` is followed. */
   containers(): Promise<readonly EngineContainer[]>
+  /** Uses a new connection, because a Docker that is shutting down still serves its open ones. */
+  ping(): Promise<void>
   /** Its current state; undefined if Docker does not have it. */
   inspect(id: string): Promise<EngineContainer | undefined>
   /** Resolves with the ID. An existing container of the same name was created before a crash, and is reused. */
@@ -147,6 +149,7 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
     docker,
     version: createVersionReader(docker),
     containers: () => call(() => listContainers(docker, seen, LABEL.uid)),
+    ping: () => call(() => pingDocker(socketPath, scaledTimeout(CALL_MS))),
     inspect: (id) => call(() => inspectContainer(docker, id)),
     create: async (options) => {
       const id = await call(() => createOnce(docker, options, serialize), START_MS)

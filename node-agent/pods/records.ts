@@ -6,6 +6,7 @@ import * as z from 'zod'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { type Limiter, limiter } from '../../lib/async/limiter.ts'
+import { restartsLikeDocker } from '../../lib/workloads/restart-policy.ts'
 import { uidOf } from '../bound-objects.ts'
 import { type ObjectCache, openObjectCache } from '../object-cache.ts'
 import { type Engine, type EngineContainer, isRefusal, LABEL } from './engine.ts'
@@ -13,12 +14,14 @@ import { mergeHistory } from './history.ts'
 import { hasExited, isExitUnknown } from './observed-pod.ts'
 import { type ProcessTable, readProcessTable, signalContainer } from './processes.ts'
 
+type Lister = Pick<Engine, 'containers' | 'ping'>
+
 export interface Records {
   /**
    * Docker's containers and the removed ones, which are uncertain while they have processes. New exits are on disk when
    * this resolves, unless the disk fails.
    */
-  observe(engine: Pick<Engine, 'containers'>, pods: readonly Readonly<Pod>[]): Promise<EngineContainer[]>
+  observe(engine: Lister, pods: readonly Readonly<Pod>[]): Promise<EngineContainer[]>
   /**
    * Records the start of `run`, then calls `start`. `isRepeat` means that an earlier request may have taken effect.
    * With `mustPersist`, rejects without calling `start` if the record cannot be written.
@@ -72,7 +75,7 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
   return {
     async observe(engine, pods) {
       const listing = ++listings
-      const live = byPod(await engine.containers())
+      const live = byPod(await listWithConfirmedExits(engine, pods, store.get))
       for (const [id, from] of settledFrom) if (from <= listing) settledFrom.delete(id)
       const isInFlight = (id: string) => settledFrom.has(id)
       const byUid = new Map(pods.map((pod) => [uidOf(pod), pod]))
@@ -118,6 +121,26 @@ export async function openRecords(dataDir: string, log: Logger): Promise<Records
     isShutdownVictim: store.isShutdownVictim,
     runsOf: store.get,
     forget: store.forget,
+  }
+}
+
+/**
+ * While Docker shuts down, a container that it has stopped looks as if it had exited by itself. A new exit is therefore
+ * accepted only from a listing that follows a successful ping.
+ */
+async function listWithConfirmedExits(
+  engine: Lister,
+  pods: readonly Readonly<Pod>[],
+  runsOf: Records['runsOf'],
+): Promise<readonly EngineContainer[]> {
+  const recorded = pods.filter(restartsLikeDocker).flatMap((pod) => runsOf(uidOf(pod)))
+  const unconfirmed = new Set(recorded.filter((run) => !hasExited(run)).map(({ id }) => id))
+  for (;;) {
+    const listed = await engine.containers()
+    const exited = listed.filter((one) => unconfirmed.has(one.id) && hasExited(one))
+    if (exited.length === 0) return listed
+    await engine.ping()
+    for (const { id } of exited) unconfirmed.delete(id)
   }
 }
 

@@ -4,7 +4,8 @@ import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { specOf } from '../../../lib/history/content.ts'
 import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
-import { hasExitedByItself,
+import {
+  hasExitedByItself,
   isFailure,
   listExits,
   type ReplicaExit,
@@ -108,7 +109,8 @@ export function planStop(workload: ApiObject, pods: readonly Pod[]): WorkloadCha
 export function isRunningJob(job: ApiObject, pods: readonly Pod[]): boolean {
   const own = listServicePods(job, pods)
   // An older agent does not mark exits, and the Job cannot take those back.
-  const isMarked = ({ uid }: ReplicaExit): boolean => own.some((pod) => pod.metadata.uid === uid && hasExitedByItself(pod))
+  const isMarked = ({ uid }: ReplicaExit): boolean =>
+    own.some((pod) => pod.metadata.uid === uid && hasExitedByItself(pod))
   return !isStopped(job) && own.some(isActive) && listServiceExits(job, own).every(isMarked)
 }
 
@@ -123,7 +125,12 @@ export function planStart(workload: ApiObject, pods: readonly Pod[]): WorkloadCh
 }
 
 /** Like Compose, also starts the exited containers. `scalesJobs` is false for a server that cannot resize a Job. */
-export function planScale(workload: ApiObject, replicas: number, pods: readonly Pod[], scalesJobs: boolean): WorkloadChange | undefined {
+export function planScale(
+  workload: ApiObject,
+  replicas: number,
+  pods: readonly Pod[],
+  scalesJobs: boolean,
+): WorkloadChange | undefined {
   if (replicas === countReplicas(workload) && !isStopped(workload)) return planStart(workload, pods)
   const exits = listServiceExits(workload, pods)
   const annotations = exits.length > 0 ? startExitedPatch(exits).metadata.annotations : {}

@@ -2,11 +2,11 @@
 import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { listAnnotation, RESTART_POLICY } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
+import { START_EXITED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
 import { hasExitedByItself, isInterruption } from '../../../lib/workloads/exits.ts'
 import { isOnLostMachine } from '../../../lib/workloads/pod-state.ts'
 import { writableVolumes } from '../../../lib/workloads/writable-volumes.ts'
-import { START_EXITED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { isTracked } from './tracking-finalizer.ts'
 
 /** The pod has no result, whatever its exit code, and is replaced without a backoff. */
@@ -50,5 +50,8 @@ export function planRerun(job: Readonly<Job>, pods: readonly Readonly<Pod>[]): R
   const counted = exited.filter((pod) => !repeated.includes(pod) && !isTracked(pod))
   const succeeded = counted.filter(({ status }) => status?.phase === 'Succeeded').length
   const { conditions: _conditions, completionTime: _completionTime, ...rest } = job.status ?? {}
-  return { pods: repeated, status: { ...rest, succeeded, failed: counted.length - succeeded, uncountedTerminatedPods: {} } }
+  return {
+    pods: repeated,
+    status: { ...rest, succeeded, failed: counted.length - succeeded, uncountedTerminatedPods: {} },
+  }
 }

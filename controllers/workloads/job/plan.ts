@@ -6,7 +6,7 @@ import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../
 import { finishedAt, sortForDeletion } from '../shared/pods.ts'
 import { shortestDelay, timestamp } from '../shared/values.ts'
 import { decideOutcome, type Outcome } from './completion.ts'
-import { planRerun, hasIndependentPods, mayFailOver, wasInterrupted } from './compose.ts'
+import { hasIndependentPods, mayFailOver, planRerun, wasInterrupted } from './compose.ts'
 import { type Tally, tally } from './counts.ts'
 import { indexOf } from './indexes.ts'
 import { type Condition, finalCondition, type Observed } from './observed.ts'

@@ -39,7 +39,10 @@ export function readTemplateAnnotation(workload: ApiObject, key: string): string
 
 /** Scaling restarts no pod, but any other change to a Job needs a new one. */
 function hashWorkload(workload: ApiObject): string {
-  return hash([workload.kind, workload.kind === 'Job' ? { ...specOf(workload), completions: 1, parallelism: 1 } : podTemplate(workload)])
+  return hash([
+    workload.kind,
+    workload.kind === 'Job' ? { ...specOf(workload), completions: 1, parallelism: 1 } : podTemplate(workload),
+  ])
 }
 
 function hash(value: unknown): string {

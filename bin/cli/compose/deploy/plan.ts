@@ -8,8 +8,9 @@ import { specOf } from '../../../../lib/history/content.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
 import type { MappedService, ServiceDependency } from '../mapping/result.ts'
+import { countReplicas } from '../service-state.ts'
 import { RECREATION, readConfigHash, readTemplateAnnotation, withTemplateAnnotation } from './config-hash.ts'
-import { listReruns, withReruns } from './reruns.ts'
+import { listReruns, needsNewJob, withReruns } from './reruns.ts'
 import { isServiceWorkload, objectKey, type ProjectState, podLabels, serviceName } from './state.ts'
 import type { WaitLimits } from './wait-limits.ts'
 
@@ -61,6 +62,8 @@ export interface PlanOptions {
   /** The planned services may be earlier versions, which are members of networks that have left the file. */
   readonly keepsNetworks?: boolean | undefined
   readonly rerunsTasks?: boolean | undefined
+  /** Whether the server can resize a running Job. */
+  readonly scalesJobs?: boolean | undefined
 }
 
 /** Others also write to a Namespace or claim, and a Secret is named after its content. */
@@ -101,8 +104,12 @@ function planService(
   const { name, workload, objects, dependsOn, limits, isForced = false } = service
   const source = `service ${name}`
   const deployed = state.own.filter((each) => isServiceWorkload(each) && each.name === workload.metadata.name)
-  const reruns = deployed.flatMap(({ object }) => listReruns(object, state, options.rerunsTasks))
-  const replaced = deployed.filter(({ object }) => mustReplace(object, workload, isForced || reruns.length > 0))
+  const isResized = deployed.some(({ object }) => countReplicas(object) !== countReplicas(workload))
+  const reruns = deployed.flatMap(({ object }) => listReruns(object, state, options.rerunsTasks || isResized))
+  const change = { isResized, hasReruns: reruns.length > 0, scalesJobs: options.scalesJobs === true }
+  const replaced = deployed.filter(({ object }) =>
+    mustReplace(object, workload, isForced || needsNewJob(object, state, change)),
+  )
   const kept = deployed.find((each) => !replaced.includes(each))
   const updated = withRecreation(withCompletions(workload, kept?.object), kept?.object, isForced)
   return {
@@ -140,7 +147,7 @@ function withoutExistingClaimSpec(object: ApiObject, { own, others }: ProjectSta
 function mustReplace(current: ApiObject, wanted: ApiObject, isRerun: boolean): boolean {
   if (current.kind !== wanted.kind || current.metadata.deletionTimestamp) return true
   if (current.kind !== 'Job') return false
-  return isRerun || specOf(current).suspend === true || readConfigHash(current) !== readConfigHash(wanted)
+  return isRerun || readConfigHash(current) !== readConfigHash(wanted)
 }
 
 /** Without the policy of its network, a remaining service would be open to the whole fleet. */

@@ -52,6 +52,7 @@ export async function prepareProject(
     removeOrphans: options.removeOrphans === true,
     keepsNetworks: options.noRecreate,
     rerunsTasks: options.rerunsTasks,
+    scalesJobs: fleet.honorsRestartPolicies,
   }
   const patchNamespace = permissionFor('patch', NAMESPACES, { name: state.namespace })
   const writesNamespace = state.isNamespaceMissing || (await hasPermission(session, patchNamespace))

@@ -3,8 +3,9 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { transferOperation, type VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
 import { PODS, TRANSFERS } from '../../../../lib/client/resources.ts'
+import { specOf } from '../../../../lib/history/content.ts'
 import { isFailure, type ReplicaExit, startExitedPatch } from '../../../../lib/workloads/exits.ts'
-import { listServiceExits } from '../service-state.ts'
+import { isRunningJob, listServiceExits } from '../service-state.ts'
 import { objectsOf, type ProjectState } from './state.ts'
 
 /** `compose up` repeats all of them. An apply repeats those that failed, or whose work may be missing from the data. */
@@ -21,6 +22,22 @@ function findDataReplacementMs(state: ProjectState): number {
     .filter((transfer) => transfer.status?.phase === 'Succeeded' && transferOperation(transfer) !== 'Move')
     .map(({ status }) => Date.parse(status?.phaseTime ?? '') || 0)
   return Math.max(0, ...times)
+}
+
+interface JobChange {
+  readonly isResized: boolean
+  readonly hasReruns: boolean
+  readonly scalesJobs: boolean
+}
+
+/** A Job is changed in place only while it has containers that must keep running. */
+export function needsNewJob(
+  job: ApiObject,
+  state: ProjectState,
+  { isResized, hasReruns, scalesJobs }: JobChange,
+): boolean {
+  if (isRunningJob(job, objectsOf<Pod>(state, PODS))) return isResized && !scalesJobs
+  return isResized || hasReruns || specOf(job).suspend === true
 }
 
 /** Adds the request to a workload that is not replaced. */

@@ -15,11 +15,11 @@ const test = suite('container records')
 const log = pino({ level: 'silent' })
 const pod = { metadata: { name: 'p', namespace: 'default', uid: 'u' } } as Pod
 const run = requestedRun(pod, { id: 'c0', name: 'c', image: 'web:1', attempt: 0, sandboxId: 's0' })
-const EMPTY = { containers: async (): Promise<EngineContainer[]> => [] }
+const EMPTY = { ping: async () => undefined, containers: async (): Promise<EngineContainer[]> => [] }
 
 test('a container is considered lost only if it is missing from a listing that began after its start', async () => {
   const records = await openRecords(tempDir(), log)
-  const slow = { containers: () => records.start(run, true, async () => undefined).then(EMPTY.containers) }
+  const slow = { ...EMPTY, containers: () => records.start(run, true, async () => undefined).then(EMPTY.containers) }
   assert.equal(await records.observe(slow, [pod]), [])
   assert.equal((await records.observe(EMPTY, [pod])).map(isExitUnknown), [true])
 })
