@@ -1,5 +1,5 @@
 /** Reports a Compose service that has failed and that its restart policy leaves stopped. */
-import { isComposeObject, PROJECT_LABEL, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { isComposeObject, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { isFailure, listExits } from '../../../lib/workloads/exits.ts'
 import type { PartialObject } from '../view.ts'
 import { failed, type HealthResult } from './result.ts'
@@ -18,7 +18,7 @@ export function checkExits(workload: PartialObject, pods: readonly HealthResult[
 export function withStartCommand(result: HealthResult, workload: PartialObject): HealthResult {
   const { cause } = result
   if (cause === undefined || !isComposeObject(workload)) return result
-  const { [PROJECT_LABEL]: project, [SERVICE_LABEL]: service } = workload.metadata.labels ?? {}
-  const message = `${cause.message}; to run it again: flotilla compose start ${service} -p ${project}`
+  const service = workload.metadata.labels?.[SERVICE_LABEL]
+  const message = `${cause.message}; run "flotilla compose start ${service}" in the project's directory`
   return { ...result, cause: { ...cause, message } }
 }

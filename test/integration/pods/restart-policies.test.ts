@@ -20,7 +20,7 @@ let machine: PodMachine
 test.before(async () => {
   machine = await startPodMachine()
 })
-test.after(() => machine[Symbol.asyncDispose]())
+test.after(async () => await machine[Symbol.asyncDispose]())
 
 async function createPod(name: string, policy: string, script: string, restartPolicy = 'Always'): Promise<void> {
   const metadata = { name, annotations: { [RESTART_POLICY]: policy } }

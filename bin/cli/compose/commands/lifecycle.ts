@@ -5,6 +5,7 @@ import { isApiError } from '../../../../lib/client/api-error.ts'
 import { JOBS } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/history/content.ts'
 import { listWritableClaims } from '../../../../lib/workloads/writable-claims.ts'
+import { hasFeature } from '../../client/fleet-info.ts'
 import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { RESTARTED_AT } from '../../workloads/restart.ts'
@@ -119,7 +120,8 @@ export function scale(
       const replicas = counts.get(service.name)
       if (replicas === undefined) return await startService(context, service)
       await awaitDependencies(context, service, services)
-      const change = planScale(service.workload, replicas)
+      const scalesJobs = await hasFeature(session, 'RestartPolicies')
+      const change = planScale(service.workload, replicas, project.pods, scalesJobs)
       if (change) await applyChange(context, service, change)
       await waiter.until(service.name, 'service_started')
       await report.line(`service ${service.name} scaled to ${replicas}`)
