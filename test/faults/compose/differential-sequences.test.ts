@@ -3,6 +3,7 @@
  * Runs seeded sequences of commands, edits and crashes under Compose and, as a tenant, on a fleet whose machines are
  * also drained and rebooted. FLOTILLA_TEST_SEEDS sets the number of seeds.
  */
+import { setTimeout as delay } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/index.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
@@ -41,6 +42,8 @@ interface Sequence {
 const SEEDS = Number(process.env.FLOTILLA_TEST_SEEDS ?? 3)
 const MACHINES = ['m1', 'm2']
 const TIMEOUT_MS = 90_000
+/** The fleet attributes a failure within 10 s after a disruption to itself, and starts that service again. */
+const AFTERMATH_MS = 15_000
 
 tolerateSlowHost()
 
@@ -154,8 +157,12 @@ for (let seed = 1; seed <= SEEDS; seed++) {
       for (const step of planSteps(seed, MACHINES)) {
         console.log(`seed ${seed}: ${Object.values(step).flat().join(' ')}`)
         await perform(sequence, step)
-        const after = await expectSameOutcome(sequence)
-        if (!('machine' in step)) {
+        let after = await expectSameOutcome(sequence)
+        if ('machine' in step) {
+          // The outcome must also last.
+          await delay(AFTERMATH_MS)
+          after = await expectSameOutcome(sequence)
+        } else {
           const expected = listUndisturbed(before.underCompose, after.underCompose)
           assert.equal(
             listUndisturbed(before.onFlotilla, after.onFlotilla),
