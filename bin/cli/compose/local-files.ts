@@ -1,9 +1,11 @@
 /** Reads the files and directories that a project mounts. Reading stops at the size that a Secret can hold. */
+
 import type { Stats } from 'node:fs'
 import { opendir, readFile, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { describeFileError } from '../terminal/failure.ts'
+import { ProjectError } from './error.ts'
 import type { LocalEntry, LocalFile, LocalPath } from './mapping/input.ts'
 import { MAX_SECRET_BYTES } from './mapping/secrets.ts'
 import type { ComposeProject } from './schema.ts'
@@ -18,9 +20,6 @@ const DATABASE_FILE =
 const SQLITE_HEADER = 'SQLite format 3\0'
 /** Programs refuse such a file or directory if others can read it. */
 const KEY_NAME = /key|pass|secret|token|credential|private|cookie|ssh|gnupg|netrc/i
-
-/** Why a path cannot be uploaded. */
-class UnusablePath extends Error {}
 
 /** The Compose file and its directory show the owner and umask of the checkout. */
 interface Checkout {
@@ -65,7 +64,7 @@ async function readLocalPath(path: string, checkout: Checkout): Promise<LocalPat
       databaseFile: findDatabaseFile(path, files),
     }
   } catch (error) {
-    const problem = error instanceof UnusablePath ? error.message : `cannot be read (${describeFileError(error)})`
+    const problem = error instanceof ProjectError ? error.message : `cannot be read (${describeFileError(error)})`
     return { type: 'unusable', isDirectory, problem }
   }
 }
@@ -74,7 +73,7 @@ async function readLocalPath(path: string, checkout: Checkout): Promise<LocalPat
 async function readEntry(root: string, path: string, stats: Stats, tree: Tree): Promise<void> {
   const fullPath = join(root, path)
   tree.entries += 1
-  if (tree.entries > MAX_ENTRIES) throw new UnusablePath(`has more than ${MAX_ENTRIES} entries, too many to upload`)
+  if (tree.entries > MAX_ENTRIES) throw new ProjectError(`has more than ${MAX_ENTRIES} entries, too many to upload`)
   const hasKeyName = KEY_NAME.test(basename(fullPath))
   if (stats.isDirectory()) {
     tree.directories.push(describeEntry(path, stats, tree.checkout, hasKeyName))
@@ -82,9 +81,9 @@ async function readEntry(root: string, path: string, stats: Stats, tree: Tree): 
       await readEntry(root, join(path, name), await stat(join(fullPath, name)), tree)
     return
   }
-  if (!stats.isFile()) throw new UnusablePath(`${path ? 'contains' : 'is'} a socket, pipe or device`)
+  if (!stats.isFile()) throw new ProjectError(`${path ? 'contains' : 'is'} a socket, pipe or device`)
   tree.bytes += stats.size
-  if (tree.bytes > MAX_SECRET_BYTES) throw new UnusablePath('is larger than 1 MiB, too large to upload')
+  if (tree.bytes > MAX_SECRET_BYTES) throw new ProjectError('is larger than 1 MiB, too large to upload')
   const content = await readFile(fullPath)
   const isKey = hasKeyName || content.includes('PRIVATE KEY')
   tree.files.push({ ...describeEntry(path, stats, tree.checkout, isKey), content })

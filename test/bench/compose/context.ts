@@ -18,7 +18,8 @@ import { atMost } from '../harness/figure.ts'
 import type { Collector } from '../harness/rounds.ts'
 
 const COMMAND_TIMEOUT_MS = 300_000
-export const APPLY = ['apply', '-f', 'compose.yaml', '--wait']
+/** Like Compose, it returns once the services are up, and does not watch them afterward. */
+export const APPLY = ['apply', '-f', 'compose.yaml', '--wait', '--min-ready=0']
 
 export interface BenchContext extends AsyncDisposable {
   readonly fleet: BenchFleet

@@ -68,7 +68,8 @@ export function createProject(fleet: TestServer, name: string, files: ProjectFil
     assert.is(result.code, code, result.stdout + result.stderr)
     return result
   }
-  const flotilla = (line: string) => runCommand([...words(line), '-n', namespace], fleet)
+  const flotilla = (line: string) =>
+    runCommand(line.startsWith('compose ') ? words(line) : [...words(line), '-n', namespace], fleet)
   const list = async (kinds: string): Promise<Json[]> =>
     JSON.parse((await flotilla(`get ${kinds} -o json`)).stdout).items
   return {

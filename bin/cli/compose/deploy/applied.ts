@@ -1,10 +1,10 @@
 /** Recovers the manifests of what is deployed, so that a plan can keep or restore it without the project's files. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { START_EXITED } from '../../../../crds/kubernetes/well-known-keys.ts'
 import { CLAIMS, SECRETS } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/history/content.ts'
 import { restoredObject } from '../../../../lib/history/restore.ts'
 import { lastApplied } from '../../../../lib/manifests/apply-object.ts'
-import { START_EXITED } from '../../../../crds/kubernetes/well-known-keys.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
 import { RECREATION, withTemplateAnnotation } from './config-hash.ts'
 import { withoutDirectory } from './directory-record.ts'

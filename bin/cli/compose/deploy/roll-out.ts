@@ -15,10 +15,11 @@ import { ProjectError } from '../error.ts'
 import { PROJECT_LABEL, SERVICE_LABEL } from '../mapping/names.ts'
 import type { ServiceDependency } from '../mapping/result.ts'
 import type { DependencyCondition } from '../schema.ts'
+import { listContainers } from '../service-state.ts'
 import { type NamespaceWatch, watchNamespace } from './namespace-watch.ts'
 import type { Operation } from './operation.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
-import { serviceName } from './state.ts'
+import { objectsOf, serviceName } from './state.ts'
 import { type ServiceWait, waitForService } from './wait-for-service.ts'
 
 interface Context extends Operation {
@@ -165,11 +166,20 @@ async function waitUntilUp(context: Context): Promise<void> {
   const waitUntilServiceIsUp = async ({ name }: ServicePlan): Promise<void> => {
     const isTask = dependencies.some(({ service, condition }) => service === name && condition === completed)
     const wait = describeWait(context, name, isTask ? completed : 'service_healthy')
-    const holdMs = changed.has(name) && isHeld ? HOLD_MS : 0
+    const holdMs = isHeld && (changed.has(name) || isUnsettled(wait.workload, plan)) ? HOLD_MS : 0
     const failure = await waitForService(context, watch, { ...wait, holdMs })
     if (failure !== undefined) throw await diagnose(context, `service ${name} ${failure}`, wait.workload)
   }
   await settle(context, plan.services.map(waitUntilServiceIsUp))
+}
+
+/** Otherwise a repeated apply would accept a crash loop in one of the moments in which its container runs. */
+function isUnsettled({ after }: Change, { state }: ProjectPlan): boolean {
+  return listContainers(after, objectsOf<Pod>(state, PODS)).some((container) => {
+    const hasRestarted = Boolean(container.pod?.status?.containerStatuses?.[0]?.restartCount)
+    const isRecent = Date.now() - Date.parse(container.since ?? '') < 2 * HOLD_MS
+    return container.state === 'restarting' || (hasRestarted && isRecent)
+  })
 }
 
 function describeWait(context: Context, name: string, condition: DependencyCondition): ServiceWait {

@@ -39,6 +39,7 @@ export async function reportResult(
   { transaction, options, report }: Operation,
   { plan, restored }: Prepared,
 ): Promise<void> {
+  if (restored && !hasWritten(transaction)) report.note('the project already matches its last successful apply')
   if (!hasWritten(transaction)) return
   const isWaiting = options.wait || options.atomic
   const warnings = isWaiting ? await readImageVolumeWarnings(transaction.session, plan).catch(() => []) : []

@@ -16,6 +16,7 @@ import {
   normalizeHosts,
   type Route,
 } from '../../ingress/route.ts'
+import { ProjectError } from '../error.ts'
 import type { ServiceContext } from './context.ts'
 import { EXTENSION } from './extension.ts'
 import { listContainerPorts, readinessSettings } from './ports.ts'
@@ -65,7 +66,7 @@ function planRoute(context: ServiceContext, wantedHosts: readonly string[], rout
   const { extension, namespace, labels, report } = context
   const { path = '/', tls: isWanted = true, tls_secret: secretName } = extension
   if (!isWanted && secretName !== undefined)
-    throw new Error('"tls: false" contradicts "tls_secret"; remove one of them')
+    throw new ProjectError('"tls: false" contradicts "tls_secret"; remove one of them')
   const name = `${context.objectName}${HTTP_SUFFIX}`
   const hosts = normalizeHosts(wantedHosts, 'host')
   const tls = chooseTls({ namespace, name, hosts }, { isWanted, secretName }, routing)
@@ -85,5 +86,5 @@ function choosePort({ extension, service }: ServiceContext): number {
   const [first] = ports
   if (first !== undefined && ports.length === 1) return first
   const declared = first === undefined ? 'no TCP port' : `the ports ${ports.join(', ')}`
-  throw new Error(`the service declares ${declared}; set "port" to the one on which its container serves HTTP`)
+  throw new ProjectError(`the service declares ${declared}; set "port" to the one on which its container serves HTTP`)
 }
