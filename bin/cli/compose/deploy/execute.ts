@@ -33,7 +33,7 @@ export async function executePlan(operation: Operation, prepared: Prepared): Pro
   const history = planHistory(readHistory(plan.state), plan, prepared.restored)
   if (isChanging && history.before) await recordStart(operation, prepared, history.before)
   const untilMs = await rollOutProject(operation, plan)
-  const stableMs = options.atomic ? stablePeriodMs(transaction) : (transaction.minReadyMs ?? 0)
+  const stableMs = options.atomic ? stablePeriodMs(transaction) : 0
   if (isWaiting) await confirmHealth(transaction, untilMs, stableMs)
   if (!isChanging) return
 

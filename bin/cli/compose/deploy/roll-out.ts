@@ -158,15 +158,16 @@ async function waitForDependency(context: Context, dependent: ServicePlan, depen
 
 /** Only a task that another service waits for is known not to be a server. */
 async function waitUntilUp(context: Context): Promise<void> {
-  const { options, watch, plan, changed } = context
-  // These flags have a period of their own, which follows the rollout.
-  const isHeld = !options.atomic && options.minReady === undefined
+  const { transaction, options, watch, plan, changed } = context
+  const { minReadyMs = HOLD_MS } = transaction
+  // --atomic spends its own period afterward, when it also watches the rest of the fleet.
+  const periodMs = options.atomic ? Math.min(minReadyMs, HOLD_MS) : minReadyMs
   const dependencies = plan.services.flatMap(({ dependsOn }) => dependsOn)
   const completed: DependencyCondition = 'service_completed_successfully'
   const waitUntilServiceIsUp = async ({ name }: ServicePlan): Promise<void> => {
     const isTask = dependencies.some(({ service, condition }) => service === name && condition === completed)
     const wait = describeWait(context, name, isTask ? completed : 'service_healthy')
-    const holdMs = isHeld && (changed.has(name) || isUnsettled(wait.workload, plan)) ? HOLD_MS : 0
+    const holdMs = changed.has(name) || isUnsettled(wait.workload, plan) ? periodMs : 0
     const failure = await waitForService(context, watch, { ...wait, holdMs })
     if (failure !== undefined) throw await diagnose(context, `service ${name} ${failure}`, wait.workload)
   }

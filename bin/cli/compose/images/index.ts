@@ -59,7 +59,10 @@ export async function prepareImages(
   const { session, state, recorded, report } = context
   const entries = Object.entries(project.services).filter(([name]) => options.services.has(name))
   const selected = new Map(entries.map(([name, settings]) => [name, overridePolicy(settings, options.pull)]))
-  const services = { ...project.services, ...Object.fromEntries(selected) }
+  // Another service may build the image of a selected one.
+  const used = listProjectImages(project).filter((image) => image.services.some((name) => selected.has(name)))
+  const builders = used.map(({ service, settings }) => [service, settings] as const)
+  const services = Object.fromEntries([...builders, ...selected])
   const [builds, pullable] = await Promise.all([
     prepareBuilds(context, { ...project, services }, options),
     omitLoadedImages(session, state.namespace, listProjectImages(project)),

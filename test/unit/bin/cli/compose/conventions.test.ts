@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 
-const DIRECTORY = join(ROOT, 'bin/cli/compose')
+const DIRECTORY = join(import.meta.dirname, '../../../../../bin/cli/compose')
 
 function findFiles(pattern: RegExp): string[] {
   const files = readdirSync(DIRECTORY, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))
