@@ -7,13 +7,12 @@ import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { describeFileError } from '../terminal/failure.ts'
 import { ProjectError } from './error.ts'
 import type { LocalEntry, LocalFile, LocalPath } from './mapping/input.ts'
+import { hasOnlyMarkers } from './mapping/placeholders.ts'
 import { MAX_SECRET_BYTES } from './mapping/secrets.ts'
 import type { ComposeProject } from './schema.ts'
 
 /** Each file is an item in the pod's spec. The limit also ends a loop of symbolic links. */
 const MAX_ENTRIES = 500
-/** They only make Git keep an otherwise empty directory. */
-const PLACEHOLDERS = ['.gitkeep', '.gitignore', '.keep', '.placeholder', '.DS_Store']
 /** PostgreSQL, MySQL, MariaDB, MongoDB, Redis, LevelDB, RocksDB, Elasticsearch, SQLite, BoltDB and H2. */
 const DATABASE_FILE =
   /^(?:PG_VERSION|ibdata1|aria_log_control|WiredTiger|MANIFEST-\d+|node\.lock)$|\.(?:rdb|aof|db|sqlite3?)$/
@@ -56,7 +55,7 @@ async function readLocalPath(path: string, checkout: Checkout): Promise<LocalPat
     const tree: Tree = { checkout, directories: [], files: [], entries: 0, bytes: 0 }
     await readEntry(path, '', stats, tree)
     const files = sortByPath(tree.files)
-    if (isDirectory && files.every((file) => PLACEHOLDERS.includes(basename(file.path)))) return { type: 'empty' }
+    if (isDirectory && hasOnlyMarkers(files)) return { type: 'empty' }
     return {
       type: isDirectory ? 'directory' : 'file',
       files,

@@ -1,14 +1,19 @@
-// extended, deadline: 120 s
+// deadline: 240 s
 /** Changes that are refused before a container stops. Compose and the scheduler are real, and the pods are simulated. */
 
 import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
-import { ResourceQuota } from '../../../crds/kubernetes/quota.ts'
+import { MOUNT_RECORD } from '../../../bin/cli/compose/deploy/state.ts'
+import { PROJECT_LABEL } from '../../../bin/cli/compose/mapping/names.ts'
+import { ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding } from '../../../crds/kubernetes/admission.ts'
+import { ConfigMap } from '../../../crds/kubernetes/index.ts'
+import { LimitRange, ResourceQuota } from '../../../crds/kubernetes/quota.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { rolloutReviewPath } from '../../../lib/server-api/rollout-review.ts'
 import { runCommand } from '../../support/cli.ts'
+import { writeFiles } from '../../support/compose.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
@@ -66,6 +71,44 @@ test('a pod that Pod Security forbids is refused with the equivalent, also in a 
   project.write({ web: { volumes: ['/etc/localtime:/etc/localtime:ro'] } })
   for (const flags of ['', '--dry-run']) assert.match(await refusalOf(project, flags), /violates PodSecurity.*TZ=/)
   assert.equal(await project.names('deployments'), [])
+})
+
+test('a LimitRange and a policy are checked against the pod', async () => {
+  const namespace = 'limited'
+  const project = await createTenantProject(fleet, namespace)
+  const metadata = { name: 'no-root' }
+  const resourceRules = [{ apiGroups: [''], apiVersions: ['v1'], operations: ['CREATE' as const], resources: ['pods'] }]
+  const validations = [{ expression: "object.spec.containers[0].name != 'root'", message: 'this name is reserved' }]
+  await fleet.admin.create(ValidatingAdmissionPolicy, {
+    metadata,
+    spec: { matchConstraints: { resourceRules }, validations },
+  })
+  await fleet.admin.create(ValidatingAdmissionPolicyBinding, {
+    metadata,
+    spec: { policyName: metadata.name, validationActions: ['Deny'] },
+  })
+  await fleet.admin.create(LimitRange, {
+    metadata: { name: 'small', namespace },
+    spec: { limits: [{ type: 'Container', max: { memory: '64Mi' } }] },
+  })
+  project.write({ large: { mem_limit: '128m' }, root: {}, web: {} })
+  const refusal = await refusalOf(project)
+  assert.match(refusal, /service large: .*maximum memory usage per Container.*deploy.resources/)
+  assert.match(refusal, /service root: .*this name is reserved/)
+  assert.not.match(refusal, 'service web')
+})
+
+test('a loopback port is free for the replacement, and its holder is not named to another project', async () => {
+  const [holder, other] = [createProject(fleet, 'holder'), createProject(fleet, 'latecomer')]
+  const web = { ports: ['127.0.0.1:8080:80'], 'x-flotilla': { machine: 'm1' } }
+  holder.write({ web })
+  await holder.apply(0, '--wait')
+  holder.write({ web: { ...web, command: 'new', ...START_FIRST } })
+  await holder.apply(0, '--dry-run')
+  other.write({ web })
+  const refusal = await refusalOf(other)
+  assert.match(refusal, /fits on no machine.*port 8080\/TCP is taken/)
+  assert.not.match(refusal, 'holder')
 })
 
 test('a quota counts the pod that stops, unless the new one starts first', async () => {
@@ -147,30 +190,51 @@ test('a checkout without an uploaded directory, and a renamed volume, are refuse
   project.write({ db: WITH_DATA, proxy }, VOLUMES)
   await project.apply(0)
   await waitUntilBound(project)
-  rmSync(join(project.directory, 'certs'), { recursive: true })
+  rmSync(join(project.directory, 'certs/site.pem'))
+  writeFiles(project.directory, { 'certs/.gitkeep': '', 'certs/README.md': 'Put the certificates here.' })
+  assert.match(await refusalOf(project), '/etc/certs has only placeholders here')
+  rmSync(join(project.directory, 'certs/README.md'))
   project.write({ db: { volumes: ['new:/data'] }, proxy }, { volumes: { new: {} } })
   const expected = /pvc\/data, and would become pvc\/new.*\n.*\.\/certs is missing or empty/
   assert.match(await refusalOf(project), expected)
   await project.delete(0)
+  rmSync(join(project.directory, 'certs'), { recursive: true })
   assert.match(await refusalOf(project), expected)
   assert.not.match(await refusalOf(project, '--allow-detach db'), 'service db')
   await project.apply(0, '--allow-detach db --allow-detach proxy')
   assert.not((await project.names('configmaps')).includes('ConfigMap/flotilla-compose-mounts'))
 })
 
-test('a path keeps its machine after a delete, and a checkout under another name is recognized', async () => {
+test('a path keeps its machine after a delete, and a checkout under another name gets a warning', async () => {
   const [project, twin] = [createProject(fleet, 'media'), createProject(fleet, 'media-main')]
   const files = { volumes: ['/srv/media:/srv'] }
   project.write({ files: { ...files, 'x-flotilla': { machine: 'm2' } } })
   await project.apply(0)
   twin.write({ files })
-  assert.match(await refusalOf(twin), 'add "name: media" to the file')
+  assert.match((await twin.apply(0, '--dry-run')).stderr, 'add "name: media" to the file')
   await project.delete(0)
-  assert.match(await refusalOf(twin), 'add "name: media" to the file')
-  await twin.apply(0, '--dry-run -n media-main')
+  await fleet.admin.create(ConfigMap, {
+    metadata: { name: MOUNT_RECORD, namespace: 'default', labels: { [PROJECT_LABEL]: 'default' } },
+    data: { files: 'the damaged record of another project' },
+  })
+  assert.match((await twin.apply(0)).stderr, 'add "name: media" to the file')
 
   project.write({ files })
   assert.match((await project.apply(0)).stderr, '/srv/media is a path on m2')
+})
+
+test('a volume with a name gets a warning, and its service cannot change while its machine is lost', async () => {
+  const project = await createTenantProject(fleet, 'stranded')
+  const volumes = { volumes: { data: { name: 'common' } } }
+  project.write({ db: { ...WITH_DATA, 'x-flotilla': { machine: 'm2' } } }, volumes)
+  assert.match((await project.apply(0)).stderr, 'it is not shared with other projects')
+  await waitUntilBound(project)
+  const conditions = READY_STATUS.conditions.map((ready) => ({ ...ready, status: 'Unknown', reason: 'Lost' }))
+  await fleet.admin.patch(Machine, 'm2', { type: 'merge', subresource: 'status', body: { status: { conditions } } })
+  project.write({ db: { ...WITH_DATA, command: 'new' }, web: {} }, volumes)
+  const refusal = await refusalOf(project)
+  assert.match(refusal, /service db: .*fits on no machine.*get m2 ready/)
+  assert.not.match(refusal, 'service web')
 })
 
 test.run()

@@ -5,6 +5,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Deployment, Pod } from '../../../../crds/kubernetes/index.ts'
 import { isMachineSpecific } from '../mapping/mounts.ts'
 import { isWithin } from '../mapping/names.ts'
+import { hasOnlyPlaceholders } from '../mapping/placeholders.ts'
 import { MACHINE_LABEL } from '../mapping/placement.ts'
 
 export const Attachment = z.object({
@@ -16,13 +17,15 @@ export const Attachment = z.object({
   /** The absolute path within the store. */
   path: z.string(),
   isReadOnly: z.boolean(),
+  /** An uploaded directory that has only files such as a README. */
+  isPlaceholder: z.boolean().optional(),
 })
 export type Attachment = z.output<typeof Attachment>
 
 /** By the label value of each service. */
 export type ProjectAttachments = ReadonlyMap<string, readonly Attachment[]>
 
-type Source = Pick<Attachment, 'type' | 'store' | 'path'>
+type Source = Pick<Attachment, 'type' | 'store' | 'path' | 'isPlaceholder'>
 type Volume = NonNullable<Pod['spec']['volumes']>[number]
 
 /** Devices, sockets and the kernel's files. */
@@ -42,6 +45,8 @@ function readSource({ persistentVolumeClaim, hostPath, nfs, secret }: Volume, ma
   if (persistentVolumeClaim) return { type: 'claim', store: persistentVolumeClaim.claimName, path: '/' }
   if (hostPath) return { type: 'host', store: machine, path: hostPath.path }
   if (nfs) return { type: 'nfs', store: nfs.server, path: nfs.path }
+  if (secret?.items && hasOnlyPlaceholders(secret.items))
+    return { type: 'upload', store: '', path: '/', isPlaceholder: true }
   return { type: secret ? 'upload' : 'temporary', store: '', path: '/' }
 }
 

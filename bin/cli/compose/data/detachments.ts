@@ -15,6 +15,8 @@ export interface Comparison {
   readonly planned: ProjectAttachments
   /** The services of all profiles. */
   readonly declaredServices: ReadonlySet<string>
+  /** By service, the last part of its image's repository. It lacks the services that are built or were taken down. */
+  readonly programs: ReadonlyMap<string, string>
   readonly claims: FleetFacts['claims']
   /** By the claim that takes its place: a path of the project that is absent or empty. */
   readonly vacantPaths: ReadonlyMap<string, string>
@@ -51,20 +53,23 @@ function compareMounts(
     .map((before) => ({ service, before, after: resolveTarget(planned, before.target) }))
     .filter(({ before, after }) => {
       const isReplaced = planned.some(({ target }) => target === before.target)
+      const isNewUpload = after?.type === 'upload' && !after.isPlaceholder
       // A service may stop reading files, but must not find other ones in their place.
-      if (before.isReadOnly && (!isReplaced || after?.type === 'upload')) return false
+      if (before.isReadOnly && (!isReplaced || isNewUpload)) return false
       return losesData(before, after, comparison)
     })
 }
 
-/** A new service succeeds one that has left the file if both have a mount at the same path. */
+/** A new service succeeds one that has left the file if both mount the same path, and may run the same program. */
 function findRenames(service: string, planned: readonly Attachment[], comparison: Comparison): Detachment[] {
-  const { deployed, declaredServices } = comparison
+  const { deployed, declaredServices, programs } = comparison
+  const isOtherProgram = (name: string): boolean =>
+    programs.has(name) && programs.has(service) && programs.get(name) !== programs.get(service)
   const inherited = [...comparison.planned.values()].flat().filter(isPersistent)
   const hasHeir = (before: Attachment): boolean =>
     inherited.some((each) => each.target === before.target && isSameLocation(before, each))
   return [...deployed]
-    .filter(([name]) => !declaredServices.has(name))
+    .filter(([name]) => !declaredServices.has(name) && !isOtherProgram(name))
     .flatMap(([formerName, mounts]) =>
       compareMounts(service, mounts, planned, comparison).map((each) => ({ ...each, formerName })),
     )
@@ -81,7 +86,8 @@ export function holdsData(attachment: Attachment, claims: Comparison['claims']):
 
 function losesData(before: Attachment, after: Attachment | undefined, { claims, vacantPaths }: Comparison): boolean {
   if (before.type !== 'upload') return holdsData(before, claims) && !isSameLocation(before, after)
-  if (after === undefined || !isPersistent(after)) return false
+  if (before.isPlaceholder || after === undefined) return false
+  if (!isPersistent(after)) return after.isPlaceholder === true
   const isImported = after.type === 'claim' && holdsData(after, claims) && !vacantPaths.has(after.store)
   return !isImported
 }
@@ -90,6 +96,10 @@ export function describeDetachment(detachment: Detachment, { vacantPaths }: Comp
   const { service, formerName, before, after } = detachment
   const subject = formerName ? `service ${service}, which seems to replace ${formerName}` : `service ${service}`
   const confirmation = `To continue without that data, add --allow-detach ${service}`
+  if (after?.isPlaceholder) {
+    const problem = `the directory for ${before.target} has only placeholders here, such as a README, so its deployed files would disappear`
+    return `${subject}: ${problem}; copy them into this checkout. ${confirmation}`
+  }
   const vacantPath = after?.type === 'claim' ? vacantPaths.get(after.store) : undefined
   if (before.type === 'upload' && vacantPath !== undefined) {
     const problem = `${vacantPath} is missing or empty here, so the files that were uploaded to ${before.target} would disappear`

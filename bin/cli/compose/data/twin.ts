@@ -8,29 +8,40 @@ import { fieldEquals } from '../../../../lib/http/query.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Client } from '../../workloads/members.ts'
 import { hasSameRepository, toServiceLabel } from '../deploy/ownership.ts'
+import type { ProjectPlan } from '../deploy/plan.ts'
 import { isServiceWorkload, MOUNT_RECORD, type ProjectState, readProjectState } from '../deploy/state.ts'
+import { ProjectError } from '../error.ts'
 import { describeClaims } from '../fleet-facts.ts'
 import { namespaceName, PROJECT_LABEL, SERVICE_LABEL, toObjectName } from '../mapping/names.ts'
 import type { ComposeProject } from '../schema.ts'
 import { isPersistent, isSameLocation, type ProjectAttachments, resolveTarget } from './attachments.ts'
 import { holdsData } from './detachments.ts'
-import { readDeployedAttachments } from './record.ts'
+import { groupAttachments, readDeployedAttachments } from './record.ts'
 
-/** Returns the refusal for a project that is not deployed yet, if it has a twin. */
-export async function findTwin(
-  client: Client,
-  project: ComposeProject,
-  planned: ProjectAttachments,
-): Promise<string | undefined> {
-  const isConfirmed = namespaceName(client.api.namespace) === namespaceName(project.name)
+/** Only a warning, because two directories are also the usual way to run staging beside production. */
+export async function warnOfTwin(client: Client, project: ComposeProject, plan: ProjectPlan): Promise<string[]> {
+  const { state, services } = plan
+  const planned = groupAttachments(services.map(({ workload }) => workload.object))
+  const isFirstApply = readDeployedAttachments(state).size === 0 && describeClaims(state).size === 0
+  const isConfirmed = namespaceName(client.api.namespace) === state.namespace
   const storesData = [...planned.values()].flat().some(isPersistent)
-  if (isConfirmed || !storesData || !(await isNamedByDirectory(project))) return undefined
+  if (!isFirstApply || isConfirmed || !storesData || !(await isNamedByDirectory(project))) return []
   // A user who may not read other namespaces had this one created for the project.
-  const states = await readCandidates(client, planned).catch(ignoreApiError(403))
-  const twin = states?.find((state) => hasSameServices(state, project) && hasSameData(state, planned))
-  if (twin === undefined) return undefined
-  const problem = `the project ${twin.label} has these services and their data, but this directory's name would create the new project ${project.name}`
-  return `${problem}; to update ${twin.label}, add "name: ${twin.label}" to the file or pass "-n ${twin.label}". For a separate project, pass "-n ${project.name}" once`
+  const candidates = await readCandidates(client, planned).catch(ignoreApiError(403))
+  const twin = candidates?.find((candidate) => isTwin(candidate, project, planned))
+  if (twin === undefined) return []
+  const outcome = `${project.name} is a new project, named after its directory, and does not get the volumes of ${twin.label}, which has the same services`
+  return [`${outcome}; if you meant to update that one, take this one down, and add "name: ${twin.label}" to the file`]
+}
+
+function isTwin(candidate: ProjectState, project: ComposeProject, planned: ProjectAttachments): boolean {
+  try {
+    return hasSameServices(candidate, project) && hasSameData(candidate, planned)
+  } catch (error) {
+    // Another project's damaged record must not block this one.
+    if (error instanceof ProjectError) return false
+    throw error
+  }
 }
 
 /** Compose's output does not show where the name came from. */

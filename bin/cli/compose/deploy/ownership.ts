@@ -74,6 +74,6 @@ export function hasSameRepository(project: ComposeProject, { object }: Listed): 
   return build !== undefined || repositoryName(image) === repositoryName(String(container?.image))
 }
 
-function repositoryName(image: string): string | undefined {
+export function repositoryName(image: string): string | undefined {
   return basename(image).split(/[:@]/)[0]
 }

@@ -6,7 +6,8 @@ import { hasPermission, permissionFor } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
-import { checkData } from '../data/check.ts'
+import { checkDetachments } from '../data/check.ts'
+import { warnOfTwin } from '../data/twin.ts'
 import { type Problem, ProjectError } from '../error.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
 import type { Revision } from '../revisions/revision.ts'
@@ -70,14 +71,12 @@ export async function prepareProject(
   if (namesake !== undefined) problems.unshift(namesake)
   else if (mapped.refusals.length === 0)
     problems.push(
-      ...(await checkData(operation, project, plan, {
-        declaredServices,
-        vacantPaths: mapped.vacantPaths ?? new Map(),
-      })),
+      ...checkDetachments(operation, plan, { declaredServices, vacantPaths: mapped.vacantPaths ?? new Map() }),
     )
   if (problems.length > 0) throw new ProjectError(problems)
 
   const warnings = [
+    ...(await warnOfTwin(session, project, plan)),
     ...mapped.warnings,
     ...(await warnOfUncheckedPorts(session, plan)),
     ...(await warnOfSharedNetworks(session, project, state, writesNamespace)),

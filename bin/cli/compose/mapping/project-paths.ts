@@ -4,6 +4,7 @@ import type { Reporter } from './findings.ts'
 import type { LocalFile, LocalPath, MappingInput } from './input.ts'
 import { type ListedMount, listMounts } from './mounts.ts'
 import { isWithin, namespaceName, toObjectName } from './names.ts'
+import { hasOnlyPlaceholders } from './placeholders.ts'
 import { quoteForShell } from './process.ts'
 
 export type ProjectPathPlan =
@@ -35,6 +36,7 @@ export function planProjectPath(
   if (content.type === 'absent' && !hasClaim && expectsFile(mount))
     return refuse(`does not exist; create it, or remove the mount at ${mount.target}`)
   if (!('files' in content || 'problem' in content)) return claim
+  if (hasClaim && isPlaceholder(input, path)) return claim
 
   const isDirectory = content.type === 'unusable' ? content.isDirectory : content.type === 'directory'
   const problem = findProblem(content, writers)
@@ -54,15 +56,22 @@ export function planProjectPath(
   return { type: 'upload', isDirectory, files: content.files }
 }
 
-/** The mounted paths that are absent or empty, by the claim that takes the place of each. */
+/** The mounted paths that are absent, empty or placeholders, by the claim that takes the place of each. */
 export function findVacantPaths(input: MappingInput): Map<string, string> {
-  const paths = [...input.project.relativeSources.keys()].filter((path) => isVacant(input, path))
+  const paths = [...input.project.relativeSources.keys()].filter(
+    (path) => isVacant(input, path) || isPlaceholder(input, path),
+  )
   return new Map(paths.map((path) => [pathClaimName(input, path), displayPath(input, path)]))
 }
 
 function isVacant({ localPaths }: MappingInput, path: string): boolean {
   const type = localPaths.get(path)?.type
   return type === 'absent' || type === 'empty'
+}
+
+function isPlaceholder({ localPaths }: MappingInput, path: string): boolean {
+  const content = localPaths.get(path)
+  return content?.type === 'directory' && hasOnlyPlaceholders(content.files)
 }
 
 function expectsFile({ source = '', target, bind }: ListedMount): boolean {

@@ -9,6 +9,7 @@ const DATA: Attachment = { target: '/data', type: 'claim', store: 'data', path: 
 const EMPTY: Attachment = { ...DATA, store: 'unbound' }
 const HOST: Attachment = { ...DATA, type: 'host', store: 'm1', path: '/srv/db' }
 const UPLOAD: Attachment = { ...DATA, type: 'upload', store: '', isReadOnly: true }
+const README: Attachment = { ...UPLOAD, isPlaceholder: true }
 
 type Case = readonly [name: string, before: Attachment[], after: Attachment[], newName?: string]
 
@@ -17,6 +18,7 @@ function isRefused([, before, after, newName = 'db']: Case): boolean {
     deployed: new Map([['db', before]]),
     planned: new Map([[newName, after]]),
     declaredServices: new Set([newName]),
+    programs: new Map(Object.entries({ db: 'postgres', postgres: 'postgres', s3: 'minio' })),
     claims: new Map(['data', 'dir-absent'].map((name) => [name, { isBound: true }])),
     vacantPaths: new Map([['dir-absent', './absent']]),
   })
@@ -35,6 +37,9 @@ const REFUSED: readonly Case[] = [
   ['another machine', [HOST], [{ ...HOST, store: 'm2' }]],
   ['an empty volume in place of uploads', [UPLOAD], [EMPTY]],
   ['the earlier claim of a missing directory', [UPLOAD], [{ ...DATA, store: 'dir-absent' }]],
+  ['a README in place of uploads', [UPLOAD], [README]],
+  ['a README in place of a read-only volume', [{ ...DATA, isReadOnly: true }], [README]],
+  ['a renamed build with another volume', [DATA], [EMPTY], 'built'],
   ['a renamed service with another volume', [DATA], [EMPTY], 'postgres'],
 ]
 
@@ -47,6 +52,9 @@ const ACCEPTED: readonly Case[] = [
   ['a removed socket', [{ ...HOST, path: '/var/run/app.sock' }], []],
   ['an imported directory', [UPLOAD], [DATA]],
   ['a renamed service with the same volume', [DATA], [DATA], 'postgres'],
+  ['a directory that always had only a README', [README], [README]],
+  ['a volume in place of a README', [README], [EMPTY]],
+  ['another program with a volume at the same path', [DATA], [EMPTY], 's3'],
   ['an unrelated new service', [DATA], [{ ...EMPTY, target: '/cache' }], 'cache'],
 ]
 
