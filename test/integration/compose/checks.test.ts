@@ -5,29 +5,17 @@ import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
-import { MOUNT_RECORD } from '../../../bin/cli/compose/deploy/state.ts'
-import { PROJECT_LABEL } from '../../../bin/cli/compose/mapping/names.ts'
 import { ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding } from '../../../crds/kubernetes/admission.ts'
-import { ConfigMap } from '../../../crds/kubernetes/index.ts'
 import { LimitRange, ResourceQuota } from '../../../crds/kubernetes/quota.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { rolloutReviewPath } from '../../../lib/server-api/rollout-review.ts'
-import { runCommand } from '../../support/cli.ts'
 import { writeFiles } from '../../support/compose.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { createTenant, createUser, type TestUser } from '../../support/team.ts'
-import { until } from '../../support/until.ts'
-import {
-  createProject,
-  createTenantProject,
-  type DeployedProject,
-  READY_STATUS,
-  VOLUMES,
-  WITH_DATA,
-} from './deployed-project.ts'
+import { createTenantProject, READY_STATUS, VOLUMES, WITH_DATA } from './deployed-project.ts'
+import { addTwoMachines, refusalOf, refusalOfCommand, START_FIRST, waitUntilBound } from './refusals.ts'
 
 const test = suiteOf('the checks before a Compose service stops', { needs: ['compose'] })
 let fleet: ControlPlane
@@ -36,35 +24,12 @@ let pods: SimulatedPods
 test.before(async () => {
   fleet = await startControlPlane()
   pods = simulatePods(fleet.admin, { onlyBound: true })
-  for (const name of ['m1', 'm2']) {
-    await registerSimulatedMachine(fleet.admin, name, {}, 600_000)
-    await fleet.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status: READY_STATUS } })
-  }
+  await addTwoMachines(fleet)
 })
 test.after(async () => {
   await pods[Symbol.asyncDispose]()
   await fleet[Symbol.asyncDispose]()
 })
-
-const START_FIRST = { deploy: { update_config: { order: 'start-first' } } }
-
-async function refusalOf(project: DeployedProject, flags = ''): Promise<string> {
-  return (await project.apply(1, flags)).stderr
-}
-
-async function refusalOfCommand({ directory }: DeployedProject, ...words: string[]): Promise<string> {
-  const { code, stderr } = await runCommand(['compose', '-f', join(directory, 'compose.yaml'), ...words], fleet)
-  assert.is(code, 1, stderr)
-  return stderr
-}
-
-function setCordon(name: string, unschedulable: boolean): Promise<unknown> {
-  return fleet.admin.patch(Machine, name, { type: 'merge', body: { spec: { unschedulable } } })
-}
-
-async function waitUntilBound(project: DeployedProject): Promise<void> {
-  await until(async () => (await project.list('pvc')).every(({ spec }) => spec.volumeName), { what: 'the volumes' })
-}
 
 test('a pod that Pod Security forbids is refused with the equivalent, also in a dry run', async () => {
   const project = await createTenantProject(fleet, 'protected')
@@ -98,19 +63,6 @@ test('a LimitRange and a policy are checked against the pod', async () => {
   assert.not.match(refusal, 'service web')
 })
 
-test('a loopback port is free for the replacement, and its holder is not named to another project', async () => {
-  const [holder, other] = [createProject(fleet, 'holder'), createProject(fleet, 'latecomer')]
-  const web = { ports: ['127.0.0.1:8080:80'], 'x-flotilla': { machine: 'm1' } }
-  holder.write({ web })
-  await holder.apply(0, '--wait')
-  holder.write({ web: { ...web, command: 'new', ...START_FIRST } })
-  await holder.apply(0, '--dry-run')
-  other.write({ web })
-  const refusal = await refusalOf(other)
-  assert.match(refusal, /fits on no machine.*port 8080\/TCP is taken/)
-  assert.not.match(refusal, 'holder')
-})
-
 test('a quota counts the pod that stops, unless the new one starts first', async () => {
   const project = await createTenantProject(fleet, 'quota')
   await fleet.admin.create(ResourceQuota, {
@@ -123,7 +75,7 @@ test('a quota counts the pod that stops, unless the new one starts first', async
   await project.apply(0, '--dry-run')
   project.write({ web: { command: 'new', ...START_FIRST } })
   assert.match(await refusalOf(project), /exceeded quota: one.*stop-first/)
-  assert.match(await refusalOfCommand(project, 'scale', 'web=2'), /would be rejected: exceeded quota/)
+  assert.match(await refusalOfCommand(fleet, project, 'scale', 'web=2'), /would be rejected: exceeded quota/)
   project.write({ renamed: {} })
   assert.match(await refusalOf(project), 'exceeded quota: one')
   await project.apply(0, '--dry-run --remove-orphans')
@@ -154,36 +106,6 @@ test('a review requires the permission to change the workload', async () => {
   assert.is((await fleet.request('POST', rolloutReviewPath('reviewed'), { body: { rollouts: [{}] } })).code, 400)
 })
 
-test('the changed services must fit together, but a task frees its reservation', async () => {
-  const project = await createTenantProject(fleet, 'large')
-  const large = { mem_reservation: '700m' }
-  project.write({ a: large, b: large, c: large })
-  assert.match(await refusalOf(project), /service c: its new container fits on no machine.*insufficient memory/)
-  const afterTask = { ...large, depends_on: { c: { condition: 'service_completed_successfully' } } }
-  project.write({ a: afterTask, b: afterTask, c: large })
-  await project.apply(0, '--dry-run')
-})
-
-test('volumes on two machines, or on a cordoned one, block only the services that change', async () => {
-  const project = await createTenantProject(fleet, 'split')
-  const volumes = { volumes: { data: {}, uploads: {} } }
-  const db = { ...WITH_DATA, 'x-flotilla': { machine: 'm1' } }
-  const web = { volumes: ['uploads:/uploads'] }
-  project.write({ db, web: { ...web, 'x-flotilla': { machine: 'm2' } } }, volumes)
-  await project.apply(0)
-  await waitUntilBound(project)
-  project.write({ db, web, backup: { volumes: ['data:/a:ro', 'uploads:/b:ro'] } }, volumes)
-  assert.match(await refusalOf(project), 'flotilla volume move pvc/split/uploads --to m1')
-
-  await setCordon('m1', true)
-  assert.match(await refusalOfCommand(project, 'restart', 'db'), /fits on no machine.*uncordon m1/)
-  project.write({ db: { ...db, command: 'new' }, web }, volumes)
-  assert.match(await refusalOf(project), /service db: .*uncordon m1/)
-  project.write({ db, web }, volumes)
-  await project.apply(0)
-  await setCordon('m1', false)
-})
-
 test('a checkout without an uploaded directory, and a renamed volume, are refused even after a delete', async () => {
   const project = await createTenantProject(fleet, 'detached', { 'certs/site.pem': 'key' })
   const proxy = { volumes: ['./certs:/etc/certs:ro'] }
@@ -203,24 +125,6 @@ test('a checkout without an uploaded directory, and a renamed volume, are refuse
   assert.not.match(await refusalOf(project, '--allow-detach db'), 'service db')
   await project.apply(0, '--allow-detach db --allow-detach proxy')
   assert.not((await project.names('configmaps')).includes('ConfigMap/flotilla-compose-mounts'))
-})
-
-test('a path keeps its machine after a delete, and a checkout under another name gets a warning', async () => {
-  const [project, twin] = [createProject(fleet, 'media'), createProject(fleet, 'media-main')]
-  const files = { volumes: ['/srv/media:/srv'] }
-  project.write({ files: { ...files, 'x-flotilla': { machine: 'm2' } } })
-  await project.apply(0)
-  twin.write({ files })
-  assert.match((await twin.apply(0, '--dry-run')).stderr, 'add "name: media" to the file')
-  await project.delete(0)
-  await fleet.admin.create(ConfigMap, {
-    metadata: { name: MOUNT_RECORD, namespace: 'default', labels: { [PROJECT_LABEL]: 'default' } },
-    data: { files: 'the damaged record of another project' },
-  })
-  assert.match((await twin.apply(0)).stderr, 'add "name: media" to the file')
-
-  project.write({ files })
-  assert.match((await project.apply(0)).stderr, '/srv/media is a path on m2')
 })
 
 test('a volume with a name gets a warning, and its service cannot change while its machine is lost', async () => {

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ProjectPlan } from '../../../../../bin/cli/compose/deploy/plan.ts'
-import { requireStartable, reviewPlan } from '../../../../../bin/cli/compose/deploy/rollout-review.ts'
+import { reviewPlan } from '../../../../../bin/cli/compose/deploy/rollout-review.ts'
 import { serviceLabels } from '../../../../../bin/cli/compose/mapping/names.ts'
 import type { Transaction } from '../../../../../bin/cli/objects/atomic/transaction.ts'
 import { DEPLOYMENTS } from '../../../../../lib/client/resources.ts'
@@ -25,7 +25,6 @@ test('a server without reviews gets no query, and only a deployed project gets a
   }
   assert.equal(await listWarnings([]), [])
   assert.match((await listWarnings([{ type: DEPLOYMENTS, name: 'web', object }])).join(), 'the server is too old')
-  await requireStartable(transaction.session, 'shop', [{ workload: object, mode: 'scale' }])
 })
 
 test.run()
