@@ -102,7 +102,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const unitDeps = { events, exclusive, stateCopies, staticUnits: own.units, isInRotation: services.isInRotation }
   const units = await createUnitsRunnable(asMember, manager, register, unitDeps)
   const policies = createPolicies({ ...options, machineName: name, network, events })
-  const transfers = createVolumeReceiver({ ...options, machineName: name, uploads, stateCopies })
+  const transfers = createVolumeReceiver({ ...options, machineName: name, uploads, stateCopies, loadedImages })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
   const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, copies })
   const lease = { client, machineName: name, leaseDurationMs, log }

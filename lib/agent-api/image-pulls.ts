@@ -4,6 +4,7 @@
  * The agent writes the downloaded bytes so far to stderr, and a `PullResult` to stdout.
  */
 import * as z from 'zod'
+import type { RegistryLogin } from '../images/registry-logins.ts'
 
 export const IMAGE_PULL_PATH = '/images/pull'
 /** The parameter that holds a `PullRequest`, as JSON. */
@@ -28,6 +29,11 @@ export const PullRequest = z.object({
   configHash: z.string().max(64).optional(),
 })
 export type PullRequest = z.infer<typeof PullRequest>
+
+export interface AuthorizedPull extends PullRequest {
+  readonly namespace: string
+  readonly logins: readonly RegistryLogin[]
+}
 
 export interface PullResult {
   /** Of the index, if the image has several platforms. Only from a dry run, and only for an image of a registry. */

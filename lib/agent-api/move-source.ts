@@ -5,6 +5,8 @@ import { tryParseObject } from '../encoding/json.ts'
 export const MOVE_SOURCE_PATH = '/move-source'
 /** The response for a state directory that the Unit has not created. */
 export const STATE_ABSENT_CODE = 410
+/** The content that the server provides itself: the `AuthorizedPull`s that the receiver needs, as JSON. */
+export const IMAGES_CONTENT = 'images'
 
 /** The part of the request that the receiver chooses. */
 export const SourceContent = z.discriminatedUnion('content', [

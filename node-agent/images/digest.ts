@@ -1,9 +1,8 @@
 /** Finds the digest that a name stands for. It downloads no layer and moves no tag, so it affects no container. */
 import type Dockerode from 'dockerode'
 import { isTaggedReference, normalizeReference, splitReference } from '../../crds/image/reference.ts'
-import type { PullRequest } from '../../lib/agent-api/image-pulls.ts'
+import type { AuthorizedPull } from '../../lib/agent-api/image-pulls.ts'
 import { classifyOrigin, type ImageRecord } from '../../lib/images/origin.ts'
-import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
 import { DeadlineError } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
@@ -12,11 +11,6 @@ import { listPulledImages } from '../pods/image-cleaner.ts'
 import { tryEachLogin } from '../pods/images.ts'
 import { requireArchitecture } from './architecture.ts'
 import type { ImageContext } from './context.ts'
-
-export interface AuthorizedPull extends PullRequest {
-  readonly namespace: string
-  readonly logins: readonly RegistryLogin[]
-}
 
 interface PresentImage extends ImageRecord {
   /** The manifest or index, in the containerd image store. */

@@ -1,13 +1,13 @@
 /** Provides an image as a container start would, but before the pod exists. */
 import { toTemplateKey } from '../../crds/kubernetes/compose-labels.ts'
-import type { PullResult } from '../../lib/agent-api/image-pulls.ts'
+import type { AuthorizedPull, PullResult } from '../../lib/agent-api/image-pulls.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { call } from '../pods/engine.ts'
 import { recordPulledImage } from '../pods/image-cleaner.ts'
 import { ensureImage, type ImageSources } from '../pods/images.ts'
 import { requireArchitecture } from './architecture.ts'
 import type { ImageContext } from './context.ts'
-import { type AuthorizedPull, resolveDigest } from './digest.ts'
+import { resolveDigest } from './digest.ts'
 
 export interface PullOptions extends AuthorizedPull {
   readonly isDryRun: boolean

@@ -10,6 +10,7 @@ import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { findMissingData } from '../pods/volumes/presence.ts'
 import { hasVolumeRecord } from '../pods/volumes/records.ts'
+import { pullImages } from './pull-images.ts'
 import { fillStaging, stagedData } from './staging.ts'
 import { type ReceiverOptions, retryStep, type Work } from './work.ts'
 
@@ -24,6 +25,7 @@ export async function receiveClaim(work: Work): Promise<TransferProgress> {
   if (operation === 'Revert') return checkKeptVolume(work)
   const destination = volumePath(work, newVolumeName(transfer))
   if (await statIfExists(destination)) return { compared: operation === 'Move' }
+  if (operation === 'Move' && transfer.status?.phase === 'Copying') await pullImages(work)
   const progress = await fillStaging(work)
   if (transfer.status?.phase === 'Finishing') {
     await rename(stagedData(work), destination)

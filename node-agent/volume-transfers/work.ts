@@ -6,6 +6,7 @@ import { retry } from '../../lib/async/retry.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { TerminalError } from '../../lib/controller/controller.ts'
+import type { LoadedImages } from '../images/index.ts'
 import type { StateCopies } from '../state-copies/index.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import type { Uploads } from './import/uploads.ts'
@@ -16,6 +17,7 @@ export interface ReceiverOptions {
   readonly dataDir: string
   readonly driver: Pick<UnitDriver, 'start' | 'stop' | 'restart' | 'observe'>
   readonly stateCopies: Pick<StateCopies, 'find' | 'rename' | 'subscribe'>
+  readonly loadedImages: Pick<LoadedImages, 'pull'>
   readonly uploads: Uploads
   readonly log: Logger
 }

@@ -20,7 +20,7 @@ import type { Unit as UnitObject } from '../../../crds/unit/unit.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { PULL_PARAMETER } from '../../../lib/agent-api/image-pulls.ts'
 import { IMAGE_EXPORT_PATH } from '../../../lib/agent-api/images.ts'
-import { MOVE_SOURCE_PATH, sourceQuery } from '../../../lib/agent-api/move-source.ts'
+import { IMAGES_CONTENT, MOVE_SOURCE_PATH, sourceQuery } from '../../../lib/agent-api/move-source.ts'
 import { TUNNEL_PATH, TUNNEL_PROTOCOL, tunnelQuery } from '../../../lib/agent-api/tunnel.ts'
 import { EXPORT_SUBRESOURCE } from '../../../lib/agent-api/volume-streams.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
@@ -51,6 +51,7 @@ import { routeImagePull } from './image-pull.ts'
 import { resolveImageSource } from './image-source.ts'
 import { acceptImageUpload } from './image-upload.ts'
 import { sendLogOverSocket } from './log-socket.ts'
+import { sendMoveImages } from './move-images.ts'
 import { agentTooOld, resolveMoveSource } from './move-source.ts'
 import { containerPath } from './pod-streams.ts'
 import { resolveVolumeStream } from './volume-streams.ts'
@@ -121,6 +122,15 @@ export function createAgentProxy(
     sessions.add(socket)
     socket.once('close', () => sessions.delete(socket))
   }
+  const upgradeMove: AgentProxy['upgrade'] = async (target, query, request, socket, head) => {
+    if (query.get('content') === IMAGES_CONTENT) return sendMoveImages(registry, target, socket)
+    const { machine, request: source } = resolveMoveSource(registry, target, query)
+    const headers = selectUpgradeHeaders(request)
+    const outgoing = dial({ machine, path: MOVE_SOURCE_PATH, method: 'GET', headers }, sourceQuery(source))
+    return upgrade(outgoing, socket, head).catch((error: unknown) => {
+      throw isUnknownPath(error) ? agentTooOld(machine) : error
+    })
+  }
   return {
     tunnel: async ({ machine, ...target }, signal) => {
       const headers = { connection: 'Upgrade', upgrade: TUNNEL_PROTOCOL }
@@ -175,13 +185,7 @@ export function createAgentProxy(
           throw isUnknownPath(error) ? badRequest(message) : error
         })
       }
-      if (target.kind === VolumeTransfer) {
-        const { machine, request: source } = resolveMoveSource(registry, target, query)
-        const outgoing = dial({ machine, path: MOVE_SOURCE_PATH, method: 'GET', headers }, sourceQuery(source))
-        return upgrade(outgoing, socket, head).catch((error: unknown) => {
-          throw isUnknownPath(error) ? agentTooOld(machine) : error
-        })
-      }
+      if (target.kind === VolumeTransfer) return upgradeMove(target, query, request, socket, head)
       if (target.kind === LoadedImage) {
         const { machine, query: image } = resolveImageSource(registry, target, query)
         return upgrade(dial({ machine, path: IMAGE_EXPORT_PATH, method: 'GET', headers }, image), socket, head)

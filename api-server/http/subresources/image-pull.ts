@@ -1,9 +1,10 @@
 /** Routes a pull at `namespaces/NAME/images`. The caller chooses the machine and the image, but never the logins. */
 
-import { Secret, ServiceAccount } from '../../../crds/kubernetes/index.ts'
+import { type Pod, Secret, ServiceAccount } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { IMAGE_PULL_PATH, LOGINS_HEADER, PULL_PARAMETER, PullRequest } from '../../../lib/agent-api/image-pulls.ts'
 import { LOAD_NAMESPACE } from '../../../lib/agent-api/images.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { findRegistryLogins } from '../../../lib/images/registry-logins.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
@@ -33,6 +34,8 @@ export async function routeImagePull(
   await registry.cacheSync.ensure()
   const target = createRelatedLookup(registry, undefined).find(Machine, machine) as Machine | undefined
   if (target === undefined || !isMachineReady(target)) throw unavailable(`machine "${machine}" is not ready`)
+  const isDiskFull = findCondition(target.status?.conditions, 'DiskPressure')?.status === 'True'
+  if (isDiskFull && !query.has('dryRun')) throw unavailable(`machine "${machine}" is low on disk space`)
   const logins = findRegistryLogins(request.image, listPullSecrets(registry, namespace))
   const forwarded = new URLSearchParams({ [PULL_PARAMETER]: JSON.stringify(request), [LOAD_NAMESPACE]: namespace })
   if (query.has('dryRun')) forwarded.set('dryRun', 'All')
@@ -40,10 +43,10 @@ export async function routeImagePull(
   return { route: { machine, path: IMAGE_PULL_PATH, method: 'GET', headers }, query: forwarded }
 }
 
-/** Those that a pod gets if it names none. */
-function listPullSecrets(registry: Registry, namespace: string): Secret[] {
+/** Those that a pod gets if it names none, after those that `pod` has. */
+export function listPullSecrets(registry: Registry, namespace: string, pod?: Readonly<Pod>): Secret[] {
   const related = createRelatedLookup(registry, namespace)
   const account = related.find(ServiceAccount, 'default') as ServiceAccount | undefined
-  const references = account?.imagePullSecrets ?? []
+  const references = [...(pod?.spec.imagePullSecrets ?? []), ...(account?.imagePullSecrets ?? [])]
   return references.flatMap(({ name = '' }) => (related.find(Secret, name) as Secret | undefined) ?? [])
 }

@@ -9,19 +9,28 @@ import type { ResourceRequest } from '../request.ts'
 
 export function resolveMoveSource(
   registry: Registry,
-  { namespace, name = '' }: ResourceRequest,
+  target: ResourceRequest,
   query: URLSearchParams,
 ): { readonly machine: string; readonly request: SourceRequest } {
-  const transfer = objectOf(registry.get({ kind: VolumeTransfer, namespace, name })) as Readonly<VolumeTransfer>
-  const { phase, sourceMachine, machineName = '' } = transfer.status ?? {}
-  const isCopying = (phase === 'Copying' || phase === 'Finishing') && isAwaitingMachine(transfer)
-  if (!sourceMachine || !isCopying) throw unavailable(`volumetransfer "${name}" is not copying a volume`)
+  const transfer = requireCopying(registry, target)
+  const { phase, sourceMachine = '', machineName = '' } = transfer.status ?? {}
   if (!query.has('content')) throw agentTooOld(machineName)
   const read = SourceContent.safeParse(Object.fromEntries(query)).data
   if (read === undefined)
     throw badRequest('content must be rsync, large-files, second-disk, or manifest with a hashKey')
   const source = selectSource(registry, transfer, query.get('stateDirectory') ?? '')
   return { machine: sourceMachine, request: { read, source, isFinal: phase === 'Finishing' } }
+}
+
+export function requireCopying(
+  registry: Registry,
+  { namespace, name = '' }: ResourceRequest,
+): Readonly<VolumeTransfer> {
+  const transfer = objectOf(registry.get({ kind: VolumeTransfer, namespace, name })) as Readonly<VolumeTransfer>
+  const { phase, sourceMachine } = transfer.status ?? {}
+  const isCopying = (phase === 'Copying' || phase === 'Finishing') && isAwaitingMachine(transfer)
+  if (!sourceMachine || !isCopying) throw unavailable(`volumetransfer "${name}" is not copying a volume`)
+  return transfer
 }
 
 export function agentTooOld(machine: string): StatusError {

@@ -5,7 +5,11 @@ import { join } from 'node:path'
 import pino from 'pino'
 import * as assert from 'uvu/assert'
 import { Machine, Pod, Secret, ServiceAccount } from '../../../crds/index.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { createImageCleaner } from '../../../node-agent/pods/image-cleaner.ts'
+import { receiveClaim } from '../../../node-agent/volume-transfers/receive-claim.ts'
+import type { Work } from '../../../node-agent/volume-transfers/work.ts'
 import { runCommand } from '../../support/cli.ts'
 import { USER_DOCKER_REQUIREMENTS } from '../../support/compose.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
@@ -108,6 +112,63 @@ test('images that cannot be pulled or run are all reported, and change nothing',
   const { stderr } = await project.apply(1)
   for (const text of ['service typo: m1 cannot pull', 'architecture wasm', '"never"']) assert.match(stderr, text)
   assert.equal(await project.names('deployments,services'), [])
+})
+
+test('an image with several platforms is pinned to its index', async () => {
+  const project = await createTenantProject(machine.server, 'index')
+  const image = `${registry.host}/index:1`
+  const digest = registry.pushIndex('index', ['wasm', 'arm64', 'amd64'])
+  project.write({ web: { image } })
+  await project.apply(0)
+  assert.equal(await listImages(project), [`${image}@${digest}`])
+})
+
+test('a service is left alone if its only machine is unreachable or low on disk space', async () => {
+  const project = await createTenantProject(machine.server, 'unavailable')
+  const image = `${registry.host}/unavailable:1`
+  project.write({ web: { image } })
+  await project.apply(0)
+  const before = await project.list('deployments')
+  project.write({ web: { image, command: 'changed' } })
+  const { agent, conditions = [] } = (await machine.admin.get(Machine, 'm1')).status ?? {}
+  try {
+    await reportStatus({ agent: null })
+    assert.match((await project.apply(1)).stderr, 'service web: m1 is unavailable to pull')
+    await reportStatus({ agent, conditions: [...conditions, { ...conditions[0], type: 'DiskPressure' }] })
+    const pull = await runCommand(['compose', '-f', join(project.directory, 'compose.yaml'), 'pull'], machine.server)
+    assert.match(pull.stderr, 'low on disk space')
+  } finally {
+    await reportStatus({ agent, conditions })
+  }
+  assert.equal(await project.list('deployments'), before)
+})
+
+test('Ctrl-C stops the wait for a registry, and releases the project', async () => {
+  const project = await createTenantProject(machine.server, 'interrupted')
+  project.write({ web: { image: `${registry.host}/silent:1` } })
+  const apply = project.startApply()
+  await apply.waitForOutput(/resolving/, { timeoutMs: 30_000 })
+  assert.is.not((await apply.interrupt()).code, 0)
+  assert.equal(await project.names('deployments'), [])
+  project.write({ web: { image: BUSYBOX } })
+  await project.apply(0)
+})
+
+test("a move fails in its first phase if the target cannot pull a running service's image", async () => {
+  const { admin: client, dataDir, loadedImages } = machine
+  const scope = { namespace: 'default' }
+  const ofStatus = { ...scope, type: 'merge', subresource: 'status' } as const
+  const spec = {
+    containers: [{ name: 'db', image: `${registry.host}/missing:1` }],
+    volumes: [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }],
+  } as Pod['spec']
+  await client.create(Pod, { metadata: { name: 'db', labels: { [MANAGED_BY_LABEL]: MANAGED_BY } }, spec }, scope)
+  await client.patch(Pod, 'db', { ...ofStatus, body: { status: { phase: 'Running' } } })
+  await client.create(VolumeTransfer, { metadata: { name: 'move' }, spec: { claimName: 'data' } }, scope)
+  const status = { phase: 'Copying', sourceMachine: 'm2', machineName: 'm1' }
+  const transfer = await client.patch(VolumeTransfer, 'move', { ...ofStatus, body: { status } })
+  const work: Partial<Work> = { client, dataDir, loadedImages, transfer, signal: new AbortController().signal }
+  assert.match(String(await receiveClaim(work as Work).catch(String)), `cannot pull ${registry.host}/missing:1`)
 })
 
 test('an image that was loaded, or imported on the machine, runs by its name', async () => {

@@ -10,6 +10,8 @@ export interface ImageRegistry extends AsyncDisposable {
   readonly host: string
   /** Moves all tags of the repository to a new image, and returns its digest. */
   push(name: string, architecture?: string): string
+  /** Like `push`, with an index of one image per architecture. */
+  pushIndex(name: string, architectures: readonly string[]): string
 }
 
 const digestOf = (bytes: Buffer) => `sha256:${createHash('sha256').update(bytes).digest('hex')}`
@@ -38,6 +40,17 @@ function imageNamed(name: string, architecture = process.arch === 'x64' ? 'amd64
   return { manifest: Buffer.from(JSON.stringify(manifest)), blobs: [config, layer] }
 }
 
+function buildIndex(byArchitecture: ReadonlyMap<string, Image>): Image {
+  const manifests = [...byArchitecture].map(([architecture, { manifest }]) => ({
+    mediaType: `${TYPE}.distribution.manifest.v2+json`,
+    size: manifest.length,
+    digest: digestOf(manifest),
+    platform: { os: 'linux', architecture },
+  }))
+  const index = { schemaVersion: 2, mediaType: `${TYPE}.distribution.manifest.list.v2+json`, manifests }
+  return { manifest: Buffer.from(JSON.stringify(index)), blobs: [] }
+}
+
 function respond(url: string, pushed: ReadonlyMap<string, readonly Image[]>, response: ServerResponse): void {
   const [, name = '', kind, reference] = /^\/v2\/(.+)\/(manifests|blobs)\/(.+)$/.exec(url) ?? []
   if (name === 'silent') return
@@ -46,7 +59,7 @@ function respond(url: string, pushed: ReadonlyMap<string, readonly Image[]>, res
   const blobs = images.flatMap((image) => image.blobs)
   const body = kind === 'manifests' ? manifest : blobs.find((blob) => digestOf(blob) === reference)
   if (kind !== undefined && (name === 'missing' || body === undefined)) return void response.writeHead(404).end('{}')
-  const type = kind === 'manifests' ? `${TYPE}.distribution.manifest.v2+json` : 'application/octet-stream'
+  const type = kind === 'manifests' ? JSON.parse(String(manifest)).mediaType : 'application/octet-stream'
   const content = body ?? Buffer.from('{}')
   response
     .writeHead(200, {
@@ -74,6 +87,12 @@ export async function startImageRegistry(login?: string): Promise<ImageRegistry>
       const image = imageNamed(`${name}-${earlier.length}`, architecture)
       pushed.set(name, [image, ...earlier])
       return digestOf(image.manifest)
+    },
+    pushIndex: (name, architectures) => {
+      const images = new Map(architectures.map((architecture) => [architecture, imageNamed(name, architecture)]))
+      const index = buildIndex(images)
+      pushed.set(name, [index, ...images.values(), ...(pushed.get(name) ?? [])])
+      return digestOf(index.manifest)
     },
     [Symbol.asyncDispose]: async () => {
       server.closeAllConnections()

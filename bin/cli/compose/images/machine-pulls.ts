@@ -38,6 +38,11 @@ export interface MachineResult extends PullResult {
   readonly machine: string
 }
 
+interface Outage {
+  readonly machine: string
+  readonly cause: unknown
+}
+
 /** After this many refusals, further machines only check whether they have the image, which spares its registry. */
 const MAX_REGISTRY_REFUSALS = 3
 const OLD_FLEET_WARNING =
@@ -45,13 +50,14 @@ const OLD_FLEET_WARNING =
 
 /**
  * Moves on to the next machine after each failure, and returns the successes. Rejects if refusals leave too few of
- * them. A machine that is unavailable only causes a warning, so the result may be empty.
+ * them, or if no machine responds. The result is empty if the fleet is too old, or the user may not pull.
  */
 export async function pullOnMachines(context: PullContext, pull: MachinePull): Promise<MachineResult[]> {
   const { service, request, count = 1 } = pull
   const remaining = await selectCapable(context, pull.machines)
   const successes: MachineResult[] = []
   const refusals: MachineResult[] = []
+  const outages: Outage[] = []
   while (successes.length < count && remaining.length > 0) {
     const sparesRegistry = refusals.length >= MAX_REGISTRY_REFUSALS
     if (sparesRegistry && request.policy === 'Always') break
@@ -59,16 +65,33 @@ export async function pullOnMachines(context: PullContext, pull: MachinePull): P
     const machines = remaining.splice(0, count - successes.length)
     const results = await Promise.all(machines.map((machine) => tryMachine(context, machine, attempt)))
     for (const result of results) {
-      if (result?.refusal !== undefined) refusals.push(result)
-      else if (result) successes.push(result)
+      if ('cause' in result) outages.push(result)
+      else if (result.refusal !== undefined) refusals.push(result)
+      else successes.push(result)
     }
   }
+  // A container whose digest is unknown keeps running, so its machine must not block the other services.
+  const isFatal = successes.length + refusals.length === 0 && request.runningId === undefined
+  reportOutages(context, pull, outages, isFatal)
   const [first] = refusals
   if (first === undefined) return successes
   const problem = `service ${service}: ${first.machine} cannot pull ${request.image}: ${printable(first.refusal ?? '')}`
   if (successes.length < count) throw new ProjectError(`${problem}; ${describeRemedy(context, request)}`)
   context.report.warn(`${problem}; the service cannot move there`)
   return successes
+}
+
+function reportOutages({ report }: PullContext, pull: MachinePull, outages: readonly Outage[], isFatal: boolean): void {
+  for (const { machine, cause } of outages) {
+    const reason = printable(errorMessage(cause))
+    // A custom role that could deploy with release 0.4.0 may lack the permission.
+    const isForbidden = isApiError(cause, 403)
+    if (isFatal && !isForbidden)
+      throw new ProjectError(
+        `service ${pull.service}: ${machine} is unavailable to pull ${pull.request.image}: ${reason}`,
+      )
+    report.warn(`images were not resolved or pulled in advance${isForbidden ? '' : ` on ${machine}`}: ${reason}`)
+  }
 }
 
 /** The machines that accept pods, after the preferred ones. Each architecture comes early, since an image may have one. */
@@ -90,12 +113,12 @@ async function selectCapable({ session, report }: PullContext, names: readonly s
   return capable.map(({ name }) => name)
 }
 
-/** Undefined if the machine is unavailable. An interruption closes the session, which cancels the pull. */
+/** An interruption closes the session, which cancels the pull. */
 async function tryMachine(
-  { session: { api, signal }, state, report }: PullContext,
+  { session: { api, signal }, state }: PullContext,
   machine: string,
   { request, isDryRun, onProgress }: MachinePull,
-): Promise<MachineResult | undefined> {
+): Promise<MachineResult | Outage> {
   const query = new URLSearchParams({ machine, [PULL_PARAMETER]: JSON.stringify(request) })
   if (isDryRun) query.set('dryRun', 'All')
   const stderr = async (line: Buffer): Promise<void> => onProgress?.(machine, Number(line.toString()))
@@ -107,10 +130,7 @@ async function tryMachine(
     return { ...(JSON.parse(stdout) as PullResult), machine }
   } catch (error) {
     signal.throwIfAborted()
-    if (isApiError(error, 400)) return { machine, refusal: errorMessage(error) }
-    const place = isApiError(error, 403) ? '' : ` on ${machine}`
-    report.warn(`images were not resolved or pulled in advance${place}: ${printable(errorMessage(error))}`)
-    return undefined
+    return isApiError(error, 400) ? { machine, refusal: errorMessage(error) } : { machine, cause: error }
   }
 }
 
