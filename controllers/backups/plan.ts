@@ -15,6 +15,7 @@ import type { PersistentVolume, PersistentVolumeClaim } from '../../crds/kuberne
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import {
+  DATA_REPLACED_AT,
   directoryMachine,
   directoryState,
   heldBy,
@@ -34,7 +35,7 @@ export const BEING_TRANSFERRED = 'the volume is being moved or restored'
 
 /** They describe the claim's current volume, and would mislead the binder about a restored one. */
 const BINDING_PREFIXES = ['pv.kubernetes.io/', 'volume.kubernetes.io/', 'volume.beta.kubernetes.io/']
-const BINDING_KEYS = [BINDING_MODE, REPLACED_VOLUME, USED_BYTES]
+const BINDING_KEYS = [BINDING_MODE, DATA_REPLACED_AT, REPLACED_VOLUME, USED_BYTES]
 /** Annotations are stored in a tag, which every listing of the repository downloads. */
 const MAX_ANNOTATION_BYTES = 8 * 1024
 const HOUR_MS = 3_600_000

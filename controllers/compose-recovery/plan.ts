@@ -9,13 +9,21 @@ import {
   listExits,
   type ReplicaExit,
 } from '../../lib/workloads/exits.ts'
-import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../lib/workloads/pod-state.ts'
+import {
+  hasLostContainers,
+  isActive,
+  isOnLostMachine,
+  isPodAvailable,
+  isTerminal,
+} from '../../lib/workloads/pod-state.ts'
 import { wasStableRun } from '../../lib/workloads/restart-policy.ts'
 import { finalCondition } from '../workloads/job/observed.ts'
 import { shortestDelay } from '../workloads/shared/values.ts'
 
 export const Displacement = z.object({
   sinceMs: z.number(),
+  /** Since when all displaced services have been running, ready or not. */
+  runningSinceMs: z.number().optional(),
   /** When all displaced services were back. */
   untilMs: z.number().optional(),
   /** The names of workloads. */
@@ -51,6 +59,8 @@ export interface Plan {
 const AFTERMATH_MS = 10_000
 /** A database without a health check is ready before it accepts connections. */
 const WARM_UP_MS = 60_000
+/** A service that is unready for longer has a fault of its own, which must not excuse all later failures. */
+const READINESS_TIMEOUT_MS = 900_000
 const RETRY_MS = 3_000
 /** A displaced service may need the failed one to become ready, so the failed one is also retried in the meantime. */
 const EARLY_RETRY = { minMs: 30_000, maxMs: 300_000 }
@@ -68,17 +78,18 @@ export function plan(observed: Observed): Plan {
     const dueMs = Math.min(...exits.map((exit) => findRetryTimeMs(exit, displacement)))
     return [{ ...service, exits, delayMs: dueMs - nowMs }]
   })
+  const { runningSinceMs } = displacement
+  const untilTimeoutMs = runningSinceMs === undefined ? undefined : runningSinceMs + READINESS_TIMEOUT_MS - nowMs
   return {
     displacement: { ...displacement, restarted: addNames(displacement.restarted, victims) },
     restarts: victims.filter(({ delayMs }) => delayMs <= 0),
-    requeueAfterMs: shortestDelay(victims.map(({ delayMs }) => delayMs)),
+    requeueAfterMs: shortestDelay([untilTimeoutMs, ...victims.map(({ delayMs }) => delayMs)]),
   }
 }
 
 function trackDisplacement(observed: Observed): Displacement | undefined {
-  const { services, nowMs } = observed
   let current = observed.displacement
-  for (const service of services) {
+  for (const service of observed.services) {
     const times = service.pods.flatMap((pod) => findDisplacementTimesMs(pod, observed))
     if (times.length === 0) continue
     const sinceMs = Math.min(...times)
@@ -90,9 +101,18 @@ function trackDisplacement(observed: Observed): Displacement | undefined {
     }
   }
   if (current === undefined || current.untilMs !== undefined) return current
-  const { displaced } = current
-  const areAllBack = services.filter(({ workload }) => displaced.includes(workload.metadata.name)).every(isBack)
-  return areAllBack ? { ...current, untilMs: nowMs } : current
+  return trackReturn(current, observed)
+}
+
+function trackReturn({ sinceMs, displaced, restarted }: Displacement, observed: Observed): Displacement {
+  const { nowMs } = observed
+  const open = { sinceMs, displaced, restarted }
+  const services = observed.services.filter(({ workload }) => displaced.includes(workload.metadata.name))
+  if (!services.every((service) => isBack(service, isRunning))) return open
+  const runningSinceMs = observed.displacement?.runningSinceMs ?? nowMs
+  const areAllReady = services.every((service) => isBack(service, isPodAvailable))
+  const isOver = areAllReady || nowMs - runningSinceMs >= READINESS_TIMEOUT_MS
+  return isOver ? { ...open, untilMs: nowMs } : { ...open, runningSinceMs }
 }
 
 /** When the fleet took the pod out of service. Omits what an earlier displacement has covered. */
@@ -112,13 +132,17 @@ function findDisplacementTimesMs(pod: Readonly<Pod>, { displacement, findLastHea
   return [interruptedMs, recentEvictionMs].filter((ms) => ms > 0 && ms >= coveredMs && ms <= nowMs)
 }
 
-function isBack(service: Service): boolean {
+function isRunning(pod: Readonly<Pod>): boolean {
+  return isActive(pod) && pod.status?.phase === 'Running' && !hasLostContainers(pod)
+}
+
+function isBack(service: Service, isUp: (pod: Readonly<Pod>) => boolean): boolean {
   const { workload, pods } = service
   const isLeaving = (pod: Readonly<Pod>): boolean =>
     isOnLostMachine(pod) ? isActive(pod) : !isTerminal(pod) && findDisruptionTarget(pod.status) !== undefined
   if (pods.some(isLeaving)) return false
   if (workload.kind === 'Job' && finalCondition(workload as Job) !== undefined) return true
-  return pods.filter(isPodAvailable).length + listExits(workload, pods).length >= countWanted(service)
+  return pods.filter(isUp).length + listExits(workload, pods).length >= countWanted(service)
 }
 
 function countWanted({ workload }: Service): number {

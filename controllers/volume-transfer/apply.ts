@@ -1,7 +1,7 @@
 /** Carries out the steps of VolumeTransfers. */
 import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
-import { HELD_BY } from '../../crds/machine/volume-directories.ts'
+import { DATA_REPLACED_AT, HELD_BY } from '../../crds/machine/volume-directories.ts'
 import {
   isFinished,
   type TransferStatus,
@@ -91,12 +91,12 @@ async function stopPod(pod: Readonly<Pod>, leader: Transfer, context: Context): 
 
 /** The claim names its future volume, so that it does not get an empty one. */
 async function createClaim(transfer: Transfer, leader: Transfer, context: Context): Promise<void> {
-  const { client, call } = context
+  const { client, observed, call } = context
   const { claimName: name = '' } = transfer.spec
   const template = await chooseTemplate(transfer, context)
   const { storage = '1Gi', accessModes = ['ReadWriteOnce'], storageClassName, labels = {}, annotations } = template
   const draft = {
-    metadata: { name, labels, ...(annotations && { annotations }) },
+    metadata: { name, labels, annotations: { ...annotations, [DATA_REPLACED_AT]: observed.now.toISOString() } },
     spec: {
       accessModes,
       storageClassName,

@@ -3,7 +3,13 @@
  * claim has been rebound, so no pod starts on a mix of them.
  */
 import { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
-import { HELD_BY, heldBy, REPLACED_BY, REPLACED_VOLUME } from '../../crds/machine/volume-directories.ts'
+import {
+  DATA_REPLACED_AT,
+  HELD_BY,
+  heldBy,
+  REPLACED_BY,
+  REPLACED_VOLUME,
+} from '../../crds/machine/volume-directories.ts'
 import {
   KEEP_UNTIL,
   PREVIOUS_RECLAIM_POLICY,
@@ -45,7 +51,8 @@ function rebindClaim(transfer: Transfer, observed: Observed): Step | undefined {
   const claim = observed.getClaim(transfer.spec.claimName)
   const volumeName = targetVolumeName(transfer)
   if (claim === undefined || claim.spec.volumeName === volumeName) return undefined
-  const metadata = { annotations: { [REPLACED_VOLUME]: claim.spec.volumeName } }
+  const replacement = transferOperation(transfer) === 'Move' ? {} : { [DATA_REPLACED_AT]: observed.now.toISOString() }
+  const metadata = { annotations: { [REPLACED_VOLUME]: claim.spec.volumeName, ...replacement } }
   return patch(PersistentVolumeClaim, claim, { metadata, spec: { volumeName } })
 }
 

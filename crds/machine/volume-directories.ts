@@ -18,6 +18,8 @@ export const HELD_BY = 'flotilla.dev/held-by'
 export const REPLACED_BY = 'flotilla.dev/replaced-by'
 /** Claim annotation: its previous volume. A write that sets it may change the otherwise immutable `volumeName`. */
 export const REPLACED_VOLUME = 'flotilla.dev/replaced-volume'
+/** Claim annotation: the time of its latest restore, import, revert or reset. It outlasts the VolumeTransfer. */
+export const DATA_REPLACED_AT = 'flotilla.dev/data-replaced-at'
 /** Claim annotation: comma-separated claims of its namespace. It is provisioned beside the first that has a volume. */
 export const SAME_MACHINE_AS = 'flotilla.dev/same-machine-as'
 /** Volume annotation, `REVISION@TIME`: the server was restored at that time, from a backup of that store revision. */

@@ -11,6 +11,7 @@ export const STATE_ANNOTATIONS: ReadonlySet<string> = new Set([
   'deprecated.daemonset.template.generation',
   'flotilla.dev/certificates',
   'flotilla.dev/compose-displacement',
+  'flotilla.dev/data-replaced-at',
   'flotilla.dev/directory',
   'flotilla.dev/evict-from',
   'flotilla.dev/exits',

@@ -1,7 +1,8 @@
 // extended, deadline: 120 s
 /** What the controllers and an apply do with a service that has exited. Compose is real, and the pods are simulated. */
 import * as assert from 'uvu/assert'
-import { Pod } from '../../../crds/kubernetes/index.ts'
+import { PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
+import { DATA_REPLACED_AT } from '../../../crds/machine/volume-directories.ts'
 import { EXITED_CONDITION, INTERRUPTED_CONDITION, listExits } from '../../../lib/workloads/exits.ts'
 import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
@@ -47,13 +48,17 @@ async function exit(
   { running = 1, age = 0 } = {},
 ): Promise<Pod> {
   const [pod] = await waitForRunning(project, service, running)
+  await reportExit(pod, service, exitCode, age)
+  return pod
+}
+
+async function reportExit(pod: Pod, service: string, exitCode: number, age = 0): Promise<void> {
   const state = { terminated: { exitCode, startedAt: secondsAgo(3_600), finishedAt: secondsAgo(age) } }
   await report(pod, {
     phase: exitCode === 0 ? 'Succeeded' : 'Failed',
     conditions: [{ type: EXITED_CONDITION, status: 'True' }],
     containerStatuses: [{ name: service, image: 'busybox:1', imageID: '', ready: false, restartCount: 0, state }],
   })
-  return pod
 }
 
 test('an exit outlasts its pod, and an apply repeats only a failure', async () => {
@@ -73,6 +78,39 @@ test('an exit outlasts its pod, and an apply repeats only a failure', async () =
   await waitForRunning(project, 'web')
   assert.match((await project.apply(0)).stderr, 'is up to date')
   assert.equal([await project.pods('seed'), await project.pods('setup')], [[], []])
+})
+
+test('an apply repeats a task after a restore, but not after one into a copy', async () => {
+  const namespace = 'restored'
+  const project = await createTenantProject(fleet, namespace)
+  project.write({ seed: WITH_DATA }, VOLUMES)
+  await project.apply(0)
+  await exit(project, 'seed', 0, { age: 600 })
+  const metadata = { annotations: { [DATA_REPLACED_AT]: secondsAgo(60) } }
+  const { spec } = await fleet.admin.get(PersistentVolumeClaim, 'data', { namespace })
+  await fleet.admin.create(PersistentVolumeClaim, { metadata: { ...metadata, name: 'copy' }, spec }, { namespace })
+  assert.match((await project.apply(0)).stderr, 'is up to date')
+
+  await fleet.admin.patch(PersistentVolumeClaim, 'data', { namespace, type: 'merge', body: { metadata } })
+  await project.apply(0)
+  await waitForRunning(project, 'seed')
+})
+
+test('--wait accepts code 0 from a seed, but not from a server', async () => {
+  const project = await createTenantProject(fleet, 'awaited')
+  pods.hold(({ metadata }) => metadata.namespace === 'awaited')
+  const exitDuringWait = async (service: string) => {
+    const command = await project.startBlockedApply(service, '--wait')
+    const pod = await until(async () => (await project.pods(service))[0], { what: `a pod of ${service}`, timeoutMs })
+    await reportExit(pod, service, 0)
+    return command.ended
+  }
+  project.write({ seed: {} })
+  assert.is((await exitDuringWait('seed')).code, 0)
+  project.write({ seed: {}, web: { expose: ['80'] } })
+  const { code, stderr } = await exitDuringWait('web')
+  assert.is(code, 1)
+  assert.match(stderr, 'service web exited with code 0')
 })
 
 test("a Job's containers are added, fail and start again independently", async () => {

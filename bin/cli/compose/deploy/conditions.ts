@@ -36,10 +36,16 @@ export function describeFailure(workload: ApiObject, observed: Observed): string
   return `exited with code 0; if it is a task, give it 'restart: "no"'`
 }
 
-/** Like Compose, the wait accepts no exit of a server that it has started, not even one with 0. */
+/** The wait accepts no exit of a server that it has started, not even one with 0. */
 function isUnexpected(exit: ReplicaExit, workload: ApiObject): boolean {
   const isEarlier = listExits(workload).some(({ uid }) => uid === exit.uid)
-  return isFailure(exit) || (workload.kind !== 'Job' && !isEarlier)
+  return isFailure(exit) || (workload.kind !== 'Job' && isServer(workload) && !isEarlier)
+}
+
+/** A service with neither ports nor a health check may be a task, such as a seed. */
+function isServer(workload: ApiObject): boolean {
+  const { containers = [] } = (workload as Deployment).spec.template.spec ?? {}
+  return containers.some(({ ports = [], readinessProbe }) => ports.length > 0 || readinessProbe !== undefined)
 }
 
 function listCurrentExits(workload: ApiObject, { pods }: Observed): ReplicaExit[] {

@@ -1,12 +1,14 @@
 /** Decides which exited containers of an unchanged service an apply runs again. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
+import { DATA_REPLACED_AT } from '../../../../crds/machine/volume-directories.ts'
 import { transferOperation, type VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
-import { PODS, TRANSFERS } from '../../../../lib/client/resources.ts'
+import { CLAIMS, PODS, TRANSFERS } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/history/content.ts'
 import { isFailure, type ReplicaExit, startExitedPatch } from '../../../../lib/workloads/exits.ts'
 import { isRunningJob, listServiceExits } from '../service-state.ts'
-import { objectsOf, type ProjectState } from './state.ts'
+import { isServiceWorkload, objectsOf, type ProjectState, podTemplate } from './state.ts'
 
 /** `compose up` repeats all of them. An apply repeats those that failed, or whose work may be missing from the data. */
 export function listReruns(deployed: ApiObject, state: ProjectState, rerunsTasks = false): ReplicaExit[] {
@@ -16,12 +18,19 @@ export function listReruns(deployed: ApiObject, state: ProjectState, rerunsTasks
   return exits.filter((exit) => rerunsTasks || isFailure(exit) || isOutdated(exit))
 }
 
-/** When a volume was last restored, imported, reverted or reset; 0 if never. */
+/** When a volume that the project mounts was last restored, imported, reverted or reset; 0 if never. */
 function findDataReplacementMs(state: ProjectState): number {
-  const times = objectsOf<VolumeTransfer>(state, TRANSFERS)
-    .filter((transfer) => transfer.status?.phase === 'Succeeded' && transferOperation(transfer) !== 'Move')
-    .map(({ status }) => Date.parse(status?.phaseTime ?? '') || 0)
-  return Math.max(0, ...times)
+  const podSpecs = state.own.filter(isServiceWorkload).map(({ object }) => podTemplate(object).spec as Pod['spec'])
+  const mounted = new Set(podSpecs.flatMap((spec) => podSources(spec).claims))
+  const claimTimes = objectsOf<ApiObject>(state, CLAIMS)
+    .filter(({ metadata }) => mounted.has(metadata.name))
+    .map(({ metadata }) => metadata.annotations?.[DATA_REPLACED_AT])
+  // The controllers of release 0.4.0 do not annotate the claim.
+  const transferTimes = objectsOf<VolumeTransfer>(state, TRANSFERS)
+    .filter(({ spec, status }) => mounted.has(spec.claimName ?? '') && status?.phase === 'Succeeded')
+    .filter((transfer) => transferOperation(transfer) !== 'Move')
+    .map(({ status }) => status?.phaseTime)
+  return Math.max(0, ...[...claimTimes, ...transferTimes].map((time) => Date.parse(time ?? '') || 0))
 }
 
 interface JobChange {

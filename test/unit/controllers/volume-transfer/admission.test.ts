@@ -11,7 +11,7 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../../crds/index.ts'
-import { DIRECTORY_STATE } from '../../../../crds/machine/volume-directories.ts'
+import { DATA_REPLACED_AT, DIRECTORY_STATE } from '../../../../crds/machine/volume-directories.ts'
 import { Simulation } from './simulation.ts'
 
 const test = suite('admission of volume transfers')
@@ -95,8 +95,9 @@ test('copies of one set land on one machine, and only the original name gets the
   await fleet.transfer('first', { ...RESTORE, machineName: 'm3' })
   await fleet.transfer('second', { claimName: 'copy', backupName: 'wal' })
   assert.is(fleet.locate('copy'), 'm3')
-  assert.equal(fleet.get(PersistentVolumeClaim, 'data')?.metadata.annotations, annotations)
-  assert.not(fleet.get(PersistentVolumeClaim, 'copy')?.metadata.annotations)
+  const replaced = { [DATA_REPLACED_AT]: new Date(fleet.nowMs).toISOString() }
+  assert.equal(fleet.get(PersistentVolumeClaim, 'data')?.metadata.annotations, { ...annotations, ...replaced })
+  assert.equal(fleet.get(PersistentVolumeClaim, 'copy')?.metadata.annotations, replaced)
 })
 
 test("a Unit's dump is restored into a new claim, and its files into another Unit", async () => {

@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FINALIZER } from '../../../../controllers/volume-transfer/steps.ts'
 import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, VolumeTransfer } from '../../../../crds/index.ts'
+import { DATA_REPLACED_AT } from '../../../../crds/machine/volume-directories.ts'
 import { isFinished } from '../../../../crds/machine/volume-transfer.ts'
 import { isOpenFailure } from '../../../../lib/data-copies/failed-transfers.ts'
 import { INPUT_STRIDE } from '../../../support/input-counts.ts'
@@ -59,6 +60,16 @@ for (const [operation, start] of Object.entries(OPERATIONS))
       }
       assert.equal([...outcomes], [0, 2])
     })
+
+test('a claim records when its data was replaced, which a move does not do', async () => {
+  for (const [operation, start] of Object.entries(OPERATIONS)) {
+    const fleet = new Simulation()
+    await start(fleet)
+    await fleet.run()
+    const recorded = fleet.get(PersistentVolumeClaim, 'data')?.metadata.annotations?.[DATA_REPLACED_AT]
+    assert.is(recorded, operation === 'move' ? undefined : new Date(fleet.nowMs).toISOString(), operation)
+  }
+})
 
 test('an agent that does not compare fails a move before the pod is stopped, but can restore', async () => {
   const fleet = new Simulation().addApplication(['data'])
