@@ -214,14 +214,15 @@ interface TypedLine {
 /** `words` begins with the subcommand and ends with the word under the cursor, which may be empty. */
 export function readLine(words: readonly string[], commands: readonly CommandDescription[]): TypedLine {
   const [command = '', ...rest] = words
-  const options = commands.find(({ name }) => name === command)?.options ?? []
-  const valued = new Set(options.flatMap(({ takesValue, names }) => (takesValue ? names : [])))
+  let scope = commands.find(({ name }) => name === command)
   let choice: KubeconfigChoice = {}
   const before: string[] = []
   const typed = rest.slice(0, -1)
   for (let at = 0; at < typed.length; at++) {
     const word = typed[at] ?? ''
-    const value = valued.has(word) ? (typed[++at] ?? '') : undefined
+    scope = scope?.subcommands?.find(({ name }) => name === word) ?? scope
+    const option = scope?.options.find(({ names }) => names.includes(word))
+    const value = option?.takesValue ? (typed[++at] ?? '') : undefined
     if (value) choice = { ...choice, ...readChoice(word, value) }
     if (value === undefined && !word.startsWith('-')) before.push(word)
   }

@@ -15,6 +15,7 @@ export interface CommandDescription {
   readonly options: readonly OptionDescription[]
   /** The fixed choices of the first argument, if any. */
   readonly choices: readonly string[]
+  readonly subcommands?: readonly CommandDescription[]
 }
 
 /** Hidden commands and options stay hidden. An alias is described as a command of its own. */
@@ -36,7 +37,22 @@ function describeCommand(command: Command, name: string): CommandDescription {
       return { names, description: description ?? '', takesValue: required, isPath }
     }),
     choices: command.registeredArguments[0]?.argChoices ?? [],
+    subcommands: describeProgram(command),
   }
+}
+
+/** Adds the subcommands as `GROUP/NAME`. Their flags are their own: the `-f` of `compose logs` takes no file. */
+function listScopes(commands: readonly CommandDescription[]): CommandDescription[] {
+  const nested = commands.flatMap(({ name, subcommands = [] }) =>
+    subcommands.map((each) => ({ ...each, name: `${name}/${each.name}` })),
+  )
+  return [...commands, ...nested]
+}
+
+/** Code for bash and zsh that extends `$scope` by the subcommand among the words. */
+function narrowScope(scopes: readonly CommandDescription[], words: string): string {
+  const patterns = scopes.map(({ name }) => name).join('|')
+  return `for word in "${words}"; do case "$scope/$word" in ${patterns}) scope+="/$word" ;; esac; done`
 }
 
 /**
@@ -44,11 +60,12 @@ function describeCommand(command: Command, name: string): CommandDescription {
  * the line itself and strips the part before the last split from its results.
  */
 export function bashScript(program: string, commands: readonly CommandDescription[]): string {
-  const options = commands.map(({ name, options }) => {
+  const scopes = listScopes(commands)
+  const options = scopes.map(({ name, options }) => {
     const words = options.flatMap(({ names }) => names)
     return `    ${name}) echo '${words.join(' ')}' ;;`
   })
-  const valued = commands.map(({ name, options }) => valueCase(name, options))
+  const valued = scopes.map(({ name, options }) => valueCase(name, options))
   const fixed = commands.flatMap(({ name, choices }) =>
     choices.length > 0 ? [`    ${name}) echo '${choices.join(' ')}' ;;`] : [],
   )
@@ -76,14 +93,16 @@ _${program}() {
   [[ $line == *[[:space:]] ]] && words+=('')
   cur="\${words[-1]}"
   previous="\${words[-2]:-}"
+  local word scope="\${words[1]}"
+  ${narrowScope(scopes, `\${words[@]:2}`)}
   for mark in @ : =; do [[ $COMP_WORDBREAKS == *"$mark"* ]] && breaks+="$mark"; done
   [[ -n $breaks ]] && cut="\${cur%"\${cur##*["$breaks"]}"}"
   if (( \${#words[@]} == 2 )); then
     mapfile -t found < <(compgen -W '${commands.map(({ name }) => name).join(' ')}' -- "$cur")
   elif [[ $cur == -* ]]; then
-    mapfile -t found < <(compgen -W "$(_${program}_options "\${words[1]}")" -- "$cur")
+    mapfile -t found < <(compgen -W "$(_${program}_options "$scope")" -- "$cur")
   else
-    value="$(_${program}_value_of "\${words[1]}" "$previous")"
+    value="$(_${program}_value_of "$scope" "$previous")"
     if [[ $value == path ]]; then
       compopt -o filenames 2>/dev/null
       mapfile -t found < <(compgen -f -- "$cur")
@@ -111,7 +130,8 @@ function valueCase(name: string, options: CommandDescription['options']): string
 }
 
 export function zshScript(program: string, commands: readonly CommandDescription[]): string {
-  const cases = commands.map(({ name, options, choices }) => {
+  const scopes = listScopes(commands)
+  const cases = scopes.map(({ name, options, choices }) => {
     const flags = options.flatMap(({ names, description }) => names.map((flag) => described(flag, description)))
     const valued = (isPath: boolean) =>
       options
@@ -132,7 +152,9 @@ _${program}() {
     _describe command commands
     return
   fi
-  case "\${words[2]}" in
+  local word scope="\${words[2]}"
+  ${narrowScope(scopes, `\${(@)words[3,CURRENT]}`)}
+  case "$scope" in
 ${cases.join('\n')}
   esac
   if [[ $current == -* ]]; then
