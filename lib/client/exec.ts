@@ -71,13 +71,16 @@ export async function attach(socket: WebSocket, streams: Streams, signal: AbortS
     if (streams.stdin) sendInput(streams.stdin, socket)
     const status = await receive(socket, streams)
     signal.throwIfAborted()
-    if (status === undefined) throw new Error('the connection closed before the command exited')
+    if (status === undefined) throw new ConnectionLostError('the connection closed before the command exited')
     return toExitCode(JSON.parse(status))
   } finally {
     signal.removeEventListener('abort', close)
     close()
   }
 }
+
+/** The command's result is unknown. */
+export class ConnectionLostError extends Error {}
 
 /** Forwards the output until the socket closes. Returns the message of the status channel. */
 async function receive(socket: WebSocket, { stdout, stderr }: Streams): Promise<string | undefined> {

@@ -64,6 +64,11 @@ export function formatReference({ type, namespace, name }: Reference): string {
   return [type.singular, namespace ?? [], name].flat().join('/')
 }
 
+/** Names the object in a sentence. Unlike a reference, the result may not be a valid argument. */
+export function formatSubject({ wording }: Session, reference: Reference): string {
+  return wording?.name(reference) ?? formatReference(reference)
+}
+
 async function discoverType({ api, signal }: Pick<Session, 'api' | 'signal'>, word: string): Promise<ResourceType> {
   const [kind = ''] = word.split('/')
   const [type, ...others] = resolveTypes(await discover(api, { signal }), kind)

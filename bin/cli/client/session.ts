@@ -7,6 +7,7 @@ import { INTERRUPTED_EXIT_CODE, type Io } from '../terminal/io.ts'
 import { createOutput, type Output } from '../terminal/output.ts'
 import type { Api } from './api.ts'
 import type { KubeconfigChoice } from './kubeconfig.ts'
+import type { Wording } from './wording.ts'
 
 export interface Session {
   readonly io: Io
@@ -14,6 +15,7 @@ export interface Session {
   readonly api: Api
   /** Aborts on Ctrl-C, or when standard output is closed. */
   readonly signal: AbortSignal
+  readonly wording?: Wording
 }
 
 /** Resolves to the exit code; undefined means 0. */

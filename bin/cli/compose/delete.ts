@@ -9,7 +9,7 @@ import { findDependents } from '../objects/atomic/cascade.ts'
 import type { Listed } from '../objects/atomic/references.ts'
 import { DEFAULT_DELETE_SECONDS, type DeleteOptions, deleteTargets } from '../objects/delete.ts'
 import { listAttachments } from './data/attachments.ts'
-import { forgetMounts, recordMounts } from './data/record.ts'
+import { forgetMounts, readDeployedAttachments, recordMounts } from './data/record.ts'
 import { planDeletion } from './deploy/deletion.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
 import { isServiceWorkload, objectsOf, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
@@ -21,7 +21,8 @@ import { EMPTY_FLEET } from './mapping/input.ts'
 import { PROJECT_LABEL } from './mapping/names.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
 import { createReporter } from './report.ts'
-import type { ComposeProject } from './schema.ts'
+import { readHistory } from './revisions/store.ts'
+import type { ComposeProject, ProjectOutline } from './schema.ts'
 import { listServicePods } from './service-state.ts'
 import { translateProject } from './translate.ts'
 import { deleteObject, withStopTimeout } from './writes.ts'
@@ -30,18 +31,29 @@ type Options = DeleteOptions & ComposeOptions & { readonly stopSeconds?: number 
 
 export async function deleteProject(session: Session, files: readonly string[], options: Options): Promise<void> {
   const project = await loadSelectedProject(session, files, options)
-  await withProjectLock(session, project.name, (locked) => takeDown(locked, project, options))
+  await withProjectLock(session, project.name, (locked) => takeDown(locked, project.name, options, project))
 }
 
-async function takeDown(session: Session, project: ComposeProject, options: Options): Promise<void> {
+/** Needs no files: the services, their order and their volumes are the deployed ones. */
+export function deleteProjectByName(session: Session, name: string, options: Options): Promise<void> {
+  return withProjectLock(session, name, (locked) => takeDown(locked, name, options))
+}
+
+async function takeDown(
+  session: Session,
+  projectName: string,
+  options: Options,
+  loaded?: ComposeProject,
+): Promise<void> {
   const report = createReporter(session)
-  const state = await readProjectState(session, project.name)
-  const ownsNamespace = state.namespaceObject?.metadata.labels?.[PROJECT_LABEL] === state.label
+  const state = await readProjectState(session, projectName)
+  const project = loaded ?? outlineDeployed(projectName, state)
+  const ownsNamespace = isOwnNamespace(state)
   if (!ownsNamespace && state.own.length === 0 && state.mountRecord === undefined) {
     if (options.ignoreNotFound) return
     throw new ProjectError(`the project ${project.name} is not deployed; if it was applied with -n, pass the same name`)
   }
-  const owner = findForeignOwner(state) ?? findNamesake(project, state, session.api.namespace)
+  const owner = findForeignOwner(state) ?? (loaded && findNamesake(loaded, state, session.api.namespace))
   if (owner !== undefined) throw new ProjectError(`${owner}; nothing was deleted`)
 
   const deleteOptions = {
@@ -51,7 +63,8 @@ async function takeDown(session: Session, project: ComposeProject, options: Opti
   }
   const { services = [], volumes } = options
   const isPartial = services.length > 0
-  const declaredClaims = volumes ? await listDeclaredClaims(project, state, services) : new Set<string>()
+  const listClaims = () => (loaded ? listDeclaredClaims(loaded, state, services) : listMountedClaims(state, services))
+  const declaredClaims = volumes ? await listClaims() : new Set<string>()
   const deleted = planDeletion(project, state, services, declaredClaims)
   await requirePermissions(
     session,
@@ -71,8 +84,21 @@ async function takeDown(session: Session, project: ComposeProject, options: Opti
   }
   const rest = deleted.filter((each) => !isServiceWorkload(each))
   await deleteTargets(session, rest, deleteOptions)
-  if (isPartial) return
+  if (!isPartial) await releaseNamespace(session, state, deleted, deleteOptions)
+}
 
+function isOwnNamespace({ namespaceObject, label }: ProjectState): boolean {
+  return namespaceObject?.metadata.labels?.[PROJECT_LABEL] === label
+}
+
+/** Deletes the namespace, or reports what it is kept for. */
+async function releaseNamespace(
+  session: Session,
+  state: ProjectState,
+  deleted: readonly Listed[],
+  options: Options,
+): Promise<void> {
+  const report = createReporter(session)
   const keptClaims = state.own.filter((each) => each.type === CLAIMS && !deleted.includes(each))
   if (keptClaims.length > 0) {
     const names = keptClaims.map(({ name }) => `pvc/${name}`).join(', ')
@@ -87,7 +113,7 @@ async function takeDown(session: Session, project: ComposeProject, options: Opti
   if (hasPins && !options.volumes)
     return report.note(`kept the namespace ${state.namespace} and its images' digests; --volumes deletes them`)
   if (hasPins) await deletePins(session, state.namespace)
-  if (ownsNamespace) await deleteNamespaceIfEmpty(session, state, deleteOptions)
+  if (isOwnNamespace(state)) await deleteNamespaceIfEmpty(session, state, options)
 }
 
 async function applyStopTimeout(
@@ -122,8 +148,22 @@ async function listDeclaredClaims(
   return new Set(declared.filter((name) => names.length === 0 || mounted.includes(name)))
 }
 
+/** The claims that the named services, or all, mount or have last mounted. Pure. */
+function listMountedClaims(state: ProjectState, names: readonly string[]): Set<string> {
+  const selected = [...readDeployedAttachments(state)].filter(([name]) => names.length === 0 || names.includes(name))
+  return new Set(selected.flatMap(([, attachments]) => attachments.map(({ store }) => store)))
+}
+
+function outlineDeployed(name: string, state: ProjectState): ProjectOutline {
+  const services = Object.values(readHistory(state).settings).map((settings) => {
+    const dependencies = settings.dependsOn.map((dependency) => [dependency.service, dependency])
+    return [settings.name, { depends_on: Object.fromEntries(dependencies) }]
+  })
+  return { name, services: Object.fromEntries(services) }
+}
+
 /** Dependents come first, so that an application can still reach its database while it stops. Pure. */
-function groupInStopOrder(project: ComposeProject, workloads: readonly Listed[]): Listed[][] {
+function groupInStopOrder(project: ProjectOutline, workloads: readonly Listed[]): Listed[][] {
   const dependencies = new Map(
     Object.entries(project.services).map(([name, service]) => [
       toServiceLabel(project, name),
@@ -132,10 +172,11 @@ function groupInStopOrder(project: ComposeProject, workloads: readonly Listed[])
   )
   const groups: Listed[][] = []
   let remaining = workloads
-  // Compose has rejected cycles, so every round removes a service.
   while (remaining.length > 0) {
     const needed = new Set(remaining.flatMap(({ object }) => dependencies.get(serviceName(object) ?? '') ?? []))
     const isNeeded = ({ object }: Listed): boolean => needed.has(serviceName(object) ?? '')
+    // Services that were deployed from different versions of the file can form a cycle.
+    if (remaining.every(isNeeded)) return [...groups, [...remaining]]
     groups.push(remaining.filter((each) => !isNeeded(each)))
     remaining = remaining.filter(isNeeded)
   }

@@ -1,8 +1,7 @@
 /** Prints the output of the Compose commands: results to standard output, and everything else to standard error. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
-import { qualifiedName } from '../../../lib/client/resources.ts'
-import type { Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
+import type { ObjectOutcome } from '../client/wording.ts'
 import { type OutputOption, printObjects, printOutcome } from '../objects/apply.ts'
 import { step } from '../terminal/progress.ts'
 
@@ -18,26 +17,13 @@ export interface Reporter {
   /** A line of the command's result. */
   line(text: string): Promise<void>
   /** Reports what happened to an object. `-o name` lists only those with an `after`. */
-  outcome(target: Reference & { readonly after?: ApiObject }, outcome: string): Promise<void>
+  outcome(result: ObjectOutcome & { readonly after?: ApiObject }): Promise<void>
   /** Prints only with `-o json` and `-o yaml`. */
   objects(objects: readonly ApiObject[]): Promise<void>
 }
 
 const FIRST_PROGRESS_MS = 1_000
 const PROGRESS_INTERVAL_MS = 5_000
-
-/** Returns a session that prints all text to standard error, reworded. `line` returns undefined to omit a line. */
-export function rewordOutput(
-  session: Session,
-  wording: { note(text: string): string; line(text: string): string | undefined },
-): Session {
-  const { out } = session
-  const line = async (text: string): Promise<void> => {
-    const reworded = wording.line(text)
-    if (reworded !== undefined) out.note(reworded)
-  }
-  return { ...session, out: { ...out, note: (text) => out.note(wording.note(text)), line } }
-}
 
 export function createReporter(session: Session, options: OutputOption = {}): Reporter {
   const { out } = session
@@ -58,10 +44,12 @@ export function createReporter(session: Session, options: OutputOption = {}): Re
       return work().finally(() => clearTimeout(timer))
     },
     line: out.line,
-    outcome: ({ type, name, after }, outcome) => {
-      const line = `${qualifiedName(type, name)} ${outcome}`
-      return printOutcome(session, { line, type, ...(after && { object: after }), notes: [], isFailed: false }, options)
-    },
+    outcome: ({ after, ...result }) =>
+      printOutcome(
+        session,
+        { result, type: result.type, ...(after && { object: after }), notes: [], isFailed: false },
+        options,
+      ),
     objects: (objects) => printObjects(session, objects, options),
   }
 }

@@ -221,3 +221,6 @@ export interface ComposeProject {
   /** Information for the user, such as which override file was read. */
   readonly notes: readonly string[]
 }
+
+/** The part of a project that can also be derived from the fleet. */
+export type ProjectOutline = Pick<ComposeProject, 'name' | 'services'>

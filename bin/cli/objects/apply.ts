@@ -9,6 +9,7 @@ import type { Manifest, ManifestError } from '../../../lib/manifests/manifest-te
 import { describeFailure } from '../client/api.ts'
 import { isObjectFormat, renderName, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
+import { formatOutcome, type ObjectOutcome } from '../client/wording.ts'
 import { printable } from '../terminal/output.ts'
 import { findRestricted, isMissingPermission, takeUntilEscalation } from './permissions.ts'
 
@@ -31,7 +32,7 @@ export type OutputOption = Pick<ApplyCommandOptions, 'output'>
 
 type Item = Manifest | ManifestError
 export interface ApplyOutcome {
-  readonly line?: string
+  readonly result?: ObjectOutcome
   readonly type?: ResourceType
   readonly object?: ApiObject
   readonly before?: ApiObject | undefined
@@ -101,13 +102,15 @@ async function requireApplicable(
 }
 
 export async function printOutcome(
-  { out }: Session,
-  { line, type, object, notes }: ApplyOutcome,
+  { out, wording }: Session,
+  { result, type, object, notes }: ApplyOutcome,
   { output }: OutputOption,
 ): Promise<void> {
   for (const note of notes) out.note(note)
   if (output === 'name' && type && object) await out.write(renderName(type, object))
-  else if (output === undefined && line !== undefined) await out.line(line)
+  if (output !== undefined || result === undefined) return
+  if (wording) wording.printOutcome(result)
+  else await out.line(formatOutcome(qualifiedName(result.type, result.name), result))
 }
 
 /** Prints only for `-o json` and `-o yaml`. */
@@ -212,8 +215,8 @@ export async function applyItem(
       (field) => `duplicate field ${field} in ${item.source}; the last value is used`,
     )
     const notes = [...repeated, ...warnings].map((warning) => printable(`Warning: ${name}: ${warning}`))
-    const line = `${name} ${outcome}${dryRun ? ' (server dry run)' : ''}`
-    return { line, type, object: now, before, notes, isFailed: false }
+    const result = { type, name: object.metadata.name, outcome, isDryRun: dryRun }
+    return { result, type, object: now, before, notes, isFailed: false }
   } catch (error) {
     signal.throwIfAborted()
     const isConflict = options.serverSide && !options.forceConflicts && isApiError(error, 409)

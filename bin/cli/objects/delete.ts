@@ -75,7 +75,7 @@ export async function deleteTargets(
   options: DeleteOptions,
   propagationPolicy: PropagationPolicy = 'Background',
 ): Promise<void> {
-  const { out, signal } = session
+  const { out, signal, wording } = session
   const timeoutMs = parseDurationMs(options.timeout ?? `${DEFAULT_DELETE_SECONDS}s`)
   const failures: string[] = []
   const deleting: { readonly target: Reference; readonly uid?: string | undefined }[] = []
@@ -86,7 +86,8 @@ export async function deleteTargets(
     async (outcome) => {
       if ('target' in outcome) {
         deleting.push(outcome)
-        await out.line(`${qualifiedName(outcome.target.type, '').slice(0, -1)} "${outcome.target.name}" deleted`)
+        if (wording) wording.printOutcome({ ...outcome.target, outcome: 'deleted' })
+        else await out.line(`${qualifiedName(outcome.target.type, '').slice(0, -1)} "${outcome.target.name}" deleted`)
       } else if (!(options.ignoreNotFound && isApiError(outcome.failure, 404))) {
         signal.throwIfAborted()
         failures.push(describeFailure(outcome.failure))

@@ -11,7 +11,7 @@ import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import { describeFailure } from '../client/api.ts'
 import { assess, describeCause } from '../client/diagnosis.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
-import { formatReference, type Reference } from '../client/reference.ts'
+import { formatReference, formatSubject, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import { printable } from '../terminal/output.ts'
@@ -253,22 +253,22 @@ function findRestarted(before: readonly Instance[], now: readonly Instance[]): s
 }
 
 /** Prints an object's state whenever it changes. */
-function createProgress({ out }: Session): (checked: readonly Checked[]) => void {
+function createProgress(session: Session): (checked: readonly Checked[]) => void {
   const shown = new Map<string, string>()
   return (checked) => {
     for (const each of checked) {
-      const [name, line] = [formatReference(each.target), describeState(each)]
+      const [name, line] = [formatReference(each.target), describeState(session, each)]
       // Most other kinds have no health to report.
       if (!shown.has(name) && each.assessment.health === 'healthy' && !knownType(each.target.type.singular)) continue
-      if (shown.get(name) !== line) out.note(`  ${line}`)
+      if (shown.get(name) !== line) session.out.note(`  ${line}`)
       shown.set(name, line)
     }
   }
 }
 
-function describeState({ target, assessment }: Checked): string {
+function describeState(session: Session, { target, assessment }: Checked): string {
   return printable(
-    `${formatReference(target)} ${assessment.verdict}${target.isRegression ? ' (healthy before the apply)' : ''}`,
+    `${formatSubject(session, target)} ${assessment.verdict}${target.isRegression ? ' (healthy before the apply)' : ''}`,
   )
 }
 
@@ -281,7 +281,10 @@ export async function explainFailure(session: Session, { summary, unhealthy }: W
   const isFailed = ({ assessment }: Checked): number => Number(assessment.health === 'failed')
   const ordered = unhealthy.toSorted((one, other) => isFailed(other) - isFailed(one))
   const details = await Promise.all(ordered.slice(0, MAX_EXPLAINED).map((each) => explain(session, each)))
-  const lines = ordered.flatMap((each, at) => [describeState(each), ...(details[at] ?? []).map((line) => `  ${line}`)])
+  const lines = ordered.flatMap((each, at) => [
+    describeState(session, each),
+    ...(details[at] ?? []).map((line) => `  ${line}`),
+  ])
   return [`error: ${summary}`, ...lines].join('\n')
 }
 

@@ -25,7 +25,7 @@ name: \${PROJECT:-shop}
 x-server: &server
   image: ${BUSYBOX}
   pull_policy: never
-  command: [sh, -c, "trap exit TERM; echo first; echo second; sleep 9999 & wait"]
+  command: [sh, -c, "trap 'exit 0' TERM; echo first; echo second; sleep 9999 & wait"]
 services:
   db: {<<: *server}
   web: {<<: *server, environment: {VERSION: "\${VERSION:?}"}, depends_on: [db]}
@@ -57,7 +57,7 @@ async function listOneOffs(kinds = 'jobs,pods,secrets'): Promise<unknown[]> {
 }
 
 test.before(async () => {
-  fleet = await startPodFleet()
+  fleet = await startPodFleet({ store: 'embedded' })
   tenant = await createTenant(fleet.server, 'shop')
   directory = writeProject('checkout', { 'compose.yaml': COMPOSE_FILE, '.env': 'VERSION=1' })
 })
@@ -153,6 +153,31 @@ step('a detached run outlasts up and rollback, and down deletes it', async () =>
   await expect(0, 'down -t 0')
   assert.is(await outputOf('ps -aq'), '')
   assert.equal(await listOneOffs(), [])
+})
+
+step('a deleted run fails although its program exits with 0, and a detached one is not repeated', async () => {
+  const detached = (await outputOf('run -d --no-deps --name once web')).trim()
+  const running = start('run --no-deps web')
+  await running.waitForOutput(/second/, { timeoutMs: 60_000 })
+  assert.match(await outputOf('ps -aq'), detached)
+  assert.is((await runCommand(['delete', 'pods', '-l', ONE_OFF_LABEL], tenant)).code, 0)
+  const { code, stderr } = await running.ended
+  assert.is(code, 1)
+  assert.match(stderr, 'the command may be incomplete')
+  const hasFailed = async () => JSON.stringify(await listOneOffs('jobs')).includes('BackoffLimitExceeded')
+  await until(hasFailed, { what: 'the failure of the detached run' })
+  assert.equal(await listOneOffs('pods'), [])
+})
+
+step('a lost connection fails run, and leaves its only container running', async () => {
+  const running = start('run --no-deps web')
+  await running.waitForOutput(/second/, { timeoutMs: 60_000 })
+  await fleet.restartServer()
+  const { code, stderr } = await running.ended
+  assert.is(code, 1)
+  assert.match(stderr, 'the command may still be running')
+  await until(() => outputOf('ps -aq --status running'), { what: 'the running container' })
+  assert.is((await listOneOffs('pods')).length, 1)
 })
 
 test.run()

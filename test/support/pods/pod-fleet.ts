@@ -2,13 +2,13 @@
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/index.ts'
 import { startControllers } from '../control-plane.ts'
-import { type PodMachine, startPodMachine } from './pod-machine.ts'
+import { type PodMachine, type PodMachineOptions, startPodMachine } from './pod-machine.ts'
 
 /** Nothing renews the machine's lease, so it outlasts the test. */
 const LEASE_SECONDS = 3_600
 
-export async function startPodFleet(): Promise<PodMachine> {
-  const machine = await startPodMachine()
+export async function startPodFleet(options: PodMachineOptions = {}): Promise<PodMachine> {
+  const machine = await startPodMachine(options)
   const renewTime = new Date().toISOString().replace('Z', '000Z')
   const spec = { holderIdentity: 'm1', leaseDurationSeconds: LEASE_SECONDS, renewTime }
   await machine.admin.create(Lease, { metadata: { name: 'm1', namespace: MACHINE_LEASES }, spec })

@@ -18,6 +18,8 @@ export interface DeployedService {
   readonly workload: ApiObject
   /** Empty unless the project was read with its recorded settings. */
   readonly dependencies: readonly ServiceDependency[]
+  /** Also from the recorded settings. */
+  readonly profiles: readonly string[]
   /** In the order of their replica numbers. */
   readonly containers: readonly ServiceContainer[]
 }
@@ -59,6 +61,7 @@ export async function readDeployed(
           type,
           workload,
           dependencies: settings[service]?.dependsOn ?? [],
+          profiles: settings[service]?.profiles ?? [],
           containers: listContainers(workload, pods).toSorted(byAge),
         }
       })

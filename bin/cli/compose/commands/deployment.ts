@@ -2,7 +2,7 @@
 
 import type { Session } from '../../client/session.ts'
 import { applyLoadedProject } from '../apply.ts'
-import { deleteProject } from '../delete.ts'
+import { deleteProject, deleteProjectByName } from '../delete.ts'
 import type { DeployOptions } from '../deploy/operation.ts'
 import { selectServices } from '../deploy/selection.ts'
 import { collectProblems } from '../error.ts'
@@ -14,7 +14,7 @@ import { createServiceWaiter } from './await-service.ts'
 import { readDeployed } from './deployed.ts'
 import type { LogFormatOptions } from './log-format.ts'
 import { logs } from './logs.ts'
-import { findProjectName, type ProjectFlags } from './project-name.ts'
+import { findProjectName, isSelectedByName, type ProjectFlags } from './project-name.ts'
 import { inServiceTerms } from './service-output.ts'
 
 interface RolloutFlags extends ProjectFlags, DeployOptions {
@@ -49,7 +49,7 @@ export async function up(session: Session, services: readonly string[], flags: U
     rerunsTasks: true,
   }
   const project = await loadSelectedProject(session, flags.files, options)
-  await inServiceTerms(session, flags, (inner) => applyLoadedProject(inner, project, options))
+  await applyLoadedProject(inServiceTerms(session, flags), project, options)
   await awaitStart(session, project.name, [...selectServices(project, options)], flags)
   if (flags.detach || flags.wait || flags.atomic || flags.dryRun) return
 
@@ -69,7 +69,8 @@ export async function down(
   { timeout, ...flags }: DownFlags,
 ): Promise<void> {
   const options = { ...flags, services, stopSeconds: timeout, ignoreNotFound: true }
-  await inServiceTerms(session, flags, (inner) => deleteProject(inner, flags.files, options))
+  if (isSelectedByName(flags)) await deleteProjectByName(inServiceTerms(session, flags), flags.namespace, options)
+  else await deleteProject(inServiceTerms(session, flags), flags.files, options)
 }
 
 export async function pull(session: Session, names: readonly string[], flags: PullFlags): Promise<void> {
@@ -83,7 +84,7 @@ export async function pull(session: Session, names: readonly string[], flags: Pu
 
 export async function rollback(session: Session, _arguments: unknown, flags: RolloutFlags): Promise<void> {
   const name = await findProjectName(flags, session.signal)
-  await inServiceTerms(session, flags, (inner) => rollbackProject(inner, name, toDeployOptions(flags)))
+  await rollbackProject(inServiceTerms(session, flags), name, toDeployOptions(flags))
   const { services } = await readDeployed(session, name)
   await awaitStart(
     session,

@@ -23,7 +23,6 @@ type Handler<Arguments, Options> = (
 const NO_DRY_RUN = {
   '--dry-run': '"flotilla compose ps -a" lists the containers, and "up --dry-run" previews a change',
 }
-const EDIT_FILE = 'set it in a further Compose file, and pass both with -f'
 
 export function addComposeCommands(program: Command, io: Io): void {
   const group = withKubeconfig(program.command('compose').description('manage a Compose project by service name'))
@@ -200,6 +199,7 @@ function addRun(group: Command, io: Io): void {
   )
     .argument('[command...]', "the command and its arguments (default: the service's)")
     .option('--entrypoint <command>', 'override the entrypoint')
+    .option('-v, --volume <volume:path[:ro]>', 'also mount a named volume of the project (repeatable)', collect)
     .option('--name <name>', 'name of the container')
     .option('--no-deps', 'do not start the dependencies')
     .option('--rm', 'with -d: delete the container when it exits, not a day later; others are always deleted')
@@ -214,7 +214,6 @@ function addRun(group: Command, io: Io): void {
     '-p, --publish <port>': usePortForward,
     '-P, --service-ports': usePortForward,
     '--use-aliases': usePortForward,
-    '-v, --volume <mount>': `pipe the data through standard input or output, or ${EDIT_FILE}`,
     '-l, --label <label>': 'identify the container with --name',
     '--env-from-file <file>': "use -e, or the service's env_file",
     '--quiet-build': 'set BUILDKIT_PROGRESS=quiet',

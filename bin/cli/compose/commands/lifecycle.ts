@@ -43,7 +43,8 @@ import {
   SERVICE_TYPES,
   selectServices,
 } from './deployed.ts'
-import { dependsOn, expandSelection, inOrder, isNeededBy, triggersRestartOf } from './order.ts'
+import { dependsOn, expandSelection, inOrder, isNeededBy, type Relation, triggersRestartOf } from './order.ts'
+import { findInactive } from './profiles.ts'
 import { findProjectName, type ProjectFlags } from './project-name.ts'
 import { inServiceTerms } from './service-output.ts'
 
@@ -64,30 +65,28 @@ interface Context {
 }
 
 export function stop(session: Session, names: readonly string[], options: LifecycleOptions): Promise<void> {
-  return changeProject(session, options, (context) =>
-    inOrder(selectServices(context.project, names), isNeededBy, async (service) => {
+  return changeProject(session, options, async (context) =>
+    inOrder(await selectActive(context, names), isNeededBy, async (service) => {
       const change = planStop(service.workload, context.project.pods)
       if (change) await applyChange(context, service, change)
       await context.waiter.until(service.name, 'stopped')
-      await context.report.line(`service ${service.name} stopped`)
+      await context.report.outcome({ ...service, outcome: 'stopped' })
     }),
   )
 }
 
 export function start(session: Session, names: readonly string[], options: LifecycleOptions): Promise<void> {
   return changeProject(session, options, async (context) => {
-    const { project, waiter } = context
-    const services = expandSelection(project.services, selectServices(project, names), dependsOn)
-    await inOrder(services, dependsOn, (service) => startService(context, service))
+    const { waiter } = context
+    const services = await selectActive(context, names, dependsOn)
+    await inOrder(services, dependsOn, (service) => startService(context, service, services))
     for (const { name } of options.wait ? services : []) await waiter.until(name, 'service_healthy')
   })
 }
 
 export function restart(session: Session, names: readonly string[], options: LifecycleOptions): Promise<void> {
   return changeProject(session, options, async (context) => {
-    const { project } = context
-    const named = selectServices(project, names)
-    const services = options.deps === false ? named : expandSelection(project.services, named, triggersRestartOf)
+    const services = await selectActive(context, names, options.deps === false ? undefined : triggersRestartOf)
     const running = services.filter(({ containers }) => !containers.every(hasEnded))
     await requireStartable(
       context.session,
@@ -118,13 +117,13 @@ export function scale(
     )
     await inOrder(services, dependsOn, async (service) => {
       const replicas = counts.get(service.name)
-      if (replicas === undefined) return await startService(context, service)
+      if (replicas === undefined) return await startService(context, service, services)
       await awaitDependencies(context, service, services)
       const scalesJobs = await hasFeature(session, 'RestartPolicies')
       const change = planScale(service.workload, replicas, project.pods, scalesJobs)
       if (change) await applyChange(context, service, change)
       await waiter.until(service.name, 'service_started')
-      await report.line(`service ${service.name} scaled to ${replicas}`)
+      await report.outcome({ ...service, outcome: `scaled to ${replicas}` })
     })
   })
 }
@@ -138,14 +137,27 @@ async function changeProject(
   const scope = { namespace: namespaceName(name) }
   const replacing = [permissionFor('delete', JOBS, scope), permissionFor('create', JOBS, scope)]
   await requirePermissions(outer, [...SERVICE_TYPES.map((type) => permissionFor('patch', type, scope)), ...replacing])
-  await withProjectLock(outer, name, (locked) =>
-    inServiceTerms(locked, options, async (session) => {
-      const report = createReporter(session)
-      const { settings } = readHistory(await readProjectState(session, name))
-      const waiter = createServiceWaiter(session, report, name, options.waitTimeout)
-      await change({ session, project: await readDeployed(session, name, settings), options, report, waiter })
-    }),
-  )
+  await withProjectLock(inServiceTerms(outer, options), name, async (session) => {
+    const report = createReporter(session)
+    const { settings } = readHistory(await readProjectState(session, name))
+    const waiter = createServiceWaiter(session, report, name, options.waitTimeout)
+    await change({ session, project: await readDeployed(session, name, settings), options, report, waiter })
+  })
+}
+
+/** The named services, or all, and those to which the relation leads. Naming a service enables its profiles. */
+async function selectActive(
+  { session, project, options, report }: Context,
+  names: readonly string[],
+  leadsTo: Relation = () => false,
+): Promise<DeployedService[]> {
+  const selected = selectServices(project, names)
+  const enabled = names.length > 0 ? selected.flatMap(({ profiles }) => profiles) : []
+  const services = expandSelection(project.services, selected, leadsTo)
+  const implied = services.filter(({ profiles }) => !profiles.some((profile) => enabled.includes(profile)))
+  const inactive = await findInactive(implied, options, session.signal)
+  for (const { name, profiles } of inactive) report.note(`service ${name} skipped; it needs --profile ${profiles[0]}`)
+  return services.filter((service) => !inactive.includes(service))
 }
 
 function awaitDependencies(
@@ -156,17 +168,21 @@ function awaitDependencies(
   return waiter.untilMet(dependencies.filter(({ service }) => among.some(({ name }) => name === service)))
 }
 
-async function startService(context: Context, service: DeployedService): Promise<void> {
+async function startService(
+  context: Context,
+  service: DeployedService,
+  among: readonly DeployedService[],
+): Promise<void> {
   const { project, report, waiter } = context
   const { name, workload, containers } = service
   const change = planStart(workload, project.pods)
   if (change === undefined && isStopped(workload)) return report.note(describeScaledToZero(name))
   if (change) {
-    await awaitDependencies(context, service, project.services)
+    await awaitDependencies(context, service, among)
     await applyChange(context, service, change)
   }
   await waiter.until(name, 'service_started', new Set(containers.filter(hasEnded).map(({ pod }) => pod?.metadata.uid)))
-  await report.line(`service ${name} ${change ? 'started' : 'is already started'}`)
+  await report.outcome({ ...service, outcome: change ? 'started' : 'is already started' })
 }
 
 /** A changed template replaces the containers as an update does, so `start-first` and replicas avoid an outage. */
@@ -182,7 +198,7 @@ async function restartService(context: Context, service: DeployedService): Promi
   if (change === undefined) return report.note(describeScaledToZero(name))
   await applyChange(context, service, change)
   await waiter.until(name, 'service_started', new Set(containers.map(({ pod }) => pod?.metadata.uid)))
-  await report.line(`service ${name} restarted`)
+  await report.outcome({ ...service, outcome: 'restarted' })
 }
 
 function withReplicas(workload: ApiObject, replicas: number): ApiObject {

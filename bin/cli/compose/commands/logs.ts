@@ -35,6 +35,7 @@ export interface LogsOptions extends ProjectFlags, LogFormatOptions {
 }
 
 const END_POLL_MS = 2_000
+const LOG_LIFETIME = '"stop", "restart" and updates delete the containers with their logs'
 
 export async function logs(session: Session, names: readonly string[], options: LogsOptions): Promise<void> {
   const { api, out, signal } = session
@@ -45,13 +46,15 @@ export async function logs(session: Session, names: readonly string[], options: 
   const project = await readDeployed(session, await findProjectName(options, signal))
   const services = selectServices(project, names)
   for (const { name } of services.filter(({ containers }) => !containers.some(({ pod }) => pod)))
-    report.note(`service ${name} has no container, and thus no log`)
+    report.note(`service ${name} has no container; ${LOG_LIFETIME}`)
 
   const format = createLogFormat(out, services, options)
   const selection = selectLogs(project, names, options.index, format.addPod)
   const subjects: Subjects = { machines: [], ingresses: [], selections: [selection], container: undefined }
+  let isEmpty = true
   const print: Print = async (batch) => {
     const shown = batch.filter(({ timestampUs }) => timestampUs < untilUs)
+    isEmpty &&= shown.length === 0
     if (shown.length > 0) await report.line(shown.map(format.render).join('\n'))
   }
   const listing = await listMembers(session, selection)
@@ -62,6 +65,8 @@ export async function logs(session: Session, names: readonly string[], options: 
   const results: boolean[] = []
   for (const group of groups)
     results.push(await printStoredLines({ api, sources: group, lines, signal, onNotice, isStrict: false }, print))
+  if (isEmpty && sources.length > 0 && lines !== 0 && !results.includes(false))
+    report.note(`the current containers have no matching output; ${LOG_LIFETIME}`)
 
   if (options.follow && !haveAllEnded(project, names)) {
     const isOver = async (): Promise<boolean> => haveAllEnded(await readDeployed(session, project.name), names)

@@ -10,7 +10,7 @@ import type { ServicePlan } from '../deploy/plan.ts'
 import { podTemplate, serviceName } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
 import { SERVICE_LABEL } from '../mapping/names.ts'
-import type { ComposeProject, ComposeService } from '../schema.ts'
+import type { ComposeMount, ComposeProject, ComposeService } from '../schema.ts'
 
 export interface Overrides {
   readonly command: readonly string[]
@@ -18,6 +18,8 @@ export interface Overrides {
   readonly entrypoint?: string
   readonly user?: string | undefined
   readonly workdir?: string | undefined
+  /** `VOLUME:PATH[:ro]` */
+  readonly volume?: readonly string[]
   readonly capAdd?: readonly string[]
   readonly capDrop?: readonly string[]
 }
@@ -49,8 +51,12 @@ export function withOverrides(project: ComposeProject, name: string, overrides: 
   const { command, variables, user, workdir, capAdd = [], capDrop = [] } = overrides
   const original = project.services[name] ?? {}
   const entrypoint = overrides.entrypoint === undefined ? undefined : splitCommandLine(overrides.entrypoint)
+  const added = (overrides.volume ?? []).map((text) => parseMount(project, text))
+  const kept = (original.volumes ?? []).filter(({ target }) => !added.some((mount) => mount.target === target))
   const service: ComposeService = {
     ...original,
+    // Several replicas could not write to the volume.
+    ...(added.length > 0 && { volumes: [...kept, ...added], scale: 1 }),
     ...(entrypoint && { entrypoint }),
     ...((entrypoint || command.length > 0) && { command: [...command] }),
     ...(user && { user }),
@@ -66,6 +72,17 @@ export function withOverrides(project: ComposeProject, name: string, overrides: 
     services: { ...project.services, [name]: service },
     substitutedWords: new Map([...project.substitutedWords, [name, hidden]]),
   }
+}
+
+/** A local directory would only be uploaded, so whatever the command wrote to it would be lost. */
+function parseMount({ volumes }: ComposeProject, text: string): ComposeMount {
+  const [, source = '', target, mode] = /^([^:]+):(\/[^:]*?)\/?(?::(ro|rw))?$/.exec(text) ?? []
+  if (target === undefined) throw new ProjectError(`-v ${text}: expected VOLUME:/PATH or VOLUME:/PATH:ro`)
+  const keys = Object.keys(volumes)
+  const key = keys.includes(source) ? source : keys.find((each) => volumes[each]?.name === source)
+  if (key !== undefined) return { type: 'volume', source: key, target, read_only: mode === 'ro' }
+  const problem = `${source} is not a volume of the active services (${keys.join(', ') || 'none'})`
+  throw new ProjectError(`-v ${text}: ${problem}; pipe local files through standard input or output`)
 }
 
 /** Honors quotes and backslashes, but expands nothing. */

@@ -2,7 +2,7 @@
 import { collectProblems } from '../error.ts'
 import type { DeployedService } from './deployed.ts'
 
-type Relation = (service: DeployedService, other: DeployedService) => boolean
+export type Relation = (service: DeployedService, other: DeployedService) => boolean
 
 export const dependsOn: Relation = ({ dependencies }, other) =>
   dependencies.some(({ service }) => service === other.name)

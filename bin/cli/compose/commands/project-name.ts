@@ -14,6 +14,11 @@ export interface ProjectFlags extends Pick<ComposeOptions, 'namespace' | 'projec
   readonly progress?: string
 }
 
+/** With only `-p`, Compose ignores the files of the working directory, which may belong to another project. */
+export function isSelectedByName(flags: ProjectFlags): flags is ProjectFlags & { readonly namespace: string } {
+  return Boolean(flags.namespace) && flags.files.length === 0 && flags.projectDirectory === undefined
+}
+
 /** Compose resolves a project that has only the `name` of the files, so its own rules of precedence apply. */
 export async function findProjectName(flags: ProjectFlags, signal: AbortSignal): Promise<string> {
   const given = flags.namespace || process.env.COMPOSE_PROJECT_NAME

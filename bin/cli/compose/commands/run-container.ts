@@ -1,8 +1,11 @@
 /** Creates the container of `compose run`, connects the user to it, and deletes it. */
+
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { childController } from '../../../../lib/async/abort.ts'
+import { waitFor } from '../../../../lib/async/wait-for.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
+import { ConnectionLostError } from '../../../../lib/client/exec.ts'
 import { JOBS, NETWORK_POLICIES, objectPath, PODS, SECRETS } from '../../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
@@ -30,6 +33,7 @@ interface Context {
 const POLL_MS = 100
 /** A new Secret or volume delays a start for a moment, which is not worth a message. */
 const QUIET_MS = 3_000
+const STATUS_TIMEOUT_MS = 60_000
 
 /** Returns the exit code. Without `streams`, it prints the pod's name and returns 0 once the container has started. */
 export async function runOneOff(
@@ -88,14 +92,11 @@ async function attachToJob(context: Context, streams: StreamOptions): Promise<nu
   const path = `${objectPath(PODS, metadata.name, metadata.namespace)}/attach`
   try {
     const code = await connectStreams(attached, path, new URLSearchParams(), streams)
-    // Many programs exit with 0 when a drain stops them.
-    const pod = await readPod(context)
-    if (code === 0 && (pod === undefined || pod.metadata.deletionTimestamp))
-      throw new ProjectError('the container was stopped by a drain or a deletion, so the command may be incomplete')
+    if (code === 0) await confirmSuccess(context)
     return code
   } catch (cause) {
     attachment.signal.throwIfAborted()
-    if (cause instanceof ProjectError || !(await mayBeRunning(context))) throw cause
+    if (cause instanceof ProjectError || !(await mayBeRunning(context, cause))) throw cause
     // A migration must not be killed because of a network failure.
     context.keepsRunning = true
     const logs = `flotilla logs -f pod/${metadata.namespace}/${metadata.name}`
@@ -107,13 +108,29 @@ async function attachToJob(context: Context, streams: StreamOptions): Promise<nu
   }
 }
 
+/** Many programs also exit with 0 when a drain, an eviction or a shutdown stops them. */
+async function confirmSuccess(context: Context): Promise<void> {
+  const readEnded = async () => {
+    const pod = await readPod(context)
+    return pod && isActive(pod) ? undefined : { pod }
+  }
+  const { signal } = context.session
+  const options = { what: "reading the container's result", timeoutMs: STATUS_TIMEOUT_MS, everyMs: POLL_MS, signal }
+  const { pod } = await waitFor(readEnded, options)
+  if (pod?.status?.phase === 'Succeeded' && !pod.metadata.deletionTimestamp) return
+  const reason = pod?.status?.message ?? 'a drain, a shutdown or a deletion'
+  throw new ProjectError(`the container was stopped (${reason}), so the command may be incomplete`)
+}
+
 function hasStarted({ status }: Pod): boolean {
   const { running, terminated } = status?.containerStatuses?.[0]?.state ?? {}
   return (running ?? terminated) !== undefined
 }
 
-function mayBeRunning(context: Context): Promise<boolean> {
-  return readPod(context).then(
+async function mayBeRunning(context: Context, failure: unknown): Promise<boolean> {
+  // The pod's status may not show the start yet.
+  if (failure instanceof ConnectionLostError) return true
+  return await readPod(context).then(
     (pod) => pod?.status?.phase === 'Running',
     () => true,
   )

@@ -30,7 +30,7 @@ import { inServiceTerms } from './service-output.ts'
 interface RunFlags
   extends ProcessOptions,
     Pick<ComposeOptions, 'build' | 'pull'>,
-    Pick<Overrides, 'entrypoint' | 'capAdd' | 'capDrop'> {
+    Pick<Overrides, 'entrypoint' | 'capAdd' | 'capDrop' | 'volume'> {
   readonly name?: string
   readonly deps?: boolean
   readonly rm?: boolean
@@ -52,13 +52,13 @@ export async function run(
   const overrides = { ...flags, command: withoutSeparator(words), variables: resolveVariables(session.io, flags) }
   const jobName = chooseName(project, name, flags.name)
   refuseSecondServer(project, findRunning(deployed, name), overrides)
+  const overridden = withOverrides(project, name, overrides)
 
-  const service = await inServiceTerms(session, flags, async (inner) => {
-    const missing = [...needed].filter((each) => each !== name && findRunning(deployed, each) === undefined)
-    const starting = { ...flags, services: missing, noDeps: true, noRecreate: true, rerunsTasks: true }
-    if (missing.length > 0) await applyLoadedProject(inner, project, starting)
-    return await prepareService(inner, withOverrides(project, name, overrides), name, flags)
-  })
+  const inner = inServiceTerms(session, flags)
+  const missing = [...needed].filter((each) => each !== name && findRunning(deployed, each) === undefined)
+  const starting = { ...flags, services: missing, noDeps: true, noRecreate: true, rerunsTasks: true }
+  if (missing.length > 0) await applyLoadedProject(inner, project, starting)
+  const service = await prepareService(inner, overridden, name, flags)
   if (flags.deps !== false)
     await createServiceWaiter(session, report, project.name).untilMet(service.declaredDependencies)
   const oneOff = buildOneOff(service, { name: jobName, streams, isKept: flags.detach === true && !flags.rm })
@@ -102,7 +102,8 @@ async function prepareService(
   name: string,
   flags: RunFlags,
 ): Promise<ServicePlan> {
-  const options = { ...flags, services: [name], noDeps: true }
+  // The service itself keeps a mount that -v replaces.
+  const options = { ...flags, services: [name], noDeps: true, allowDetach: flags.volume && [name] }
   const settings = { projectName: project.name, options, limits: [], remedy: 'the command has not run' }
   const planned: ServicePlan[] = []
   await runOperation(session, settings, async (operation) => {

@@ -44,7 +44,7 @@ export async function collectSecrets(
   for (const { type, name, object } of superseded.filter((secret) => !used.has(secret.name))) {
     const body = { preconditions: { uid: object.metadata.uid } }
     await api.request('DELETE', objectPath(type, name, namespace), { body, signal }).catch(ignoreApiError(404, 409))
-    await report.outcome({ type, namespace, name }, 'deleted')
+    await report.outcome({ type, name, outcome: 'deleted' })
   }
 }
 

@@ -3,14 +3,14 @@ import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
 import { CLAIMS, JOBS, SECRETS } from '../../../../lib/client/resources.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
-import type { ComposeProject } from '../schema.ts'
+import type { ProjectOutline } from '../schema.ts'
 import { toServiceLabel } from './ownership.ts'
 import { requireServices } from './selection.ts'
 import { isServiceWorkload, type ProjectState, podTemplate, serviceName } from './state.ts'
 
 /** Without `services`, the whole project. Only `claims` can be deleted, and only if no remaining service uses them. */
 export function planDeletion(
-  project: ComposeProject,
+  project: ProjectOutline,
   { own, others }: ProjectState,
   services: readonly string[],
   claims: ReadonlySet<string>,

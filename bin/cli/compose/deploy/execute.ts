@@ -69,7 +69,7 @@ async function skipUnchanged({ transaction, report }: Operation, { plan, isChang
   for (const [manifest, change] of planned) {
     if (applied.has(manifest) || (isChanging && !isUnchanged(change))) continue
     applied.set(manifest, change)
-    await report.outcome(change, 'unchanged')
+    await report.outcome({ ...change, outcome: 'unchanged' })
   }
   if (!isChanging) report.note(`the project in the namespace ${plan.state.namespace} is up to date`)
 }

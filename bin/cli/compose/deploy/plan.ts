@@ -17,6 +17,7 @@ import type { WaitLimits } from './wait-limits.ts'
 /** Its workload has its config hash. */
 export interface DesiredService extends MappedService {
   readonly limits: WaitLimits
+  readonly profiles?: readonly string[] | undefined
   /** Its containers are replaced even if it is unchanged. */
   readonly isForced?: boolean
 }
@@ -37,6 +38,7 @@ export interface ServicePlan {
   /** Those of them that are part of the plan. */
   readonly dependsOn: readonly ServiceDependency[]
   readonly limits: WaitLimits
+  readonly profiles?: readonly string[] | undefined
   /** The workloads that must be gone first: one of another kind, or a Job that runs again. */
   readonly replaced: readonly Listed[]
 }
@@ -119,6 +121,7 @@ function planService(
     declaredDependencies: dependsOn,
     dependsOn: dependsOn.filter((dependency) => earlier.some((other) => other.name === dependency.service)),
     limits,
+    profiles: service.profiles,
     replaced,
   }
 }

@@ -6,7 +6,7 @@ import { specOf } from '../../../../lib/history/content.ts'
 import { ProjectError } from '../error.ts'
 import type { MappedProject, MappedService } from '../mapping/result.ts'
 import type { ComposeOptions } from '../options.ts'
-import type { ComposeProject } from '../schema.ts'
+import type { ComposeProject, ProjectOutline } from '../schema.ts'
 import { readAppliedManifests } from './applied.ts'
 import { CONFIG_HASH, withConfigHashes, withTemplateAnnotation } from './config-hash.ts'
 import type { DesiredProject, DesiredService } from './plan.ts'
@@ -35,7 +35,7 @@ export function selectServices(project: ComposeProject, { services = [], noDeps 
   return selected
 }
 
-export function requireServices(project: ComposeProject, names: readonly string[]): void {
+export function requireServices(project: ProjectOutline, names: readonly string[]): void {
   const known = Object.keys(project.services)
   const unknown = names.filter((name) => !known.includes(name))
   if (unknown.length > 0)
@@ -62,6 +62,7 @@ export function selectDesired(
       (service): DesiredService => ({
         ...(kept.get(service.name) ?? service),
         limits: readWaitLimits(project.services[service.name]),
+        profiles: project.services[service.name]?.profiles ?? undefined,
         isForced: forced.has(service.name),
       }),
     )

@@ -25,11 +25,11 @@ export function reportPlan({ transaction, options, report }: Operation, { plan, 
 
 /** `-o yaml` prints the manifests and not the server's results, so that any tool can apply them. */
 export async function reportDryRun({ transaction, report }: Operation, plan: ProjectPlan): Promise<void> {
-  for (const target of listDeletions(plan)) await report.outcome(target, 'deleted (server dry run)')
+  for (const target of listDeletions(plan)) await report.outcome({ ...target, outcome: 'deleted', isDryRun: true })
   for (const change of plan.manifests.flatMap((manifest) => transaction.planned.get(manifest) ?? [])) {
     const outcome = change.before === undefined ? 'created' : isUnchanged(change) ? 'unchanged' : 'configured'
     for (const warning of change.warnings ?? []) report.note(warning)
-    await report.outcome(change, `${outcome} (server dry run)`)
+    await report.outcome({ ...change, outcome, isDryRun: true })
   }
   await report.objects(plan.manifests.map(({ object }) => object))
 }

@@ -53,3 +53,6 @@ function toLabelValue(name: string): string {
 export function isWithin(path: string, directory: string): boolean {
   return path === directory || path.startsWith(directory.endsWith('/') ? directory : `${directory}/`)
 }
+
+/** Ends the name of the Service that publishes a service's ports. */
+export const PUBLISHED_SUFFIX = '-published'

@@ -1,10 +1,12 @@
 /** Publishes the ports of a service, each only as widely as Docker would. Pure. */
+
 import { isIPv6 } from 'node:net'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { buildOpenPortsPolicy } from '../../ingress/route.ts'
 import type { ComposePort, ComposeService } from '../schema.ts'
 import { objectMetadata, type ServiceContext, type ServicePart } from './context.ts'
 import { EXTENSION, hasExtensionKey } from './extension.ts'
+import { PUBLISHED_SUFFIX } from './names.ts'
 import { isCutOff } from './networks.ts'
 
 export interface ContainerPort {
@@ -126,7 +128,7 @@ function buildPublishingObjects(context: ServiceContext, ports: readonly Publish
     }),
   ]
   const targets = unique(ports, isSamePort).map(({ containerPort, protocol }) => ({ protocol, port: containerPort }))
-  const metadata = objectMetadata(context, `${context.objectName}-published`)
+  const metadata = objectMetadata(context, `${context.objectName}${PUBLISHED_SUFFIX}`)
   return [...services.flat(), buildOpenPortsPolicy(metadata, context.labels, targets)]
 }
 

@@ -29,9 +29,9 @@ export function listServices({ objects }: Revision): Set<string> {
 /** Undefined for a task that is still deployed in this version, which thus keeps its result and its log. */
 function restoreService(workload: ApiObject, revision: Revision, state: ProjectState): DesiredService | undefined {
   const label = serviceName(workload) ?? ''
-  const { name = label, limits = {} } = revision.settings[label] ?? {}
+  const { name = label, limits = {}, profiles } = revision.settings[label] ?? {}
   const objects = revision.objects.filter((object) => serviceName(object) === label && !isServiceWorkload({ object }))
-  const service = { name, workload, objects, limits, dependsOn: listDependencies(name, revision) }
+  const service = { name, workload, objects, limits, profiles, dependsOn: listDependencies(name, revision) }
   if (!isTask(name, revision)) return service
   const deployed = state.own.find(({ object }) => objectKey(object) === objectKey(workload))
   if (deployed && readConfigHash(deployed.object) === readConfigHash(workload)) return undefined

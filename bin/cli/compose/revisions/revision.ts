@@ -11,7 +11,7 @@ import { isServiceWorkload, objectKey, objectsOf, type ProjectState, serviceName
 import { listContainers, type ServiceContainer } from '../service-state.ts'
 
 /** By the label value of each service, the settings of its rollout, which its objects do not contain. */
-export type RolloutSettings = Readonly<Record<string, Pick<ServicePlan, 'name' | 'dependsOn' | 'limits'>>>
+export type RolloutSettings = Readonly<Record<string, Pick<ServicePlan, 'name' | 'dependsOn' | 'limits' | 'profiles'>>>
 
 export interface Revision {
   /** The manifests, except for the Namespace, the claims and the Secrets. */
@@ -104,9 +104,9 @@ function listResultingManifests(plan: ProjectPlan): ApiObject[] {
 
 function listSettings({ services }: ProjectPlan): RolloutSettings {
   return Object.fromEntries(
-    services.map(({ name, workload, declaredDependencies: dependsOn, limits }) => [
+    services.map(({ name, workload, declaredDependencies: dependsOn, limits, profiles }) => [
       serviceName(workload.object),
-      { name, dependsOn, limits },
+      { name, dependsOn, limits, ...(profiles && { profiles }) },
     ]),
   )
 }

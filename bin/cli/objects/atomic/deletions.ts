@@ -1,13 +1,13 @@
 /** Deletes objects as part of a transaction, and recreates them when it is reverted. */
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
-import { collectionPath, objectPath, qualifiedName } from '../../../../lib/client/resources.ts'
+import { collectionPath, objectPath } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/history/content.ts'
 import { restoredObject } from '../../../../lib/history/restore.ts'
 import { fieldManagerOf } from '../../../../lib/manifests/apply-object.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { describeFailure } from '../../client/api.ts'
 import { readObjectIfExists } from '../../client/objects.ts'
-import { formatReference, type Reference } from '../../client/reference.ts'
+import { formatReference, formatSubject, type Reference } from '../../client/reference.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
 import { printOutcome } from '../apply.ts'
@@ -40,22 +40,21 @@ export async function deleteAndWait(transaction: Transaction, target: Listed, un
     await session.api
       .request('DELETE', objectPath(type, name, namespace), { body, signal: writeSession.signal })
       .catch(ignoreApiError(404))
-    await printOutcome(session, { line: `${qualifiedName(type, name)} deleted`, notes: [], isFailed: false }, options)
+    await printOutcome(session, { result: { type, name, outcome: 'deleted' }, notes: [], isFailed: false }, options)
   }
   if (!(await waitUntilGone(session, target, untilMs)))
-    throw new Error(`timed out waiting until ${formatReference(target)} is gone; "flotilla status" shows what holds it`)
+    throw new Error(
+      `timed out waiting until ${formatSubject(session, target)} is gone; "flotilla status" shows what holds it`,
+    )
 }
 
 /** Waits while the object is being deleted. Returns false at the deadline. */
-export async function waitUntilGone(
-  { api, out, signal }: Session,
-  target: Reference,
-  untilMs: number,
-): Promise<boolean> {
+export async function waitUntilGone(session: Session, target: Reference, untilMs: number): Promise<boolean> {
+  const { api, out, signal } = session
   const read = () => readObjectIfExists(api, target.type, target.name, { namespace: target.namespace, signal })
   for (let checks = 0; (await retryTransient(signal, read, { untilMs }))?.metadata.deletionTimestamp; checks++) {
     if (performance.now() >= untilMs) return false
-    if (checks === 0) out.note(`  waiting until ${formatReference(target)} is gone`)
+    if (checks === 0) out.note(`  waiting until ${formatSubject(session, target)} is gone`)
     await sleep(systemClock, POLL_MS, signal)
     signal.throwIfAborted()
   }
@@ -75,7 +74,7 @@ export async function recreateDeleted(
     )
     const result = { change, ...outcome }
     results.push(result)
-    if (result.outcome !== 'unchanged') transaction.session.out.note(describeResult(result))
+    if (result.outcome !== 'unchanged') transaction.session.out.note(describeResult(transaction.session, result))
   }
   return results
 }

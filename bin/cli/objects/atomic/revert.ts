@@ -14,7 +14,7 @@ import { UNITS_NAMESPACE } from '../../../../lib/workloads/disruption.ts'
 import { describeFailure } from '../../client/api.ts'
 import { warnIfForbidden } from '../../client/forbidden.ts'
 import { listObjects, readObjectIfExists } from '../../client/objects.ts'
-import { formatReference, type Reference } from '../../client/reference.ts'
+import { formatReference, formatSubject, type Reference } from '../../client/reference.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
 import { hasPods, isSameType } from '../../workloads/members.ts'
@@ -125,7 +125,8 @@ export function createReverter(
       open.delete(change)
       results.set(change, result)
       done.push(result)
-      if (result.outcome !== 'unchanged' && result.outcome !== 'failed') session.out.note(describeResult(result))
+      if (result.outcome !== 'unchanged' && result.outcome !== 'failed')
+        session.out.note(describeResult(session, result))
     }
     return done
   }
@@ -137,7 +138,7 @@ export function createReverter(
       for (const { change, isFinal } of failures()) if (!isFinal) open.add(change)
       await revert(() => true)
     }
-    for (const failure of failures()) session.out.note(describeResult(failure))
+    for (const failure of failures()) session.out.note(describeResult(session, failure))
     return [...results.values()]
   }
   return { revert, finish }
@@ -146,8 +147,8 @@ export function createReverter(
 /** Stops the retries of a transient error, which is its cause. */
 class RepeatedError extends Error {}
 
-export function describeResult({ change, outcome, notes }: Reverted): string {
-  const name = formatReference(change)
+export function describeResult(session: Session, { change, outcome, notes }: Reverted): string {
+  const name = formatSubject(session, change)
   if (outcome === 'failed') return `${name} was not reverted: ${notes.join('\n  ')}`
   return `${name} ${[outcome, ...notes].join(outcome === 'kept' ? ': ' : '; ')}`
 }

@@ -3,7 +3,7 @@
 import { knownType, STATEFUL_SETS } from '../../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { describeFailure } from '../../client/api.ts'
-import { formatReference, type Reference } from '../../client/reference.ts'
+import { formatReference, formatSubject, type Reference } from '../../client/reference.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
 import { type Instance, readInstances } from '../../workloads/instances.ts'
@@ -115,7 +115,8 @@ async function waitForRecovery(
   const notRestored = new Set(having('kept', 'failed').map(formatReference))
   const targets = baseline.healthy.filter((each) => !notRestored.has(formatReference(each)))
   const names = new Set(targets.map(formatReference))
-  for (const each of baseline.unhealthy) out.note(`${formatReference(each)} was not healthy before the apply either`)
+  for (const each of baseline.unhealthy)
+    out.note(`${formatSubject(session, each)} was not healthy before the apply either`)
   const repair = createRepair(session, {
     statefulSets: having('restored').filter(({ type }) => isSameType(type, STATEFUL_SETS)),
     readers: baseline.readers,

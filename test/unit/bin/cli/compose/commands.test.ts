@@ -37,6 +37,20 @@ test("--entrypoint is split like a shell's line, and drops the service's command
   assert.throws(() => override("sh -c 'echo"), /lacks a closing '/)
 })
 
+test('run -v takes a named volume of the project, and replaces the mount at its path', () => {
+  const project = {
+    services: { web: { volumes: [{ type: 'tmpfs', target: '/data' }] } },
+    volumes: { data: { name: 'shop_data' } },
+    substitutedWords: new Map(),
+  } as unknown as ComposeProject
+  const mount = (text: string) =>
+    withOverrides(project, 'web', { command: [], variables: [], volume: [text] }).services.web?.volumes
+  for (const text of ['data:/data:ro', 'shop_data:/data/:ro'])
+    assert.equal(mount(text), [{ type: 'volume', source: 'data', target: '/data', read_only: true }])
+  assert.throws(() => mount('./backup:/backup'), /is not a volume of the active services \(data\)/)
+  assert.throws(() => mount('data'), /expected VOLUME:/)
+})
+
 test('run tells a second server from a client', () => {
   const repeats = (command: string[]) => repeatsServer({ command: ['app', 'serve'] }, { command, variables: [] })
   for (const command of [[], ['-c', 'fsync=off'], ['/usr/bin/postgres'], ['app', 'serve']]) assert.ok(repeats(command))
