@@ -163,7 +163,7 @@ step('a deleted run fails although its program exits with 0, and a detached one 
   assert.is((await runCommand(['delete', 'pods', '-l', ONE_OFF_LABEL], tenant)).code, 0)
   const { code, stderr } = await running.ended
   assert.is(code, 1)
-  assert.match(stderr, 'the command may be incomplete')
+  assert.match(stderr, 'the command may be incomplete', stderr)
   const hasFailed = async () => JSON.stringify(await listOneOffs('jobs')).includes('BackoffLimitExceeded')
   await until(hasFailed, { what: 'the failure of the detached run' })
   assert.equal(await listOneOffs('pods'), [])
@@ -175,7 +175,7 @@ step('a lost connection fails run, and leaves its only container running', async
   await fleet.restartServer()
   const { code, stderr } = await running.ended
   assert.is(code, 1)
-  assert.match(stderr, 'the command may still be running')
+  assert.match(stderr, 'the command may still be running', stderr)
   await until(() => outputOf('ps -aq --status running'), { what: 'the running container' })
   assert.is((await listOneOffs('pods')).length, 1)
 })

@@ -96,7 +96,13 @@ async function attachToJob(context: Context, streams: StreamOptions): Promise<nu
     return code
   } catch (cause) {
     attachment.signal.throwIfAborted()
-    if (cause instanceof ProjectError || !(await mayBeRunning(context, cause))) throw cause
+    if (cause instanceof ProjectError) throw cause
+    const phase = await readPod(context).then(phaseOf, () => 'Unknown')
+    // The agent may remove a deleted pod's container before the session has read its exit code.
+    if (phase === 'Deleted') throw new ProjectError(describeStop(), { cause })
+    // After a lost connection, the pod's status may not show the start yet.
+    const mayBeRunning = cause instanceof ConnectionLostError || phase === 'Running' || phase === 'Unknown'
+    if (!mayBeRunning) throw cause
     // A migration must not be killed because of a network failure.
     context.keepsRunning = true
     const logs = `flotilla logs -f pod/${metadata.namespace}/${metadata.name}`
@@ -117,9 +123,11 @@ async function confirmSuccess(context: Context): Promise<void> {
   const { signal } = context.session
   const options = { what: "reading the container's result", timeoutMs: STATUS_TIMEOUT_MS, everyMs: POLL_MS, signal }
   const { pod } = await waitFor(readEnded, options)
-  if (pod?.status?.phase === 'Succeeded' && !pod.metadata.deletionTimestamp) return
-  const reason = pod?.status?.message ?? 'a drain, a shutdown or a deletion'
-  throw new ProjectError(`the container was stopped (${reason}), so the command may be incomplete`)
+  if (phaseOf(pod) !== 'Succeeded') throw new ProjectError(describeStop(pod?.status?.message))
+}
+
+function describeStop(reason = 'a drain, a shutdown or a deletion'): string {
+  return `the container was stopped (${reason}), so the command may be incomplete`
 }
 
 function hasStarted({ status }: Pod): boolean {
@@ -127,13 +135,8 @@ function hasStarted({ status }: Pod): boolean {
   return (running ?? terminated) !== undefined
 }
 
-async function mayBeRunning(context: Context, failure: unknown): Promise<boolean> {
-  // The pod's status may not show the start yet.
-  if (failure instanceof ConnectionLostError) return true
-  return await readPod(context).then(
-    (pod) => pod?.status?.phase === 'Running',
-    () => true,
-  )
+function phaseOf(pod: Pod | undefined): string | undefined {
+  return pod === undefined || pod.metadata.deletionTimestamp ? 'Deleted' : pod.status?.phase
 }
 
 async function readPod({ session: { api, signal }, job: { metadata } }: Context): Promise<Pod | undefined> {
