@@ -39,9 +39,7 @@ async function compose(project: DeployedProject, line: string, expectedCode = 0)
   const selection = line.startsWith('rollback')
     ? `-p ${basename(project.directory)}`
     : `-f ${join(project.directory, 'compose.yaml')}`
-  const { code, stdout, stderr } = await project.flotilla(
-    `compose ${selection} ${line}${line.startsWith('up') ? ' -d' : ''}`,
-  )
+  const { code, stdout, stderr } = await project.flotilla(`compose ${selection} ${line}`)
   assert.is(code, expectedCode, stdout + stderr)
   return stderr
 }
@@ -117,12 +115,12 @@ test('up and down change only the selected services, and a forced recreation hap
   await compose(project, `up web ${WAIT}`)
   assert.is(await readVersions(project), 'db=1 web=1')
   assert.match(await compose(project, `up web --no-deps --force-recreate ${WAIT}`), 'will restart: web\n')
-  assert.match(await compose(project, 'up web'), 'is up to date')
+  assert.match(await compose(project, `up web ${WAIT}`), 'is up to date')
 
   write('2')
   assert.not.match(await compose(project, `up --no-recreate --scale web=2 ${WAIT}`), 'will restart')
   assert.is((await project.pods('web')).length, 2)
-  await compose(project, 'up web --no-deps')
+  await compose(project, `up web --no-deps ${WAIT}`)
   assert.is(await readVersions(project), 'db=1 other=2 web=2')
   await compose(project, 'down web')
   assert.equal(await project.names('services'), ['Service/db', 'Service/other'])
