@@ -6,7 +6,7 @@
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
-import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
+import { isServiceObject } from '../../crds/kubernetes/compose-labels.ts'
 import { Deployment, Job, type Lease, Namespace, type Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
@@ -34,7 +34,7 @@ interface Options extends ControllerDeps {
 const DISPLACEMENT = 'flotilla.dev/compose-displacement'
 
 function projectNamespace(object: Readonly<ApiObject> | undefined): string | undefined {
-  return object && isComposeObject(object) ? object.metadata.namespace : undefined
+  return object && isServiceObject(object) ? object.metadata.namespace : undefined
 }
 
 export function createComposeRecovery(options: Options): Runnable {

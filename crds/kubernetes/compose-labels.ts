@@ -25,6 +25,11 @@ export function isComposeObject({ metadata }: LabeledObject): boolean {
   return metadata.labels?.[MANAGED_BY_LABEL] === MANAGED_BY
 }
 
+/** Excludes the objects of `compose run`, whose command must never run twice. */
+export function isServiceObject(object: LabeledObject): boolean {
+  return isComposeObject(object) && object.metadata.labels?.[ONE_OFF_LABEL] === undefined
+}
+
 /** Whether a selector matches only pods of Compose projects. Those of `flotilla expose service/NAME` do too. */
 export function selectsComposePods(matchLabels: Readonly<Record<string, string>> | undefined): boolean {
   return matchLabels?.[MANAGED_BY_LABEL] === MANAGED_BY

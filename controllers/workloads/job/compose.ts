@@ -1,5 +1,5 @@
 /** The rules by which the Job of a Compose service differs from others: only a container's own exit counts. Pure. */
-import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
+import { isServiceObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { listAnnotation, RESTART_POLICY } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { START_EXITED } from '../../../crds/kubernetes/well-known-keys.ts'
@@ -11,13 +11,13 @@ import { isTracked } from './tracking-finalizer.ts'
 
 /** The pod has no result, whatever its exit code, and is replaced without a backoff. */
 export function wasInterrupted(pod: Readonly<Pod>): boolean {
-  if (!isComposeObject(pod) || hasExitedByItself(pod)) return false
+  if (!isServiceObject(pod) || hasExitedByItself(pod)) return false
   return pod.metadata.deletionTimestamp !== undefined || findDisruptionTarget(pod.status) !== undefined
 }
 
 /** As for a Deployment, the replacement need not wait for a lost machine unless both pods could write the same data. */
 export function mayFailOver(pod: Readonly<Pod>): boolean {
-  if (!isComposeObject(pod) || !isOnLostMachine(pod)) return false
+  if (!isServiceObject(pod) || !isOnLostMachine(pod)) return false
   return !writableVolumes(pod).some(
     ({ persistentVolumeClaim, nfs, hostPath }) => persistentVolumeClaim ?? nfs ?? hostPath,
   )
@@ -25,13 +25,13 @@ export function mayFailOver(pod: Readonly<Pod>): boolean {
 
 /** A failed pod is neither replaced nor stops the others, and the Job fails once all have exited. */
 export function hasIndependentPods(job: Readonly<Job>): boolean {
-  return isComposeObject(job) && job.spec.backoffLimit === 0
+  return isServiceObject(job) && job.spec.backoffLimit === 0
 }
 
 /** False if the agent limits the retries, or if the latest restart was no retry. */
 export function areRestartsRetries(pod: Readonly<Pod>): boolean {
   if (pod.metadata.annotations?.[RESTART_POLICY] !== undefined) return false
-  const containers = isComposeObject(pod) ? (pod.status?.containerStatuses ?? []) : []
+  const containers = isServiceObject(pod) ? (pod.status?.containerStatuses ?? []) : []
   return !containers.some(({ lastState }) => isInterruption(lastState?.terminated?.reason))
 }
 
@@ -43,7 +43,7 @@ export interface Rerun {
 
 /** Takes back the exits that `START_EXITED` names. The others are counted anew, so that a repetition changes nothing. */
 export function planRerun(job: Readonly<Job>, pods: readonly Readonly<Pod>[]): Rerun | undefined {
-  const requested = isComposeObject(job) ? listAnnotation(job, START_EXITED) : []
+  const requested = isServiceObject(job) ? listAnnotation(job, START_EXITED) : []
   const exited = pods.filter((pod) => hasExitedByItself(pod) && !pod.metadata.deletionTimestamp)
   const repeated = exited.filter(({ metadata }) => requested.includes(metadata.uid ?? ''))
   if (repeated.length === 0) return undefined

@@ -6,6 +6,8 @@ import { repeatsServer, withOverrides } from '../../../../../bin/cli/compose/com
 import { projectLabels } from '../../../../../bin/cli/compose/mapping/names.ts'
 import type { ComposeProject } from '../../../../../bin/cli/compose/schema.ts'
 import { createProgram } from '../../../../../bin/program.ts'
+import { wasInterrupted } from '../../../../../controllers/workloads/job/compose.ts'
+import { ONE_OFF_LABEL } from '../../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../../crds/kubernetes/index.ts'
 import { createLineParser } from '../../../../support/commands/parse.ts'
 
@@ -55,6 +57,12 @@ test('run tells a second server from a client', () => {
   const repeats = (command: string[]) => repeatsServer({ command: ['app', 'serve'] }, { command, variables: [] })
   for (const command of [[], ['-c', 'fsync=off'], ['/usr/bin/postgres'], ['app', 'serve']]) assert.ok(repeats(command))
   for (const command of [['psql'], ['app', 'migrate'], ['postgres', '--version']]) assert.not.ok(repeats(command))
+})
+
+test("the Job controller replaces a service's evicted pod, but not that of run", () => {
+  const evicted = (labels: object) => ({ metadata: { labels, deletionTimestamp: '2026-01-01T00:00:00Z' } }) as Pod
+  assert.ok(wasInterrupted(evicted(projectLabels('shop'))))
+  assert.not.ok(wasInterrupted(evicted({ ...projectLabels('shop'), [ONE_OFF_LABEL]: 'web' })))
 })
 
 test('the server lets exec choose its user only in a Compose pod that may run as root', () => {
