@@ -4,6 +4,7 @@ import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import { createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
+import { IMAGE_TRIGGER } from '../../lib/restic/images.ts'
 import { NOT_ENABLED, READ_ONLY, type Repository, recordTask, withKey } from '../../lib/restic/repository.ts'
 import { restic } from '../../lib/restic/run.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
@@ -131,7 +132,7 @@ export class RepositoryManager {
       this.#serialize(async () => {
         const object = findRepositoryObject(registry)
         if (object === undefined) return DONE
-        if (this.#isUploadDue(object, Date.now())) await this.#upload(attempt.signal)
+        await this.#uploadIfDue(object, attempt.signal)
         await this.#publishWarning(attempt.signal)
         return { requeueAfterMs: Math.min(POLL_MS, this.#intervalMs) }
       })
@@ -174,22 +175,24 @@ export class RepositoryManager {
     await patchRepositoryStatus(registry, { status: { serverBackup: { warning: null } } })
   }
 
-  #isUploadDue({ spec, status }: BackupRepository, nowMs: number): boolean {
-    if (spec.suspend || spec.readOnly) return false
+  async #uploadIfDue({ spec, status }: BackupRepository, signal: AbortSignal): Promise<void> {
+    if (spec.suspend || spec.readOnly) return
+    const { registry, pki } = this.#deps
     const { lastAttemptTime = '', error } = status?.serverBackup ?? {}
     const attemptedMs = Date.parse(lastAttemptTime) || 0
-    if (nowMs - attemptedMs >= (error ? RETRY_MS : this.#intervalMs)) return true
-    if (!error && this.#uploadedCaHash !== this.#deps.pki.caHash) return true
-    const { registry } = this.#deps
-    return haveVolumesChanged(registry, attemptedMs, nowMs) || hasNewImageBackup(registry, attemptedMs, nowMs)
+    const nowMs = Date.now()
+    const isScheduled = nowMs - attemptedMs >= (error ? RETRY_MS : this.#intervalMs)
+    const hasNewCa = !error && this.#uploadedCaHash !== pki.caHash
+    if (isScheduled || hasNewCa || haveVolumesChanged(registry, attemptedMs, nowMs)) await this.#upload(signal)
+    else if (hasNewImageBackup(registry, attemptedMs, nowMs)) await this.#upload(signal, IMAGE_TRIGGER)
   }
 
   /** Records the outcome in the status, and returns whether the upload succeeded. */
-  #upload(signal: AbortSignal): Promise<boolean> {
+  #upload(signal: AbortSignal, trigger?: string): Promise<boolean> {
     const { registry, pki } = this.#deps
     const upload = async (): Promise<void> => {
       const { caHash } = pki
-      await uploadServerBackup(readRepository(registry), this.#deps, signal)
+      await uploadServerBackup(readRepository(registry), this.#deps, signal, trigger)
       this.#uploadedCaHash = caHash
     }
     return recordTask('serverBackup', signal, upload, (patch) => patchRepositoryStatus(registry, patch))

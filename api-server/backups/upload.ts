@@ -23,7 +23,12 @@ import { ensureFleetKey } from './fleet-key.ts'
 import type { BackupDeps } from './index.ts'
 import { takeBackup } from './take.ts'
 
-export async function uploadServerBackup(repository: Repository, deps: BackupDeps, signal: AbortSignal): Promise<void> {
+export async function uploadServerBackup(
+  repository: Repository,
+  deps: BackupDeps,
+  signal: AbortSignal,
+  trigger?: string,
+): Promise<void> {
   const directory = new BackupDirectory(join(deps.dataDir, 'backup-upload'), '')
   const clean = () => rm(directory.path, { recursive: true, force: true })
   try {
@@ -35,13 +40,8 @@ export async function uploadServerBackup(repository: Repository, deps: BackupDep
     await deps.registry.cacheSync.ensure()
     const images = encodeImageList([...imagesBefore, ...listLoadedImages(deps.registry)])
     const feed = (input: Writable) => pipeline(createReadStream(path), input, { end: false })
-    const args = [
-      'backup',
-      '--stdin',
-      '--stdin-filename',
-      SERVER_SOURCE,
-      ...tagOptions({ source: SERVER_SOURCE, images }),
-    ]
+    const tags = tagOptions({ source: SERVER_SOURCE, images, trigger })
+    const args = ['backup', '--stdin', '--stdin-filename', SERVER_SOURCE, ...tags]
     await restic(repository, args, { signal, feed, onLine: () => {} })
   } finally {
     await clean()

@@ -8,7 +8,10 @@ import type { Snapshot, SnapshotTags } from './snapshots.ts'
 
 /** The only file of a snapshot, which `docker load` accepts. */
 export const IMAGE_FILE = 'image.tar'
+export const IMAGE_TRIGGER = 'image'
 
+/** The default interval of the server's scheduled backups. */
+const REGULAR_INTERVAL_MS = 6 * 3_600_000
 const SEPARATOR = '.'
 /** An empty tag would be omitted, like that of a server that does not record its images. */
 const NO_IMAGES = 'none'
@@ -25,6 +28,19 @@ export function encodeImageList(images: readonly Readonly<LoadedImage>[]): strin
 
 export function findImageSnapshot(snapshots: readonly Snapshot[], id: string): Snapshot | undefined {
   return snapshots.find(({ image, isRewritten }) => image === id && !isRewritten)
+}
+
+/**
+ * Omits the server's backups that only an image caused, so that deployments do not use up `keepLast`. Each of them also
+ * postpones the next scheduled backup, so one per interval takes its place. Both lists are newest first.
+ */
+export function selectRegularBackups(serverSnapshots: readonly Snapshot[]): Snapshot[] {
+  const regular: Snapshot[] = []
+  for (const snapshot of serverSnapshots.toReversed()) {
+    const gapMs = snapshot.timeMs - (regular.at(-1)?.timeMs ?? 0)
+    if (snapshot.trigger !== IMAGE_TRIGGER || gapMs >= REGULAR_INTERVAL_MS) regular.push(snapshot)
+  }
+  return regular.toReversed()
 }
 
 /** The snapshots of the images that neither the fleet nor any backup of its server has a record of. */

@@ -39,6 +39,8 @@ const Tags = z.object({
   imageSince: z.string().optional(),
   /** The loaded images that a server's backup has records of. Release 0.4.0 does not write it. */
   images: z.string().optional(),
+  /** `IMAGE_TRIGGER` if only the upload of an image caused this backup of the server. */
+  trigger: z.string().optional(),
 })
 export type SnapshotTags = Readonly<z.output<typeof Tags>>
 

@@ -19,7 +19,8 @@ import { createController, createTrigger, DONE, type Reconcile } from '../../../
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
 import { applyRules, explainRetention, selectExpired } from '../../../lib/restic/expiry.ts'
-import { SERVER_SOURCE } from '../../../lib/restic/snapshots.ts'
+import { selectRegularBackups } from '../../../lib/restic/images.ts'
+import { SERVER_SOURCE, type Snapshot } from '../../../lib/restic/snapshots.ts'
 import type { Catalog } from './catalog.ts'
 import { findSourceMetadata, patchRepositoryStatus, type RepositoryDeps } from './context.ts'
 
@@ -114,12 +115,18 @@ export function planDeletions(catalog: Catalog, state: RetentionState): Deletion
     const { snapshotID, snapshotTime } = backup.status ?? {}
     return snapshotID ? [expire(backupSourceKey(backup), snapshotID, snapshotTime)] : []
   })
-  const keptServers = applyRules(catalog.serverSnapshots, findRetention(SERVER_SOURCE, state), ({ timeMs }) => timeMs)
+  const keptServers = selectKeptServers(catalog.serverSnapshots, findRetention(SERVER_SOURCE, state))
   const servers = catalog.serverSnapshots
     .filter((snapshot) => !keptServers.has(snapshot) && !isNewlyFound(SERVER_SOURCE, snapshot.timeMs, state))
     .map(({ id, timeMs }) => expire(SERVER_SOURCE, id, new Date(timeMs).toISOString()))
   const leftovers = catalog.leftoverIDs.map((snapshotID) => ({ snapshotID, reason: 'not part of a valid backup' }))
   return [...volumes, ...servers, ...leftovers]
+}
+
+function selectKeptServers(snapshots: readonly Snapshot[], retention: Retention): Set<Snapshot> {
+  const keep = (series: readonly Snapshot[]): Iterable<Snapshot> =>
+    applyRules(series, retention, ({ timeMs }) => timeMs).keys()
+  return new Set([...keep(snapshots), ...keep(selectRegularBackups(snapshots))])
 }
 
 function findRetention(source: string, { retentions }: RetentionState): Retention {

@@ -20,7 +20,7 @@ import {
 } from '../../../crds/index.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
-import { IMAGE_FILE } from '../../../lib/restic/images.ts'
+import { IMAGE_FILE, IMAGE_TRIGGER } from '../../../lib/restic/images.ts'
 import { loadRepository, type Repository } from '../../../lib/restic/repository.ts'
 import { restic } from '../../../lib/restic/run.ts'
 import { listSnapshots, type Snapshot, tagOptions } from '../../../lib/restic/snapshots.ts'
@@ -141,6 +141,12 @@ step('the images that workloads use are uploaded once, and share their data', as
   const files = readdirSync(directory, { recursive: true, encoding: 'utf8' })
   const storedBytes = files.reduce((sum, file) => sum + statSync(join(directory, file)).size, 0)
   assert.ok(storedBytes < 1.4 * FILLER_BYTES, `${storedBytes} bytes`)
+})
+
+step('a backup of the server follows', async () => {
+  const hasFollowed = async (): Promise<boolean> =>
+    (await listSnapshots(repository, { signal })).some(({ trigger }) => trigger === IMAGE_TRIGGER)
+  await until(hasFollowed, { what: "the server's backup", ...SLOW })
 })
 
 step('a failing upload is a problem until it succeeds', async () => {

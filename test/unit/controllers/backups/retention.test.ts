@@ -12,6 +12,8 @@ import {
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
 import type { Copy } from '../../../../lib/data-copies/copies.ts'
 import { explainRetention, selectExpired } from '../../../../lib/restic/expiry.ts'
+import { IMAGE_TRIGGER } from '../../../../lib/restic/images.ts'
+import type { Snapshot } from '../../../../lib/restic/snapshots.ts'
 import { completedBackup as backup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
 
 const test = suite('backup retention')
@@ -105,6 +107,20 @@ test('backups that a fleet finds in the repository stay for a day', () => {
     planDeletions(catalog, { retentions, copies: [], nowMs: Date.parse(time) }).map(({ snapshotID }) => snapshotID)
   assert.equal(plan('2026-03-05T23:00:00Z'), ['05T01'])
   assert.equal(plan('2026-03-06T00:00:00Z'), ['05T01', '01T00'])
+})
+
+test("hourly deployments do not displace the server's earlier backups", () => {
+  const retentions = new Map([['server', { ...TRACKED, source: 'server', requested: { keepLast: 3 } }]])
+  let serverSnapshots: Snapshot[] = []
+  for (let hour = 0; hour <= 12; hour++) {
+    const timeMs = Date.parse(TRACKED.sinceTime) + hour * 3_600_000
+    const trigger = hour < 2 ? undefined : IMAGE_TRIGGER
+    serverSnapshots.unshift({ id: String(hour), timeMs, hostname: 'server', paths: [], trigger })
+    const catalog = { backups: [], serverSnapshots, imageSnapshots: [], leftoverIDs: [], unsavedVerdicts: [] }
+    const deletions = planDeletions(catalog, { retentions, copies: [], nowMs: timeMs })
+    serverSnapshots = serverSnapshots.filter(({ id }) => !deletions.some(({ snapshotID }) => snapshotID === id))
+  }
+  assert.is(serverSnapshots.map(({ id }) => id).join(), '12,11,10,7,1,0')
 })
 
 function listReasons(backups: VolumeBackup[], retention: Retention, ...copies: Copy[]): string[] {
