@@ -1,4 +1,4 @@
-// extended, deadline: 180 s
+// extended, deadline: 300 s
 /** Loaded images on their way between Docker and a restic repository. */
 import { randomBytes } from 'node:crypto'
 import { readdirSync, statSync } from 'node:fs'
@@ -24,6 +24,7 @@ import { IMAGE_FILE, IMAGE_TRIGGER } from '../../../lib/restic/images.ts'
 import { loadRepository, type Repository } from '../../../lib/restic/repository.ts'
 import { restic } from '../../../lib/restic/run.ts'
 import { listSnapshots, type Snapshot, tagOptions } from '../../../lib/restic/snapshots.ts'
+import { readImageId } from '../../../node-agent/images/local-store.ts'
 import { type Storage, startRestServer } from '../../support/backup-repository.ts'
 import { runCommand } from '../../support/cli.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
@@ -114,7 +115,9 @@ async function awaitSnapshotID(snapshotID: string | undefined): Promise<void> {
 test.before(async () => {
   directory = tempDir()
   storage = await startRestServer('127.0.0.1', directory)
-  m1 = await startPodMachine({ network: 'shared', store: 'embedded' })
+  const usesContainerd = process.env.FLOTILLA_TEST_IMAGE_STORE === 'containerd'
+  const options = usesContainerd ? ['--feature', 'containerd-snapshotter=true'] : []
+  m1 = await startPodMachine({ network: 'shared', store: 'embedded', options })
   controllers = startControllers()
   await flotilla(`backups enable ${storage.flags.join(' ')}`)
   repository = await loadRepository(m1.admin, signal)
@@ -185,7 +188,7 @@ step('a lost image returns from a read-only repository, with its owner', async (
   await until(() => m1.loadedImages.heldIds().includes(id), { what: 'the retry', ...SLOW })
   await m1.waitForPod('web', isReady)
   const { Id, Config } = await m1.dockerd.engine.docker.getImage(REFERENCE).inspect()
-  assert.equal([Id, Config.Labels[IMAGE_OWNER_LABEL]], [id, 'default'])
+  assert.equal([await readImageId(m1.dockerd.engine, Id, signal), Config.Labels[IMAGE_OWNER_LABEL]], [id, 'default'])
 })
 
 step('a removed image expires with the last backup of the server that lists it', async () => {
