@@ -16,20 +16,17 @@ import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
-import type { ImageInfo } from '../pods/engine.ts'
+import type { ImageResolver } from '../pods/images.ts'
 import { type ContextOptions, createImageContext, type ImageContext } from './context.ts'
-import type { CheckMode } from './integrity/checker.ts'
-import { type ImageIntegrity, RepairError } from './integrity/index.ts'
+import { RepairError } from './integrity/index.ts'
 import { openInventory } from './inventory.ts'
 import { removeReplacedBuilds, saveImage } from './local-store.ts'
 import { type PullOptions, pullAhead } from './pull-ahead.ts'
 import { type LoadOptions, receiveArchive } from './receive.ts'
 import { syncImages } from './reconciler.ts'
-import { type RecordImageEvent, resolveLoadedImage } from './resolve.ts'
+import { resolveLoadedImage } from './resolve.ts'
 
-export interface LoadedImages extends Runnable {
-  /** Also covers the images that are not loaded ones. */
-  readonly integrity: ImageIntegrity
+export interface LoadedImages extends Runnable, ImageResolver {
   /** The IDs of the images that this machine can send to others. */
   heldIds(): string[]
   /** Takes Docker's ID. */
@@ -42,11 +39,7 @@ export interface LoadedImages extends Runnable {
   pull(options: PullOptions, signal: AbortSignal): Promise<PullResult>
   /** Calls `onChange` when an image or a name arrives or goes, until the returned function is called. */
   subscribe(onChange: () => void): () => void
-  /** Returns a function that reports whether this name has since been given to another build, or was repaired. */
-  trackName(name: string): () => boolean
   onMachineChange(machine: Readonly<Machine>): void
-  /** See `resolveLoadedImage`. Rejects with a ContainerError if the image is unavailable. */
-  resolve(name: string, recordEvent: RecordImageEvent, mode?: CheckMode): Promise<ImageInfo | undefined>
   /** See `receiveArchive`. */
   receive(archive: Readable, load: LoadOptions, signal: AbortSignal): Promise<readonly string[]>
   /** Rejects unless the image was loaded or copied to this machine, and is intact. */

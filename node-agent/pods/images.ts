@@ -5,9 +5,8 @@ import { canRun } from '../../lib/images/holders.ts'
 import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import type { LoadedImages } from '../images/index.ts'
 import type { CheckMode } from '../images/integrity/checker.ts'
-import { describeDamage, RepairError } from '../images/integrity/index.ts'
+import { describeDamage, type ImageIntegrity, RepairError } from '../images/integrity/index.ts'
 import { findImageId, isFromRegistry } from '../images/integrity/names.ts'
 import type { RecordImageEvent } from '../images/resolve.ts'
 import { machineArchitecture } from '../machine/facts.ts'
@@ -25,10 +24,19 @@ const serializeSandboxBuilds = limiter(1)
 
 type ImageUse = Pick<PodContainer, 'image' | 'imagePullPolicy'>
 
+export interface ImageResolver {
+  /** Also covers the images that are not loaded ones. */
+  readonly integrity: ImageIntegrity
+  /** Returns a function that reports whether this name has since been given to another build, or was repaired. */
+  trackName(name: string): () => boolean
+  /** See `resolveLoadedImage`. Rejects with a ContainerError if the image is unavailable. */
+  resolve(name: string, recordEvent: RecordImageEvent, mode?: CheckMode): Promise<ImageInfo | undefined>
+}
+
 export interface ImageSources {
   readonly onPulled: (id: string) => void
   /** Without it, images come only from registries, and are not verified. */
-  readonly loadedImages?: Pick<LoadedImages, 'resolve' | 'trackName' | 'integrity'> | undefined
+  readonly loadedImages?: ImageResolver | undefined
 }
 
 interface ImageCallbacks extends ImageSources {

@@ -2,7 +2,6 @@
 /** A tenant deploys Django with a worker, a migration, PostgreSQL and nginx from two checkouts, while orders arrive. */
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
 import { startUserDocker, type UserDocker, writeFiles, writeProject } from '../../support/compose.ts'
@@ -23,7 +22,7 @@ const DJANGO: Packages = {
   packages: ['python3-django', 'python3-gunicorn', 'python3-psycopg2', 'busybox'],
 }
 const DEPLOYMENTS = 10
-const ORDER_INTERVAL_MS = 100
+const OPERATION_TIMEOUT_MS = 1_500_000
 const TIMEOUT_MS = 30_000
 
 tolerateSlowHost()
@@ -67,16 +66,17 @@ async function placeOrder(address = fleet.machines[0]?.address): Promise<number>
   return Number(body)
 }
 
-/** One client for each machine places orders, without retries, while `operation` runs. */
+/** Two clients for each machine place orders, without retries, while `operation` runs. */
 async function expectNoFailedOrder(operation: () => Promise<unknown>): Promise<void> {
   const failures: string[] = []
   const ordersBefore = acknowledgedOrders
   let isFinished = false
-  const clients = fleet.machines.map(async ({ name, address }) => {
-    while (!isFinished) {
+  const clients = [...fleet.machines, ...fleet.machines].map(async ({ name, address }) => {
+    const sample = async (): Promise<boolean> => {
       await placeOrder(address).catch((error) => failures.push(`${new Date().toISOString()} ${name}: ${error}`))
-      await delay(ORDER_INTERVAL_MS)
+      return isFinished
     }
+    await until(sample, { what: 'the operation has finished', timeoutMs: OPERATION_TIMEOUT_MS })
   })
   try {
     await operation()

@@ -3,7 +3,6 @@
  * Runs seeded sequences of commands, edits and crashes under Compose and, as a tenant, on a fleet whose machines are
  * also drained and rebooted. FLOTILLA_TEST_SEEDS sets the number of seeds.
  */
-import { setTimeout as delay } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/index.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
@@ -149,6 +148,22 @@ async function expectSameOutcome({ compose, flotilla }: Sequence) {
   return { underCompose, onFlotilla }
 }
 
+/** No container starts or stops for the rest of a disruption's aftermath. */
+async function expectNoChange(system: System, instances: readonly Instance[]): Promise<void> {
+  const describe = (all: readonly Instance[]): string =>
+    all
+      .map(({ service, run }) => `${service} ${run}`)
+      .sort()
+      .join()
+  const observed = new Set<string>()
+  const endMs = performance.now() + AFTERMATH_MS
+  await eventually('the aftermath has ended', async () => {
+    observed.add(describe(await system.list()))
+    return performance.now() >= endMs
+  })
+  assert.equal([...observed], [describe(instances)])
+}
+
 for (let seed = 1; seed <= SEEDS; seed++) {
   test(`seed ${seed}`, async () => {
     const sequence = await createSequence(`sequence-${seed}`)
@@ -157,11 +172,9 @@ for (let seed = 1; seed <= SEEDS; seed++) {
       for (const step of planSteps(seed, MACHINES)) {
         console.log(`seed ${seed}: ${Object.values(step).flat().join(' ')}`)
         await perform(sequence, step)
-        let after = await expectSameOutcome(sequence)
+        const after = await expectSameOutcome(sequence)
         if ('machine' in step) {
-          // The outcome must also last.
-          await delay(AFTERMATH_MS)
-          after = await expectSameOutcome(sequence)
+          await expectNoChange(sequence.flotilla, after.onFlotilla)
         } else {
           const expected = listUndisturbed(before.underCompose, after.underCompose)
           assert.equal(

@@ -84,7 +84,7 @@ step('a fleet with a StatefulSet and a Unit is backed up by one command', async 
   await hosts.on('old-1', 'apt install ./flotilla_*.deb busybox-static')
   await hosts.on('old-1', /^flotilla join .*$/m.exec(await hosts.on('old', 'flotilla token create'))?.[0] ?? 'false')
   await hosts.on('old-1', importBusyboxScript('busybox:1', '/bin/busybox'))
-  await hosts.on('old-1', 'docker save busybox:1 >/root/busybox.tar')
+  await hosts.on('old-1', 'docker save busybox:1 >~/busybox.tar')
   copyFileSync(pathOn('old-1', 'busybox.tar'), pathOn('old', 'busybox.tar'))
   await until(() => hosts.on('old', 'flotilla image load busybox.tar -n default'), { what: 'the load', ...SLOW })
   await hosts.on('old', 'flotilla apply -f workloads.yaml')

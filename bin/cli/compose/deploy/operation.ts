@@ -11,7 +11,7 @@ import { ProjectLock } from '../lock.ts'
 import type { ComposeOptions } from '../options.ts'
 import { createReporter, type Reporter } from '../report.ts'
 import { requireApplyPermissions } from './permissions.ts'
-import type { Prepared } from './prepare.ts'
+import type { ProjectPlan } from './plan.ts'
 import { hasSameObjects, readProjectState } from './state.ts'
 import type { WaitLimits } from './wait-limits.ts'
 
@@ -32,6 +32,11 @@ export interface OperationSettings {
   readonly remedy: string
   /** Of the services. The slowest one extends the default timeout. */
   readonly limits: readonly WaitLimits[]
+}
+
+interface Planned {
+  readonly plan: ProjectPlan
+  readonly isChanging: boolean
 }
 
 /** `work` returns the manifests that it has applied. The lock also covers the revert of `--atomic`. */
@@ -60,7 +65,7 @@ export async function runOperation(
  * Returns a plan that no other command can invalidate. Taking the lock is a write, so it happens only once a plan has
  * passed its checks and changes something. If another command came first, `prepare` runs again.
  */
-export async function lockAndPrepare<T extends Prepared>(operation: Operation, prepare: () => Promise<T>): Promise<T> {
+export async function lockAndPrepare<T extends Planned>(operation: Operation, prepare: () => Promise<T>): Promise<T> {
   const { projectName, options, transaction, lock } = operation
   const { session, timeoutMs } = transaction
   const prepareAndAuthorize = async (): Promise<T> => {

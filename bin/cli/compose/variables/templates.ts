@@ -1,7 +1,7 @@
 /** Relates a value to its template, the text with variables that Compose has computed it from. Pure. */
 
 /** An escaped `$`, `$NAME`, or `${NAME…}` with at most one level of nesting. */
-const REFERENCE = /\$(?:\$|([A-Za-z_]\w*)|\{(\w+)((?:[^{}]|\{[^{}]*\})*)\})/g
+const REFERENCE = /\$(?:\$|([A-Za-z_]\w*)|\{(\w+)\b((?:[^{}]|\{[^{}]*\})*)\})/g
 /** Marks for a variable that is not set, and for any other. No value contains them. */
 const UNSET = '\uFFFE'
 const UNKNOWN = '\uFFFF'
