@@ -42,9 +42,12 @@ function mapMemoryMounts(pod: Readonly<Pod>, mounts: readonly MountSettings[]): 
   const tmpfs: Record<string, string> = {}
   const others: MountSettings[] = []
   for (const mount of mounts) {
-    const isInMemory = mount.VolumeOptions?.DriverConfig?.Options?.type === 'tmpfs'
+    const driverOptions = mount.VolumeOptions?.DriverConfig?.Options
+    const isInMemory = driverOptions?.type === 'tmpfs'
+    // Docker uses the last size, so the annotation cannot lift the volume's limit.
+    const limit = driverOptions?.o?.split(',').find((option) => option.startsWith('size='))
     const options = isInMemory ? requested.get(mount.Target) : undefined
-    if (options !== undefined) tmpfs[mount.Target] = [options, mount.ReadOnly && 'ro'].filter(Boolean).join(',')
+    if (options !== undefined) tmpfs[mount.Target] = [options, limit, mount.ReadOnly && 'ro'].filter(Boolean).join(',')
     // The sandbox does not hold a volume of another name, so Docker empties it when the container exits.
     else others.push(isInMemory && isService ? { ...mount, Source: `${mount.Source}_private` } : mount)
   }

@@ -216,6 +216,8 @@ export interface ComposeProject {
   readonly relativeSources: ReadonlyMap<string, string>
   /** Variables that are used without a default and are not set. */
   readonly unsetVariables: readonly string[]
+  /** The keys that `compose run` has replaced, such as `command` or `environment.NAME`. */
+  readonly overriddenKeys?: readonly string[]
   /** Compose's other warnings. */
   readonly warnings: readonly string[]
   /** Information for the user, such as which override file was read. */

@@ -3,11 +3,12 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { runCommand } from '../../support/cli.ts'
 import { writeFiles } from '../../support/compose.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { createProject, createTenantProject } from './deployed-project.ts'
+import { createProject, createTenantProject, VOLUMES, WITH_DATA } from './deployed-project.ts'
 
 const test = suiteOf('unset variables in a Compose project', { needs: ['compose'] })
 let fleet: ControlPlane
@@ -64,6 +65,33 @@ test('a variable that was never set blocks no edit, but a missing env file does'
   assert.match((await project.apply(1)).stderr, /TOKEN would be lost, because the env_file \S*local.env is missing/)
   writeFiles(project.directory, { 'local.env': '' })
   await project.apply(0)
+})
+
+test('a password is protected for as long as the volumes of a deleted project', async () => {
+  const project = await createTenantProject(fleet, 'resumed', { '.env': 'PASSWORD=hunter2' })
+  project.write({ db: { ...WITH_DATA, environment: ['A=$PASSWORD', 'B=$EXTRA'] } }, VOLUMES)
+  await project.apply(0)
+  rmSync(join(project.directory, '.env'))
+  await project.delete(0)
+  assert.not.match(JSON.stringify(await project.list('configmaps')), 'hunter2')
+  const { stderr } = await project.apply(1)
+  assert.match(stderr, 'of A would be lost, because PASSWORD is not set')
+  assert.not.match(stderr, 'of B would be lost')
+  await project.delete(0, '--volumes')
+  await project.apply(0)
+})
+
+test('run is refused for a lost value, but not for one that is replaced or kept', async () => {
+  const project = createProject(fleet, 'one-off', { '.env': 'PASSWORD=hunter2' })
+  const web = { command: 'serve --http $EXTRA', healthcheck: { test: 'check $EXTRA' }, environment: ['PASSWORD'] }
+  project.write({ web })
+  await project.apply(0)
+  rmSync(join(project.directory, '.env'))
+  const compose = ['compose', '-f', join(project.directory, 'compose.yaml')]
+  const { stderr } = await runCommand([...compose, 'run', '-d', 'web', 'sh'], fleet)
+  assert.equal(stderr.match(/because \w+ is not set/g), ['because PASSWORD is not set'], stderr)
+  const kept = await runCommand([...compose, 'up', '--no-recreate', '--dry-run'], fleet)
+  assert.is(kept.code, 0, kept.stderr)
 })
 
 test.run()

@@ -53,23 +53,28 @@ export function withOverrides(project: ComposeProject, name: string, overrides: 
   const entrypoint = overrides.entrypoint === undefined ? undefined : splitCommandLine(overrides.entrypoint)
   const added = (overrides.volume ?? []).map((text) => parseMount(project, text))
   const kept = (original.volumes ?? []).filter(({ target }) => !added.some((mount) => mount.target === target))
-  const service: ComposeService = {
-    ...original,
-    // Several replicas could not write to the volume.
-    ...(added.length > 0 && { volumes: [...kept, ...added], scale: 1 }),
+  const replaced = {
     ...(entrypoint && { entrypoint }),
     ...((entrypoint || command.length > 0) && { command: [...command] }),
     ...(user && { user }),
     ...(workdir && { working_dir: workdir }),
+    healthcheck: { disable: true },
+  }
+  const environment = Object.fromEntries(variables)
+  const service: ComposeService = {
+    ...original,
+    ...replaced,
+    // Several replicas could not write to the volume.
+    ...(added.length > 0 && { volumes: [...kept, ...added], scale: 1 }),
     cap_add: [...(original.cap_add ?? []).filter((each) => !capDrop.includes(each)), ...capAdd],
     cap_drop: [...(original.cap_drop ?? []).filter((each) => !capAdd.includes(each)), ...capDrop],
-    environment: { ...original.environment, ...Object.fromEntries(variables) },
-    healthcheck: { disable: true },
+    environment: { ...original.environment, ...environment },
   }
   const hidden = new Set([...(project.substitutedWords.get(name) ?? []), ...(entrypoint ?? []), ...command])
   return {
     ...project,
     services: { ...project.services, [name]: service },
+    overriddenKeys: [...Object.keys(replaced), ...Object.keys(environment).map((each) => `environment.${each}`), ...added.map(({ target }) => `volumes.${target}`)],
     substitutedWords: new Map([...project.substitutedWords, [name, hidden]]),
   }
 }

@@ -10,6 +10,7 @@ import type { ProjectPlan } from '../deploy/plan.ts'
 import { isServiceWorkload, MOUNT_RECORD, type ProjectState, serviceName } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
 import { PROJECT_LABEL } from '../mapping/names.ts'
+import { annotateSetVariables } from '../variables/record.ts'
 import { Attachment, isPersistent, listAttachments, type ProjectAttachments } from './attachments.ts'
 
 /** The mounts with which each service last ran. A workload overrides the record. */
@@ -57,7 +58,8 @@ function parseRecord({ mountRecord, namespace }: ProjectState): ProjectAttachmen
 
 async function writeRecord({ api, signal }: Client, state: ProjectState, services: ProjectAttachments): Promise<void> {
   const { namespace, mountRecord } = state
-  const metadata = { name: MOUNT_RECORD, namespace, labels: { [PROJECT_LABEL]: state.label } }
+  const annotations = annotateSetVariables(state, [...services.keys()])
+  const metadata = { name: MOUNT_RECORD, namespace, labels: { [PROJECT_LABEL]: state.label }, annotations }
   const path = objectPath(CONFIG_MAPS, MOUNT_RECORD, namespace)
   if (services.size === 0) {
     if (mountRecord) await api.request('DELETE', path, { signal }).catch(ignoreApiError(404))

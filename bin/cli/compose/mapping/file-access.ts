@@ -15,8 +15,8 @@ export interface Upload {
   readonly source: string
   readonly target: string
   readonly files: readonly LocalFile[]
-  /** The key `mode` of a secret or config. */
-  readonly declaredMode?: number | undefined
+  /** Set for a secret or config. */
+  readonly reference?: ComposeFileReference
 }
 
 /** By path in the container: what a Secret's items cannot express. */
@@ -60,7 +60,10 @@ export function planDeclaredAccess(
 
 /** `fallback` is what version 0.4.0 deployed, and all that its agents support. */
 function chooseAccess(context: ServiceContext, upload: Upload, entry: LocalEntry, fallback: FileAccess): FileAccess {
-  const wanted = entry.hasCheckoutOwner ? chooseForCheckout(context, upload, entry, fallback) : accessOnHost(entry)
+  const onHost = accessOnHost(entry)
+  // Writing a secret with sudo says nothing about who is to read it.
+  const isIncidental = entry.hasCheckoutOwner || (upload.key !== 'volumes' && isOwnedByRoot(onHost))
+  const wanted = isIncidental ? chooseForCheckout(context, upload, entry, fallback) : onHost
   if (isDeepStrictEqual(wanted, fallback)) return fallback
   const isEquivalent = isOwnedByRoot(wanted) && !isPrivate(wanted)
   const isSupported = isEquivalent ? context.fleet.hasDockerContainers : useDockerContainers(context)
@@ -76,18 +79,31 @@ function chooseForCheckout(
   const user = findNumericUser(context)
   // Root may hide a file of a mounted directory from the service, whereas a secret is always meant for it.
   const isHidden = entry.ownerId === 0 && upload.key === 'volumes'
-  if (isPrivate(entry) && user !== undefined && !isHidden) return { ...user, mode: entry.mode }
+  // A container that starts as root may switch to another user.
+  if (isPrivate(entry) && user !== undefined && user.uid !== 0 && !isHidden) return { ...user, mode: entry.mode }
 
   // Only the image knows who reads the file, so the access that works today stays.
-  const deployed = context.fleet.deployedFiles.get(context.objectName)?.get(posix.join(upload.target, entry.path))
+  const deployed = findDeployed(context, upload, entry)
   if (isDeepStrictEqual(deployed, fallback)) return fallback
   if (!isPrivate(entry)) return ownedByRoot(entry.mode)
   return deployed !== undefined && isPrivate(deployed) ? { ...deployed, mode: entry.mode } : accessOnHost(entry)
 }
 
+function findDeployed(
+  { fleet, objectName }: ServiceContext,
+  upload: Upload,
+  entry: LocalEntry,
+): FileAccess | undefined {
+  return fleet.deployedFiles.get(objectName)?.get(posix.join(upload.target, entry.path))
+}
+
 /** The mode that lets the service read a copy that belongs to root. */
-function widenMode({ service }: ServiceContext, { key, declaredMode, files }: Upload, { mode }: LocalFile): number {
-  if (key !== 'volumes') return (declaredMode ?? (mode & 0o100 ? 0o555 : READABLE)) & 0o777
+function widenMode({ service }: ServiceContext, { reference, files }: Upload, { mode }: LocalFile): number {
+  if (reference !== undefined) {
+    if (reference.mode === undefined) return mode & 0o100 ? 0o555 : READABLE
+    const hasOtherOwner = [reference.uid, reference.gid].some((id = '0') => id !== '0')
+    return (reference.mode | (hasOtherOwner ? READABLE : 0)) & 0o777
+  }
   const [user = ''] = (service.user ?? '').split(':')
   const needsOwner = !['', '0', 'root'].includes(user) && files.some((file) => file.ownerId !== 0 && isPrivate(file))
   return needsOwner ? mode | ((mode >> 6) & 0o005) : mode
@@ -103,8 +119,14 @@ function warnOfChangedAccess(context: ServiceContext, upload: Upload, file: Loca
     )
   if (user === undefined) {
     const remedy = 'to make the service their owner, set "user" to its numeric ID'
+    const deployed = findDeployed(context, upload, file)
     if (!isPrivate(access)) warn('every user in the container', remedy)
     else if (access.uid === 0 && file.ownerId !== 0) warn('only root', remedy)
+    else if (deployed !== undefined && !isPrivate(deployed))
+      warn(
+        `from now on, only the owner ${access.uid}:${access.gid}`,
+        'if the image has another user, change their owner',
+      )
   } else if (user.uid !== 0 && access.uid !== user.uid && (access.mode & 0o044) === 0)
     warn(`only the user ${access.uid}`, `if the service needs them, change their owner to ${user.uid}`)
 }

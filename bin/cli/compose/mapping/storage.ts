@@ -194,7 +194,7 @@ function resolveFile(
   }
   if ((uid ?? gid ?? reference.mode) !== undefined)
     report.warn('file', 'as in Compose, "uid", "gid" and "mode" do not apply to a file; use chown and chmod on it')
-  const upload = { key: `${kind}s`, source: file, target, files: local.files, declaredMode: reference.mode } as const
+  const upload = { key: `${kind}s`, source: file, target, files: local.files, reference } as const
   const { files, owners } = planUpload(context, upload)
   return mountFile({ type: 'upload', isDirectory: local.type === 'directory', files }, owners)
 }

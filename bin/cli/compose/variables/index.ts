@@ -4,6 +4,7 @@ import { BUILD_REGISTRY } from '../../../../crds/image/reference.ts'
 import type { ProjectPlan, ServicePlan } from '../deploy/plan.ts'
 import { isServiceWorkload, type ProjectState, serviceName } from '../deploy/state.ts'
 import type { ComposeProject } from '../schema.ts'
+import { listSetVariables } from './record.ts'
 import { readSettings, type Setting } from './settings.ts'
 import { isShortened, listVariables, losesText } from './templates.ts'
 import { readWrittenServices, type WrittenService } from './written.ts'
@@ -16,6 +17,8 @@ interface ChangedSetting extends Setting {
 
 /** Their values in the objects do not resemble the file's text, so any change counts as a loss. */
 const STRUCTURED_KEYS = ['volumes', 'ports', 'user']
+/** Stands for a value of a service that is down. */
+const UNRECORDED_VALUE = '?'
 
 /** Returns the refusals. Runs Compose again only if a deployed value is at risk. */
 export async function checkBlankedValues(
@@ -26,6 +29,7 @@ export async function checkBlankedValues(
   const { unsetVariables } = project
   const changes = services
     .flatMap((service) => listChanges(project, service, state))
+    .filter(({ key, entry }) => !project.overriddenKeys?.includes(entry === undefined ? key : `${key}.${entry}`))
     .filter(({ key, next }) => unsetVariables.length > 0 || (key === 'environment' && next === undefined))
   if (changes.length === 0) return []
   const writtenServices = await readWrittenServices(project, signal)
@@ -45,14 +49,21 @@ function listChanges(
 ): ChangedSetting[] {
   const deployed = state.own.filter(({ object }) => serviceName(object) === serviceName(workload.object))
   const current = deployed.find(isServiceWorkload)
-  if (current === undefined) return []
+  if (current === undefined) {
+    const environment = project.services[name]?.environment ?? {}
+    const blank = listSetVariables(state, serviceName(workload.object) ?? '').filter((entry) => !environment[entry])
+    const change = { service: name, key: 'environment', value: UNRECORDED_VALUE }
+    return blank.map((entry) => ({ ...change, entry, next: environment[entry] ?? undefined }))
+  }
   const before = readSettings(
     current.object,
     deployed.map(({ object }) => object),
   )
+  // With --no-recreate, the plan refers to Secrets that it does not contain.
+  const secrets = deployed.filter(({ object }) => object.kind === 'Secret')
   const after = readSettings(
     workload.object,
-    resources.map(({ object }) => object),
+    [...resources, ...secrets].map(({ object }) => object),
   )
   // The name of a build follows its content.
   const isBuilt =

@@ -25,9 +25,9 @@ const KEY: LocalFile = {
 const OLD_FLEET = { hasDockerContainers: false }
 
 /** The `UID:GID:MODE` of a secret's file. */
-function accessOf(user: string, file: Partial<LocalFile>, fleet: Partial<FleetFacts> = {}): string {
+function accessOf(user: string, file: Partial<LocalFile>, fleet: Partial<FleetFacts> = {}, keys: object = {}): string {
   const template = map(
-    { db: { user, secrets: [{ source: 'key', target: '/key' }] } },
+    { db: { user, secrets: [{ source: 'key', target: '/key', ...keys }] } },
     {
       definitions: { secrets: { key: { file: `${DIRECTORY}/key` } } },
       paths: { key: { type: 'file', files: [{ ...KEY, ...file }], databaseFile: undefined } },
@@ -49,8 +49,11 @@ test('a file keeps its owner only where that can matter', () => {
 test('neither another checkout nor an upgrade takes a file from the user of the image', () => {
   const deployed = (access: FileAccess) => ({ deployedFiles: new Map([['db', new Map([['/key', access]])]]) })
   assert.is(accessOf('', {}, deployed({ uid: 7, gid: 7, mode: 0o600 })), '7:7:600')
-  assert.is(accessOf('', {}, deployed({ uid: 0, gid: 0, mode: 0o444 })), '0:0:444')
-  assert.is(accessOf('9', {}, deployed({ uid: 0, gid: 0, mode: 0o444 })), '9:0:600')
+  const upgraded = deployed({ uid: 0, gid: 0, mode: 0o444 })
+  for (const user of ['', 'root']) assert.is(accessOf(user, {}, upgraded), '0:0:444')
+  assert.is(accessOf('', { ownerId: 0, groupId: 0, hasCheckoutOwner: false }, upgraded), '0:0:444')
+  for (const fleet of [upgraded, OLD_FLEET]) assert.is(accessOf('', {}, fleet, { uid: '9', mode: 0o400 }), '0:0:444')
+  assert.is(accessOf('9', {}, upgraded), '9:0:600')
 })
 
 test('init and tmpfs are annotations, and an old fleet gets one warning instead', () => {
