@@ -74,7 +74,11 @@ export function withOverrides(project: ComposeProject, name: string, overrides: 
   return {
     ...project,
     services: { ...project.services, [name]: service },
-    overriddenKeys: [...Object.keys(replaced), ...Object.keys(environment).map((each) => `environment.${each}`), ...added.map(({ target }) => `volumes.${target}`)],
+    overriddenKeys: [
+      ...Object.keys(replaced),
+      ...Object.keys(environment).map((each) => `environment.${each}`),
+      ...added.map(({ target }) => `volumes.${target}`),
+    ],
     substitutedWords: new Map([...project.substitutedWords, [name, hidden]]),
   }
 }
