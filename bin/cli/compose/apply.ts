@@ -3,22 +3,19 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Session } from '../client/session.ts'
 import { isDryRun } from '../objects/apply.ts'
-import { executePlan } from './deploy/execute.ts'
+import { executePlan, type ReviewedPlan } from './deploy/execute.ts'
 import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
-import { type Prepared, prepareProject } from './deploy/prepare.ts'
-import { type PlanReview, reviewPlan } from './deploy/rollout-review.ts'
+import { prepareProject } from './deploy/prepare.ts'
+import { reviewPlan } from './deploy/rollout-review.ts'
 import { selectServices, withScale } from './deploy/selection.ts'
-import { reportDryRun, reportPlan, reportResult } from './deploy/summary.ts'
-import { readWaitLimits } from './deploy/wait-limits.ts'
 import { ProjectError } from './error.ts'
 import { type PreparedImages, prepareImages } from './images/index.ts'
 import { readPins, toPinnedReferences } from './images/pin-record.ts'
-import { pullAhead } from './images/pull-ahead.ts'
 import { namespaceName } from './mapping/names.ts'
 import { loadSelectedProject } from './options.ts'
 import type { ComposeProject } from './schema.ts'
 
-interface PreparedApply extends Prepared, Pick<PlanReview, 'machines'> {
+interface PreparedApply extends ReviewedPlan {
   readonly images: PreparedImages
 }
 
@@ -33,21 +30,10 @@ export async function applyLoadedProject(
   options: DeployOptions,
 ): Promise<void> {
   const project = withScale(loaded, options)
-  const limits = [...selectServices(project, options)].map((name) => readWaitLimits(project.services[name]))
-  const settings = { projectName: project.name, options, limits, remedy: 'the next apply continues from here' }
+  const settings = { projectName: project.name, options, remedy: 'the next apply continues from here' }
   await runOperation(session, settings, async (operation) => {
     const prepared = await lockAndPrepare(operation, () => prepareWithImages(operation, project))
-    reportPlan(operation, prepared)
-    await prepared.images.send()
-    if (isDryRun(options.dryRun)) {
-      await reportDryRun(operation, prepared.plan)
-      return []
-    }
-    await pullAhead(operation, prepared.plan, prepared.machines)
-    await prepared.images.record()
-    await executePlan(operation, prepared)
-    await reportResult(operation, prepared)
-    return prepared.plan.manifests
+    return await executePlan(operation, prepared)
   })
 }
 

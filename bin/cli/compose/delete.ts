@@ -21,13 +21,19 @@ import { EMPTY_FLEET } from './mapping/input.ts'
 import { PROJECT_LABEL } from './mapping/names.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
 import { createReporter } from './report.ts'
-import { readHistory } from './revisions/store.ts'
+import { isHistory, readHistory } from './revisions/store.ts'
 import type { ComposeProject, ProjectOutline } from './schema.ts'
 import { listServicePods } from './service-state.ts'
 import { translateProject } from './translate.ts'
 import { deleteObject, withStopTimeout } from './writes.ts'
 
-type Options = DeleteOptions & ComposeOptions & { readonly stopSeconds?: number | undefined }
+interface DownOptions {
+  readonly stopSeconds?: number | undefined
+  /** Keeps an otherwise empty namespace for the images' digests, as Compose keeps the images. */
+  readonly keepsImages?: boolean
+}
+
+type Options = DeleteOptions & ComposeOptions & DownOptions
 
 export async function deleteProject(session: Session, files: readonly string[], options: Options): Promise<void> {
   const project = await loadSelectedProject(session, files, options)
@@ -49,7 +55,9 @@ async function takeDown(
   const state = await readProjectState(session, projectName)
   const project = loaded ?? outlineDeployed(projectName, state)
   const ownsNamespace = isOwnNamespace(state)
-  if (!ownsNamespace && state.own.length === 0 && state.mountRecord === undefined) {
+  const hasPins = (await readPins(session, state.namespace)).length > 0
+  const hasRecords = state.mountRecord !== undefined || (hasPins && options.volumes)
+  if (!ownsNamespace && state.own.length === 0 && !hasRecords) {
     if (options.ignoreNotFound) return
     throw new ProjectError(`the project ${project.name} is not deployed; if it was applied with -n, pass the same name`)
   }
@@ -82,9 +90,11 @@ async function takeDown(
     await applyStopTimeout(session, state, workloads, options.stopSeconds)
     await deleteTargets(session, workloads, deleteOptions, 'Foreground')
   }
-  const rest = deleted.filter((each) => !isServiceWorkload(each))
+  const rest = deleted.filter((each) => !isServiceWorkload(each) && !isHistory(each))
   await deleteTargets(session, rest, deleteOptions)
-  if (!isPartial) await releaseNamespace(session, state, deleted, deleteOptions)
+  // The output lists only the objects that an apply has listed.
+  for (const { type, object } of deleted.filter(isHistory)) await deleteObject(session, type, object, {})
+  if (!isPartial) await releaseNamespace(session, state, deleted, { ...deleteOptions, hasPins })
 }
 
 function isOwnNamespace({ namespaceObject, label }: ProjectState): boolean {
@@ -96,7 +106,7 @@ async function releaseNamespace(
   session: Session,
   state: ProjectState,
   deleted: readonly Listed[],
-  options: Options,
+  { hasPins, ...options }: Options & { readonly hasPins: boolean },
 ): Promise<void> {
   const report = createReporter(session)
   const keptClaims = state.own.filter((each) => each.type === CLAIMS && !deleted.includes(each))
@@ -109,10 +119,9 @@ async function releaseNamespace(
     report.note(remedy)
     return
   }
-  const hasPins = (await readPins(session, state.namespace)).length > 0
-  if (hasPins && !options.volumes)
+  if (hasPins && options.volumes) await deletePins(session, state.namespace)
+  else if (hasPins && (options.keepsImages || !isOwnNamespace(state)))
     return report.note(`kept the namespace ${state.namespace} and its images' digests; --volumes deletes them`)
-  if (hasPins) await deletePins(session, state.namespace)
   if (isOwnNamespace(state)) await deleteNamespaceIfEmpty(session, state, options)
 }
 

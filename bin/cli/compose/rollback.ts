@@ -1,41 +1,27 @@
 /** `flotilla compose rollback`: returns a whole project to its previous apply, without that apply's files. */
 
 import type { Session } from '../client/session.ts'
-import { isDryRun } from '../objects/apply.ts'
 import { checkDetachments } from './data/check.ts'
-import { executePlan } from './deploy/execute.ts'
+import { executePlan, type ReviewedPlan } from './deploy/execute.ts'
 import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
-import { findProblems, hasChanges, type Prepared } from './deploy/prepare.ts'
-import { type PlanReview, reviewPlan } from './deploy/rollout-review.ts'
+import { findProblems, hasChanges } from './deploy/prepare.ts'
+import { reviewPlan } from './deploy/rollout-review.ts'
 import { readProjectState } from './deploy/state.ts'
-import { reportDryRun, reportPlan, reportResult } from './deploy/summary.ts'
 import { ProjectError } from './error.ts'
 import { restorePins } from './images/pin-record.ts'
-import { pullAhead } from './images/pull-ahead.ts'
 import { checkSources, listServices, planRollback } from './revisions/plan.ts'
 import { findRollbackTarget } from './revisions/revision.ts'
 import { readHistory } from './revisions/store.ts'
 
 export async function rollbackProject(session: Session, projectName: string, options: DeployOptions): Promise<void> {
-  const history = readHistory(await readProjectState(session, projectName))
-  const limits = Object.values(history.settings).map((service) => service.limits)
-  const settings = { projectName, options, limits, remedy: 'another rollback continues from here' }
+  const settings = { projectName, options, remedy: 'another rollback continues from here' }
   await runOperation(session, settings, async (operation) => {
     const prepared = await lockAndPrepare(operation, () => prepareRollback(operation))
-    reportPlan(operation, prepared)
-    if (isDryRun(options.dryRun)) {
-      await reportDryRun(operation, prepared.plan)
-      return []
-    }
-    await pullAhead(operation, prepared.plan, prepared.machines)
-    await restorePins(operation.transaction.session, prepared.plan)
-    await executePlan(operation, prepared)
-    await reportResult(operation, prepared)
-    return prepared.plan.manifests
+    return await executePlan(operation, prepared)
   })
 }
 
-async function prepareRollback(operation: Operation): Promise<Prepared & PlanReview> {
+async function prepareRollback(operation: Operation): Promise<ReviewedPlan> {
   const { projectName, transaction } = operation
   const state = await readProjectState(transaction.session, projectName)
   if (state.own.length === 0) throw new ProjectError(`the project ${projectName} is not deployed`)
@@ -56,5 +42,6 @@ async function prepareRollback(operation: Operation): Promise<Prepared & PlanRev
   // A failed apply may have changed nothing but the history.
   const isChanging = hasChanges(transaction, plan) || history.unfinished !== undefined
   const { warnings, machines } = await reviewPlan(transaction, plan)
-  return { plan, restored, isChanging, warnings, machines }
+  const images = { record: () => restorePins(transaction.session, state.namespace, restored.objects) }
+  return { plan, restored, isChanging, warnings, machines, images }
 }

@@ -42,7 +42,7 @@ export const READY_STATUS = {
 const words = (line: string): string[] => line.split(' ').filter((word) => word !== '')
 
 /** Simulated pods do not crash by themselves, so `--wait` need not watch them. A later `--min-ready` still applies. */
-const withoutHold = (flags: string): string => (flags.includes('--wait') ? `--min-ready 0 ${flags}` : flags)
+const withoutHold = (flags: string): string => (words(flags).includes('--wait') ? `--min-ready 0 ${flags}` : flags)
 
 const namespaceOf = (name: string): string => name.replaceAll('_', '-')
 

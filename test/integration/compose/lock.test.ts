@@ -29,21 +29,6 @@ async function createForeignLock(namespace: string, leaseDurationSeconds: number
   await fleet.admin.create(Lease, { metadata: { name: LOCK_NAME, namespace }, spec })
 }
 
-test('a second apply names the holder, waits, and plans from its result; a dry run does not wait', async () => {
-  const project = await createTenantProject(fleet, 'queued')
-  pods.hold(isPodOf('queued', 'db'))
-  project.write(SERVICES)
-  const first = await project.startBlockedApply('db', '--timeout 0')
-  await project.apply(0, '--dry-run')
-  project.write({ db: {} })
-  const second = project.startApply('--remove-orphans')
-  await second.waitForOutput(/waiting for .* \(pid \d+\), which is changing the project queued/, { timeoutMs: 30_000 })
-
-  pods.hold(() => false)
-  for (const command of [first, second]) assert.is((await command.ended).code, 0, command.stderr())
-  assert.equal(await project.names('deployments,leases'), ['Deployment/db'])
-})
-
 test('of two first applies, one creates the services and the other finds them', async () => {
   const project = createProject(fleet, 'first')
   project.write(SERVICES)

@@ -101,6 +101,29 @@ test('a pull policy and --pull renew the digest when it is due', async () => {
   assert.is(await deploy('missing', '--pull always'), third)
 })
 
+test('a revert and a rollback take back renewed digests, and --volumes deletes them', async () => {
+  const project = await createTenantProject(machine.server, 'reverted')
+  const image = `${registry.host}/reverted:1`
+  const readRecords = async (): Promise<string> => JSON.stringify(await project.list('configmaps'))
+  const first = registry.push('reverted')
+  project.write({ db: { image }, web: { image } })
+  await project.apply(0)
+  const rejected = registry.push('reverted')
+  // No controller starts db, so the applies fail before they reach web.
+  project.write({ db: { image }, web: { image, depends_on: ['db'] } })
+  assert.match((await project.apply(1, '--pull always --atomic --timeout 1s')).stderr, 'was reverted')
+  assert.not.match(await readRecords(), rejected)
+  await project.apply(1, '--pull always --timeout 1s')
+  assert.match(await readRecords(), rejected)
+  await project.flotilla('compose -p reverted rollback --wait-timeout 1')
+  assert.not.match(await readRecords(), rejected)
+
+  await project.delete(0, '--wait=false')
+  assert.match(await readRecords(), first)
+  await project.delete(0, '--wait=false --volumes')
+  assert.not.match(await readRecords(), first)
+})
+
 test('images that cannot be pulled or run are all reported, and change nothing', async () => {
   const project = await createTenantProject(machine.server, 'refused')
   registry.push('foreign', 'wasm')

@@ -207,6 +207,11 @@ test('an old tag is kept while undo can restore it, and is then given up on a fu
   await awaitUsages('Obsolete', 'InUse', 'New')
   assert.is(await countStored(), 2)
   assert.is(await m1.dockerd.engine.image('job:1'), undefined)
+
+  // The history of a Compose project also counts as a revision.
+  const metadata = { name: HISTORY_SECRET, annotations: { [ROLLBACK_IMAGES]: 'other:1,job:3' } }
+  await m1.admin.create(Secret, { metadata }, namespace)
+  assert.match((await image('remove', 'job:3')).stderr, 'needed to roll back namespace/jobs')
 })
 
 test('a loaded image is provided while the API server is down', async () => {

@@ -68,7 +68,7 @@ export async function down(
   services: readonly string[],
   { timeout, ...flags }: DownFlags,
 ): Promise<void> {
-  const options = { ...flags, services, stopSeconds: timeout, ignoreNotFound: true }
+  const options = { ...flags, services, stopSeconds: timeout, ignoreNotFound: true, keepsImages: true }
   if (isSelectedByName(flags)) await deleteProjectByName(inServiceTerms(session, flags), flags.namespace, options)
   else await deleteProject(inServiceTerms(session, flags), flags.files, options)
 }

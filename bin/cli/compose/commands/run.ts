@@ -104,7 +104,7 @@ async function prepareService(
 ): Promise<ServicePlan> {
   // The service itself keeps a mount that -v replaces.
   const options = { ...flags, services: [name], noDeps: true, allowDetach: flags.volume && [name] }
-  const settings = { projectName: project.name, options, limits: [], remedy: 'the command has not run' }
+  const settings = { projectName: project.name, options, remedy: 'the command has not run' }
   const planned: ServicePlan[] = []
   await runOperation(session, settings, async (operation) => {
     const { transaction, report } = operation

@@ -2,11 +2,11 @@
 
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
-import { HISTORY_SECRET } from '../../../../crds/kubernetes/compose-labels.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
-import { ignoreApiError } from '../../../../lib/client/api-error.ts'
-import { objectPath, PODS, REPLICA_SETS, WORKLOAD_TYPES } from '../../../../lib/client/resources.ts'
+import { PODS, REPLICA_SETS, SECRETS, WORKLOAD_TYPES } from '../../../../lib/client/resources.ts'
 import { listObjects } from '../../client/objects.ts'
+import { isHistory } from '../revisions/store.ts'
+import { deleteObject } from '../writes.ts'
 import type { Operation } from './operation.ts'
 import type { ProjectPlan } from './plan.ts'
 import { objectKey } from './state.ts'
@@ -32,7 +32,7 @@ export async function collectSecrets(
   const { namespace } = state
   const wanted = new Set(manifests.map(({ object }) => objectKey(object)))
   const superseded = state.own.filter(
-    ({ name, object }) => object.kind === 'Secret' && name !== HISTORY_SECRET && !wanted.has(objectKey(object)),
+    (each) => each.type === SECRETS && !isHistory(each) && !wanted.has(objectKey(each.object)),
   )
   if (superseded.length === 0) return
 
@@ -42,8 +42,7 @@ export async function collectSecrets(
   const replaced = [...changes, ...deletions].flatMap(({ before }) => before ?? [])
   const used = new Set([...lists.flatMap(({ items }) => items), ...replaced, ...retained].flatMap(listSecretNames))
   for (const { type, name, object } of superseded.filter((secret) => !used.has(secret.name))) {
-    const body = { preconditions: { uid: object.metadata.uid } }
-    await api.request('DELETE', objectPath(type, name, namespace), { body, signal }).catch(ignoreApiError(404, 409))
+    await deleteObject(session, type, object, {})
     await report.outcome({ type, name, outcome: 'deleted' })
   }
 }

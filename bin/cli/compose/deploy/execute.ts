@@ -1,21 +1,60 @@
-/** Executes a checked plan: rolls it out, confirms the result, and cleans up. */
+/** Executes the plan of an apply or a rollback: provides the images, rolls it out, confirms the result, and cleans up. */
 
 import { isApiError } from '../../../../lib/client/api-error.ts'
+import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
+import { isDryRun } from '../../objects/apply.ts'
 import { confirmHealth, recordBaseline, stablePeriodMs } from '../../objects/atomic/apply-and-wait.ts'
 import { toDeletion } from '../../objects/atomic/deletions.ts'
 import { trackRegressions } from '../../objects/atomic/regressions.ts'
 import { dryRunAll, isUnchanged } from '../../objects/atomic/transaction.ts'
 import { forgetAppliedMounts } from '../data/record.ts'
+import { readPins, revertPins } from '../images/pin-record.ts'
+import { pullAhead } from '../images/pull-ahead.ts'
 import { type History, planHistory } from '../revisions/revision.ts'
 import { listRetainedObjects, readHistory, writeHistory } from '../revisions/store.ts'
 import { collectSecrets } from './collect-secrets.ts'
+import { estimateExtraTimeMs } from './interruptions.ts'
 import type { Operation } from './operation.ts'
 import { listDeletions } from './plan.ts'
 import type { Prepared } from './prepare.ts'
 import { rollOutProject } from './roll-out.ts'
+import type { PlanReview } from './rollout-review.ts'
+import { reportDryRun, reportPlan, reportResult } from './summary.ts'
 
-export async function executePlan(operation: Operation, prepared: Prepared): Promise<void> {
+export interface ReviewedPlan extends Prepared, PlanReview {
+  /** A rollback has no builds to send. */
+  readonly images: { send?(): Promise<void>; record(): Promise<void> }
+}
+
+/** Returns the manifests that it has applied. */
+export async function executePlan(operation: Operation, reviewed: ReviewedPlan): Promise<readonly Manifest[]> {
+  const { transaction, options, report } = operation
+  const { plan, images, machines } = reviewed
+  const { namespace } = plan.state
+  reportPlan(operation, reviewed)
+  await images.send?.()
+  if (isDryRun(options.dryRun)) {
+    await reportDryRun(operation, plan)
+    return []
+  }
+  if (options.timeout === undefined) transaction.timeoutMs += estimateExtraTimeMs(plan, transaction.planned)
+  await pullAhead(operation, plan, machines)
+  const pinsToRevert = options.atomic ? await readPins(transaction.session, namespace) : []
+  try {
+    await images.record()
+    await rollOutAndRecord(operation, reviewed)
+  } catch (failure) {
+    await revertPins(transaction.writeSession, namespace, pinsToRevert).catch((error: unknown) =>
+      report.warn(`the images' digests were not reverted: ${errorMessage(error)}`),
+    )
+    throw failure
+  }
+  await reportResult(operation, reviewed)
+  return plan.manifests
+}
+
+async function rollOutAndRecord(operation: Operation, prepared: Prepared): Promise<void> {
   const { transaction, options, report } = operation
   const { plan, isChanging } = prepared
   const isWaiting = options.wait || options.atomic

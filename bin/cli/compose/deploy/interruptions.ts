@@ -1,12 +1,12 @@
-/** Finds the running services whose containers a plan stops. Pure. */
+/** Finds the running services whose containers a plan stops, and how long that may take. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../../lib/client/resources.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
 import { isActive } from '../../../../lib/workloads/pod-state.ts'
-import type { Transaction } from '../../objects/atomic/transaction.ts'
+import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { listServicePods } from '../service-state.ts'
-import type { ProjectPlan, ServicePlan } from './plan.ts'
+import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
 import { isServiceWorkload, objectsOf, podTemplate, serviceName } from './state.ts'
 
 export interface Interruptions {
@@ -28,4 +28,15 @@ export function listInterruptions(plan: ProjectPlan, planned: Transaction['plann
     restarted: plan.services.filter(restarts).map(({ name }) => name),
     removed: removed.flatMap(({ object }) => serviceName(object) ?? []),
   }
+}
+
+/** The time to add to the default timeout. Containers may stop one by one, each with its deployed grace period. */
+export function estimateExtraTimeMs(plan: ProjectPlan, planned: Transaction['planned']): number {
+  const changes = plan.services.flatMap(({ workload }) => planned.get(workload) ?? [])
+  const updated = changes.filter((change) => !isUnchanged(change)).flatMap(({ before }) => before ?? [])
+  const deleted = listDeletions(plan).map(({ object }) => object)
+  const pods = objectsOf<Pod>(plan.state, PODS)
+  const stopping = new Set([...updated, ...deleted].flatMap((workload) => listServicePods(workload, pods)))
+  const stopSeconds = [...stopping].reduce((sum, { spec }) => sum + (spec.terminationGracePeriodSeconds ?? 0), 0)
+  return stopSeconds * 1_000 + Math.max(0, ...plan.services.map(({ limits }) => limits.extraTimeMs ?? 0))
 }

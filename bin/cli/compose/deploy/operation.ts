@@ -4,7 +4,7 @@ import { NAMESPACES } from '../../../../lib/client/resources.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import type { Session } from '../../client/session.ts'
 import { type ApplyCommandOptions, isDryRun } from '../../objects/apply.ts'
-import { DEFAULT_TIMEOUT_MS, runTransaction } from '../../objects/atomic/apply-and-wait.ts'
+import { runTransaction } from '../../objects/atomic/apply-and-wait.ts'
 import { applyAll, type Transaction } from '../../objects/atomic/transaction.ts'
 import { deadlineAfter } from '../../workloads/wait.ts'
 import { ProjectLock } from '../lock.ts'
@@ -13,7 +13,6 @@ import { createReporter, type Reporter } from '../report.ts'
 import { requireApplyPermissions } from './permissions.ts'
 import type { ProjectPlan } from './plan.ts'
 import { hasSameObjects, readProjectState } from './state.ts'
-import type { WaitLimits } from './wait-limits.ts'
 
 export type DeployOptions = Omit<ApplyCommandOptions, 'filename'> & ComposeOptions
 
@@ -30,8 +29,6 @@ export interface OperationSettings {
   readonly options: DeployOptions
   /** The next step after a failure. */
   readonly remedy: string
-  /** Of the services. The slowest one extends the default timeout. */
-  readonly limits: readonly WaitLimits[]
 }
 
 interface Planned {
@@ -42,7 +39,7 @@ interface Planned {
 /** `work` returns the manifests that it has applied. The lock also covers the revert of `--atomic`. */
 export async function runOperation(
   session: Session,
-  { projectName, options, remedy, limits }: OperationSettings,
+  { projectName, options, remedy }: OperationSettings,
   work: (operation: Operation) => Promise<readonly Manifest[]>,
 ): Promise<void> {
   const report = createReporter(session, options)
@@ -53,7 +50,6 @@ export async function runOperation(
     await runTransaction(lock.session, applyOptions, {
       run: (transaction) => work({ projectName, options, transaction, lock, report }),
       remedy,
-      defaultTimeoutMs: DEFAULT_TIMEOUT_MS + Math.max(0, ...limits.map(({ extraTimeMs = 0 }) => extraTimeMs)),
       revoked: lock.lost,
     })
   } finally {

@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto'
 import * as z from 'zod'
 import { normalizeReference } from '../../../../crds/image/reference.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { ConfigMap } from '../../../../crds/kubernetes/index.ts'
 import { Digest } from '../../../../lib/agent-api/image-pulls.ts'
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
@@ -10,9 +11,10 @@ import { CONFIG_MAPS, collectionPath, NAMESPACES, objectPath } from '../../../..
 import { tryParseObject } from '../../../../lib/encoding/json.ts'
 import { readObject } from '../../client/objects.ts'
 import type { Client } from '../../workloads/members.ts'
-import type { ProjectPlan } from '../deploy/plan.ts'
+import { isServiceWorkload } from '../deploy/state.ts'
+import { workloadName } from '../mapping/names.ts'
 import type { ComposeProject } from '../schema.ts'
-import { findDeployedImage, mainContainer } from './deployed-service.ts'
+import { mainContainer } from './deployed-service.ts'
 
 /** There is one per service, because services that release 0.4.0 deployed may run different images of one tag. */
 const Pin = z.object({
@@ -61,16 +63,29 @@ export async function savePins(
   await api.request('POST', collectionPath(CONFIG_MAPS, namespace), { body, signal })
 }
 
-/** Records the digests that a rollback returns to, so that the next apply does not deploy the rejected image again. */
-export async function restorePins(client: Client, { state, services }: ProjectPlan): Promise<void> {
-  const recorded = await readPins(client, state.namespace)
-  const restored = services.flatMap(({ name: service, workload }) => {
-    const reference = mainContainer(workload.object)?.image ?? ''
-    const [tagged = '', digest] = reference.split('@')
-    const pin = recorded.find((each) => each.service === service && each.image === normalizeReference(tagged))
-    return pin && digest && reference !== findDeployedImage(state, service) ? { ...pin, digest } : []
+/**
+ * Records the digests of the manifests that a rollback returns to, so that the next apply does not deploy a rejected
+ * image. That includes the services which a failed apply has not reached.
+ */
+export async function restorePins(client: Client, namespace: string, manifests: readonly ApiObject[]): Promise<void> {
+  const recorded = await readPins(client, namespace)
+  const workloads = manifests.filter((object) => isServiceWorkload({ object }))
+  const references = new Map(workloads.map((workload) => [workload.metadata.name, mainContainer(workload)?.image]))
+  const restored = recorded.map((pin) => {
+    const [tagged = '', digest] = references.get(workloadName(pin.service))?.split('@') ?? []
+    return digest && digest !== pin.digest && normalizeReference(tagged) === pin.image ? { ...pin, digest } : pin
   })
-  await savePins(client, state.namespace, recorded, restored)
+  await savePins(client, namespace, recorded, restored)
+}
+
+/** Takes back the renewals since `earlier` was read. The pin of a new tag stays, because its image may have written data. */
+export async function revertPins(client: Client, namespace: string, earlier: readonly Pin[]): Promise<void> {
+  if (earlier.length === 0) return
+  const recorded = await readPins(client, namespace)
+  const reverted = recorded.map(
+    (pin) => earlier.find((each) => toKey(each) === toKey(pin) && each.digest !== pin.digest) ?? pin,
+  )
+  await savePins(client, namespace, recorded, reverted)
 }
 
 export async function deletePins({ api, signal }: Client, namespace: string): Promise<void> {

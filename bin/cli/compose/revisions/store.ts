@@ -7,6 +7,7 @@ import { SECRETS } from '../../../../lib/client/resources.ts'
 import { canonicalJson } from '../../../../lib/encoding/json.ts'
 import { toImageUser } from '../../../../lib/images/usage.ts'
 import { applyObject } from '../../../../lib/manifests/apply-object.ts'
+import type { Listed } from '../../objects/atomic/references.ts'
 import type { Client } from '../../workloads/members.ts'
 import type { ProjectState } from '../deploy/state.ts'
 import { projectLabels } from '../mapping/names.ts'
@@ -15,9 +16,13 @@ import type { History } from './revision.ts'
 /** Another format needs another key. */
 const DATA_KEY = 'v1.json.gz'
 
+export function isHistory({ type, name }: Listed): boolean {
+  return type === SECRETS && name === HISTORY_SECRET
+}
+
 /** Empty if the Secret is missing or damaged. The next apply then starts a new history. */
 export function readHistory({ own }: ProjectState): History {
-  const secret = own.find(({ type, name }) => type === SECRETS && name === HISTORY_SECRET)
+  const secret = own.find(isHistory)
   const encoded = String(recordAt(secret?.object, 'data')?.[DATA_KEY] ?? '')
   try {
     return JSON.parse(gunzipSync(Buffer.from(encoded, 'base64')).toString())

@@ -36,7 +36,6 @@ export interface Rollout {
   readonly revoked?: AbortSignal
   /** The next step after a failure that is not reverted. */
   readonly remedy: string
-  readonly defaultTimeoutMs: number
 }
 
 export async function applyAndWait(
@@ -50,13 +49,12 @@ export async function applyAndWait(
   await runTransaction(session, options, {
     run: (transaction) => rollOut(transaction, manifests),
     remedy: '"flotilla undo" reverts a changed object, and "flotilla delete" a new one',
-    defaultTimeoutMs: DEFAULT_TIMEOUT_MS,
   })
 }
 
 /** Rejects with a `CommandFailure` that says which changes remain. With `--atomic`, reverts a failure. */
 export async function runTransaction(outer: Session, options: ApplyCommandOptions, rollout: Rollout): Promise<void> {
-  const timeoutMs = options.timeout === undefined ? rollout.defaultTimeoutMs : parseDurationMs(options.timeout)
+  const timeoutMs = options.timeout === undefined ? DEFAULT_TIMEOUT_MS : parseDurationMs(options.timeout)
   const minReadyMs = options.minReady === undefined ? undefined : parseDurationMs(options.minReady)
   // The session's own signal also aborts when standard output is closed, which must not end a rollout.
   const { signal: interrupted, release } = outer.io.interruption()

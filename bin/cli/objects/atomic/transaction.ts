@@ -51,7 +51,8 @@ export interface Transaction {
   readonly interrupted: AbortSignal
   /** Ends concurrent work after a failure. */
   readonly stop: (reason: unknown) => void
-  readonly timeoutMs: number
+  /** A rollout may extend the default once it has its plan. */
+  timeoutMs: number
   readonly minReadyMs: number | undefined
   readonly types: TypeLookup
   readonly options: ApplyCommandOptions

@@ -1,0 +1,28 @@
+/** The time that a plan's default timeout allows for stopping containers. */
+import { test } from 'uvu'
+import * as assert from 'uvu/assert'
+import { estimateExtraTimeMs } from '../../../../../bin/cli/compose/deploy/interruptions.ts'
+import { PODS } from '../../../../../lib/client/resources.ts'
+
+const workloadOf = (uid: string, replicas = 1) => ({ kind: 'StatefulSet', metadata: { uid }, spec: { replicas } })
+
+function podOf(uid: string, terminationGracePeriodSeconds: number): object {
+  const metadata = { ownerReferences: [{ uid, controller: true }] }
+  return { type: PODS, object: { metadata, spec: { terminationGracePeriodSeconds } } }
+}
+
+test('the deployed grace periods of changed and removed services add up', () => {
+  const planned = new Map([
+    [{}, { before: workloadOf('changed', 2), after: workloadOf('changed', 0) }],
+    [{}, { before: workloadOf('same'), after: workloadOf('same') }],
+  ])
+  const pods = [podOf('changed', 600), podOf('changed', 600), podOf('orphan', 30), podOf('same', 9_000)]
+  const plan = {
+    state: { own: [], others: pods },
+    services: [...planned.keys()].map((workload) => ({ workload, replaced: [], limits: { extraTimeMs: 4_000 } })),
+    obsolete: [{ object: workloadOf('orphan') }],
+  }
+  assert.is(estimateExtraTimeMs(plan as never, planned as never), 1_234_000)
+})
+
+test.run()
