@@ -2,6 +2,7 @@
 import type { Session } from '../../client/session.ts'
 import { formatOutcome, type ObjectOutcome, type Subject } from '../../client/wording.ts'
 import { PUBLISHED_SUFFIX } from '../mapping/names.ts'
+import { createReporter } from '../report.ts'
 import type { ProjectFlags } from './project-name.ts'
 
 const NOUNS: Readonly<Record<string, string>> = {
@@ -15,10 +16,11 @@ const NOUNS: Readonly<Record<string, string>> = {
 
 /** As in Compose, progress goes to standard error, which leaves standard output to the containers. */
 export function inServiceTerms(session: Session, { progress }: ProjectFlags): Session {
+  const report = createReporter(session)
   const printOutcome = (result: ObjectOutcome): void => {
     const subject = nameSubject(result)
     const isRelevant = result.outcome !== 'unchanged' || NOUNS[result.type.kind] === 'service'
-    if (subject && isRelevant && progress !== 'quiet') session.out.note(formatOutcome(subject, result))
+    if (subject && isRelevant && progress !== 'quiet') report.note(formatOutcome(subject, result))
   }
   return { ...session, wording: { name: nameSubject, printOutcome } }
 }
