@@ -3,7 +3,7 @@
 import { Readable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
-import { CronJob, LoadedImage, Machine, Namespace, Pod, Secret, Secret } from '../../../crds/index.ts'
+import { CronJob, LoadedImage, Machine, Namespace, Pod, Secret } from '../../../crds/index.ts'
 import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../../crds/kubernetes/compose-labels.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { recordName } from '../../../lib/images/record-name.ts'
