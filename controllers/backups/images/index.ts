@@ -13,7 +13,7 @@ import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { RepositoryDeps, Session } from '../repository/context.ts'
 import { findOutdated, type ImageJob, planRestores, planUploads } from './plan.ts'
 import { restoreImage } from './restore.ts'
-import { runJobs, runTask } from './task.ts'
+import { type Failures, runJobs, runTask } from './task.ts'
 import { refreshStatuses, uploadImage, writeStatuses } from './upload.ts'
 
 interface Options extends RepositoryDeps {
@@ -39,6 +39,8 @@ export function createImageBackups(options: Options): ImageBackups {
   /** From the catalog. It only shows whether there is work; each write lists again. */
   let listed: readonly Snapshot[] | undefined
   let isUploading = false
+  const backupFailures: Failures = { count: 0, imageIds: [] }
+  const restoreFailures: Failures = { count: 0, imageIds: [] }
 
   const findUploads = (): ImageJob[] => {
     const spec = repositories.get(REPOSITORY_NAME)?.spec
@@ -64,14 +66,18 @@ export function createImageBackups(options: Options): ImageBackups {
     }
     const isOutdated = listed !== undefined && findOutdated(images.list(), listed).length > 0
     if (options.isLocked() && !isOutdated) return DONE
-    const hasWork = isOutdated || findUploads().length > 0
-    return await runTask({ name: 'imageBackup', hasWork, work: () => backUp(signal) }, options, signal)
+    const jobs = findUploads()
+    const hasWork = isOutdated || jobs.length > 0
+    const work = (): Promise<void> => backUp(signal)
+    return await runTask({ name: 'imageBackup', hasWork, jobs, failures: backupFailures, work }, options, signal)
   }
   const reconcileRestores: Reconcile = async (_, { signal }) => {
     if (repositories.get(REPOSITORY_NAME) === undefined) return DONE
     const plan = (): ImageJob[] => planRestores(images.list(), machines.list())
     const work = async (): Promise<void> => runJobs(plan, restoreImage, await openSession(signal))
-    return await runTask({ name: 'imageRestore', hasWork: plan().length > 0, work }, options, signal)
+    const jobs = plan()
+    const hasWork = jobs.length > 0
+    return await runTask({ name: 'imageRestore', hasWork, jobs, failures: restoreFailures, work }, options, signal)
   }
   const controllers = [
     createController({ name: 'image-backup', reconcile: reconcileBackups, timeoutMs: TIMEOUT_MS, log }),

@@ -2,6 +2,7 @@
 import { randomInt } from 'node:crypto'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
+import { type BackoffOptions, backoffMs } from '../../../lib/async/backoff.ts'
 import { DONE, type Result } from '../../../lib/controller/controller.ts'
 import { LeaderPausedError } from '../../../lib/controller/leader-gate.ts'
 import { recordTask } from '../../../lib/restic/repository.ts'
@@ -11,21 +12,31 @@ import { abbreviateList } from '../../../lib/util/text.ts'
 import { patchRepositoryStatus, type RepositoryDeps, type Session } from '../repository/context.ts'
 import type { ImageJob } from './plan.ts'
 
+/** A task's consecutive failures under this leader. */
+export interface Failures {
+  count: number
+  imageIds: readonly string[]
+}
+
 interface ImageTask {
   readonly name: 'imageBackup' | 'imageRestore'
   readonly hasWork: boolean
+  readonly jobs: readonly ImageJob[]
+  /** Updated by `runTask`. */
+  readonly failures: Failures
   readonly work: () => Promise<void>
 }
 
 type RunJob = (image: Readonly<LoadedImage>, machine: string, session: Session) => Promise<void>
 
-const RETRY_MS = 60_000
+/** Each attempt may transfer whole images. */
+const RETRY: BackoffOptions = { firstMs: 60_000, maxMs: 3_600_000, jitter: 0 }
 const JOB_TIMEOUT_MS = 6 * 3_600_000
 const MAX_REPORTED_FAILURES = 2
 
 /** After a failure, the task waits for its retry, which `flotilla backups enable` brings forward. */
 export async function runTask(
-  { name, hasWork, work }: ImageTask,
+  { name, hasWork, jobs, failures, work }: ImageTask,
   { client, repositories }: RepositoryDeps,
   signal: AbortSignal,
 ): Promise<Result> {
@@ -39,11 +50,21 @@ export async function runTask(
   const { status } = await client.get(BackupRepository, REPOSITORY_NAME, { signal })
   const { error, lastAttemptTime = '' } = status?.[name] ?? {}
   const elapsedMs = Math.abs(Date.now() - Date.parse(lastAttemptTime))
-  if (error && elapsedMs < RETRY_MS) return { requeueAfterMs: RETRY_MS - elapsedMs }
+  const imageIds = jobs.map(({ image }) => image.spec.id)
+  // A new image must not wait for the backoff of another.
+  if (!error || imageIds.some((id) => !failures.imageIds.includes(id))) failures.count = 0
+  const remainingMs = retryDelayMs(failures) - elapsedMs
+  if (error && remainingMs > 0) return { requeueAfterMs: remainingMs }
   if (await recordTask(name, signal, work, patchStatus)) return DONE
+  failures.count += 1
+  failures.imageIds = imageIds
   // The delay counts from the end of the attempt, which may have taken longer than the delay.
   await patchStatus({ status: { [name]: { lastAttemptTime: new Date().toISOString() } } })
-  return { requeueAfterMs: RETRY_MS }
+  return { requeueAfterMs: retryDelayMs(failures) }
+}
+
+function retryDelayMs({ count }: Failures): number {
+  return backoffMs(RETRY, Math.max(0, count - 1))
 }
 
 /** Plans again after each job, because one can take long. A failure does not hold up the other images. */
