@@ -35,11 +35,14 @@ export function limiter(concurrency: number, bound?: QueueBound): Limiter {
   }
 }
 
-/** Serializes the tasks that have the same key. It keeps no state for a key without tasks. */
-export function keyedLimiter(): <T>(key: string, task: () => Promise<T>) => Promise<T> {
+/** A `limiter` for each key, which by default serializes its tasks. It keeps no state for a key without tasks. */
+export function keyedLimiter(
+  concurrency = 1,
+  bound?: QueueBound,
+): <T>(key: string, task: () => Promise<T>) => Promise<T> {
   const queues = new Map<string, { readonly take: Limiter; waiting: number }>()
   return async (key, task) => {
-    const queue = queues.get(key) ?? { take: limiter(1), waiting: 0 }
+    const queue = queues.get(key) ?? { take: limiter(concurrency, bound), waiting: 0 }
     queues.set(key, queue)
     queue.waiting += 1
     try {

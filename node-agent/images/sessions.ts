@@ -3,6 +3,7 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { pipeline } from 'node:stream/promises'
 import { IMAGE_PULL_PATH, LOGINS_HEADER, PULL_PARAMETER, PullRequest } from '../../lib/agent-api/image-pulls.ts'
 import { IMAGE_EXPORT_PATH, IMAGE_LOAD_PATH, LOAD_NAMESPACE, RECORDED_LOAD } from '../../lib/agent-api/images.ts'
+import { keyedLimiter, type QueueBound } from '../../lib/async/limiter.ts'
 import { splitUrl } from '../../lib/http/query.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { exitStatus, failureStatus } from '../server/channels.ts'
@@ -12,8 +13,15 @@ import type { LoadedImages } from './index.ts'
 
 type Session = (client: CommandClient, query: URLSearchParams, headers: IncomingHttpHeaders) => Promise<void>
 
+const PULLS_PER_NAMESPACE = 4
+const PULL_QUEUE: QueueBound = {
+  maxWaiting: 256,
+  overflowError: () => new Error('too many pulls of this namespace are waiting; try again later'),
+}
+
 /** The handlers by path. */
 export function createImageSessions(images: LoadedImages): ReadonlyMap<string, UpgradeHandler> {
+  const limitPulls = keyedLimiter(PULLS_PER_NAMESPACE, PULL_QUEUE)
   const load: Session = async ({ stdin, stdout, disconnected }, query) => {
     if (stdin === undefined) return
     const options = { isRecorded: query.has(RECORDED_LOAD), namespace: query.get(LOAD_NAMESPACE) ?? undefined }
@@ -33,7 +41,12 @@ export function createImageSessions(images: LoadedImages): ReadonlyMap<string, U
     }
     // A write fails if the client has been interrupted.
     stderr?.on('error', () => {})
-    const result = await images.pull(options, disconnected)
+    // Resolving a tag is quick, and must not wait for downloads.
+    const queue = `${options.namespace}/${options.isDryRun ? 'resolve' : 'pull'}`
+    const result = await limitPulls(queue, () => {
+      disconnected.throwIfAborted()
+      return images.pull(options, disconnected)
+    })
     if (stdout) await pipeline([JSON.stringify(result)], stdout)
   }
   return new Map([

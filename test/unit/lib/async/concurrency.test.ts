@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { forEachConcurrently, mapConcurrentlyInOrder } from '../../../../lib/async/concurrently.ts'
-import { limiter } from '../../../../lib/async/limiter.ts'
+import { keyedLimiter, limiter } from '../../../../lib/async/limiter.ts'
 import { batches } from '../../../../lib/util/batches.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 
@@ -57,6 +57,25 @@ test('results are delivered in order with bounded lookahead', async () => {
 test('batches keep the order and are never empty', () => {
   assert.equal([...batches([1, 2, 3], 2)], [[1, 2], [3]])
   assert.equal([...batches([], 2)], [])
+})
+
+test('a keyed limiter bounds the running and the waiting tasks of each key', async () => {
+  const limit = keyedLimiter(2, { maxWaiting: 1, overflowError: () => new Error('full') })
+  let open = (): void => {}
+  const gate = new Promise<void>((resolve) => {
+    open = resolve
+  })
+  let started = 0
+  const task = (): Promise<void> => {
+    started += 1
+    return gate
+  }
+  const accepted = [limit('a', task), limit('a', task), limit('a', task)]
+  assert.is(await limit('a', task).catch(String), 'Error: full')
+  assert.is(await limit('b', async () => started), 2)
+  open()
+  await Promise.all(accepted)
+  assert.is(started, 3)
 })
 
 test.run()
