@@ -69,15 +69,25 @@ test('a variable that was never set blocks no edit, but a missing env file does'
 
 test('a password is protected for as long as the volumes of a deleted project', async () => {
   const project = await createTenantProject(fleet, 'resumed', { '.env': 'PASSWORD=hunter2' })
-  project.write({ db: { ...WITH_DATA, environment: ['A=$PASSWORD', 'B=$EXTRA'] } }, VOLUMES)
+  const environment = ['A=$PASSWORD', 'B=$EXTRA', 'URL=db://app:$PASSWORD@db', 'FLAGS=-v $EXTRA']
+  project.write({ db: { ...WITH_DATA, environment } }, VOLUMES)
   await project.apply(0)
   rmSync(join(project.directory, '.env'))
   await project.delete(0)
   assert.not.match(JSON.stringify(await project.list('configmaps')), 'hunter2')
   const { stderr } = await project.apply(1)
   assert.match(stderr, 'of A would be lost, because PASSWORD is not set')
-  assert.not.match(stderr, 'of B would be lost')
+  assert.match(stderr, 'of URL would be lost, because PASSWORD is not set')
+  assert.not.match(stderr, 'because EXTRA')
   await project.delete(0, '--volumes')
+  await project.apply(0)
+})
+
+test("a first apply is refused for an unset variable in a mount's source", async () => {
+  const project = createProject(fleet, 'rootless')
+  project.write({ web: { volumes: ['$ROOT/usr/share/zoneinfo:/zone:ro', '/etc/localtime:/time$SUFFIX:ro'] } })
+  assert.match((await project.apply(1)).stderr, 'the wrong path would be mounted, because ROOT is not set')
+  writeFiles(project.directory, { '.env': 'ROOT=' })
   await project.apply(0)
 })
 

@@ -57,7 +57,7 @@ export function mapProject(input: MappingInput): MappedProject {
   }
 }
 
-/** ../variables refuses those that would blank a deployed value. */
+/** ../variables refuses those that would blank a deployed value or a part of a mount's source. */
 function checkVariables({ name, unsetVariables }: ComposeProject, findings: Findings): void {
   for (const variable of unsetVariables)
     findings

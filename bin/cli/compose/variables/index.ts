@@ -9,18 +9,18 @@ import { readSettings, type Setting } from './settings.ts'
 import { isShortened, listVariables, losesText } from './templates.ts'
 import { readWrittenServices, type WrittenService } from './written.ts'
 
-interface ChangedSetting extends Setting {
+interface ChangedSetting extends Omit<Setting, 'value'> {
   readonly service: string
+  /** Undefined if the service is down, so that any change counts as a loss. */
+  readonly value: string | undefined
   /** Undefined if the setting is removed. */
   readonly next: string | undefined
 }
 
 /** Their values in the objects do not resemble the file's text, so any change counts as a loss. */
 const STRUCTURED_KEYS = ['volumes', 'ports', 'user']
-/** Stands for a value of a service that is down. */
-const UNRECORDED_VALUE = '?'
 
-/** Returns the refusals. Runs Compose again only if a deployed value is at risk. */
+/** Returns the refusals. Runs Compose again only if a deployed value or a new mount is at risk. */
 export async function checkBlankedValues(
   project: ComposeProject,
   { services, state }: Pick<ProjectPlan, 'services' | 'state'>,
@@ -31,7 +31,8 @@ export async function checkBlankedValues(
     .flatMap((service) => listChanges(project, service, state))
     .filter(({ key, entry }) => !project.overriddenKeys?.includes(entry === undefined ? key : `${key}.${entry}`))
     .filter(({ key, next }) => unsetVariables.length > 0 || (key === 'environment' && next === undefined))
-  if (changes.length === 0) return []
+  const mounts = unsetVariables.length > 0 ? services.flatMap((service) => listNewMounts(project, service, state)) : []
+  if (changes.length + mounts.length === 0) return []
   const writtenServices = await readWrittenServices(project, signal)
   const refusals = changes.flatMap((change) => {
     const written = writtenServices.get(change.service)
@@ -39,7 +40,28 @@ export async function checkBlankedValues(
     const subject = change.entry === undefined ? 'the deployed value' : `the deployed value of ${change.entry}`
     return cause ? `service ${change.service}: ${change.key}: ${subject} would be lost, because ${cause}` : []
   })
+  for (const { service, target } of mounts) {
+    const sources = writtenServices.get(service)?.findSources(target) ?? []
+    const names = unsetVariables.filter((name) => sources.flatMap(listVariables).includes(name))
+    if (names.length > 0)
+      refusals.push(`service ${service}: volumes: the wrong path would be mounted, because ${describeUnset(names)}`)
+  }
   return [...new Set(refusals)]
+}
+
+/** These have no deployed value to compare with, but `$ROOT/config` must not become the machine's `/config`. */
+function listNewMounts(
+  project: ComposeProject,
+  { name, workload }: ServicePlan,
+  state: ProjectState,
+): { service: string; target: string }[] {
+  const deployed = state.own
+    .filter((each) => isServiceWorkload(each) && serviceName(each.object) === serviceName(workload.object))
+    .flatMap(({ object }) => readSettings(object, []))
+  return (project.services[name]?.volumes ?? [])
+    .filter(({ target }) => !deployed.some(({ key, entry }) => key === 'volumes' && entry === target))
+    .filter(({ target }) => !project.overriddenKeys?.includes(`volumes.${target}`))
+    .map(({ target }) => ({ service: name, target }))
 }
 
 function listChanges(
@@ -51,9 +73,10 @@ function listChanges(
   const current = deployed.find(isServiceWorkload)
   if (current === undefined) {
     const environment = project.services[name]?.environment ?? {}
-    const blank = listSetVariables(state, serviceName(workload.object) ?? '').filter((entry) => !environment[entry])
-    const change = { service: name, key: 'environment', value: UNRECORDED_VALUE }
-    return blank.map((entry) => ({ ...change, entry, next: environment[entry] ?? undefined }))
+    return listSetVariables(state, serviceName(workload.object) ?? '').flatMap(({ name: entry, length }) => {
+      const next = environment[entry] ?? undefined
+      return next?.length === length ? [] : { service: name, key: 'environment', entry, value: undefined, next }
+    })
   }
   const before = readSettings(
     current.object,
@@ -87,12 +110,12 @@ function findCause(change: ChangedSetting, written: WrittenService, unset: reado
   }
   const template = written.findTemplate(change)
   if (template === undefined) {
-    const isSuspect = !written.isComplete && unset.length > 0 && isShortened(value, next ?? '')
+    const isSuspect = !written.isComplete && unset.length > 0 && (value === undefined || isShortened(value, next ?? ''))
     return isSuspect ? describeUnset(unset) : undefined
   }
   const names = unset.filter((name) => listVariables(template).includes(name))
   if (names.length === 0) return undefined
-  const isLost = STRUCTURED_KEYS.includes(key) || losesText(template, names, value, next ?? '')
+  const isLost = value === undefined || STRUCTURED_KEYS.includes(key) || losesText(template, names, value, next ?? '')
   return isLost ? describeUnset(names) : undefined
 }
 

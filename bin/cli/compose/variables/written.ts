@@ -10,7 +10,9 @@ import { inlineDefinitions } from './templates.ts'
 export interface WrittenService {
   /** False if Compose cannot print the project without its variables. */
   readonly isComplete: boolean
-  findTemplate(setting: Setting): string | undefined
+  findTemplate(setting: Omit<Setting, 'value'>): string | undefined
+  /** The templates of the sources that may be mounted at `target`. */
+  findSources(target: string): string[]
   /** Whether the variable is listed without a value, so that it comes from the user's environment. */
   inherits(name: string): boolean
   readonly missingEnvFiles: readonly string[]
@@ -19,6 +21,8 @@ export interface WrittenService {
 /** Null is a variable without a value. */
 type Variables = Map<string, string | null>
 
+/** In the short form of a mount or port. A variable's modifier also has a colon. */
+const FIELD_SEPARATOR = /:(?![-?+])/
 const ENV_LINE = /^[ \t]*(?:export +)?([\w.-]+)[ \t]*(?:[=:][ \t]*("(?:[^"\\]|\\.)*"|'[^']*'|.*)|$)/gm
 
 export async function readWrittenServices(
@@ -48,6 +52,10 @@ export async function readWrittenServices(
         const template = selectTemplate(setting, service, environment, written?.configs)
         return template && inlineDefinitions(template, definitions)
       },
+      findSources: (target) =>
+        toList(service.volumes)
+          .filter((mount) => mayHaveTarget(mount, target))
+          .map((mount) => inlineDefinitions(readSource(mount), definitions)),
       inherits: (variable) =>
         environment.get(variable) === null || project.services[name]?.environment?.[variable] === null,
       missingEnvFiles: own.missing,
@@ -57,7 +65,7 @@ export async function readWrittenServices(
 }
 
 function selectTemplate(
-  { key, entry = '' }: Setting,
+  { key, entry = '' }: Omit<Setting, 'value'>,
   service: Record<string, unknown>,
   environment: Variables,
   configs: unknown,
@@ -93,9 +101,13 @@ function selectTemplate(
 
 /** Compose leaves a mount or port in its short form if it cannot parse it with the variables. */
 function mayHaveTarget(item: unknown, target: string): boolean {
-  const parts = isRecord(item) ? [String(item.target)] : String(item).split(/:(?![-?+])/)
+  const parts = isRecord(item) ? [String(item.target)] : String(item).split(FIELD_SEPARATOR)
   const isTarget = (part: string): boolean => part.replace(/\/(?:tcp|udp)?$/, '') === target
   return parts.some(isTarget) || /\$|^\d+-\d/.test(parts.at(-1) ?? '')
+}
+
+function readSource(mount: unknown): string {
+  return toLine(isRecord(mount) ? mount.source : String(mount).split(FIELD_SEPARATOR)[0])
 }
 
 function toList(value: unknown): unknown[] {
