@@ -1,12 +1,14 @@
 // deadline: 120 s
 /** A project's lock and history in one pass. The extended lock and rollback tests have the other cases. */
 import * as assert from 'uvu/assert'
+import { readHistory } from '../../../bin/cli/compose/revisions/store.ts'
 import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../../crds/kubernetes/compose-labels.ts'
 import { Secret } from '../../../crds/kubernetes/index.ts'
+import { SECRETS } from '../../../lib/client/resources.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { createTenantProject, isPodOf } from './deployed-project.ts'
+import { createProject, createTenantProject, isPodOf } from './deployed-project.ts'
 
 const test = suiteOf("a Compose project's records", { needs: ['compose'] })
 let fleet: ControlPlane
@@ -43,6 +45,16 @@ test('a second apply waits for the first, a rollback returns to the first, and a
 
   for (const { stdout } of [...applies, await project.delete(0)]) assert.not.match(stdout, 'flotilla-compose')
   assert.not.match(String(await project.names('secrets,configmaps,leases')), 'flotilla-compose')
+})
+
+test('a failed first apply records the order of its services', async () => {
+  const project = createProject(fleet, 'unfinished')
+  pods.hold(isPodOf('unfinished', 'db'))
+  project.write({ db: {}, web: { depends_on: ['db'] } })
+  await project.apply(1, '--timeout 100ms')
+  const object = await fleet.admin.get(Secret, HISTORY_SECRET, { namespace: 'unfinished' })
+  const { settings } = readHistory({ own: [{ type: SECRETS, name: HISTORY_SECRET, object }] } as never)
+  assert.is(settings.web?.dependsOn[0]?.service, 'db')
 })
 
 test.run()

@@ -5,6 +5,7 @@ import { formatReference } from '../../client/reference.ts'
 import { retryTransient } from '../../client/retry.ts'
 import type { Session } from '../../client/session.ts'
 import { DEFAULT_TIMEOUT_MS } from '../../objects/atomic/apply-and-wait.ts'
+import { resultOf } from '../../objects/atomic/targets.ts'
 import { deadlineAfter } from '../../workloads/wait.ts'
 import { hasCurrentTemplate } from '../deploy/conditions.ts'
 import { ProjectError } from '../error.ts'
@@ -104,7 +105,7 @@ function suggestNextStep({ name, type, workload: { metadata }, containers }: Dep
 }
 
 /** Pure. */
-function evaluateGoal(
+export function evaluateGoal(
   { workload, containers }: DeployedService,
   goal: Goal,
   replaced: ReadonlySet<string | undefined>,
@@ -121,7 +122,9 @@ function evaluateGoal(
   // An update replaces the remaining containers only once the new ones are healthy.
   const isUpdating = reachable.some((container) => container.state === 'running' && !current.includes(container))
   if (current.some((container) => hasFailed(container, isUpdating ? 'service_healthy' : goal, now))) return 'failed'
-  const isComplete = current.length === reachable.length && current.length === countReplicas(workload)
+  // A finished Job may lack its pods, as after a rollback, and gets no new ones.
+  const isFinished = workload.kind === 'Job' && resultOf(workload) !== undefined
+  const isComplete = current.length === reachable.length && (isFinished || current.length === countReplicas(workload))
   return isComplete && current.every((container) => meets(container, goal)) ? 'met' : 'pending'
 }
 

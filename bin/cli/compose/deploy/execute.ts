@@ -7,7 +7,7 @@ import { isDryRun } from '../../objects/apply.ts'
 import { confirmHealth, recordBaseline, stablePeriodMs } from '../../objects/atomic/apply-and-wait.ts'
 import { toDeletion } from '../../objects/atomic/deletions.ts'
 import { trackRegressions } from '../../objects/atomic/regressions.ts'
-import { dryRunAll, isUnchanged } from '../../objects/atomic/transaction.ts'
+import { dryRunAll, hasWritten, isUnchanged } from '../../objects/atomic/transaction.ts'
 import { forgetAppliedMounts } from '../data/record.ts'
 import { readPins, revertPins } from '../images/pin-record.ts'
 import { pullAhead } from '../images/pull-ahead.ts'
@@ -71,9 +71,14 @@ async function rollOutAndRecord(operation: Operation, prepared: Prepared): Promi
 
   const history = planHistory(readHistory(plan.state), plan, prepared.restored)
   if (isChanging && history.before) await recordStart(operation, prepared, history.before)
-  const untilMs = await rollOutProject(operation, plan)
-  const stableMs = options.atomic ? stablePeriodMs(transaction) : 0
-  if (isWaiting) await confirmHealth(transaction, untilMs, stableMs)
+  try {
+    const untilMs = await rollOutProject(operation, plan)
+    const stableMs = options.atomic ? stablePeriodMs(transaction) : 0
+    if (isWaiting) await confirmHealth(transaction, untilMs, stableMs)
+  } catch (failure) {
+    if (history.afterFailure) await recordFailure(operation, prepared, history.afterFailure)
+    throw failure
+  }
   if (!isChanging) return
 
   // The apply has succeeded, and must not be reverted because of what follows.
@@ -96,6 +101,15 @@ async function recordStart({ transaction, report }: Operation, { plan }: Prepare
     if (!isApiError(error, 403)) throw error
     report.warn(describeUnrecorded(error))
   }
+}
+
+/** `stop`, `start` and `down` need the order of the services that remain. */
+async function recordFailure(operation: Operation, { plan }: Prepared, history: History): Promise<void> {
+  const { transaction, options, lock, report } = operation
+  if (options.atomic || lock.lost.aborted || !hasWritten(transaction)) return
+  await writeHistory(transaction.writeSession, plan.state, history).catch((error: unknown) =>
+    report.warn(`the order of the services was not recorded: ${errorMessage(error)}`),
+  )
 }
 
 function describeUnrecorded(error: unknown): string {

@@ -40,6 +40,8 @@ export interface HistoryUpdate {
   readonly before?: History
   /** To store once the plan has succeeded. */
   readonly after: History
+  /** To store if a first apply fails. Stored earlier, it could use up the quota that the services' Secrets need. */
+  readonly afterFailure?: History
 }
 
 export function findRollbackTarget({ unfinished, previous }: History): Revision | undefined {
@@ -54,7 +56,8 @@ export function planHistory(history: History, plan: ProjectPlan, restored?: Revi
   const goal = fingerprint(objects)
   const planned = listSettings(plan)
   const settings = selectSettings({ ...history.settings, ...planned }, objects)
-  if (unfinished === undefined && !state.own.some(isServiceWorkload)) return { after: { settings } }
+  if (unfinished === undefined && !state.own.some(isServiceWorkload))
+    return { after: { settings }, afterFailure: { settings } }
 
   // Version 0.4.0 recorded no settings, and the file's present ones are the best guess.
   const deployed = captureRevision(state, { ...planned, ...history.settings })
