@@ -1,9 +1,11 @@
 /** `flotilla compose logs`: reads the logs as `flotilla logs` does, and prints them as Compose does. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { childController } from '../../../../lib/async/abort.ts'
 import { PODS } from '../../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import { isTerminal } from '../../../../lib/workloads/pod-state.ts'
 import type { Session } from '../../client/session.ts'
 import { type Print, parseLineCount, printStoredLines } from '../../journal/journal.ts'
 import { type FollowRequest, followLogs } from '../../journal/journal-follow.ts'
@@ -58,7 +60,10 @@ export async function logs(session: Session, names: readonly string[], options: 
     if (shown.length > 0) await report.line(shown.map(format.render).join('\n'))
   }
   const listing = await listMembers(session, selection)
-  const sources = listing.items.flatMap((pod) => sourcesOf(pod, subjects)).map((source) => ({ ...source, notBeforeUs }))
+  const sources = listing.items
+    .filter(hasLog)
+    .flatMap((pod) => sourcesOf(pod, subjects))
+    .map((source) => ({ ...source, notBeforeUs }))
   const onNotice = (text: string): void => report.note(`-- ${text} --`)
   // Whole logs are merged by time, but --tail applies to each container.
   const groups = lines === undefined ? [sources] : sources.map((source) => [source])
@@ -72,6 +77,11 @@ export async function logs(session: Session, names: readonly string[], options: 
     const isOver = async (): Promise<boolean> => haveAllEnded(await readDeployed(session, project.name), names)
     await followUntil(session, { subjects, listings: [listing], sources, signal, onNotice }, print, isOver)
   } else if (results.includes(false)) throw new ProjectError('some logs are missing from this output')
+}
+
+/** A deleted pod outlasts its container for a moment. */
+function hasLog(pod: ApiObject): boolean {
+  return !pod.metadata.deletionTimestamp || !isTerminal(pod as Pod)
 }
 
 function parseTimeUs(text: string | undefined): number | undefined {
@@ -128,7 +138,7 @@ async function followUntil(
   const listings = await Promise.all(subjects.selections.map((selection) => listMembers(session, selection)))
   const notBeforeUs = request.sources[0]?.notBeforeUs ?? 0
   const sources = listings
-    .flatMap(({ items }) => items.flatMap((pod) => sourcesOf(pod, subjects)))
+    .flatMap(({ items }) => items.filter(hasLog).flatMap((pod) => sourcesOf(pod, subjects)))
     .map((source): Source => ({ ...source, notBeforeUs, cursor: cursors.get(source.container?.pod) }))
   await printStoredLines({ api, sources, lines: undefined, signal, onNotice, isStrict: false }, print)
 }
