@@ -35,8 +35,11 @@ services:
   configured:
     image: ${PROBE_IMAGE}
     user: app
-    configs: [inline, { source: inline, target: /owned, uid: '1000', gid: '7', mode: 0440 }]
+    configs: [inline]
     secrets: [from_environment]
+  as-root:
+    image: ${PROBE_IMAGE}
+    configs: [{ source: inline, target: /owned, uid: '1000', gid: '7', mode: 0440 }]
 volumes:
   filled:
   empty_in_image:
@@ -153,7 +156,7 @@ const PROJECT_FILE_PROBES: readonly Probe[] = [
     script: describe('/run/secrets/renamed'),
     expected: '644 0:0',
   },
-  { name: 'a config with an owner', service: 'configured', script: describe('/owned'), expected: '440 1000:7' },
+  { name: 'a config with an owner', service: 'as-root', script: describe('/owned'), expected: '440 1000:7' },
   { name: 'a config from a file', service: 'locked', script: 'cat /etc/file.conf', expected: 'price=$$5 $(NAME)' },
   { name: 'a config with content', service: 'configured', script: 'cat /inline', expected: 'price=$5 token=to$ken' },
 ]
