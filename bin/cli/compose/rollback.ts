@@ -9,7 +9,7 @@ import { reviewPlan } from './deploy/rollout-review.ts'
 import { readProjectState } from './deploy/state.ts'
 import { ProjectError } from './error.ts'
 import { restorePins } from './images/pin-record.ts'
-import { checkSources, listServices, planRollback } from './revisions/plan.ts'
+import { checkSources, listServices, planRollback, warnOfStoppedServices } from './revisions/plan.ts'
 import { findRollbackTarget } from './revisions/revision.ts'
 import { readHistory } from './revisions/store.ts'
 
@@ -43,5 +43,12 @@ async function prepareRollback(operation: Operation): Promise<ReviewedPlan> {
   const isChanging = hasChanges(transaction, plan) || history.unfinished !== undefined
   const { warnings, machines } = await reviewPlan(transaction, plan)
   const images = { record: () => restorePins(transaction.session, state.namespace, restored.objects) }
-  return { plan, restored, isChanging, warnings, machines, images }
+  return {
+    plan,
+    restored,
+    isChanging,
+    warnings: [...warnings, ...warnOfStoppedServices(plan, restored)],
+    machines,
+    images,
+  }
 }

@@ -14,6 +14,7 @@ import {
 } from '../../../lib/workloads/exits.ts'
 import { isActive, isOnLostMachine, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { resultOf } from '../objects/atomic/targets.ts'
+import { printable } from '../terminal/output.ts'
 import { SERVICE_LABEL } from './mapping/names.ts'
 
 export interface ServiceContainer {
@@ -72,6 +73,13 @@ function describeLivePod(pod: Pod): ServiceContainer {
   return { ...common, state: 'restarting', exitCode: exit.exitCode, since: exit.finishedAt ?? undefined }
 }
 
+/** Docker's error if it could not run the container's command. The agent reports that as an exit with code 128. */
+export function findStartError(pod: Pod | undefined): string | undefined {
+  const { state, lastState } = pod?.status?.containerStatuses?.[0] ?? {}
+  const exit = state?.running ? undefined : (state?.terminated ?? lastState?.terminated)
+  return exit?.reason === 'StartError' ? printable(exit.message ?? exit.reason) : undefined
+}
+
 /** The containers that have ended by themselves, and that nothing restarts. */
 export function listServiceExits(workload: ApiObject, pods: readonly Pod[]): ReplicaExit[] {
   const own = listServicePods(workload, pods)
@@ -103,6 +111,21 @@ export function planStop(workload: ApiObject, pods: readonly Pod[]): WorkloadCha
   if (isStopped(workload) || isComplete) return undefined
   if (workload.kind === 'Job') return { do: 'patch', patch: { spec: { suspend: true } } }
   return setReplicas(0, String(countReplicas(workload)))
+}
+
+/** The manifest of a workload as a stop would leave it. */
+export function withStop(workload: ApiObject): ApiObject {
+  if (workload.kind === 'Job') return { ...workload, spec: { ...specOf(workload), suspend: true } }
+  const annotations = { ...workload.metadata.annotations, [STOPPED_REPLICAS]: String(countReplicas(workload)) }
+  return { ...workload, metadata: { ...workload.metadata, annotations }, spec: { ...specOf(workload), replicas: 0 } }
+}
+
+export function withoutStop(workload: ApiObject): ApiObject {
+  if (!isStopped(workload)) return workload
+  const { [STOPPED_REPLICAS]: replicas, ...annotations } = workload.metadata.annotations ?? {}
+  const { suspend: _suspend, ...rest } = specOf(workload)
+  const spec = replicas === undefined ? rest : { ...rest, replicas: Number(replicas) }
+  return { ...workload, metadata: { ...workload.metadata, annotations }, spec }
 }
 
 /** Whether the Job has containers that keep running while others are added or started again. */

@@ -105,6 +105,40 @@ test('failed applies are no revisions, also over a project that has no history',
   assert.is(await readVersions(project), 'db=1 web=1')
 })
 
+test('applies that leave a service crashing do not displace the working revision', async () => {
+  const project = await createTenantProject(fleet, 'crashing')
+  const state = { terminated: { exitCode: 3 } }
+  const container = { name: 'web', image: 'busybox:1', imageID: '', ready: false, restartCount: 1, state }
+  const body = { status: { containerStatuses: [container] } }
+  for (const command of ['good', 'bad', 'worse']) {
+    project.write({ web: { command, restart: 'always' } })
+    const { stderr } = await project.apply(0, WAIT)
+    assert.is(stderr.includes('which left web failing'), command === 'worse')
+    if (command === 'good') continue
+    for (const { metadata } of await project.pods('web'))
+      await fleet.admin.patch(Pod, metadata.name, { namespace: 'crashing', type: 'merge', subresource: 'status', body })
+  }
+  assert.match(await compose(project, `rollback ${WAIT}`), /will return to the apply of \w+ ago/)
+  assert.is(await readVersions(project), 'web=good')
+  assert.match(await compose(project, 'rollback', 1), 'no earlier apply')
+})
+
+test('a rollback restores stopped services without starting them', async () => {
+  const project = await createTenantProject(fleet, 'stopped')
+  for (const command of ['1', '2']) {
+    project.write({ job: { command, restart: 'no' }, worker: { command, scale: 2, ports: ['7109:80'] } })
+    await project.apply(0, WAIT)
+  }
+  await compose(project, 'stop')
+  for (const version of ['1', '2']) {
+    assert.match(await compose(project, `rollback ${WAIT} --wait-timeout 20`), 'service worker stays stopped')
+    assert.is(await readVersions(project), `worker=${version}`)
+    assert.equal(await project.names('pods,jobs'), ['Job/job'])
+  }
+  await compose(project, `up --no-recreate ${WAIT}`)
+  assert.is((await project.names('pods')).length, 3)
+})
+
 test('up and down change only the selected services, and a forced recreation happens once', async () => {
   const project = await createTenantProject(fleet, 'selected')
   const dependency = { db: { condition: 'service_started', restart: true } }

@@ -14,7 +14,7 @@ import type { Reporter } from '../report.ts'
 import type { DependencyCondition } from '../schema.ts'
 import { countReplicas, isStopped, type ServiceContainer } from '../service-state.ts'
 import { graceSecondsOf } from '../writes.ts'
-import { describeHealth, describeStatus, findStartFailure } from './container-status.ts'
+import { describeHealth, describeStatus, explainFailedStart } from './container-status.ts'
 import { type DeployedProject, type DeployedService, hasEnded, readDeployed } from './deployed.ts'
 
 export type Goal = DependencyCondition | 'stopped'
@@ -54,7 +54,9 @@ export function createServiceWaiter(
     for (; ; service = await read(name)) {
       const verdict = evaluateGoal(service, goal, replaced, new Date())
       if (verdict === 'met') return
-      const status = service.containers.map((container) => describeStatus(container, new Date())).join(', ')
+      const status = service.containers
+        .map((container) => explainFailedStart(container) ?? describeStatus(container, new Date()))
+        .join(', ')
       if (verdict === 'failed' || performance.now() >= untilMs)
         throw new ProjectError(`service ${name} did not ${VERBS[goal]}: ${status}; ${suggestNextStep(service)}`)
       if (performance.now() < nextProgressMs) continue
@@ -99,7 +101,7 @@ function defaultTimeoutMs({ workload, containers }: DeployedService): number {
 }
 
 function suggestNextStep({ name, type, workload: { metadata }, containers }: DeployedService): string {
-  const hasRun = containers.every(({ since }) => since !== undefined)
+  const hasRun = containers.every((container) => container.since !== undefined && !explainFailedStart(container))
   const reference = formatReference({ type, namespace: metadata.namespace, name: metadata.name })
   return hasRun ? `see "flotilla compose logs ${name}"` : `run "flotilla why ${reference}"`
 }
@@ -129,8 +131,8 @@ export function evaluateGoal(
 }
 
 function hasFailed(container: ServiceContainer, goal: DependencyCondition, now: Date): boolean {
-  const { state, pod, exitCode } = container
-  if (state === 'starting' && pod && findStartFailure(pod)) return true
+  const { state, exitCode } = container
+  if (explainFailedStart(container)) return true
   if (goal === 'service_healthy' && describeHealth(container, now) === 'unhealthy') return true
   return goal !== 'service_started' && state === 'exited' && exitCode !== 0
 }

@@ -4,7 +4,7 @@ import { healthCheckOverrides } from '../../../../crds/kubernetes/docker-annotat
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { isReady, schedulingRefusal } from '../../../../lib/workloads/pod-state.ts'
 import { printable } from '../../terminal/output.ts'
-import type { ServiceContainer } from '../service-state.ts'
+import { findStartError, type ServiceContainer } from '../service-state.ts'
 
 /** Docker's defaults. The pod does not show the settings of an image's health check. */
 const DEFAULT_PROBE = { periodSeconds: 30, failureThreshold: 3 }
@@ -55,6 +55,12 @@ export function describeHealth(
 export function describeWait(pod: Pod): string | undefined {
   const message = schedulingRefusal(pod)?.message ?? pod.status?.containerStatuses?.[0]?.state?.waiting?.message
   return message ? printable(message) : undefined
+}
+
+/** Also covers a container that is retried, or that has ended without running its command. */
+export function explainFailedStart({ state, pod }: ServiceContainer): string | undefined {
+  if (pod === undefined || state === 'stopping' || state === 'unknown') return undefined
+  return findStartFailure(pod) ?? findStartError(pod)
 }
 
 export function findStartFailure(pod: Pod): string | undefined {

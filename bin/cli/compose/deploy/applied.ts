@@ -6,6 +6,7 @@ import { specOf } from '../../../../lib/history/content.ts'
 import { restoredObject } from '../../../../lib/history/restore.ts'
 import { lastApplied } from '../../../../lib/manifests/apply-object.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
+import { withoutStop } from '../service-state.ts'
 import { RECREATION, withTemplateAnnotation } from './config-hash.ts'
 import { withoutDirectory } from './directory-record.ts'
 import { isServiceWorkload } from './state.ts'
@@ -22,7 +23,7 @@ export function toConfiguration(manifest: ApiObject): ApiObject {
   const { [START_EXITED]: _request, ...annotations } = withoutDirectory(manifest).metadata.annotations ?? {}
   const object = { ...manifest, metadata: { ...manifest.metadata, annotations } }
   if (!isServiceWorkload({ object })) return object
-  const workload = withTemplateAnnotation(object, RECREATION, undefined)
+  const workload = withTemplateAnnotation(withoutStop(object), RECREATION, undefined)
   const spec = specOf(workload)
   // A restored task has no completions.
   return workload.kind === 'Job' ? { ...workload, spec: { ...spec, completions: spec.parallelism } } : workload

@@ -7,7 +7,7 @@ import { isFailure, listExits, type ReplicaExit } from '../../../../lib/workload
 import { isActive, isPodAvailable } from '../../../../lib/workloads/pod-state.ts'
 import { resultOf } from '../../objects/atomic/targets.ts'
 import type { DependencyCondition } from '../schema.ts'
-import { countReplicas } from '../service-state.ts'
+import { countReplicas, findStartError, isStopped, listContainers } from '../service-state.ts'
 import type { Observed } from './namespace-watch.ts'
 
 export type ConditionState = 'met' | 'pending' | 'failed'
@@ -18,9 +18,11 @@ export function evaluateCondition(
   condition: DependencyCondition,
   observed: Observed,
 ): ConditionState {
+  if (condition === 'service_started' && hasStartError(workload, observed)) return 'failed'
   const result = resultOf(observed.jobs.find(({ metadata }) => metadata.uid === workload.metadata.uid))
   if (result !== undefined) return result.isComplete || condition === 'service_started' ? 'met' : 'failed'
   if (condition === 'service_completed_successfully') return 'pending'
+  if (isStopped(workload)) return 'met'
   const exits = listCurrentExits(workload, observed)
   if (condition === 'service_healthy' && exits.some((exit) => isUnexpected(exit, workload))) return 'failed'
   const satisfies = condition === 'service_healthy' ? isPodAvailable : hasStarted
@@ -30,10 +32,16 @@ export function evaluateCondition(
 
 /** Explains the state `failed`, in a phrase that follows the service's name. */
 export function describeFailure(workload: ApiObject, observed: Observed): string {
+  if (hasStartError(workload, observed)) return 'cannot start'
   if (workload.kind === 'Job') return 'has failed'
   const failure = listCurrentExits(workload, observed).find(isFailure)
   if (failure !== undefined) return `exited with code ${failure.exitCode}`
   return `exited with code 0; if it is a task, give it 'restart: "no"'`
+}
+
+function hasStartError(workload: ApiObject, { pods }: Observed): boolean {
+  const current = pods.filter((pod) => hasCurrentTemplate(pod, workload) && !pod.metadata.deletionTimestamp)
+  return listContainers(workload, current).some(({ pod }) => findStartError(pod) !== undefined)
 }
 
 /** The wait accepts no exit of a server that it has started, not even one with 0. */

@@ -69,7 +69,9 @@ async function rollOutAndRecord(operation: Operation, prepared: Prepared): Promi
   }
   await skipUnchanged(operation, prepared)
 
-  const history = planHistory(readHistory(plan.state), plan, prepared.restored)
+  const history = planHistory(readHistory(plan.state), plan, new Date(), prepared.restored)
+  if (history.broken?.length && !prepared.restored)
+    report.note(`a rollback will skip the previous apply, which left ${history.broken.join(', ')} failing`)
   if (isChanging && history.before) await recordStart(operation, prepared, history.before)
   try {
     const untilMs = await rollOutProject(operation, plan)

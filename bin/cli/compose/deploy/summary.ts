@@ -1,5 +1,6 @@
 /** Selects what the user is told before and after a plan is executed. */
 
+import { age } from '../../../../crds/kind/age.ts'
 import { recordsAt } from '../../../../crds/kind/record.ts'
 import { EVENTS } from '../../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../../lib/http/query.ts'
@@ -15,10 +16,12 @@ import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
 import type { Prepared } from './prepare.ts'
 import { listPlanWarnings } from './warnings.ts'
 
-export function reportPlan({ transaction, options, report }: Operation, { plan, warnings }: Prepared): void {
+export function reportPlan({ transaction, options, report }: Operation, { plan, warnings, restored }: Prepared): void {
   for (const warning of [...warnings, ...listPlanWarnings(plan)]) report.warn(warning)
   const { restarted, removed } = listInterruptions(plan, transaction.planned)
   const verb = isDryRun(options.dryRun) ? 'would' : 'will'
+  if (restored?.appliedAt)
+    report.note(`the project ${verb} return to the apply of ${age(restored.appliedAt, new Date())} ago`)
   if (restarted.length > 0) report.note(`running services that ${verb} restart: ${restarted.join(', ')}`)
   if (removed.length > 0) report.note(`running services that ${verb} be removed: ${removed.join(', ')}`)
 }

@@ -3,11 +3,13 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
 import { CLAIMS, SECRETS } from '../../../../lib/client/resources.ts'
 import { specOf } from '../../../../lib/history/content.ts'
+import { readAppliedManifests } from '../deploy/applied.ts'
 import { readConfigHash } from '../deploy/config-hash.ts'
 import { listRecordedDirectories, withDirectory } from '../deploy/directory-record.ts'
 import { type DesiredService, type ProjectPlan, planProject } from '../deploy/plan.ts'
 import { isServiceWorkload, objectKey, type ProjectState, podTemplate, serviceName } from '../deploy/state.ts'
 import { orderByDependencies } from '../mapping/index.ts'
+import { isStopped, withStop } from '../service-state.ts'
 import type { Revision } from './revision.ts'
 
 export function planRollback(revision: Revision, state: ProjectState): ProjectPlan {
@@ -32,7 +34,8 @@ function restoreService(workload: ApiObject, revision: Revision, state: ProjectS
   const { name = label, limits = {}, profiles } = revision.settings[label] ?? {}
   const objects = revision.objects.filter((object) => serviceName(object) === label && !isServiceWorkload({ object }))
   const service = { name, workload, objects, limits, profiles, dependsOn: listDependencies(name, revision) }
-  if (!isTask(name, revision)) return service
+  if (!isTask(name, revision))
+    return wasStoppedByHand(workload, state) ? { ...service, workload: withStop(workload) } : service
   const deployed = state.own.find(({ object }) => objectKey(object) === objectKey(workload))
   if (deployed && readConfigHash(deployed.object) === readConfigHash(workload)) return undefined
   // An old migration must not run on newer data. A Job without completions is complete at once.
@@ -46,6 +49,19 @@ function isTask(name: string, { settings, tasks }: Revision): boolean {
     tasks.some((label) => (settings[label]?.name ?? label) === name) ||
     dependencies.some(({ service, condition }) => service === name && condition === 'service_completed_successfully')
   )
+}
+
+/** Such a stop is not part of an apply, so a rollback does not undo it. */
+function wasStoppedByHand(workload: ApiObject, { own }: ProjectState): boolean {
+  const deployed = own.filter((each) => isServiceWorkload(each) && serviceName(each.object) === serviceName(workload))
+  const stopped = deployed.filter(({ object }) => isStopped(object))
+  return readAppliedManifests(stopped).some((applied) => !isStopped(applied))
+}
+
+export function warnOfStoppedServices({ services, state }: ProjectPlan, revision: Revision): string[] {
+  return services
+    .filter(({ name, workload }) => !isTask(name, revision) && wasStoppedByHand(workload.object, state))
+    .map(({ name }) => `service ${name} stays stopped; to start it, run "flotilla compose start ${name}"`)
 }
 
 /** A task does not run, so its dependents also wait for what it depends on. */

@@ -2,6 +2,7 @@
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { evaluateGoal } from '../../../../../bin/cli/compose/commands/await-service.ts'
+import { evaluateCondition } from '../../../../../bin/cli/compose/deploy/conditions.ts'
 import { listContainers } from '../../../../../bin/cli/compose/service-state.ts'
 
 function evaluateRestoredJob(conditions: readonly object[]): string {
@@ -14,6 +15,28 @@ function evaluateRestoredJob(conditions: readonly object[]): string {
 test('a restored Job with several replicas needs no pods once it is complete', () => {
   assert.is(evaluateRestoredJob([]), 'pending')
   assert.is(evaluateRestoredJob([{ type: 'Complete', status: 'True' }]), 'met')
+})
+
+test('a container that crashed has started, but not one whose command could not be run', () => {
+  const workload = { apiVersion: 'batch/v1', kind: 'Job', metadata: { name: 'web', uid: 'job' }, spec: {} }
+  const metadata = { name: 'web-1', uid: 'pod', ownerReferences: [{ uid: 'job', controller: true }] }
+  for (const [reason, expected] of Object.entries({ Error: 'met', StartError: 'failed' })) {
+    const exit = { terminated: { reason, exitCode: 128 } }
+    const statuses = [
+      { phase: 'Failed', containerStatuses: [{ state: exit }] },
+      {
+        phase: 'Running',
+        containerStatuses: [{ state: { waiting: { reason: 'CrashLoopBackOff' } }, lastState: exit }],
+      },
+    ]
+    for (const status of statuses) {
+      const pods = [{ metadata, spec: { containers: [] }, status }] as never
+      const service = { workload, containers: listContainers(workload, pods) }
+      assert.is(evaluateGoal(service as never, 'service_started', new Set(), new Date()), expected)
+      const asDependency = evaluateCondition(workload, 'service_started', { pods, jobs: [], slices: [] })
+      assert.is(asDependency === 'failed', expected === 'failed')
+    }
+  }
 })
 
 test.run()
