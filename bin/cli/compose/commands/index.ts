@@ -121,7 +121,8 @@ function addUp(group: Command, io: Io): void {
     '--no-start': 'use --dry-run, or --scale SERVICE=0',
     '--quiet-build': 'set BUILDKIT_PROGRESS=quiet',
     '-V, --renew-anon-volumes': '"flotilla volume reset" empties a volume',
-    '-t, --timeout <seconds>': 'set stop_grace_period, or first run "flotilla compose stop -t SECONDS"',
+    '-t, --timeout <seconds>':
+      '--wait-timeout limits the wait; for the time to stop, set stop_grace_period, or first run "flotilla compose stop -t SECONDS"',
     '-w, --watch': 'run "flotilla compose up -d" after each change',
   })
   setHandler(command, io, async () => (await import('./deployment.ts')).up)

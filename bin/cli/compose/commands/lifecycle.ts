@@ -9,8 +9,9 @@ import { hasFeature } from '../../client/fleet-info.ts'
 import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { RESTARTED_AT } from '../../workloads/restart.ts'
+import { describeDeletedClaims } from '../data/deleted-claims.ts'
 import { requireStartable } from '../deploy/rollout-review.ts'
-import { readProjectState } from '../deploy/state.ts'
+import { type ProjectState, readProjectState } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
 import { withProjectLock } from '../lock.ts'
 import { namespaceName } from '../mapping/names.ts'
@@ -58,6 +59,7 @@ export interface LifecycleOptions extends ProjectFlags {
 
 interface Context {
   readonly session: Session
+  readonly state: ProjectState
   readonly project: DeployedProject
   readonly options: LifecycleOptions
   readonly report: Reporter
@@ -67,6 +69,7 @@ interface Context {
 export function stop(session: Session, names: readonly string[], options: LifecycleOptions): Promise<void> {
   return changeProject(session, options, async (context) =>
     inOrder(await selectActive(context, names), isNeededBy, async (service) => {
+      for (const warning of describeDeletedClaims(service.workload, context.state)) context.report.warn(warning)
       const change = planStop(service.workload, context.project.pods)
       if (change) await applyChange(context, service, change)
       await context.waiter.until(service.name, 'stopped')
@@ -79,6 +82,7 @@ export function start(session: Session, names: readonly string[], options: Lifec
   return changeProject(session, options, async (context) => {
     const { waiter } = context
     const services = await selectActive(context, names, dependsOn)
+    requireClaims(context, services)
     await inOrder(services, dependsOn, (service) => startService(context, service, services))
     for (const { name } of options.wait ? services : []) await waiter.until(name, 'service_healthy')
   })
@@ -87,6 +91,7 @@ export function start(session: Session, names: readonly string[], options: Lifec
 export function restart(session: Session, names: readonly string[], options: LifecycleOptions): Promise<void> {
   return changeProject(session, options, async (context) => {
     const services = await selectActive(context, names, options.deps === false ? undefined : triggersRestartOf)
+    requireClaims(context, services)
     const running = services.filter(({ containers }) => !containers.every(hasEnded))
     await requireStartable(
       context.session,
@@ -109,6 +114,10 @@ export function scale(
     const named = selectServices(project, [...counts.keys()])
     const starting = named.filter(({ name }) => options.deps !== false && counts.get(name) !== 0)
     const services = [...new Set([...named, ...expandSelection(project.services, starting, dependsOn)])]
+    requireClaims(
+      context,
+      services.filter(({ name }) => counts.get(name) !== 0),
+    )
     for (const service of named) await checkScale(context, service, counts.get(service.name) ?? 0)
     const scaled = named.map(({ name, workload }) => withReplicas(workload, counts.get(name) ?? 0))
     await requireStartable(
@@ -139,9 +148,10 @@ async function changeProject(
   await requirePermissions(outer, [...SERVICE_TYPES.map((type) => permissionFor('patch', type, scope)), ...replacing])
   await withProjectLock(inServiceTerms(outer, options), name, async (session) => {
     const report = createReporter(session)
-    const { settings } = readHistory(await readProjectState(session, name))
+    const state = await readProjectState(session, name)
+    const { settings } = readHistory(state)
     const waiter = createServiceWaiter(session, report, name, options.waitTimeout)
-    await change({ session, project: await readDeployed(session, name, settings), options, report, waiter })
+    await change({ session, state, project: await readDeployed(session, name, settings), options, report, waiter })
   })
 }
 
@@ -158,6 +168,11 @@ async function selectActive(
   const inactive = await findInactive(implied, options, session.signal)
   for (const { name, profiles } of inactive) report.note(`service ${name} skipped; it needs --profile ${profiles[0]}`)
   return services.filter((service) => !inactive.includes(service))
+}
+
+function requireClaims({ state }: Context, services: readonly DeployedService[]): void {
+  const problems = services.flatMap(({ workload }) => describeDeletedClaims(workload, state))
+  if (problems.length > 0) throw new ProjectError(problems)
 }
 
 function awaitDependencies(

@@ -7,15 +7,17 @@ import { repositoryName, toServiceLabel } from '../deploy/ownership.ts'
 import type { ProjectPlan } from '../deploy/plan.ts'
 import { isServiceWorkload, podTemplate, serviceName } from '../deploy/state.ts'
 import { describeClaims } from '../fleet-facts.ts'
+import { checkRecreatedClaims } from './deleted-claims.ts'
 import { type Comparison, describeDetachment, findDetachments } from './detachments.ts'
 import { groupAttachments, readDeployedAttachments } from './record.ts'
 
 /** Returns the refusals. The plan must be complete: a refused mount would count as removed. */
 export function checkDetachments(
   { projectName, options }: Operation,
-  { state, services }: ProjectPlan,
+  plan: ProjectPlan,
   source: Pick<Comparison, 'declaredServices' | 'vacantPaths'>,
 ): string[] {
+  const { state, services } = plan
   const deployed = state.own.filter(isServiceWorkload).map(({ object }) => object)
   const planned = services.map(({ workload }) => workload.object)
   const comparison: Comparison = {
@@ -26,9 +28,10 @@ export function checkDetachments(
     claims: describeClaims(state),
   }
   const confirmed = new Set(options.allowDetach?.map((name) => toServiceLabel({ name: projectName }, name)))
-  return findDetachments(comparison)
+  const detachments = findDetachments(comparison)
     .filter(({ service }) => !confirmed.has(service))
     .map((detachment) => describeDetachment(detachment, comparison))
+  return [...detachments, ...checkRecreatedClaims(plan, confirmed)]
 }
 
 function listPrograms(workloads: readonly ApiObject[]): Map<string, string> {

@@ -4,6 +4,7 @@ import { isFinished, type VolumeTransfer } from '../../../../crds/machine/volume
 import { CLAIMS, TRANSFERS } from '../../../../lib/client/resources.ts'
 import { listWritableClaims } from '../../../../lib/workloads/writable-claims.ts'
 import { formatReference } from '../../client/reference.ts'
+import { describeDeletion } from '../data/deleted-claims.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
 import { checkPorts } from './ports.ts'
 import { objectKey, podTemplate, serviceName } from './state.ts'
@@ -38,9 +39,8 @@ function checkClaims({ name, workload }: ServicePlan, { state }: ProjectPlan): s
     const transfer = transfers.find((each) => each.spec.claimName === claimName && !isFinished(each))
     if (transfer)
       return `${subject} is receiving data from volumetransfer/${transfer.metadata.name}; apply when it is done`
-    if (claim?.object.metadata.deletionTimestamp)
-      return `${subject} is being deleted; apply again when it is gone. To keep its data, first run: flotilla why pvc/${state.namespace}/${claimName}`
-    return []
+    if (claim === undefined) return []
+    return describeDeletion(workload.object, claimName, state) ?? []
   })
 }
 
