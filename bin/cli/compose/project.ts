@@ -13,6 +13,7 @@ import { isWithin } from './mapping/names.ts'
 import { type ComposeCommand, findCompose } from './program.ts'
 import type { ComposeConfig, ComposeProject } from './schema.ts'
 import { findSubstitutedWords } from './substitutions.ts'
+import { listEnvFileVariables } from './variables/written.ts'
 
 export type { ComposeProject, ComposeService } from './schema.ts'
 
@@ -76,6 +77,7 @@ export async function loadProject(options: LoadOptions, signal: AbortSignal): Pr
     directory,
     files,
     envFiles,
+    envFileVariables: await listEnvFileVariables({ directory, envFiles }),
     command,
     services,
     volumes,

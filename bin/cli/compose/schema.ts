@@ -198,6 +198,8 @@ export interface ComposeProject {
   readonly files: readonly string[]
   /** The files that variables are read from. Empty for Compose's default. */
   readonly envFiles: readonly string[]
+  /** The names of the variables to which those files give a value. Undefined if no such file exists. */
+  readonly envFileVariables?: readonly string[] | undefined
   /** The argv prefix that runs Compose on this project. Run it with the user's environment. */
   readonly command: ComposeCommand
   /** Only those of the active profiles. */

@@ -6,6 +6,7 @@ import { recordAt } from '../../../../crds/kind/record.ts'
 import { ignoreApiError } from '../../../../lib/client/api-error.ts'
 import { CLAIMS, CONFIG_MAPS, collectionPath, objectPath } from '../../../../lib/client/resources.ts'
 import type { Client } from '../../workloads/members.ts'
+import { annotateInputs, readInputs } from '../deploy/input-record.ts'
 import type { ProjectPlan } from '../deploy/plan.ts'
 import { isServiceWorkload, MOUNT_RECORD, type ProjectState, serviceName } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
@@ -58,7 +59,7 @@ function parseRecord({ mountRecord, namespace }: ProjectState): ProjectAttachmen
 
 async function writeRecord({ api, signal }: Client, state: ProjectState, services: ProjectAttachments): Promise<void> {
   const { namespace, mountRecord } = state
-  const annotations = annotateSetVariables(state, [...services.keys()])
+  const annotations = { ...annotateSetVariables(state, [...services.keys()]), ...annotateInputs(readInputs(state)) }
   const metadata = { name: MOUNT_RECORD, namespace, labels: { [PROJECT_LABEL]: state.label }, annotations }
   const path = objectPath(CONFIG_MAPS, MOUNT_RECORD, namespace)
   if (services.size === 0) {

@@ -43,6 +43,6 @@ function holdsRecord(object: ApiObject): boolean {
   return object.kind === NAMESPACES.kind || object.kind === CLAIMS.kind || isIsolationPolicy(object)
 }
 
-function isIsolationPolicy({ kind, metadata }: ApiObject): boolean {
+export function isIsolationPolicy({ kind, metadata }: ApiObject): boolean {
   return kind === NETWORK_POLICIES.kind && metadata.name === ISOLATION_POLICY
 }

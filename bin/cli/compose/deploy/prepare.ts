@@ -17,6 +17,7 @@ import { checkBlankedValues } from '../variables/index.ts'
 import { checkPlan } from './checks.ts'
 import { withDirectory, withoutDirectory } from './directory-record.ts'
 import { dryRunProject } from './dry-run.ts'
+import { findMissingInputs, listInputs, warnOfMissingInputs, withInputs, withoutInputs } from './input-record.ts'
 import type { Operation } from './operation.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './ownership.ts'
 import { type ProjectPlan, planProject } from './plan.ts'
@@ -24,6 +25,7 @@ import { isPublishingService, warnOfUncheckedPorts } from './ports.ts'
 import { selectDesired } from './selection.ts'
 import { listClosedNetworks, warnOfSharedNetworks } from './shared-networks.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './state.ts'
+import { warnOfRemovedUploads } from './warnings.ts'
 
 /** A plan that has passed its checks. The transaction has its dry-run results. */
 export interface Prepared {
@@ -57,15 +59,17 @@ export async function prepareProject(
   }
   const patchNamespace = permissionFor('patch', NAMESPACES, { name: state.namespace })
   const writesNamespace = state.isNamespaceMissing || (await hasPermission(session, patchNamespace))
+  const inputs = listInputs(project, state)
   const objects = mapped.objects
     .filter(({ kind }) => writesNamespace || kind !== NAMESPACES.kind)
-    .map((object) => withDirectory(object, project.directory))
+    .map((object) => withInputs(withDirectory(object, project.directory), inputs))
   const plan = planProject(selectDesired(project, { ...mapped, objects }, state, options), state, planOptions)
 
   const foreignOwner = findForeignOwner(state)
   if (foreignOwner !== undefined) throw new ProjectError([foreignOwner, ...mapped.refusals, ...checkPlan(plan)])
   const problems = await findProblems(transaction, plan, mapped.refusals)
-  problems.push(...(await checkBlankedValues(project, plan, session.signal)))
+  const missing = findMissingInputs(project, state, process.env)
+  problems.push(...(await checkBlankedValues(project, plan, missing.variables, session.signal)))
   const isChanging = hasChanges(transaction, plan, listClosedNetworks(project, state).length > 0)
   const namesake = isChanging ? findNamesake(project, state, session.api.namespace) : undefined
   if (namesake !== undefined) problems.unshift(namesake)
@@ -78,6 +82,8 @@ export async function prepareProject(
   const warnings = [
     ...(await warnOfTwin(session, project, plan)),
     ...mapped.warnings,
+    ...(isChanging ? warnOfMissingInputs(missing) : []),
+    ...warnOfRemovedUploads(plan),
     ...(await warnOfUncheckedPorts(session, plan)),
     ...(await warnOfSharedNetworks(session, project, state, writesNamespace)),
   ]
@@ -96,7 +102,7 @@ export async function findProblems(
   return [...refusals, ...checkPlan(plan), ...objections.map((formatted) => ({ formatted }))]
 }
 
-/** The project's directory is recorded only along with another change, so that a second checkout writes nothing. */
+/** The directory and the inputs are recorded only along with another change, so that a second checkout writes nothing. */
 export function hasChanges({ planned }: Transaction, plan: ProjectPlan, needsLabel = false): boolean {
   const { manifests, obsolete, services } = plan
   const relevant = manifests.filter(({ object }) => object.kind !== 'Namespace' || needsLabel)
@@ -106,7 +112,9 @@ export function hasChanges({ planned }: Transaction, plan: ProjectPlan, needsLab
 
 function changesContent(change: Change | undefined): boolean {
   if (change?.before === undefined) return true
-  return !isUnchanged({ ...change, before: withoutDirectory(change.before), after: withoutDirectory(change.after) })
+  const before = withoutInputs(withoutDirectory(change.before))
+  const after = withoutInputs(withoutDirectory(change.after))
+  return !isUnchanged({ ...change, before, after })
 }
 
 /** Runs Compose again only if a deployed service is not among the active ones. */

@@ -7,6 +7,7 @@ import { canonicalJson } from '../../../../lib/encoding/json.ts'
 import { isPodAvailable } from '../../../../lib/workloads/pod-state.ts'
 import { readAppliedManifests, toConfiguration } from '../deploy/applied.ts'
 import { readConfigHash } from '../deploy/config-hash.ts'
+import { withoutInputs } from '../deploy/input-record.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from '../deploy/plan.ts'
 import { isServiceWorkload, objectKey, objectsOf, type ProjectState, serviceName } from '../deploy/state.ts'
 import { listContainers, type ServiceContainer } from '../service-state.ts'
@@ -146,6 +147,6 @@ function selectSettings(settings: RolloutSettings, objects: readonly ApiObject[]
 }
 
 function fingerprint(objects: readonly ApiObject[]): string {
-  const texts = objects.map((object) => canonicalJson(object)).toSorted()
+  const texts = objects.map((object) => canonicalJson(withoutInputs(object))).toSorted()
   return createHash('sha256').update(texts.join()).digest('hex')
 }

@@ -1,12 +1,13 @@
 /** Keeps a checkout that lacks a variable or an env file from blanking what is deployed. Messages contain no values. */
 import { relative } from 'node:path'
 import { BUILD_REGISTRY } from '../../../../crds/image/reference.ts'
+import { describeMissingVariables } from '../deploy/input-record.ts'
 import type { ProjectPlan, ServicePlan } from '../deploy/plan.ts'
 import { isServiceWorkload, type ProjectState, serviceName } from '../deploy/state.ts'
 import type { ComposeProject } from '../schema.ts'
 import { listSetVariables } from './record.ts'
 import { readSettings, type Setting } from './settings.ts'
-import { isShortened, listVariables, losesText } from './templates.ts'
+import { isShortened, listVariables, losesText, usesVariable } from './templates.ts'
 import { readWrittenServices, type WrittenService } from './written.ts'
 
 interface ChangedSetting extends Omit<Setting, 'value'> {
@@ -20,23 +21,29 @@ interface ChangedSetting extends Omit<Setting, 'value'> {
 /** Their values in the objects do not resemble the file's text, so any change counts as a loss. */
 const STRUCTURED_KEYS = ['volumes', 'ports', 'user']
 
-/** Returns the refusals. Runs Compose again only if a deployed value or a new mount is at risk. */
+/**
+ * Returns the refusals. `missingVariables` came from an env file that this checkout lacks. Runs Compose again only if a
+ * deployed value or a new mount is at risk.
+ */
 export async function checkBlankedValues(
   project: ComposeProject,
   { services, state }: Pick<ProjectPlan, 'services' | 'state'>,
+  missingVariables: readonly string[],
   signal: AbortSignal,
 ): Promise<string[]> {
   const { unsetVariables } = project
+  const lacksVariables = unsetVariables.length + missingVariables.length > 0
   const changes = services
     .flatMap((service) => listChanges(project, service, state))
     .filter(({ key, entry }) => !project.overriddenKeys?.includes(entry === undefined ? key : `${key}.${entry}`))
-    .filter(({ key, next }) => unsetVariables.length > 0 || (key === 'environment' && next === undefined))
+    .filter(({ key, next }) => lacksVariables || (key === 'environment' && next === undefined))
   const mounts = unsetVariables.length > 0 ? services.flatMap((service) => listNewMounts(project, service, state)) : []
   if (changes.length + mounts.length === 0) return []
   const writtenServices = await readWrittenServices(project, signal)
   const refusals = changes.flatMap((change) => {
     const written = writtenServices.get(change.service)
-    const cause = written && findCause(change, written, unsetVariables)
+    if (written === undefined) return []
+    const cause = findCause(change, written, unsetVariables) ?? findDefaulted(change, written, missingVariables)
     const subject = change.entry === undefined ? 'the deployed value' : `the deployed value of ${change.entry}`
     return cause ? `service ${change.service}: ${change.key}: ${subject} would be lost, because ${cause}` : []
   })
@@ -117,6 +124,17 @@ function findCause(change: ChangedSetting, written: WrittenService, unset: reado
   if (names.length === 0) return undefined
   const isLost = value === undefined || STRUCTURED_KEYS.includes(key) || losesText(template, names, value, next ?? '')
   return isLost ? describeUnset(names) : undefined
+}
+
+/** Compose does not report a variable that falls back to its default. */
+function findDefaulted(
+  change: ChangedSetting,
+  written: WrittenService,
+  missing: readonly string[],
+): string | undefined {
+  const template = written.findTemplate(change) ?? ''
+  const names = missing.filter((name) => usesVariable(template, name))
+  return names.length > 0 ? describeMissingVariables(names) : undefined
 }
 
 function describeUnset(names: readonly string[]): string {

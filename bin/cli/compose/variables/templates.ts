@@ -18,6 +18,13 @@ export function listVariables(template: string): string[] {
   )
 }
 
+/** Whether the template uses the variable, with or without a default. */
+export function usesVariable(template: string, name: string): boolean {
+  return [...template.matchAll(REFERENCE)].some(
+    ([, bare, braced, modifier = '']) => (bare ?? braced) === name || usesVariable(modifier, name),
+  )
+}
+
 /** Replaces the variables that an env file defines by means of others. */
 export function inlineDefinitions(template: string, definitions: ReadonlyMap<string, string>): string {
   return template.replace(REFERENCE, (reference, bare?: string, braced?: string) => {

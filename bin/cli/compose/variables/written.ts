@@ -20,6 +20,7 @@ export interface WrittenService {
 
 /** Null is a variable without a value. */
 type Variables = Map<string, string | null>
+type EnvFileLocation = Pick<ComposeProject, 'directory' | 'envFiles'>
 
 /** In the short form of a mount or port. A variable's modifier also has a colon. */
 const FIELD_SEPARATOR = /:(?![-?+])/
@@ -33,7 +34,7 @@ export async function readWrittenServices(
     readUnresolved(project.command, '--no-interpolate', signal),
     // The path of an env file may have variables too. Early versions of Compose lack this flag.
     readUnresolved(project.command, '--no-env-resolution', signal),
-    readEnvFiles(project.envFiles.length > 0 ? project.envFiles : [join(project.directory, '.env')]),
+    readEnvFiles(listEnvFiles(project)),
   ])
   const services = new Map<string, WrittenService>()
   for (const name of Object.keys(project.services)) {
@@ -62,6 +63,17 @@ export async function readWrittenServices(
     })
   }
   return services
+}
+
+/** Undefined if the project has no env file. */
+export async function listEnvFileVariables(project: EnvFileLocation): Promise<string[] | undefined> {
+  const { variables, missing } = await readEnvFiles(listEnvFiles(project))
+  if (missing.length > 0) return undefined
+  return [...variables].flatMap(([name, value]) => (value ? name : [])).toSorted()
+}
+
+function listEnvFiles({ directory, envFiles }: EnvFileLocation): readonly string[] {
+  return envFiles.length > 0 ? envFiles : [join(directory, '.env')]
 }
 
 function selectTemplate(

@@ -1,0 +1,77 @@
+/**
+ * Records the inputs of an apply that another checkout may lack without an error from Compose. The isolation policy
+ * holds the record, so that a rollback restores it, and the mount record keeps it after a delete. Pure.
+ */
+import { relative } from 'node:path'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { abbreviateList } from '../../../../lib/util/text.ts'
+import { isWithin } from '../mapping/names.ts'
+import type { ComposeProject } from '../schema.ts'
+import { isIsolationPolicy } from './directory-record.ts'
+import type { ProjectState } from './state.ts'
+
+export interface Inputs {
+  /** The Compose files after the first, relative to the project's directory. */
+  readonly overrides: readonly string[]
+  /** The names of the variables that `.env` or `--env-file` has set. */
+  readonly variables: readonly string[]
+}
+
+const OVERRIDES = 'flotilla.dev/compose-overrides'
+const VARIABLES = 'flotilla.dev/compose-env-file-variables'
+const MAX_NAMED = 5
+
+export function readInputs({ own, mountRecord }: ProjectState): Inputs {
+  const holder = own.map(({ object }) => object).find(isIsolationPolicy) ?? mountRecord
+  const read = (key: string): string[] => holder?.metadata.annotations?.[key]?.split('\n') ?? []
+  return { overrides: read(OVERRIDES), variables: read(VARIABLES) }
+}
+
+/** An apply without an env file, as from CI, keeps the recorded variables, so that the next checkout is checked too. */
+export function listInputs({ files, directory, envFileVariables }: ComposeProject, state: ProjectState): Inputs {
+  const overrides = files.slice(1).filter((file) => isWithin(file, directory))
+  return {
+    overrides: overrides.map((file) => relative(directory, file)),
+    variables: envFileVariables ?? readInputs(state).variables,
+  }
+}
+
+export function annotateInputs({ overrides, variables }: Inputs): Record<string, string> {
+  return {
+    ...(overrides.length > 0 && { [OVERRIDES]: overrides.join('\n') }),
+    ...(variables.length > 0 && { [VARIABLES]: variables.join('\n') }),
+  }
+}
+
+export function withInputs(object: ApiObject, inputs: Inputs): ApiObject {
+  if (!isIsolationPolicy(object)) return object
+  const { [OVERRIDES]: _overrides, [VARIABLES]: _variables, ...others } = object.metadata.annotations ?? {}
+  return { ...object, metadata: { ...object.metadata, annotations: { ...others, ...annotateInputs(inputs) } } }
+}
+
+/** For comparisons. */
+export function withoutInputs(object: ApiObject): ApiObject {
+  return withInputs(object, { overrides: [], variables: [] })
+}
+
+/** Any env file, even an empty one, confirms that its variables are the intended ones. */
+export function findMissingInputs(project: ComposeProject, state: ProjectState, env: NodeJS.ProcessEnv): Inputs {
+  const { overrides, variables } = readInputs(state)
+  const files = project.files.map((file) => relative(project.directory, file))
+  return {
+    overrides: overrides.filter((file) => !files.includes(file)),
+    variables: project.envFileVariables ? [] : variables.filter((name) => env[name] === undefined),
+  }
+}
+
+export function warnOfMissingInputs({ overrides, variables }: Inputs): string[] {
+  const warnings = overrides.map(
+    (file) => `the last apply also read ${file}, but this one does not, so the settings of that file are removed`,
+  )
+  return variables.length > 0 ? [...warnings, describeMissingVariables(variables)] : warnings
+}
+
+export function describeMissingVariables(names: readonly string[]): string {
+  const problem = `the .env or --env-file that set ${abbreviateList(names, MAX_NAMED)} is missing`
+  return `${problem}; restore it, export its variables, or create an empty .env if you mean the defaults`
+}
