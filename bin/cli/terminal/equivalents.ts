@@ -59,7 +59,8 @@ export const EQUIVALENTS: ReadonlyMap<string, string> = new Map([
     'compose events': 'Use "flotilla get events -n PROJECT -w".',
     'compose images': 'Use "flotilla compose ps -a", which lists the images.',
     'compose kill': 'Use "flotilla compose stop -t 0", or "flotilla compose exec SERVICE kill -HUP 1" for a signal.',
-    'compose ls': 'Use "flotilla get pods -A -l flotilla.dev/compose-project"; each namespace is a project.',
+    'compose ls':
+      'Use "flotilla get pods -A -l flotilla.dev/compose-project"; each namespace is a project. For a single one, use "flotilla compose -p PROJECT ps".',
     'compose pause': 'Use "flotilla compose stop".',
     'compose unpause': 'Use "flotilla compose start".',
     'compose port': 'Use "flotilla compose ps", which lists the ports.',

@@ -59,7 +59,7 @@ test('a missing override and removed uploads cause warnings, also after a rollba
   const warnings = /last apply also read compose.override.yaml.*\n.*removes uploaded files: \/conf\/local.conf\n/
   assert.match((await project.apply(0)).stderr, warnings)
 
-  const { code, stderr } = await project.flotilla('compose -p partial rollback')
+  const { code, stderr } = await project.flotilla('compose -p partial rollback --wait --min-ready 0')
   assert.is(code, 0, stderr)
   assert.not.match(stderr, 'no longer mounted')
   assert.match((await project.apply(0, '--dry-run')).stderr, warnings)

@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { HISTORY_SECRET } from '../../../crds/kubernetes/compose-labels.ts'
-import { Pod } from '../../../crds/kubernetes/index.ts'
+import { Deployment, Pod } from '../../../crds/kubernetes/index.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -137,6 +137,31 @@ test('a rollback restores stopped services without starting them', async () => {
   }
   await compose(project, `up --no-recreate ${WAIT}`)
   assert.is((await project.names('pods')).length, 3)
+})
+
+test('a rollback warns that it stops a running task', async () => {
+  const project = await createTenantProject(fleet, 'aborted')
+  const web = { depends_on: { migrate: { condition: 'service_completed_successfully' } } }
+  pods.end((pod) => (pod.spec.containers[0]?.args?.[0] === 'quick' ? 'Succeeded' : undefined))
+  project.write({ migrate: { command: 'quick' }, web })
+  await project.apply(0, WAIT)
+  project.write({ migrate: { command: 'slow' }, web })
+  await project.apply(0)
+  const isRunning = async () => (await project.pods('migrate')).some(({ status }) => status?.phase === 'Running')
+  await until(isRunning, { what: 'the second migration', timeoutMs: 30_000 })
+  assert.match(await compose(project, 'rollback --dry-run'), 'the task migrate is still running and would be stopped')
+})
+
+test('a paused service is neither updated nor restarted', async () => {
+  const project = await createTenantProject(fleet, 'paused')
+  project.write({ web: { command: '1' } })
+  await project.apply(0, WAIT)
+  await fleet.admin.patch(Deployment, 'web', { namespace: 'paused', type: 'merge', body: { spec: { paused: true } } })
+  await project.apply(0)
+  project.write({ web: { command: '2' } })
+  for (const line of ['up -d', 'restart'])
+    assert.match(await compose(project, line, 1), 'kubectl rollout resume deployment/web -n paused')
+  assert.is(await readVersions(project), 'web=1')
 })
 
 test('up and down change only the selected services, and a forced recreation happens once', async () => {

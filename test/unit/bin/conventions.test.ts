@@ -172,7 +172,7 @@ test('a guessed command points to an equivalent, and each that it names is valid
   for (const guess of ['describe', 'scale', 'rollout', 'backups status']) assert.ok(EQUIVALENTS.has(guess), guess)
   const parse = createLineParser(createProgram())
   for (const [guess, advice] of EQUIVALENTS) {
-    const { code, stderr } = await runCommand([...guess.split(' '), 'pod/web', '-n', 'shop'], {})
+    const { code, stderr } = await runCommand([...guess.split(' '), 'pod/web', '-n', 'shop', '-f'], {})
     assert.equal([code, stderr.split('\n')[1]], [1, advice], guess)
     for (const [, line = ''] of advice.matchAll(/"flotilla ([^"]+)"/g)) assert.not.throws(() => parse(line), line)
   }

@@ -33,6 +33,8 @@ export function addComposeCommands(program: Command, io: Io): void {
     .option('--profile <name>', 'enable a profile (repeatable)', collect)
     .addOption(new Option('--progress <mode>', 'progress output').choices(['auto', 'tty', 'plain', 'quiet']))
     .addOption(new Option('--ansi <mode>', 'colors').choices(['auto', 'never']))
+  // Otherwise the -f of an unknown command, as in `rm -f`, would be read as --file.
+  group.passThroughOptions()
   acceptFlags(group, ['-n <name>'])
   refuseFlags(group, {
     '--dry-run': 'put it after "up" or "rollback"',

@@ -10,6 +10,7 @@ import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { RESTARTED_AT } from '../../workloads/restart.ts'
 import { describeDeletedClaims } from '../data/deleted-claims.ts'
+import { requireUnpaused } from '../deploy/paused.ts'
 import { requireStartable } from '../deploy/rollout-review.ts'
 import { type ProjectState, readProjectState } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
@@ -93,6 +94,7 @@ export function restart(session: Session, names: readonly string[], options: Lif
     const services = await selectActive(context, names, options.deps === false ? undefined : triggersRestartOf)
     requireClaims(context, services)
     const running = services.filter(({ containers }) => !containers.every(hasEnded))
+    requireUnpaused(running.map(({ workload }) => workload))
     await requireStartable(
       context.session,
       running.map(({ workload }) => ({ workload, mode: 'update' })),

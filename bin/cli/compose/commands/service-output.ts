@@ -20,7 +20,9 @@ export function inServiceTerms(session: Session, { progress }: ProjectFlags): Se
   const printOutcome = (result: ObjectOutcome): void => {
     const subject = nameSubject(result)
     const isRelevant = result.outcome !== 'unchanged' || NOUNS[result.type.kind] === 'service'
-    if (subject && isRelevant && progress !== 'quiet') report.note(formatOutcome(subject, result))
+    // An apply changes only the metadata of an existing claim, such as the record of the project's directory.
+    const isBookkeeping = result.outcome === 'configured' && NOUNS[result.type.kind] === 'volume'
+    if (subject && isRelevant && !isBookkeeping && progress !== 'quiet') report.note(formatOutcome(subject, result))
   }
   return { ...session, wording: { name: nameSubject, printOutcome } }
 }

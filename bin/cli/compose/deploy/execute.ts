@@ -16,6 +16,7 @@ import { listRetainedObjects, readHistory, writeHistory } from '../revisions/sto
 import { collectSecrets } from './collect-secrets.ts'
 import { estimateExtraTimeMs } from './interruptions.ts'
 import type { Operation } from './operation.ts'
+import { listPendingWorkloads, requireUnpaused } from './paused.ts'
 import { listDeletions } from './plan.ts'
 import type { Prepared } from './prepare.ts'
 import { rollOutProject } from './roll-out.ts'
@@ -32,6 +33,7 @@ export async function executePlan(operation: Operation, reviewed: ReviewedPlan):
   const { transaction, options, report } = operation
   const { plan, images, machines } = reviewed
   const { namespace } = plan.state
+  requireUnpaused(listPendingWorkloads(plan, transaction.planned))
   reportPlan(operation, reviewed)
   await images.send?.()
   if (isDryRun(options.dryRun)) {

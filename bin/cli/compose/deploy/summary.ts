@@ -10,6 +10,7 @@ import type { Session } from '../../client/session.ts'
 import { isDryRun } from '../../objects/apply.ts'
 import { hasWritten, isUnchanged } from '../../objects/atomic/transaction.ts'
 import { printable } from '../../terminal/output.ts'
+import { isTask } from '../revisions/plan.ts'
 import { listInterruptions } from './interruptions.ts'
 import type { Operation } from './operation.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
@@ -18,10 +19,16 @@ import { listPlanWarnings } from './warnings.ts'
 
 export function reportPlan({ transaction, options, report }: Operation, { plan, warnings, restored }: Prepared): void {
   for (const warning of [...warnings, ...listPlanWarnings(plan)]) report.warn(warning)
-  const { restarted, removed } = listInterruptions(plan, transaction.planned)
+  const { restarted: replaced, removed } = listInterruptions(plan, transaction.planned)
   const verb = isDryRun(options.dryRun) ? 'would' : 'will'
   if (restored?.appliedAt)
     report.note(`the project ${verb} return to the apply of ${age(restored.appliedAt, new Date())} ago`)
+  const aborted = replaced.filter((name) => restored && isTask(name, restored))
+  for (const name of aborted)
+    report.warn(
+      `the task ${name} is still running and ${verb} be stopped; check its data, even if "ps" shows Exited (0)`,
+    )
+  const restarted = replaced.filter((name) => !aborted.includes(name))
   if (restarted.length > 0) report.note(`running services that ${verb} restart: ${restarted.join(', ')}`)
   if (removed.length > 0) report.note(`running services that ${verb} be removed: ${removed.join(', ')}`)
 }
@@ -48,8 +55,7 @@ export async function reportResult(
   const warnings = isWaiting ? await readImageVolumeWarnings(transaction.session, plan).catch(() => []) : []
   for (const warning of warnings) report.warn(warning)
   for (const route of plan.services.flatMap(describeRoutes)) report.note(route)
-  if (restored)
-    report.note('the project is back at its previous apply; its data is unchanged, and no task was repeated')
+  if (restored) report.note('the project is back at its previous apply; no data was reverted, and no task was repeated')
   if (!isWaiting && !options.services?.length)
     report.note(`${restored ? '' : 'the project was applied; '}--wait also waits until its services are healthy`)
 }

@@ -43,7 +43,7 @@ function restoreService(workload: ApiObject, revision: Revision, state: ProjectS
   return { ...service, workload: { ...workload, spec: { ...specOf(workload), ...noContainers } } }
 }
 
-function isTask(name: string, { settings, tasks }: Revision): boolean {
+export function isTask(name: string, { settings, tasks }: Revision): boolean {
   const dependencies = Object.values(settings).flatMap(({ dependsOn }) => dependsOn)
   return (
     tasks.some((label) => (settings[label]?.name ?? label) === name) ||
