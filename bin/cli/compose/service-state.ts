@@ -18,6 +18,8 @@ import { printable } from '../terminal/output.ts'
 import { SERVICE_LABEL } from './mapping/names.ts'
 
 export interface ServiceContainer {
+  /** A task that a rollback or revert has restored without running it. */
+  readonly isRestored?: true
   /** `unknown`: its machine is lost. */
   readonly state: 'starting' | 'running' | 'restarting' | 'stopping' | 'unknown' | 'exited' | 'stopped'
   /** The pod's name, or the workload's if there is none. */
@@ -54,9 +56,10 @@ export function listServicePods({ kind, metadata }: ApiObject, pods: readonly Po
 export function listContainers(workload: ApiObject, pods: readonly Pod[]): ServiceContainer[] {
   const own = listServicePods(workload, pods)
   const live = own.filter((pod) => !isTerminal(pod)).map(describeLivePod)
+  const isRestored = specOf(workload).completions === 0 && !isStopped(workload)
   const exited = listServiceExits(workload, own).map(({ podName, uid, exitCode, finishedAt }): ServiceContainer => {
     const pod = own.find(({ metadata }) => metadata.uid === uid)
-    return { state: 'exited', name: podName, pod, exitCode, since: finishedAt }
+    return { state: 'exited', name: podName, pod, exitCode, since: finishedAt, ...(isRestored && { isRestored }) }
   })
   if (live.length + exited.length > 0) return [...live, ...exited]
   return [{ state: isStopped(workload) ? 'stopped' : 'starting', name: workload.metadata.name }]

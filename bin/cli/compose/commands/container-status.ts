@@ -26,7 +26,7 @@ export function describeStatus(container: ServiceContainer, now: Date): string {
     case 'restarting':
       return `Restarting ${exit}`
     case 'exited':
-      return `Exited ${exit}`
+      return container.isRestored ? 'Not run since the rollback' : `Exited ${exit}`
     case 'stopping':
       return 'Stopping'
     case 'stopped':

@@ -3,7 +3,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../../lib/client/resources.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
-import { isActive } from '../../../../lib/workloads/pod-state.ts'
+import { isTerminal } from '../../../../lib/workloads/pod-state.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { listServicePods } from '../service-state.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
@@ -16,7 +16,8 @@ export interface Interruptions {
 
 /** Compares the templates of the dry run, which also show the changes that no edit of the file has caused. */
 export function listInterruptions(plan: ProjectPlan, planned: Transaction['planned']): Interruptions {
-  const pods = objectsOf<Pod>(plan.state, PODS).filter((pod) => isActive(pod) && pod.status?.phase === 'Running')
+  // A container that is starting or stopping belongs to a service that may be up again before the plan is written.
+  const pods = objectsOf<Pod>(plan.state, PODS).filter((pod) => !isTerminal(pod))
   const isRunning = (workload: ApiObject): boolean => listServicePods(workload, pods).length > 0
   const restarts = ({ workload, replaced }: ServicePlan): boolean => {
     const change = planned.get(workload)

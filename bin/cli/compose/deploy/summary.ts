@@ -24,10 +24,7 @@ export function reportPlan({ transaction, options, report }: Operation, { plan, 
   if (restored?.appliedAt)
     report.note(`the project ${verb} return to the apply of ${age(restored.appliedAt, new Date())} ago`)
   const aborted = replaced.filter((name) => restored && isTask(name, restored))
-  for (const name of aborted)
-    report.warn(
-      `the task ${name} is still running and ${verb} be stopped; check its data, even if "ps" shows Exited (0)`,
-    )
+  for (const name of aborted) report.warn(`the task ${name} is still running and ${verb} be stopped; check its data`)
   const restarted = replaced.filter((name) => !aborted.includes(name))
   if (restarted.length > 0) report.note(`running services that ${verb} restart: ${restarted.join(', ')}`)
   if (removed.length > 0) report.note(`running services that ${verb} be removed: ${removed.join(', ')}`)

@@ -2,6 +2,7 @@
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { evaluateGoal } from '../../../../../bin/cli/compose/commands/await-service.ts'
+import { describeStatus } from '../../../../../bin/cli/compose/commands/container-status.ts'
 import { evaluateCondition } from '../../../../../bin/cli/compose/deploy/conditions.ts'
 import { listContainers } from '../../../../../bin/cli/compose/service-state.ts'
 
@@ -15,6 +16,13 @@ function evaluateRestoredJob(conditions: readonly object[]): string {
 test('a restored Job with several replicas needs no pods once it is complete', () => {
   assert.is(evaluateRestoredJob([]), 'pending')
   assert.is(evaluateRestoredJob([{ type: 'Complete', status: 'True' }]), 'met')
+})
+
+test('a restored Job does not claim to have exited with 0', () => {
+  const status = { conditions: [{ type: 'Complete', status: 'True' }] }
+  const workload = { apiVersion: 'batch/v1', kind: 'Job', metadata: { name: 'seed' }, spec: { completions: 0 }, status }
+  const shown = listContainers(workload, []).map((container) => describeStatus(container, new Date()))
+  assert.equal(shown, ['Not run since the rollback'])
 })
 
 test('a container that crashed has started, but not one whose command could not be run', () => {

@@ -1,7 +1,7 @@
-/** The time that a plan's default timeout allows for stopping containers. */
+/** The containers that a plan stops, and the time that its default timeout allows for that. */
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
-import { estimateExtraTimeMs } from '../../../../../bin/cli/compose/deploy/interruptions.ts'
+import { estimateExtraTimeMs, listInterruptions } from '../../../../../bin/cli/compose/deploy/interruptions.ts'
 import { PODS } from '../../../../../lib/client/resources.ts'
 
 const workloadOf = (uid: string, replicas = 1) => ({ kind: 'StatefulSet', metadata: { uid }, spec: { replicas } })
@@ -23,6 +23,17 @@ test('the deployed grace periods of changed and removed services add up', () => 
     obsolete: [{ object: workloadOf('orphan') }],
   }
   assert.is(estimateExtraTimeMs(plan as never, planned as never), 1_234_000)
+})
+
+test('a service whose container is still starting is announced as restarted', () => {
+  const workload = {}
+  const withRelease = (release: string) => ({
+    ...workloadOf('web'),
+    spec: { template: { spec: { hostname: release } } },
+  })
+  const planned = new Map([[workload, { before: withRelease('old'), after: withRelease('new') }]])
+  const plan = { state: { own: [], others: [podOf('web', 1)] }, services: [{ name: 'web', workload }], obsolete: [] }
+  assert.equal(listInterruptions(plan as never, planned as never).restarted, ['web'])
 })
 
 test.run()
