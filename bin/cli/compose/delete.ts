@@ -7,7 +7,7 @@ import { hasPermission, permissionFor, requirePermissions } from '../client/perm
 import type { Session } from '../client/session.ts'
 import { findDependents } from '../objects/atomic/cascade.ts'
 import type { Listed } from '../objects/atomic/references.ts'
-import { DEFAULT_DELETE_SECONDS, type DeleteOptions, deleteTargets } from '../objects/delete.ts'
+import { DEFAULT_DELETE_SECONDS, type DeleteOptions, deleteTargets, shouldWait } from '../objects/delete.ts'
 import { listAttachments } from './data/attachments.ts'
 import { forgetMounts, readDeployedAttachments, recordMounts } from './data/record.ts'
 import { planDeletion } from './deploy/deletion.ts'
@@ -17,6 +17,7 @@ import { ProjectError } from './error.ts'
 import { describeClaims } from './fleet-facts.ts'
 import { deletePins, readPins } from './images/pin-record.ts'
 import { withProjectLock } from './lock.ts'
+import { describeUnstoppable } from './lost-machines.ts'
 import { EMPTY_FLEET } from './mapping/input.ts'
 import { PROJECT_LABEL } from './mapping/names.ts'
 import { type ComposeOptions, loadSelectedProject } from './options.ts'
@@ -78,6 +79,7 @@ async function takeDown(
     session,
     deleted.map(({ type, namespace, name }) => permissionFor('delete', type, { namespace, name })),
   )
+  if (shouldWait(options)) requireStoppable(state, deleted)
   const recording =
     volumes && !isPartial ? forgetMounts(session, state) : recordMounts(session, state, isPartial || !ownsNamespace)
   // A quota or a role that forbids ConfigMaps must not keep a project running.
@@ -95,6 +97,14 @@ async function takeDown(
   // The output lists only the objects that an apply has listed.
   for (const { type, object } of deleted.filter(isHistory)) await deleteObject(session, type, object, {})
   if (!isPartial) await releaseNamespace(session, state, deleted, { ...deleteOptions, hasPins })
+}
+
+/** Until the machine returns, a half-deleted service could be neither removed nor applied again. */
+function requireStoppable(state: ProjectState, deleted: readonly Listed[]): void {
+  const workloads = deleted.filter(isServiceWorkload).map(({ object }) => object)
+  const problems = describeUnstoppable(workloads, objectsOf<Pod>(state, PODS))
+  const formatted = 'nothing was deleted; "flotilla compose stop SERVICE" stops the containers on the other machines'
+  if (problems.length > 0) throw new ProjectError([...problems, { formatted }])
 }
 
 function isOwnNamespace({ namespaceObject, label }: ProjectState): boolean {

@@ -61,6 +61,8 @@ export function listContainers(workload: ApiObject, pods: readonly Pod[]): Servi
     const pod = own.find(({ metadata }) => metadata.uid === uid)
     return { state: 'exited', name: podName, pod, exitCode, since: finishedAt, ...(isRestored && { isRestored }) }
   })
+  // A Job fails as soon as its pod is deleted, and its result stands in for that pod only once it is gone.
+  if (workload.kind === 'Job' && live.length > 0) return [...live, ...exited.filter(({ pod }) => pod !== undefined)]
   if (live.length + exited.length > 0) return [...live, ...exited]
   return [{ state: isStopped(workload) ? 'stopped' : 'starting', name: workload.metadata.name }]
 }

@@ -98,7 +98,7 @@ export async function deleteTargets(
   if (failures.length > 0) throw new CommandFailure(failures)
 }
 
-function shouldWait({ wait }: DeleteOptions): boolean {
+export function shouldWait({ wait }: DeleteOptions): boolean {
   return wait !== false && wait !== 'false'
 }
 

@@ -9,6 +9,7 @@ import { resultOf } from '../../objects/atomic/targets.ts'
 import { deadlineAfter } from '../../workloads/wait.ts'
 import { hasCurrentTemplate } from '../deploy/conditions.ts'
 import { ProjectError } from '../error.ts'
+import { findLostMachine, suggestRecovery } from '../lost-machines.ts'
 import type { ServiceDependency } from '../mapping/result.ts'
 import type { Reporter } from '../report.ts'
 import type { DependencyCondition } from '../schema.ts'
@@ -101,6 +102,8 @@ function defaultTimeoutMs({ workload, containers }: DeployedService): number {
 }
 
 function suggestNextStep({ name, type, workload: { metadata }, containers }: DeployedService): string {
+  const lost = findLostMachine(containers)
+  if (lost && containers.every(({ state }) => state === 'unknown' || state === 'stopping')) return suggestRecovery(lost)
   const hasRun = containers.every((container) => container.since !== undefined && !explainFailedStart(container))
   const reference = formatReference({ type, namespace: metadata.namespace, name: metadata.name })
   return hasRun ? `see "flotilla compose logs ${name}"` : `run "flotilla why ${reference}"`

@@ -4,6 +4,7 @@ import { objectPath, PODS } from '../../../../lib/client/resources.ts'
 import type { Session } from '../../client/session.ts'
 import { connectStreams } from '../../machines/exec.ts'
 import { ProjectError } from '../error.ts'
+import { findLostMachine, suggestRecovery } from '../lost-machines.ts'
 import { describeStatus } from './container-status.ts'
 import { readDeployed, selectContainers, selectServices } from './deployed.ts'
 import {
@@ -31,6 +32,8 @@ export async function exec(
   const pod = containers.find(({ state }) => state === 'running')?.pod
   if (pod === undefined) {
     const status = containers[0] ? describeStatus(containers[0], new Date()) : 'it is not deployed'
+    const lost = findLostMachine(containers.slice(0, 1))
+    if (lost) throw new ProjectError(`service ${name} cannot be reached: ${status}; ${suggestRecovery(lost)}`)
     throw new ProjectError(
       `service ${name} is not running: ${status}; "flotilla compose run ${name} COMMAND" uses a new container`,
     )

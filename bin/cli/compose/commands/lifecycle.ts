@@ -10,6 +10,7 @@ import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { RESTARTED_AT } from '../../workloads/restart.ts'
 import { describeDeletedClaims } from '../data/deleted-claims.ts'
+import { describeTransfers } from '../deploy/checks.ts'
 import { requireUnpaused } from '../deploy/paused.ts'
 import { requireStartable } from '../deploy/rollout-review.ts'
 import { type ProjectState, readProjectState } from '../deploy/state.ts'
@@ -173,7 +174,10 @@ async function selectActive(
 }
 
 function requireClaims({ state }: Context, services: readonly DeployedService[]): void {
-  const problems = services.flatMap(({ workload }) => describeDeletedClaims(workload, state))
+  const problems = services.flatMap(({ workload }) => {
+    const transfers = describeTransfers(workload, state)
+    return transfers.length > 0 ? transfers : describeDeletedClaims(workload, state)
+  })
   if (problems.length > 0) throw new ProjectError(problems)
 }
 

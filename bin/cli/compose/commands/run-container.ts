@@ -93,6 +93,7 @@ async function attachToJob(context: Context, streams: StreamOptions): Promise<nu
   try {
     const code = await connectStreams(attached, path, new URLSearchParams(), streams)
     if (code === 0) await confirmSuccess(context)
+    else await warnIfStopped(context)
     return code
   } catch (cause) {
     attachment.signal.throwIfAborted()
@@ -126,7 +127,13 @@ async function confirmSuccess(context: Context): Promise<void> {
   if (phaseOf(pod) !== 'Succeeded') throw new ProjectError(describeStop(pod?.status?.message))
 }
 
-function describeStop(reason = 'a drain, a shutdown or a deletion'): string {
+/** Never rejects, so that the command's own exit code is kept. */
+async function warnIfStopped(context: Context): Promise<void> {
+  const phase = await readPod(context).then(phaseOf, () => 'Unknown')
+  if (phase === 'Deleted') context.report.warn(describeStop())
+}
+
+function describeStop(reason = 'a drain, a volume transfer, a shutdown or a deletion'): string {
   return `the container was stopped (${reason}), so the command may be incomplete`
 }
 

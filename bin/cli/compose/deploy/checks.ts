@@ -1,4 +1,5 @@
 /** Checks a plan against the state of its namespace. Each problem is a message with a remedy. Pure. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
 import { isFinished, type VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
 import { CLAIMS, TRANSFERS } from '../../../../lib/client/resources.ts'
@@ -7,7 +8,7 @@ import { formatReference } from '../../client/reference.ts'
 import { describeDeletion } from '../data/deleted-claims.ts'
 import type { ProjectPlan, ServicePlan } from './plan.ts'
 import { checkPorts } from './ports.ts'
-import { objectKey, podTemplate, serviceName } from './state.ts'
+import { objectKey, objectsOf, type ProjectState, podTemplate, serviceName } from './state.ts'
 
 export function checkPlan(plan: ProjectPlan): string[] {
   const volumes = plan.services.flatMap((service) => [...checkClaims(service, plan), ...checkWriters(service, plan)])
@@ -30,17 +31,21 @@ function checkNames({ state, manifests }: ProjectPlan): string[] {
     })
 }
 
-function checkClaims({ name, workload }: ServicePlan, { state }: ProjectPlan): string[] {
-  const existing = [...state.own, ...state.others]
-  const transfers = existing.filter(({ type }) => type === TRANSFERS).map(({ object }) => object as VolumeTransfer)
-  return podSources(podTemplate(workload.object).spec).claims.flatMap((claimName) => {
-    const subject = `service ${name}: the volume pvc/${claimName}`
-    const claim = existing.find((each) => each.type === CLAIMS && each.name === claimName)
+function checkClaims({ workload: { object } }: ServicePlan, { state }: ProjectPlan): string[] {
+  const transfers = describeTransfers(object, state)
+  if (transfers.length > 0) return transfers
+  const existing = new Set(objectsOf<ApiObject>(state, CLAIMS).map(({ metadata }) => metadata.name))
+  const mounted = podSources(podTemplate(object).spec).claims.filter((name) => existing.has(name))
+  return mounted.flatMap((name) => describeDeletion(object, name, state) ?? [])
+}
+
+export function describeTransfers(workload: ApiObject, state: ProjectState): string[] {
+  const transfers = objectsOf<VolumeTransfer>(state, TRANSFERS)
+  return podSources(podTemplate(workload).spec).claims.flatMap((claimName) => {
     const transfer = transfers.find((each) => each.spec.claimName === claimName && !isFinished(each))
-    if (transfer)
-      return `${subject} is receiving data from volumetransfer/${transfer.metadata.name}; apply when it is done`
-    if (claim === undefined) return []
-    return describeDeletion(workload.object, claimName, state) ?? []
+    if (transfer === undefined) return []
+    const subject = `service ${serviceName(workload)}: the volume pvc/${claimName}`
+    return `${subject} is receiving data from volumetransfer/${transfer.metadata.name}; retry when it is done`
   })
 }
 
