@@ -28,7 +28,7 @@ export function listComposeBackends(
 function canServe(pod: Readonly<Pod>, findMachine: FindMachine): boolean {
   const { labels = {}, deletionTimestamp } = pod.metadata
   if (ONE_OFF_LABEL in labels || hasExited(pod) || isOnLostMachine(pod)) return false
-  // A pod that was already terminating when its machine was lost keeps its last status.
+  // A machine that is not ready may never report that the container has stopped.
   return !deletionTimestamp || isMachineReady(findMachine(pod.spec.nodeName ?? ''))
 }
 

@@ -12,8 +12,9 @@ import type { ApiWriter } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { formatTime } from '../../lib/time/format.ts'
+import { mayFailOver } from '../../lib/workloads/compose-failover.ts'
 import { controllerKind } from '../../lib/workloads/owner-references.ts'
-import { isActive, isReady } from '../../lib/workloads/pod-state.ts'
+import { isActive, isOnLostMachine, isReady, isTerminal } from '../../lib/workloads/pod-state.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { type Tolerations, toleratedSeconds } from '../scheduler/rules/taints.ts'
 import { isMarkedUnknown, type LeaseVerdict, READY } from './plan.ts'
@@ -30,9 +31,10 @@ export interface ObservedPods {
 export interface PodAction {
   /**
    * `doubt`: the pod stays and its state is unknown. `replace`: it is deleted gracefully. `remove`: it is
-   * force-deleted, because its machine cannot confirm the deletion.
+   * force-deleted, because its machine cannot confirm the deletion. `unblock`: it stays, but no longer delays the
+   * foreground deletion of its owner.
    */
-  readonly do: 'doubt' | 'replace' | 'remove'
+  readonly do: 'doubt' | 'replace' | 'remove' | 'unblock'
   readonly pod: Readonly<Pod>
   readonly reason: string
   /** Set if the machine is not lost. Its agent then keeps reporting the pod's readiness. */
@@ -64,13 +66,23 @@ function remove(pod: Readonly<Pod>, reason: string): PodAction[] {
 }
 
 function lose(pod: Readonly<Pod>, machine: Readonly<Machine>, mayEvict: boolean, nowMs: number): PodAction[] {
+  const reason = `machine ${machine.metadata.name} is lost: its lease ran out`
+  if (pod.metadata.deletionTimestamp) return loseTerminating(pod, reason)
   if (!isActive(pod)) return []
   const lostAtMs = Date.parse(findCondition(machine.status?.conditions, READY)?.lastTransitionTime ?? '')
   const staysMs = toleratedSeconds(pod.spec.tolerations as Tolerations, UNREACHABLE) * 1_000
-  const reason = `machine ${machine.metadata.name} is lost: its lease ran out`
   const isReplaceable = ![undefined, 'StatefulSet'].includes(controllerKind(pod)) && !isMirror(pod)
   if (mayEvict && isReplaceable && nowMs >= lostAtMs + staysMs) return [{ do: 'replace', pod, reason }]
   return pod.status?.reason === LOST && !isReady(pod) ? [] : [{ do: 'doubt', pod, reason }]
+}
+
+/** The deletion may have begun before the machine was found lost. */
+function loseTerminating(pod: Readonly<Pod>, reason: string): PodAction[] {
+  // The agent has already reported that the containers have stopped.
+  if (isTerminal(pod)) return remove(pod, reason)
+  if (!isOnLostMachine(pod)) return [{ do: 'doubt', pod, reason }]
+  const blocksOwner = pod.metadata.ownerReferences?.some(({ blockOwnerDeletion }) => blockOwnerDeletion)
+  return blocksOwner && mayFailOver(pod) ? [{ do: 'unblock', pod, reason }] : []
 }
 
 export interface PodDeps {
@@ -91,8 +103,14 @@ export function applyToPod(
     : buildUnreadyConditions(action.pod, message, now)
   const pod = { ...action.pod, status: { ...action.pod.status, conditions } }
   return writeUnlessChanged(async () => {
+    const { name, namespace = '', resourceVersion } = pod.metadata
+    if (action.do === 'unblock') {
+      const ownerReferences = pod.metadata.ownerReferences?.map((owner) => ({ ...owner, blockOwnerDeletion: false }))
+      const body = { metadata: { resourceVersion, ownerReferences } }
+      await client.patch(Pod, name, { namespace, type: 'merge', body, signal })
+      return
+    }
     if (action.do === 'doubt') {
-      const { name, namespace = '', resourceVersion } = pod.metadata
       const body = { metadata: { resourceVersion }, status: { conditions, phase: 'Unknown', reason: LOST } }
       await client.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body, signal })
       return

@@ -4,7 +4,7 @@ import { isSameTemplate } from '../../../controllers/workloads/shared/template-h
 import { type DaemonSet, type Deployment, Pod, type ReplicaSet, type StatefulSet } from '../../../crds/index.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { hasExitedByItself, listExits } from '../../../lib/workloads/exits.ts'
-import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { listOwnedCandidates, listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { assessUnmatchedDaemonSet, matchesNoMachine } from './daemon-set.ts'
@@ -128,7 +128,8 @@ async function checkWorkload(
     // A terminating pod still holds its resources and ports.
     if (isReplacing && cause?.reason === UNSCHEDULABLE) return true
     // A pod that has been replaced remains until its lost machine returns or is removed.
-    if (isComplete && pod.metadata.deletionTimestamp && cause?.object.kind === 'Machine') return true
+    const awaitsMachine = cause?.object.kind === 'Machine' || isOnLostMachine(pod)
+    if (isComplete && pod.metadata.deletionTimestamp && awaitsMachine) return true
     return isSuperseded(pod, workload, isAnyProgressing(live), view)
   }
   const failure = firstFailure(live.filter((each) => each.cause && !isExcused(each))) ?? checkExits(workload, pods)

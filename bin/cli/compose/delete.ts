@@ -3,6 +3,8 @@
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { CLAIMS, NAMESPACES, PODS } from '../../../lib/client/resources.ts'
+import { isOnLostMachine } from '../../../lib/workloads/pod-state.ts'
+import { listObjects } from '../client/objects.ts'
 import { hasPermission, permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { findDependents } from '../objects/atomic/cascade.ts'
@@ -207,8 +209,17 @@ async function deleteNamespaceIfEmpty(session: Session, state: ProjectState, opt
   const { namespace: name, namespaceObject } = state
   if (namespaceObject === undefined) return
   const mayDelete = await hasPermission(session, permissionFor('delete', NAMESPACES, { namespace: name, name }))
-  const reason = mayDelete ? await findDependents(session, namespaceObject) : 'you may not delete namespaces'
+  const reason = mayDelete
+    ? ((await findDependents(session, namespaceObject)) ?? (await describeLostPod(session, name)))
+    : 'you may not delete namespaces'
   if (reason === undefined)
     return await deleteTargets(session, [{ type: NAMESPACES, namespace: undefined, name }], options)
   createReporter(session).note(`kept the namespace ${name}, because ${reason}`)
+}
+
+/** Such a pod can outlive its workload. It would keep the namespace terminating, which blocks the next apply. */
+async function describeLostPod({ api, signal }: Session, namespace: string): Promise<string | undefined> {
+  const { items } = await listObjects(api, PODS, { namespace, signal })
+  const lost = (items as Pod[]).find(isOnLostMachine)
+  return lost && `pod/${lost.metadata.name} is on ${lost.spec.nodeName}, which does not respond`
 }

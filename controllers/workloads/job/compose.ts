@@ -5,22 +5,12 @@ import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { START_EXITED } from '../../../crds/kubernetes/well-known-keys.ts'
 import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
 import { hasExitedByItself, isInterruption } from '../../../lib/workloads/exits.ts'
-import { isOnLostMachine } from '../../../lib/workloads/pod-state.ts'
-import { writableVolumes } from '../../../lib/workloads/writable-volumes.ts'
 import { isTracked } from './tracking-finalizer.ts'
 
 /** The pod has no result, whatever its exit code, and is replaced without a backoff. */
 export function wasInterrupted(pod: Readonly<Pod>): boolean {
   if (!isServiceObject(pod) || hasExitedByItself(pod)) return false
   return pod.metadata.deletionTimestamp !== undefined || findDisruptionTarget(pod.status) !== undefined
-}
-
-/** As for a Deployment, the replacement need not wait for a lost machine unless both pods could write the same data. */
-export function mayFailOver(pod: Readonly<Pod>): boolean {
-  if (!isServiceObject(pod) || !isOnLostMachine(pod)) return false
-  return !writableVolumes(pod).some(
-    ({ persistentVolumeClaim, nfs, hostPath }) => persistentVolumeClaim ?? nfs ?? hostPath,
-  )
 }
 
 /** A failed pod is neither replaced nor stops the others, and the Job fails once all have exited. */

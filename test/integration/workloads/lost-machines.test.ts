@@ -1,8 +1,10 @@
 /** Controllers replace the pods of a lost machine on other machines. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { Deployment, Job, Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { isOnLostMachine } from '../../../lib/workloads/pod-state.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
@@ -64,3 +66,53 @@ test('pods are removed when their Machine is deleted', async () => {
 })
 
 test.run()
+
+const terminating = suite('pods that are terminating when their machine is lost')
+const composeFleet = useWorkloadFleet(terminating, { machines: { m1: {}, m2: {} } })
+
+function serviceTemplate(app: string, spec: object): object {
+  const labels = { app, [MANAGED_BY_LABEL]: MANAGED_BY }
+  return { metadata: { labels }, spec: { containers, nodeName: 'm1', ...spec } }
+}
+
+terminating('a Compose service waits for them only if they write data', async () => {
+  const { admin, simulatedPods } = composeFleet
+  const listPods = async () => (await admin.list(Pod, NAMESPACE)).items
+  const listJobs = async () => (await admin.list(Job, NAMESPACE)).items.map(({ metadata }) => metadata.name)
+  const writer = {
+    containers: [{ ...containers[0], volumeMounts: [{ name: 'data', mountPath: '/data' }] }],
+    volumes: [{ name: 'data', hostPath: { path: '/srv/data' } }],
+  }
+  const jobs = { task: {}, writer }
+  for (const [name, podSpec] of Object.entries(jobs)) {
+    const spec = { template: serviceTemplate(name, { ...podSpec, restartPolicy: 'Never' }) } as Job['spec']
+    await admin.create(Job, { metadata: { name }, spec }, NAMESPACE)
+  }
+  const spec = {
+    selector: { matchLabels: { app: 'web' } },
+    strategy: { type: 'Recreate' },
+    template: serviceTemplate('web', {}),
+  }
+  await admin.create(Deployment, { metadata: { name: 'web' }, spec: spec as Deployment['spec'] }, NAMESPACE)
+  const untilPods = (count: number, what: string, matches: (pod: Pod) => unknown) =>
+    until(async () => (await listPods()).filter(matches).length === count, { what, timeoutMs: 30_000 })
+  await untilPods(3, 'all run', ({ status }) => status?.phase === 'Running')
+
+  simulatedPods.silence('m1')
+  const body = { spec: { template: { spec: { nodeName: 'm2' } } } }
+  await admin.patch(Deployment, 'web', { ...NAMESPACE, type: 'merge', body })
+  for (const name of Object.keys(jobs))
+    await admin.metadata.delete({ ...Job, verbs: [] }, name, { ...NAMESPACE, propagationPolicy: 'Foreground' })
+  await untilPods(3, 'all are terminating', ({ metadata }) => metadata.deletionTimestamp)
+
+  await composeFleet.lose('m1')
+  await untilPods(3, 'all are marked as lost', isOnLostMachine)
+  await untilPods(1, 'web is replaced', (pod) => pod.spec.nodeName === 'm2')
+  await until(async () => !(await listJobs()).includes('task'), { what: 'the Job without data is gone' })
+  assert.equal(await listJobs(), ['writer'])
+
+  simulatedPods.silence()
+  await until(async () => (await listJobs()).length === 0, { what: 'the writer is gone once its machine returns' })
+})
+
+terminating.run()

@@ -4,6 +4,7 @@ import { controllerOf } from '../../../../crds/kind/owners.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
+import { mayFailOver } from '../../../../lib/workloads/compose-failover.ts'
 import { isTerminal } from '../../../../lib/workloads/pod-state.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Change } from '../../objects/atomic/change.ts'
@@ -124,7 +125,7 @@ async function waitForEarlierPods(
   const labelSelector = `${PROJECT_LABEL}=${label},${SERVICE_LABEL}=${serviceName(service.workload.object)}`
   for (let checks = 0; ; checks++) {
     const { items } = await listObjects(api, PODS, { namespace, labelSelector, signal })
-    const earlier = items.find((pod) => controllerOf(pod.metadata) !== undefined && !isTerminal(pod as Pod))
+    const earlier = (items as Pod[]).find((pod) => controllerOf(pod.metadata) && !isTerminal(pod) && !mayFailOver(pod))
     if (earlier === undefined) return
     const pod = `pod/${namespace}/${earlier.metadata.name}`
     if (performance.now() >= untilMs)

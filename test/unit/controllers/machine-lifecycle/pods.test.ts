@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ObservedPods, planPods } from '../../../../controllers/machine-lifecycle/pods.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { machine } from '../../../support/objects.ts'
 
@@ -8,10 +9,18 @@ const test = suite('pods of a lost machine')
 
 const LOST_AT_MS = Date.parse('2026-01-01T00:00:00Z')
 const OWNED = {
-  ownerReferences: [{ apiVersion: 'apps/v1', kind: 'ReplicaSet', name: 'web', uid: 'u', controller: true }],
+  ownerReferences: [
+    { apiVersion: 'apps/v1', kind: 'ReplicaSet', name: 'web', uid: 'u', controller: true, blockOwnerDeletion: true },
+  ],
 }
 const MEMBER = { ownerReferences: OWNED.ownerReferences.map((owner) => ({ ...owner, kind: 'StatefulSet' })) }
 const GOING = { ...OWNED, deletionTimestamp: '2026-01-01T00:00:00Z' }
+const COMPOSED = { ...GOING, labels: { [MANAGED_BY_LABEL]: MANAGED_BY } }
+const LOST = { conditions: [{ type: 'Ready', status: 'False', reason: 'NodeLost' }] }
+const WRITER = {
+  containers: [{ name: 'db', volumeMounts: [{ name: 'data', mountPath: '/data' }] }],
+  volumes: [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }],
+}
 const FOR_GOOD = { key: 'node.kubernetes.io/unreachable', operator: 'Exists', effect: 'NoExecute' }
 
 interface Facts {
@@ -46,7 +55,23 @@ const rows: readonly Row[] = [
   { title: 'stays if no machine renews', trusted: false, expect: '' },
   { title: 'is replaced if a controller owns it', expect: 'replace' },
   { title: 'stays if a StatefulSet owns it', pod: pod({ metadata: MEMBER }), expect: 'doubt' },
-  { title: 'is left alone if terminating', pod: pod({ metadata: GOING, ready: 'False' }), expect: '' },
+  { title: 'is marked as lost if already terminating', pod: pod({ metadata: GOING }), expect: 'doubt' },
+  { title: 'is left alone if terminating and marked', pod: pod({ metadata: GOING, status: LOST }), expect: '' },
+  {
+    title: 'is removed if terminating and finished',
+    pod: pod({ metadata: GOING, status: { phase: 'Failed' } }),
+    expect: 'remove',
+  },
+  {
+    title: 'of a Compose service unblocks its owner',
+    pod: pod({ metadata: COMPOSED, status: LOST }),
+    expect: 'unblock',
+  },
+  {
+    title: 'that writes to a volume keeps blocking its owner',
+    pod: pod({ metadata: COMPOSED, spec: WRITER, status: LOST }),
+    expect: '',
+  },
   { title: 'is left alone if finished', pod: pod({ status: { phase: 'Succeeded' } }), expect: '' },
   { title: 'without an owner stays in an unknown state', pod: pod({ metadata: {} }), expect: 'doubt' },
   {
