@@ -9,7 +9,7 @@ import { resultOf } from '../../objects/atomic/targets.ts'
 import { deadlineAfter } from '../../workloads/wait.ts'
 import { hasCurrentTemplate } from '../deploy/conditions.ts'
 import { ProjectError } from '../error.ts'
-import { findLostMachine, suggestRecovery } from '../lost-machines.ts'
+import { findLostMachine, mustConfirmStop, suggestRecovery } from '../lost-machines.ts'
 import type { ServiceDependency } from '../mapping/result.ts'
 import type { Reporter } from '../report.ts'
 import type { DependencyCondition } from '../schema.ts'
@@ -54,7 +54,11 @@ export function createServiceWaiter(
     let nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
     for (; ; service = await read(name)) {
       const verdict = evaluateGoal(service, goal, replaced, new Date())
-      if (verdict === 'met') return
+      if (verdict === 'met') {
+        const lost = goal === 'stopped' && findLostMachine(service.containers)
+        if (lost) report.warn(`service ${name}: its container on ${lost} may run until that machine responds again`)
+        return
+      }
       const status = service.containers
         .map((container) => explainFailedStart(container) ?? describeStatus(container, new Date()))
         .join(', ')
@@ -117,8 +121,9 @@ export function evaluateGoal(
   now: Date,
 ): 'met' | 'pending' | 'failed' {
   if (goal === 'stopped' || isStopped(workload)) {
-    if (containers.some(({ state }) => state === 'unknown')) return 'failed'
-    return containers.every(hasEnded) ? 'met' : 'pending'
+    const awaited = containers.filter(mustConfirmStop)
+    if (awaited.some(({ state }) => state === 'unknown')) return 'failed'
+    return awaited.every(hasEnded) ? 'met' : 'pending'
   }
   const reachable = containers.filter(({ state }) => state !== 'unknown')
   const current = reachable.filter(

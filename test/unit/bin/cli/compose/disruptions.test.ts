@@ -5,6 +5,7 @@ import { describeTransfers } from '../../../../../bin/cli/compose/deploy/checks.
 import { describeUnstoppable } from '../../../../../bin/cli/compose/lost-machines.ts'
 import { SERVICE_LABEL } from '../../../../../bin/cli/compose/mapping/names.ts'
 import { listContainers } from '../../../../../bin/cli/compose/service-state.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../../crds/kubernetes/index.ts'
 import { TRANSFERS } from '../../../../../lib/client/resources.ts'
 
@@ -33,6 +34,17 @@ test('only a container on a lost machine prevents a deletion', () => {
   const problems = describeUnstoppable([FAILED_JOB], [unreadyPod('NodeLost')])
   assert.match(problems.join(), /^seed has a container on host1.*machine remove host1 --force/)
   assert.equal(describeUnstoppable([FAILED_JOB], [unreadyPod('ContainersNotReady')]), [])
+})
+
+test("a service's lost container prevents a deletion only if it writes data", () => {
+  const countProblems = (volumeMounts: object[]): number => {
+    const pod = unreadyPod('NodeLost')
+    const metadata = { ...pod.metadata, labels: { [MANAGED_BY_LABEL]: MANAGED_BY } }
+    const spec = { ...pod.spec, volumes, containers: [{ volumeMounts }] }
+    return describeUnstoppable([FAILED_JOB], [{ ...pod, metadata, spec } as never]).length
+  }
+  assert.is(countProblems([]), 0)
+  assert.is(countProblems([{ name: 'data', mountPath: '/data' }]), 1)
 })
 
 test("only an unfinished transfer of the service's volume is reported", () => {
