@@ -6,6 +6,7 @@ import { cpSync, existsSync, readdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { Namespace } from '../../crds/index.ts'
+import { ALLOWED_PORTS } from '../../lib/ports/allowed-ports.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { startUserDocker, type UserDocker } from '../support/compose.ts'
 import {
@@ -46,8 +47,8 @@ async function deploy(fleet: ComposeFleet, user: UserDocker, source: string, nam
   const file = ['-f', findComposeFile(cwd) ?? '']
   const namespace = project.name.replaceAll('_', '-')
   const { admin, dataDir } = fleet.product
-  // The namespace has no Pod Security level, because many published projects mount host paths.
-  await admin.create(Namespace, { metadata: { name: namespace } })
+  // Many published projects bring their own proxy. They also mount host paths, so there is no Pod Security level.
+  await admin.create(Namespace, { metadata: { name: namespace, annotations: { [ALLOWED_PORTS]: '80,443' } } })
   const { kubeconfig } = await createUser(fleet.product, namespace, { role: 'edit', namespace })
   const apply = () => fleet.tryRun(['apply', ...file, ...WAIT], { cwd, env, kubeconfig })
   const { result, writes } = await recordWrites(admin, dataDir, apply, namespace)
