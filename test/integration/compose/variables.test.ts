@@ -74,13 +74,26 @@ test('a password is protected for as long as the volumes of a deleted project', 
   await project.apply(0)
   rmSync(join(project.directory, '.env'))
   await project.delete(0)
-  assert.not.match(JSON.stringify(await project.list('configmaps')), 'hunter2')
+  assert.not.match(JSON.stringify(await project.list('configmaps')), /hunter2|A=7/)
   const { stderr } = await project.apply(1)
   assert.match(stderr, 'of A would be lost, because PASSWORD is not set')
   assert.match(stderr, 'of URL would be lost, because PASSWORD is not set')
   assert.not.match(stderr, 'because EXTRA')
   await project.delete(0, '--volumes')
   await project.apply(0)
+})
+
+test('an apply of another service does not confirm that a variable is unset', async () => {
+  const project = await createTenantProject(fleet, 'selected', { '.env': 'PASSWORD=hunter2' })
+  const db = { ...WITH_DATA, environment: ['URL=db://app:$PASSWORD@db'] }
+  project.write({ db }, VOLUMES)
+  await project.apply(0)
+  writeFiles(project.directory, { '.env': '' })
+  project.write({ db, web: { scale: 0 } }, VOLUMES)
+  const { code, stderr } = await project.flotilla(`compose --project-directory ${project.directory} up -d web`)
+  assert.is(code, 0, stderr)
+  await project.delete(0)
+  assert.match((await project.apply(1)).stderr, 'of URL would be lost, because PASSWORD is not set')
 })
 
 test("a first apply is refused for an unset variable in a mount's source", async () => {

@@ -7,6 +7,7 @@ import type { Session } from '../../client/session.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { checkDetachments } from '../data/check.ts'
+import { readDeployedAttachments } from '../data/record.ts'
 import { warnOfTwin } from '../data/twin.ts'
 import { type Problem, ProjectError } from '../error.ts'
 import { readFleetFacts } from '../fleet-facts.ts'
@@ -22,7 +23,7 @@ import type { Operation } from './operation.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './ownership.ts'
 import { type ProjectPlan, planProject } from './plan.ts'
 import { isPublishingService, warnOfUncheckedPorts } from './ports.ts'
-import { selectDesired } from './selection.ts'
+import { selectDesired, selectServices } from './selection.ts'
 import { listClosedNetworks, warnOfSharedNetworks } from './shared-networks.ts'
 import { isServiceWorkload, type ProjectState, readProjectState, serviceName } from './state.ts'
 import { warnOfRemovedUploads } from './warnings.ts'
@@ -59,7 +60,7 @@ export async function prepareProject(
   }
   const patchNamespace = permissionFor('patch', NAMESPACES, { name: state.namespace })
   const writesNamespace = state.isNamespaceMissing || (await hasPermission(session, patchNamespace))
-  const inputs = listInputs(project, state)
+  const inputs = listInputs(project, state, omitsServices(operation, project, state))
   const objects = mapped.objects
     .filter(({ kind }) => writesNamespace || kind !== NAMESPACES.kind)
     .map((object) => withInputs(withDirectory(object, project.directory), inputs))
@@ -115,6 +116,12 @@ function changesContent(change: Change | undefined): boolean {
   const before = withoutInputs(withoutDirectory(change.before))
   const after = withoutInputs(withoutDirectory(change.after))
   return !isUnchanged({ ...change, before, after })
+}
+
+/** Whether a service that is deployed, or was taken down, keeps the settings of an earlier apply. */
+function omitsServices({ options }: Operation, project: ComposeProject, state: ProjectState): boolean {
+  const selected = [...selectServices(project, options)].map((name) => toServiceLabel(project, name))
+  return [...readDeployedAttachments(state).keys()].some((label) => options.noRecreate || !selected.includes(label))
 }
 
 /** Runs Compose again only if a deployed service is not among the active ones. */

@@ -1,7 +1,7 @@
 /** Keeps a checkout that lacks a variable or an env file from blanking what is deployed. Messages contain no values. */
 import { relative } from 'node:path'
 import { BUILD_REGISTRY } from '../../../../crds/image/reference.ts'
-import { describeMissingVariables } from '../deploy/input-record.ts'
+import { describeMissingVariables, readInputs } from '../deploy/input-record.ts'
 import type { ProjectPlan, ServicePlan } from '../deploy/plan.ts'
 import { isServiceWorkload, type ProjectState, serviceName } from '../deploy/state.ts'
 import type { ComposeProject } from '../schema.ts'
@@ -12,7 +12,7 @@ import { readWrittenServices, type WrittenService } from './written.ts'
 
 interface ChangedSetting extends Omit<Setting, 'value'> {
   readonly service: string
-  /** Undefined if the service is down, so that any change counts as a loss. */
+  /** Undefined if the service is down, because only the names of its variables are recorded. */
   readonly value: string | undefined
   /** Undefined if the setting is removed. */
   readonly next: string | undefined
@@ -40,10 +40,13 @@ export async function checkBlankedValues(
   const mounts = unsetVariables.length > 0 ? services.flatMap((service) => listNewMounts(project, service, state)) : []
   if (changes.length + mounts.length === 0) return []
   const writtenServices = await readWrittenServices(project, signal)
+  const newlyUnset = unsetVariables.filter((name) => !readInputs(state).unset.includes(name))
   const refusals = changes.flatMap((change) => {
     const written = writtenServices.get(change.service)
     if (written === undefined) return []
-    const cause = findCause(change, written, unsetVariables) ?? findDefaulted(change, written, missingVariables)
+    const mayBeUnchanged = change.value === undefined && Boolean(change.next)
+    const suspects = mayBeUnchanged ? newlyUnset : unsetVariables
+    const cause = findCause(change, written, suspects) ?? findDefaulted(change, written, missingVariables)
     const subject = change.entry === undefined ? 'the deployed value' : `the deployed value of ${change.entry}`
     return cause ? `service ${change.service}: ${change.key}: ${subject} would be lost, because ${cause}` : []
   })
@@ -80,10 +83,9 @@ function listChanges(
   const current = deployed.find(isServiceWorkload)
   if (current === undefined) {
     const environment = project.services[name]?.environment ?? {}
-    return listSetVariables(state, serviceName(workload.object) ?? '').flatMap(({ name: entry, length }) => {
-      const next = environment[entry] ?? undefined
-      return next?.length === length ? [] : { service: name, key: 'environment', entry, value: undefined, next }
-    })
+    const entries = listSetVariables(state, serviceName(workload.object) ?? '')
+    const change = { service: name, key: 'environment', value: undefined }
+    return entries.map((entry) => ({ ...change, entry, next: environment[entry] ?? undefined }))
   }
   const before = readSettings(
     current.object,
