@@ -2,6 +2,7 @@
 
 import { backendOfPod, backendOfUnit } from '../../../controllers/endpoint-slices/backends.ts'
 import { findUnmetRequirement, selects } from '../../../crds/kind/label-selector.ts'
+import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { forwardsAllPorts } from '../../../crds/kubernetes/docker-annotations.ts'
 import type { EndpointSlice, Pod, Service } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
@@ -176,7 +177,15 @@ function findClosestMatch(
   return best && best.points > 0 ? best.each : undefined
 }
 
-function listMembers({ service, pods, units, machines }: ServiceSnapshot): Member[] {
+/** A Compose service publishes an unready pod only at times, so its endpoints decide. */
+function ignoresReadiness({ service, slices }: ServiceSnapshot, pod: Readonly<Pod>): boolean {
+  if (!isComposeObject(service)) return service.spec.publishNotReadyAddresses === true
+  const endpoints = slices.flatMap((slice) => slice.endpoints ?? [])
+  return endpoints.some(({ targetRef, conditions }) => targetRef?.name === pod.metadata.name && conditions?.ready)
+}
+
+function listMembers(snapshot: ServiceSnapshot): Member[] {
+  const { service, pods, units, machines } = snapshot
   const isBehind = ({ metadata }: Readonly<Pod | Unit>) =>
     selects({ matchLabels: service.spec.selector }, metadata.labels ?? {})
   const named = (ports: readonly { readonly name?: string | undefined }[]) => ports.map(({ name = '' }) => name)
@@ -187,7 +196,7 @@ function listMembers({ service, pods, units, machines }: ServiceSnapshot): Membe
         ...podMember(pod),
         isUnit: false,
         machine: pod.spec.nodeName,
-        problem: service.spec.publishNotReadyAddresses ? undefined : findPodProblem(pod, machines),
+        problem: ignoresReadiness(snapshot, pod) ? undefined : findPodProblem(pod, machines),
         ports: servingPorts(pod).map(({ name, containerPort }) => ({ name, port: containerPort })),
         resolvedPorts: named(backendOfPod(service, pod)?.ports ?? []),
       })),

@@ -8,6 +8,7 @@ import { isApiError } from '../../../../lib/client/api-error.ts'
 import { captureOutput } from '../../../../lib/client/exec.ts'
 import { namespaceImagesPath } from '../../../../lib/server-api/namespace-images.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
+import { UnreachableError } from '../../client/api.ts'
 import { readFleetInfo } from '../../client/fleet-info.ts'
 import { printable } from '../../terminal/output.ts'
 import type { Client } from '../../workloads/members.ts'
@@ -83,7 +84,8 @@ export async function pullOnMachines(context: PullContext, pull: MachinePull): P
 
 function reportOutages({ report }: PullContext, pull: MachinePull, outages: readonly Outage[], isFatal: boolean): void {
   for (const { machine, cause } of outages) {
-    const reason = printable(errorMessage(cause))
+    // The server responds only once it has reached the agent, so a timeout says little about the server.
+    const reason = cause instanceof UnreachableError ? 'it did not respond' : printable(errorMessage(cause))
     // A custom role that could deploy with release 0.4.0 may lack the permission.
     const isForbidden = isApiError(cause, 403)
     if (isFatal && !isForbidden)

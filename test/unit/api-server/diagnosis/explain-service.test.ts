@@ -6,6 +6,7 @@ import {
   type ServiceSnapshot,
   selectEndpointsToProbe,
 } from '../../../../api-server/diagnosis/explain/service.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { ProbeResult } from '../../../../lib/diagnosis/report.ts'
 import { machine, unit } from '../../../support/objects.ts'
@@ -66,6 +67,20 @@ const outside: Machine = {
 
 const ROWS: readonly (readonly [title: string, objects: Objects, verdict: RegExp, because: RegExp, next: RegExp])[] = [
   ['a healthy Service', served, /^routes to 1 endpoint$/, /^$/, /^$/],
+  [
+    'a Compose service that has withdrawn one of two unready pods',
+    {
+      service: {
+        ...service({ publishNotReadyAddresses: true }),
+        metadata: { name: 'web', labels: { [MANAGED_BY_LABEL]: MANAGED_BY } },
+      },
+      pods: [pod('a', { ready: 'False' }), pod('b', { ready: 'False' })],
+      slices: [slice('Pod/a')],
+    },
+    /^routes to 1 of 2 endpoints$/,
+    /^pod\/b /,
+    /why pod\/default\/b/,
+  ],
   [
     'another name',
     { service: service({ type: 'ExternalName', externalName: 'db.example.org' }) },
