@@ -33,7 +33,8 @@ export const compose: Benchmark = {
     report('images and imports')
     const memory = await rounds(1, 0, (collect) => measureMemory(context, collect, quick ? QUICK_SIZES_MIB : SIZES_MIB))
     const notes = [
-      'both commands run with their defaults; each round is a new project, for which Flotilla sends the small image',
+      'Flotilla skips the 6 s for which --wait watches new containers, which Compose lacks',
+      'each round is a new project, for which Flotilla sends the small image',
       'a warm-up round creates the pod network, so the first apply to a new fleet takes longer than this',
       'Compose runs on one Docker, and Flotilla on two machines; all share the cores of this host',
       'writes are the requests in the audit log, without dry runs; bytes are those of TLS, to the server',
