@@ -55,6 +55,8 @@ export interface ReservedPorts {
   readonly sockets: MachineSockets
   /** The Machine's creation time. */
   readonly joinedAt?: string | undefined
+  /** Whether an administrator keeps the Ingress proxy off this machine. */
+  readonly isProxyExcluded?: boolean
   /** The namespaces that may use reserved ports, such as `80/TCP`. */
   readonly allowed: readonly { readonly namespace: string; readonly ports: readonly string[] }[]
 }

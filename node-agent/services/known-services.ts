@@ -12,6 +12,7 @@ import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { createInformer, type Informer, keyOf } from '../../lib/client/informer.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
+import { isExcluded } from '../../lib/ingress/machines.ts'
 import { ALLOWED_PORTS, readAllowedPorts } from '../../lib/ports/allowed-ports.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
@@ -197,7 +198,9 @@ function watchSettings({ client, machineName, log }: ServiceCacheOptions, onChan
       .inGroup(groupByAllowedPorts, ALLOWED_PORTS)
       .map((namespace) => ({ namespace: namespace.metadata.name, ports: readAllowedPorts(namespace) }))
     const joinedAt = machine?.metadata.creationTimestamp ?? undefined
-    return { zone: machine ? zoneOf(machine) : '', reserved: { sockets, joinedAt, allowed }, namespaces: labels }
+    const isProxyExcluded = machine !== undefined && isExcluded(machine)
+    const reserved: ReservedPorts = { sockets, joinedAt, isProxyExcluded, allowed }
+    return { zone: machine ? zoneOf(machine) : '', reserved, namespaces: labels }
   }
   const update = (): void => {
     const next = read()

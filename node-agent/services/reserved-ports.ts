@@ -31,10 +31,11 @@ export function withReservedPorts(
 
 /**
  * A Service that waits for the proxy's ports does not gain them on a machine that joins later. On an older machine
- * without the proxy, it is the existing holder.
+ * without the proxy, it is the existing holder. An excluded machine has no proxy to reserve them for.
  */
-function isReservedForProxy(claim: string, service: Readonly<Service>, { joinedAt }: ReservedPorts): boolean {
+function isReservedForProxy(claim: string, service: Readonly<Service>, reserved: ReservedPorts): boolean {
+  const { joinedAt, isProxyExcluded } = reserved
   const isProxyPort = INGRESS_PORTS.some((port) => formatClaim({ port }) === claim)
-  if (!isProxyPort || !isWaitingForProxy(service)) return false
+  if (!isProxyPort || isProxyExcluded || !isWaitingForProxy(service)) return false
   return joinedAt === undefined || Date.parse(joinedAt) >= findClaimTimeMs(service, [claim])
 }

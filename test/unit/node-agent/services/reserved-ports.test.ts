@@ -43,13 +43,14 @@ function listForwardedPorts({
   holder = PROXY_HOLDER,
   joinedAt = '2026-03-01T00:00:00Z',
   namespace = 'shop',
+  isProxyExcluded = false,
 }): number[] {
   const metadata = { name: 'web', namespace, creationTimestamp: '2026-02-01T00:00:00Z' }
   const spec = { type: 'LoadBalancer', ports: [80, 443, 8080].map((port) => ({ port, protocol: 'TCP' })) }
   const message = `port 80/TCP is in use by ${holder} on m2`
   const status = { conditions: [{ type: PORTS_ERROR, status: 'True', reason: PORT_IN_USE, message }] }
   const service = { apiVersion: 'v1', kind: 'Service', metadata, spec, status } as Service
-  const reserved = { sockets: [], joinedAt, allowed: [{ namespace: 'edge', ports: ['80/TCP'] }] }
+  const reserved = { sockets: [], joinedAt, isProxyExcluded, allowed: [{ namespace: 'edge', ports: ['80/TCP'] }] }
   const facts = { machine: { ...MACHINE, reserved }, unitPorts: [], listensAt: () => undefined }
   const { frontends } = createFrontendIndex()(statesOf([service], []), facts)
   return [...frontends.values()].map(({ port }) => port)
@@ -63,6 +64,10 @@ test('a Service that waits for the proxy gets its ports on a new machine only if
 test("an existing holder keeps the proxy's ports", () => {
   assert.equal(listForwardedPorts({ holder: 'a program' }), [80, 443, 8080])
   assert.equal(listForwardedPorts({ joinedAt: '2026-01-01T00:00:00Z' }), [80, 443, 8080])
+})
+
+test('a Service keeps the ports on a later machine that is excluded from the proxy', () => {
+  assert.equal(listForwardedPorts({ isProxyExcluded: true }), [80, 443, 8080])
 })
 
 test.run()
