@@ -5,7 +5,7 @@
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { isInactive } from '../../crds/kind/inactive.ts'
 import { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
-import { claimedHostsOf, isCatchAll, wildcardOf } from '../../lib/ingress/claims.ts'
+import { claimedHostsOf, wildcardOf } from '../../lib/ingress/claims.ts'
 import * as builtIn from '../../lib/ingress/class.ts'
 import { findHostConflicts, planIngresses } from '../../lib/ingress/plan.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
@@ -95,7 +95,7 @@ function listAdoptedConflicts(
     if (state === 'OtherClass' || builtIn.isOfBuiltInClass(ingress, before)) continue
     const isTaken = problems.some(({ reason }) => reason === 'HostTaken')
     // The plan grants a wildcard over another namespace's host without reporting a problem.
-    const hasWildcard = claimedHostsOf(ingress).some((host) => host.startsWith('*') || isCatchAll(host))
+    const hasWildcard = claimedHostsOf(ingress).some((host) => host.startsWith('*'))
     const coversHost = hasWildcard && findHostConflicts(ingress, listNeighbors(registry, ingress), after).size > 0
     if (isTaken || coversHost) names.push(name)
   }
@@ -111,9 +111,8 @@ export function listNeighbors(registry: Registry, ingress: builtIn.Ingress): bui
   const { name, namespace } = ingress.metadata
   const hosts = new Set(claimedHostsOf(ingress))
   const wildcards = new Set([...hosts].map(wildcardOf))
-  const hasCatchAll = [...hosts].some(isCatchAll)
   const overlaps = (host: string): boolean =>
-    hasCatchAll || hosts.has(host) || wildcards.has(host) || hosts.has(wildcardOf(host) ?? host)
+    hosts.has(host) || wildcards.has(host) || hosts.has(wildcardOf(host) ?? host)
   return listIngresses(registry)
     .filter(({ metadata }) => metadata.name !== name || metadata.namespace !== namespace)
     .filter((other) => claimedHostsOf(other).some(overlaps))

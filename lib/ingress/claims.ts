@@ -12,10 +12,6 @@ export const ANY_HOST = ''
 /** Claimed by an Ingress with a default backend, for the requests that match no rule of any Ingress. */
 export const UNMATCHED = '(default)'
 
-export function isCatchAll(host: string): boolean {
-  return host === ANY_HOST || host === UNMATCHED
-}
-
 /** The wildcard that matches `host`. As in Kubernetes, it stands for exactly one label. */
 export function wildcardOf(host: string): string | undefined {
   const dot = host.indexOf('.')

@@ -4,7 +4,7 @@
  */
 import { isInactive } from '../../crds/kind/inactive.ts'
 import { readAnnotations, type Settings, SHARE_HOSTS } from './annotations.ts'
-import { ANY_HOST, claimedHostsOf, isCatchAll, readClaims, tlsHostsOf, UNMATCHED, wildcardOf } from './claims.ts'
+import { ANY_HOST, claimedHostsOf, readClaims, tlsHostsOf, UNMATCHED, wildcardOf } from './claims.ts'
 import { classOf, type Ingress, type IngressClass, isOfBuiltInClass } from './class.ts'
 import { isHost } from './features/redirects.ts'
 import type { Problem } from './problem.ts'
@@ -35,8 +35,6 @@ export interface IngressPlan {
   readonly verdicts: ReadonlyMap<string, IngressVerdict>
   /** No two have the same host, path and type. */
   readonly routes: readonly Route[]
-  /** The namespace that owns each named host, even one without routes. */
-  readonly owners: ReadonlyMap<string, string>
   /** Oldest claim first: of several certificates for a host, the first usable one applies. */
   readonly certificates: readonly TlsBinding[]
 }
@@ -63,7 +61,7 @@ export function planIngresses(ingresses: readonly Ingress[], classes: readonly I
   for (const { host, claimant, lostTo } of decideClaims(drafts)) {
     byAge.add(claimant)
     if (lostTo) reportTaken(claimant, host)
-    else if (isCatchAll(host) || isHost(host)) {
+    else if (host === UNMATCHED || host === ANY_HOST || isHost(host)) {
       claimant.granted.add(host)
       grants.push({ draft: claimant, host })
     } else
@@ -80,9 +78,7 @@ export function planIngresses(ingresses: readonly Ingress[], classes: readonly I
   })
   const secured = new Set(certificates.flatMap(({ hosts }) => hosts))
   for (const draft of drafts) reportMissingCertificates(draft, secured)
-  const named = grants.filter(({ host }) => !isCatchAll(host))
-  const owners = new Map(named.toReversed().map(({ host, draft }) => [host, draft.namespace]))
-  return { verdicts, routes, owners, certificates }
+  return { verdicts, routes, certificates }
 }
 
 function toDraft(ingress: Ingress, classes: readonly IngressClass[]): Draft {
@@ -168,25 +164,12 @@ export function findHostConflicts(
       if (!lostTo) holders.set(host, [...(holders.get(host) ?? []), claimant])
     } else if (lostTo) {
       if (!isOptionalClaim(ingress, host)) conflicts.set(host, describeTaken(claimant, host, 'it'))
-    } else if (coversForeignHost(claimant, host, holders)) {
-      conflicts.set(host, describeCovering(claimant, host))
+    } else if (host.startsWith('*') && !holders.has(host)) {
+      const isForeign = [...holders].some(([each, held]) => wildcardOf(each) === host && !mayJoin(claimant, held))
+      if (isForeign) conflicts.set(host, describeTaken(claimant, host, 'a matching host'))
     }
   }
   return conflicts
-}
-
-/** Whether `host` is a new wildcard or catch-all that matches a host which the claimant may not use. */
-function coversForeignHost(claimant: Claimant, host: string, holders: ReadonlyMap<string, Claimant[]>): boolean {
-  const isBroad = isCatchAll(host) || host.startsWith('*')
-  if (!isBroad || holders.has(host)) return false
-  const covers = (other: string): boolean => (isCatchAll(host) ? !isCatchAll(other) : wildcardOf(other) === host)
-  return [...holders].some(([other, held]) => covers(other) && !mayJoin(claimant, held))
-}
-
-function describeCovering(claimant: Claimant, host: string): string {
-  if (!isCatchAll(host)) return describeTaken(claimant, host, 'a matching host')
-  const subject = host === UNMATCHED ? 'a default backend' : 'a rule or TLS entry without a host'
-  return `${subject} would get the requests for another namespace's site whenever that site's Ingress is absent; use rules with a host instead, or have an administrator apply this Ingress`
 }
 
 interface Claimant {

@@ -9,8 +9,8 @@ import type { IngressPlan, Route } from '../../lib/ingress/plan.ts'
  * The proxy matches a request against the routes of one host only. A host inherits the routes of its wildcard and those
  * without a host, but only from its own namespace: another namespace must not receive its requests.
  */
-export function routesByHost(all: readonly Route[], owners: IngressPlan['owners']): Map<string, Route[]> {
-  const byHost = new Map<string, Route[]>([...owners.keys()].map((host) => [host, []]))
+export function routesByHost(all: readonly Route[]): Map<string, Route[]> {
+  const byHost = new Map<string, Route[]>()
   for (const route of all) {
     const routes = byHost.get(route.host) ?? []
     routes.push(route)
@@ -22,10 +22,9 @@ export function routesByHost(all: readonly Route[], owners: IngressPlan['owners'
   return new Map(
     [...byHost].map(([host, own]) => {
       const routes = longestFirst(own)
-      const namespace = own[0]?.namespace ?? owners.get(host)
       for (const broader of host === ANY_HOST ? [] : [wildcardOf(host), ANY_HOST]) {
         const inherited = longestFirst(broader === undefined ? [] : byHost.get(broader)).filter(
-          (route) => route.namespace === namespace && !routes.some((each) => covers(each, route.path)),
+          (route) => route.namespace === own[0]?.namespace && !routes.some((each) => covers(each, route.path)),
         )
         routes.push(...inherited)
       }

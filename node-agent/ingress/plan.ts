@@ -124,7 +124,7 @@ export function planProxy(input: PlanInput): ProxyPlan {
   }
   const [paths, fallbacks, regexHosts]: [Match[], Match[], RegexHost[]] = [[], [], []]
   const loadable = ingresses.routes.map((route) => replaceRejectedPattern(route, context))
-  for (const [host, routes] of routesByHost(loadable, ingresses.owners)) {
+  for (const [host, routes] of routesByHost(loadable)) {
     const targetOf = (route: Route) => targetFor(route, routes, context)
     const hasRegex = routes.some(({ pattern }) => pattern)
     const isMapped = (route: Route) => !hasRegex || (route.pathType === 'Exact' && route.host === host)

@@ -79,21 +79,6 @@ test('expose and acme status have the same result for a tenant', async () => {
   assert.equal(certificates, JSON.parse(await succeed(server, 'acme status -n shop -o json')).certificates)
 })
 
-test("only an administrator can add a catch-all beside another namespace's site, unless it is shared", async () => {
-  const create = `create ingress all -n shop --class ${CLASS_NAME}`
-  const fallback = '--default-backend web:80'
-  for (const flags of ['--rule /*=web:80', fallback, `--rule own.test/=web:80 ${fallback}`])
-    assert.match((await kubectl(tenant, `${create} ${flags}`, 1)).stderr, "requests for another namespace's site")
-
-  await kubectl(server, `${create} ${fallback}`)
-  await kubectl(tenant, 'label ingress/all still=updatable')
-  await kubectl(tenant, 'delete ingress/all')
-
-  await kubectl(server, `annotate ingress --all ${SHARE_HOSTS}=shop`)
-  await kubectl(tenant, `${create} ${fallback} --dry-run=server`)
-  await kubectl(server, `annotate ingress --all ${SHARE_HOSTS}-`)
-})
-
 test("only an administrator can add a claim on another namespace's host, unless it is shared", async () => {
   const create = (name: string, flags: string): string => `create ingress ${name} --class ${CLASS_NAME} ${flags}`
   const rule = (host: string): string => `--rule ${host}/=web:80`

@@ -14,7 +14,6 @@ import {
 } from '../../../../lib/ingress/class.ts'
 import { planIngresses } from '../../../../lib/ingress/plan.ts'
 import { readUsers } from '../../../../lib/ingress/secrets.ts'
-import { routesByHost } from '../../../../node-agent/ingress/matches.ts'
 import { pathTo, ruleOf } from '../../../support/ingress/objects.ts'
 
 const test = suite('which Ingresses are served')
@@ -190,17 +189,6 @@ test('a conflict names the other Ingress only within the namespace', () => {
   assert.match(problem('guest/web'), /^PathTaken .* an Ingress in another namespace already/)
   assert.match(problem('stranger/web'), /^HostTaken .* an Ingress in another namespace claimed/)
   assert.not.match(problem('guest/web') + problem('stranger/web'), 'vault')
-})
-
-test("a host of which only the canary remains uses no other namespace's catch-all", () => {
-  const canary = ingressOf('shop/canary', 'shop.example', 2, { [`${NGINX}/canary`]: 'true' })
-  const listReceivers = (catchAll: string): string[] | undefined => {
-    const { routes, owners } = planIngresses([ingressOf(catchAll, '', 1), canary], [OWN])
-    const ofHost = routesByHost(routes, owners).get('shop.example')
-    return ofHost?.map(({ ingress }) => ingress)
-  }
-  assert.equal(listReceivers('blog/all'), [])
-  assert.equal(listReceivers('shop/all'), ['shop/all'])
 })
 
 test.run()
