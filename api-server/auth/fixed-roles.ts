@@ -118,6 +118,8 @@ const CONTROLLERS: Role = {
     // Loaded images are streamed to and from the backup repository.
     { verbs: ['create'], groups: [FLOTILLA], resources: ['loadedimages'], subresources: [IMAGE_ARCHIVE] },
     { verbs: ['create'], groups: [FLOTILLA], resources: ['machines'], subresources: ['images'] },
+    // A drain has images pulled before it evicts their pods.
+    { verbs: ['create'], groups: [''], resources: ['namespaces'], subresources: ['images'] },
   ],
   paths: [
     ...DISCOVERY_PATHS,

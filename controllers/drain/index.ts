@@ -17,6 +17,7 @@ import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { type ApiError, isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, filterSubscription } from '../../lib/client/informer.ts'
+import type { Sockets } from '../../lib/client/websocket.ts'
 import { setCondition } from '../../lib/controller/conditions.ts'
 import {
   type ControllerDeps,
@@ -34,14 +35,15 @@ import { awaitsReplacement, REPLACE_ANNOTATION } from '../../lib/workloads/repla
 import { isUnitAvailable, machinesOfUnit } from '../../lib/workloads/unit-state.ts'
 import { type BudgetSources, createOwnerLookup } from '../disruption/context.ts'
 import type { Scheduler } from '../scheduler/index.ts'
-import { fitsElsewhere } from '../scheduler/simulate.ts'
+import { fitsElsewhere, listDestinations } from '../scheduler/simulate.ts'
 import type { Indexed } from './budget-lookups.ts'
 import { workloadKey } from './last-replica.ts'
 import { createDrainObserver, type DrainObserver, isMarked, needsDrainReconcile } from './observe.ts'
-import { type Action, isEvicted, type Observed, plan } from './plan.ts'
+import { type Action, isEvicted, listStopFirstPods, type Observed, plan } from './plan.ts'
+import { createDrainPulls } from './pull-ahead.ts'
 
 export interface DrainOptions extends BudgetSources, ControllerDeps {
-  readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'patch' | 'post' | 'update'>
+  readonly client: Pick<ApiReader, 'get' | 'list' | 'watch'> & Pick<ApiWriter, 'patch' | 'post' | 'update'> & Sockets
   readonly machines: Indexed<Machine>
   readonly units: Indexed<Unit>
   readonly pods: Indexed<Pod>
@@ -61,6 +63,13 @@ export function createDrain(options: DrainOptions): Runnable {
   const ownersIn = (namespace: string): BudgetContext['find'] => createOwnerLookup(namespace, options)
   const observer = createDrainObserver({ machines, units, pods, budgets, ownersIn })
   const refused = new Map<string, string>()
+  const pulls = createDrainPulls({
+    client,
+    clock,
+    log,
+    listDestinations: (pod) => options.withCluster((cluster) => listDestinations(podName(pod), cluster)),
+    onFinished: (): void => controller.enqueue(ROUND),
+  })
   let interest = interestOf({ machines: [], units: [] })
   let restUntilMs = 0
   const reconcile: Reconcile = async (_, context) => {
@@ -68,6 +77,7 @@ export function createDrain(options: DrainOptions): Runnable {
     if (begunMs < restUntilMs) return { requeueAfterMs: restUntilMs - begunMs }
     const observed = observer.observe()
     interest = interestOf(observed)
+    const awaitedImages = pulls.sync(listStopFirstPods(observed))
     if (observed.machines.length + observed.units.length === 0) {
       refused.clear()
       return DONE
@@ -77,7 +87,7 @@ export function createDrain(options: DrainOptions): Runnable {
       interest.lacksCapacity ||= !fits
       return fits
     }
-    const actions = plan({ ...observed, fitsOnOtherMachine, refused, now: clock.now() })
+    const actions = plan({ ...observed, fitsOnOtherMachine, refused, awaitedImages, now: clock.now() })
     restUntilMs = clock.monotonicMs() + Math.max(PAUSE_MS, PAUSE_FACTOR * (clock.monotonicMs() - begunMs))
     const carryOut = async (action: Action): Promise<boolean> => {
       const isDone = await apply({ ...options, clock, observer, refused }, action, context.signal)
@@ -91,9 +101,10 @@ export function createDrain(options: DrainOptions): Runnable {
       WRITES_AT_ONCE,
       async (action) => void (await carryOut(action)),
     )
-    // No event reports that a budget allows an eviction, that a deletion on a faulty machine is overdue, or that a
-    // replacement cannot be created.
+    // No event reports that a budget allows an eviction, that a deletion on a faulty machine is overdue, that a
+    // replacement cannot be created, or that a pull is due again.
     const mustPoll =
+      awaitedImages.size > 0 ||
       actions.some((action) => action.do === 'evict') ||
       observed.machines.some(findPodFault) ||
       observed.pods?.some(awaitsReplacement)
@@ -121,7 +132,7 @@ export function createDrain(options: DrainOptions): Runnable {
   ]
   const trigger = createTrigger('drain trigger', sources, () => controller.enqueue(ROUND))
   // The group starts its members in order, so no budget is missed because its informer has not synced.
-  return group('drain', [budgets, controller, trigger])
+  return group('drain', [budgets, pulls, controller, trigger])
 }
 
 /** The same interval as kubectl drain. */

@@ -4,6 +4,7 @@
  * elsewhere or reported unschedulable. Pure and stateless.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { isServiceObject } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import {
   DRAINED,
@@ -24,6 +25,8 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { isBoundByOwner } from '../../crds/unit/unit-set.ts'
 import { findCondition, type NewCondition } from '../../lib/controller/conditions.ts'
 import { classifyPods, type DrainPods, podName } from '../../lib/workloads/draining-pods.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { isPodAvailable } from '../../lib/workloads/pod-state.ts'
 import { awaitsReplacement } from '../../lib/workloads/replacement.ts'
 import { isMoveFinished, isMovingFrom, isRunningUnready, unschedulableReason } from '../../lib/workloads/unit-state.ts'
 import { type Budget, type BudgetLookups, createBudget } from './budget.ts'
@@ -38,6 +41,8 @@ export interface Observed {
   readonly pods?: readonly Readonly<Pod>[]
   /** Why each pod's eviction was refused, by `podName`. */
   readonly refused?: ReadonlyMap<string, string>
+  /** Why each pod waits for its image to reach another machine, by `podName`. */
+  readonly awaitedImages?: ReadonlyMap<string, string>
   readonly lookups: BudgetLookups
   /** Whether the units fit together on another machine. */
   readonly fitsOnOtherMachine: (unitGroup: readonly Readonly<Unit>[]) => boolean
@@ -110,6 +115,15 @@ export function plan(observed: Observed): Action[] {
   ]
 }
 
+/** The Compose containers that still serve, and that will stop before their replacements start. */
+export function listStopFirstPods(observed: Pick<Observed, 'machines' | 'pods' | 'lookups'>): Readonly<Pod>[] {
+  const { machines, pods = [], lookups } = observed
+  return machines
+    .filter((machine) => isDraining(machine) && isMachineReady(machine) && findPodFault(machine) === undefined)
+    .flatMap(({ metadata }) => classifyPods(metadata.name, pods).toEvict)
+    .filter((pod) => isServiceObject(pod) && isPodAvailable(pod) && !needsReplacementFirst(pod, lookups.findReplicas))
+}
+
 function machinesToLeave({ machines, units }: Observed): string[] {
   const names = machines.filter(isDraining).map(({ metadata }) => metadata.name)
   const requested = units.filter(isEvicted).flatMap(({ spec }) => spec.machineName ?? [])
@@ -165,7 +179,7 @@ interface EvictionRound {
 function planMachineDrain(
   name: string,
   machine: Readonly<Machine> | undefined,
-  { units, pods: allPods = [], refused, lookups, now }: Observed,
+  { units, pods: allPods = [], refused, awaitedImages = new Map(), lookups, now }: Observed,
   limits: Limits,
 ): EvictionRound {
   const isFullDrain = machine !== undefined && isDraining(machine)
@@ -187,19 +201,20 @@ function planMachineDrain(
   const { taken: movedGroups, held: blocked } = choose(leaving, movingAway.length + terminating, most, limits)
   const podEvictionLimit = Math.max(0, most - movingAway.length - terminating - movedGroups.flat().length)
   const candidates = podEvictionLimit > 0 ? pods.toEvict : []
-  const lastReplicas = findLastReplicas(candidates, limits)
+  const prepared = candidates.filter((pod) => !awaitedImages.has(podName(pod)))
+  const waitReasons = new Map([...awaitedImages, ...findLastReplicas(prepared, limits)])
   const replacedFirst = candidates.filter((pod) => needsReplacementFirst(pod, lookups.findReplicas))
-  for (const pod of replacedFirst) lastReplicas.set(podName(pod), AWAITS_REPLACEMENT)
+  for (const pod of replacedFirst) waitReasons.set(podName(pod), AWAITS_REPLACEMENT)
   const staying = parties.filter(({ blockedReason }) => blockedReason !== undefined)
   return {
     name,
     reason: isFullDrain ? `${name} is being drained` : `it was evicted from ${name}`,
     movedGroups,
     podEvictionLimit,
-    evictablePods: pods.toEvict.filter((pod) => !lastReplicas.has(podName(pod))),
+    evictablePods: pods.toEvict.filter((pod) => !waitReasons.has(podName(pod))),
     podsToReplace: replacedFirst.filter((pod) => !awaitsReplacement(pod)),
     drain: {
-      pods: isFullDrain ? classifyPods(name, allPods, new Map([...(refused ?? []), ...lastReplicas])) : NO_PODS,
+      pods: isFullDrain ? classifyPods(name, allPods, new Map([...(refused ?? []), ...waitReasons])) : NO_PODS,
       name,
       units,
       isFullDrain,

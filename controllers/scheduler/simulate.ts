@@ -272,3 +272,17 @@ export function fitsElsewhere(units: readonly Readonly<Unit>[], cluster: Cluster
   for (const { ask: each, home } of homes) if (home) cluster.place(each, home)
   return found !== undefined
 }
+
+/** The other machines that would accept a placed unit or pod, starting with the best. Leaves it where it was. */
+export function listDestinations(name: string, cluster: ClusterCache): Readonly<Machine>[] {
+  const request = cluster.getRequest(name)
+  const home = request && cluster.hostOf(request)
+  if (!request || !home) return []
+  cluster.remove(request)
+  const best = selectBestHost(request, cluster)
+  const filters = prepareFilters(request, cluster)
+  const others = cluster.hosts.filter((host) => host !== best && !firstRejection(filters, host))
+  cluster.place(request, home)
+  const hosts = best ? [best, ...others] : []
+  return hosts.filter((host) => host !== home).map(({ machine }) => machine)
+}

@@ -30,14 +30,18 @@ export function listClaimReplicas(claimNames: readonly string[], pods: readonly 
   return pods
     .filter((pod) => isActive(pod) && controllerKind(pod) !== 'Job')
     .filter(({ spec }) => podSources(spec).claims.some((name) => claimNames.includes(name)))
-    .map((pod) => ({
-      name: `pod/${pod.metadata.namespace}/${pod.metadata.name}`,
-      machineName: pod.spec.nodeName,
-      isAvailable: isPodAvailable(pod),
-      hasFailed: false,
-      hasFailedToStart: !isPodAvailable(pod) && listWaitingReasons(pod).some((reason) => !STARTING.has(reason)),
-      problem: describePodProblem(pod),
-    }))
+    .map(toPodReplica)
+}
+
+export function toPodReplica(pod: Readonly<Pod>): Replica {
+  return {
+    name: `pod/${pod.metadata.namespace}/${pod.metadata.name}`,
+    machineName: pod.spec.nodeName,
+    isAvailable: isPodAvailable(pod),
+    hasFailed: false,
+    hasFailedToStart: !isPodAvailable(pod) && listWaitingReasons(pod).some((reason) => !STARTING.has(reason)),
+    problem: describePodProblem(pod),
+  }
 }
 
 /** The unit, and those of `units` that move with it. */

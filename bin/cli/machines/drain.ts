@@ -18,6 +18,7 @@ import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { checkDeletedClaims } from './deleted-claims.ts'
 import { trackUnits, warnOfUnavailableUnits } from './drain-progress.ts'
+import { trackReplacements } from './drain-replacements.ts'
 import { followDrain } from './follow-drain.ts'
 import { readMovableData, reportLocalData } from './local-data.ts'
 import { changeSpec, requestDrain } from './request-drain.ts'
@@ -85,6 +86,7 @@ async function requestAndFollow(session: Session, name: string, options: Options
   if (remove || moveVolumes) await requireSupportedServer(session)
   await checkDeletedClaims(session, name)
   const units = await trackUnits(session, name)
+  const awaitReplacements = await trackReplacements(session, name)
   const joined = activeRequest((await readObject(api, MACHINES, name, { signal })) as Machine)
   const readMovable = (): Promise<MovableData> => readMovableData(session, name, remove || joined?.remove === true)
   const movable = moveVolumes ? await readMovable() : undefined
@@ -103,12 +105,16 @@ async function requestAndFollow(session: Session, name: string, options: Options
     out.note(`warning: ${name} is being removed; to cancel that: flotilla uncordon ${name}`)
   await print(`machine/${name} cordoned, ${units.result().left.length} units on it`)
 
-  const { outcome, message } = await followDrain(session, { machine, units, timeoutMs, print }).catch(
-    (error: unknown) => {
-      if (signal.aborted && !out.isBroken) noteContinuation(session, machine)
-      throw error
-    },
-  )
+  const { outcome, message } = await followDrain(session, {
+    machine,
+    units,
+    awaitReplacements,
+    timeoutMs,
+    print,
+  }).catch((error: unknown) => {
+    if (signal.aborted && !out.isBroken) noteContinuation(session, machine)
+    throw error
+  })
   const drained = outcome === 'done'
   if (isJson)
     await out.line(JSON.stringify({ machine: name, drained, message, ...units.result(), ...localData }, null, 4))

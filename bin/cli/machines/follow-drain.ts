@@ -11,11 +11,13 @@ import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
 import type { Print } from '../volumes/transfers.ts'
 import { trackMoves, type UnitProgress } from './drain-progress.ts'
+import type { AwaitReplacements } from './drain-replacements.ts'
 
 interface Drain {
   /** As stored with the request. */
   readonly machine: Readonly<Machine>
   readonly units: UnitProgress
+  readonly awaitReplacements: AwaitReplacements
   /** Starts over while data is copied. */
   readonly timeoutMs: number
   readonly print: Print
@@ -53,6 +55,7 @@ export async function followDrain(session: Session, drain: Drain): Promise<Drain
     if (state.outcome === 'copying') startMs = performance.now()
     const elapsedMs = performance.now() - startMs
     const line = state === PENDING && elapsedMs > NO_CONTROLLER_AFTER_MS ? NO_CONTROLLER : state.line
+    if (state.outcome === 'done') await drain.awaitReplacements(drain.timeoutMs - elapsedMs, printDetail)
     await printLine(line)
     await printDetail(state.detail)
     if (state.outcome === 'done' || state.outcome === 'failed' || elapsedMs >= drain.timeoutMs) return state

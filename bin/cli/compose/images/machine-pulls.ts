@@ -2,11 +2,9 @@
 import { setMaxListeners } from 'node:events'
 import { isGeneratedBuild } from '../../../../crds/image/reference.ts'
 import { IMAGE_PULLS } from '../../../../crds/machine/agent-features.ts'
-import { PULL_PARAMETER, type PullRequest, type PullResult } from '../../../../lib/agent-api/image-pulls.ts'
-import { attachImageSession } from '../../../../lib/agent-api/images.ts'
+import type { PullRequest, PullResult } from '../../../../lib/agent-api/image-pulls.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
-import { captureOutput } from '../../../../lib/client/exec.ts'
-import { namespaceImagesPath } from '../../../../lib/server-api/namespace-images.ts'
+import { MAX_REGISTRY_REFUSALS, requestPull } from '../../../../lib/images/request-pull.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import { UnreachableError } from '../../client/api.ts'
 import { readFleetInfo } from '../../client/fleet-info.ts'
@@ -44,8 +42,6 @@ interface Outage {
   readonly cause: unknown
 }
 
-/** After this many refusals, further machines only check whether they have the image, which spares its registry. */
-const MAX_REGISTRY_REFUSALS = 3
 const OLD_FLEET_WARNING =
   'a server or agent is too old to pin tags to digests, and to pull images before containers stop; run "flotilla upgrade"'
 
@@ -119,17 +115,13 @@ async function selectCapable({ session, report }: PullContext, names: readonly s
 async function tryMachine(
   { session: { api, signal }, state }: PullContext,
   machine: string,
-  { request, isDryRun, onProgress }: MachinePull,
+  pull: MachinePull,
 ): Promise<MachineResult | Outage> {
-  const query = new URLSearchParams({ machine, [PULL_PARAMETER]: JSON.stringify(request) })
-  if (isDryRun) query.set('dryRun', 'All')
-  const stderr = async (line: Buffer): Promise<void> => onProgress?.(machine, Number(line.toString()))
   // Many sessions run at once, and each listens to the signal.
   setMaxListeners(0, signal)
   try {
-    const socket = await api.openSocket(`${namespaceImagesPath(state.namespace)}?${query}`, signal)
-    const { stdout } = await captureOutput((output) => attachImageSession(socket, { ...output, stderr }, signal))
-    return { ...(JSON.parse(stdout) as PullResult), machine }
+    const result = await requestPull(api, { ...pull, namespace: state.namespace, machine }, signal)
+    return { ...result, machine }
   } catch (error) {
     signal.throwIfAborted()
     return isApiError(error, 400) ? { machine, refusal: errorMessage(error) } : { machine, cause: error }

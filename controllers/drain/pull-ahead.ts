@@ -1,0 +1,119 @@
+/**
+ * Keeps a Compose container running until the machine that will run its replacement has the image. The results are
+ * kept in memory, because a new leader can repeat a pull at little cost.
+ */
+import { once } from 'node:events'
+import type { Logger } from 'pino'
+import { CONFIG_HASH } from '../../crds/kubernetes/compose-labels.ts'
+import type { Pod } from '../../crds/kubernetes/index.ts'
+import { hasAgentFeature, IMAGE_PULLS } from '../../crds/machine/agent-features.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import type { PullRequest } from '../../lib/agent-api/image-pulls.ts'
+import type { Sockets } from '../../lib/client/websocket.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { MAX_REGISTRY_REFUSALS, requestPull } from '../../lib/images/request-pull.ts'
+import type { Clock } from '../../lib/time/clock.ts'
+import { podName } from '../../lib/workloads/draining-pods.ts'
+
+interface PullOptions {
+  readonly client: Sockets
+  readonly clock: Clock
+  readonly log: Logger
+  /** The machines that accept the pod's replacement, starting with the scheduler's choice. */
+  readonly listDestinations: (pod: Readonly<Pod>) => readonly Readonly<Machine>[]
+  readonly onFinished: () => void
+}
+
+export interface DrainPulls extends Runnable {
+  /** Starts the pulls that are due, and cancels those of other pods. Returns why pods must wait, by `podName`. */
+  sync(pods: readonly Readonly<Pod>[]): Map<string, string>
+}
+
+interface Attempt {
+  readonly cancellation: AbortController
+  /** By machine. Undefined for one that has the image or cannot be reached, and so does not delay the drain. */
+  readonly refusals: Map<string, string | undefined>
+  pullingOn: string | undefined
+  expiresAtMs: number
+}
+
+const RETRY_MS = 30_000
+/** Well within the hour for which an agent reserves the image. */
+const SUCCESS_VALID_MS = 600_000
+
+export function createDrainPulls(options: PullOptions): DrainPulls {
+  const attempts = new Map<string | undefined, Attempt>()
+  const prepare = (pod: Readonly<Pod>): string | undefined => {
+    const destinations = options.listDestinations(pod)
+    const capable = destinations.filter((each) => hasAgentFeature(each, IMAGE_PULLS)).map((each) => each.metadata.name)
+    const target = destinations[0]?.metadata.name
+    if (target === undefined || !capable.includes(target)) return undefined
+    let attempt = attempts.get(pod.metadata.uid)
+    if (attempt === undefined || isOutdated(attempt, target, capable, options.clock)) {
+      attempt?.cancellation.abort()
+      // Earlier refusals stay visible during the retry.
+      const refusals = new Map([...(attempt?.refusals ?? [])].filter(([, refusal]) => refusal !== undefined))
+      attempt = { cancellation: new AbortController(), refusals, pullingOn: target, expiresAtMs: 0 }
+      attempts.set(pod.metadata.uid, attempt)
+      void runAttempt(options, attempt, pod, capable)
+    }
+    return attempt.refusals.has(target) ? attempt.refusals.get(target) : `${attempt.pullingOn} is pulling its image`
+  }
+  const sync: DrainPulls['sync'] = (pods) => {
+    const uids = new Set(pods.map(({ metadata }) => metadata.uid))
+    for (const [uid, { cancellation }] of attempts) {
+      if (uids.has(uid)) continue
+      cancellation.abort()
+      attempts.delete(uid)
+    }
+    const reasons = new Map<string, string>()
+    for (const pod of pods) {
+      const reason = prepare(pod)
+      if (reason !== undefined) reasons.set(podName(pod), reason)
+    }
+    return reasons
+  }
+  const start: Runnable['start'] = async (signal) => {
+    if (!signal.aborted) await once(signal, 'abort')
+    sync([])
+  }
+  return { name: 'drain pulls', sync, start }
+}
+
+function isOutdated(attempt: Attempt, target: string, machines: readonly string[], clock: Clock): boolean {
+  if (attempt.pullingOn !== undefined) return !machines.includes(attempt.pullingOn)
+  return !attempt.refusals.has(target) || clock.monotonicMs() >= attempt.expiresAtMs
+}
+
+/** Tries the machines until one has the image, which the scheduler then prefers. Never rejects. */
+async function runAttempt(
+  { client, clock, log, onFinished }: PullOptions,
+  attempt: Attempt,
+  pod: Readonly<Pod>,
+  machines: readonly string[],
+): Promise<void> {
+  const { signal } = attempt.cancellation
+  const { namespace = '', annotations } = pod.metadata
+  const { image = '', imagePullPolicy = 'IfNotPresent' } = pod.spec.containers[0] ?? {}
+  let refusalCount = 0
+  for (const machine of machines) {
+    const sparesRegistry = refusalCount >= MAX_REGISTRY_REFUSALS
+    if (sparesRegistry && imagePullPolicy === 'Always') break
+    const policy = sparesRegistry ? 'Never' : (imagePullPolicy as PullRequest['policy'])
+    const request = { image, policy, configHash: annotations?.[CONFIG_HASH] }
+    attempt.pullingOn = machine
+    try {
+      const { refusal } = await requestPull(client, { namespace, machine, request }, signal)
+      attempt.refusals.set(machine, refusal && `${machine} cannot pull its image: ${refusal}`)
+      if (refusal === undefined) break
+      refusalCount++
+    } catch (err) {
+      if (signal.aborted) return
+      log.warn({ err, machine, pod: podName(pod) }, 'the image was not pulled in advance')
+      attempt.refusals.set(machine, undefined)
+    }
+  }
+  attempt.pullingOn = undefined
+  attempt.expiresAtMs = clock.monotonicMs() + (refusalCount > 0 ? RETRY_MS : SUCCESS_VALID_MS)
+  onFinished()
+}
