@@ -8,6 +8,7 @@ import type { ApiObject } from '../../crds/kind/kind.ts'
 import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { isComposeObject, STAND_IN_NAMESPACE } from '../../crds/kubernetes/compose-labels.ts'
 import { hasTemplate } from '../../crds/kubernetes/pod/template.ts'
+import { LAST_APPLIED } from '../../crds/kubernetes/well-known-keys.ts'
 import { describeImageNeed, toImageUser } from '../../lib/images/usage.ts'
 import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
 import { LIMIT_SETTINGS } from '../images/limits.ts'
@@ -50,9 +51,14 @@ function listAddedBuilds(object: ApiObject, previous: ApiObject | undefined): st
   return builds.filter((reference) => !existing?.has(reference))
 }
 
-/** `flotilla apply` checks a Compose project before it creates the namespace and sends the images. */
-function isComposeDryRun(object: ApiObject, { dryRun, client, restored }: AdmissionTarget['options']): boolean {
-  return dryRun === true && client === COMMAND_USER_AGENT && restored === undefined && isComposeObject(object)
+/**
+ * A project's manifests are checked before its namespace is created and its builds are sent, so a dry run may name the
+ * builds of the manifest that it applies. No upload follows an edit or an undo, and a real write is never exempt.
+ */
+function isPlannedBuild(reference: string, object: ApiObject, options: AdmissionTarget['options']): boolean {
+  if (!options.dryRun || options.restored !== undefined || !isComposeObject(object)) return false
+  const manifest = object.metadata.annotations?.[LAST_APPLIED] ?? ''
+  return manifest.includes(JSON.stringify(reference))
 }
 
 /**
@@ -69,9 +75,9 @@ export function imageOwnership(registry: Registry): AdmissionPlugin {
       return operation !== 'DELETE' && (kind.key === Pod.key || isNewTemplate)
     },
     validate: (object, { kind, namespace = '', previous, options }) => {
-      if (namespace === STAND_IN_NAMESPACE && isComposeDryRun(object, options)) return
       for (const reference of listAddedBuilds(object, previous)) {
         if (isNamespaceReference(namespace, reference) || isFleetWide(reference)) continue
+        if (namespace === STAND_IN_NAMESPACE && isPlannedBuild(reference, object, options)) continue
         const remedy = `load the image with "flotilla image load -n ${namespace}"`
         throw rejection(kind, object, `the image name ${reference} belongs to another namespace; ${remedy}`)
       }
@@ -84,8 +90,9 @@ export function removedBuildProtection(registry: Registry): AdmissionPlugin {
   return {
     handles: (kind, { operation }) => hasTemplate(kind) && operation === 'UPDATE',
     validate: async (workload, { kind, namespace, previous, options }) => {
-      if (isComposeDryRun(workload, options)) return
-      const builds = listAddedBuilds(workload, previous).filter((reference) => isComposeBuild({ reference, namespace }))
+      const builds = listAddedBuilds(workload, previous).filter(
+        (reference) => isComposeBuild({ reference, namespace }) && !isPlannedBuild(reference, workload, options),
+      )
       if (builds.length === 0) return
       // The image may have been loaded through another server a moment ago.
       await registry.cacheSync.ensure()

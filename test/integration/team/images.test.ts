@@ -1,4 +1,6 @@
 /** The rules for loaded images, as tenants and administrators meet them with kubectl. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { LoadedImage, Pod } from '../../../crds/index.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL, STAND_IN_NAMESPACE } from '../../../crds/kubernetes/compose-labels.ts'
@@ -7,6 +9,7 @@ import { runCommand } from '../../support/cli.ts'
 import { type Kubectl, kubectls } from '../../support/kubectl.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { createTenant, type TestUser } from '../../support/team.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suiteOf('the rules for loaded images', { needs: ['kubectl'] })
 const LIMIT = 'flotilla.dev/max-image-size'
@@ -66,6 +69,26 @@ test('a dry run is refused like the write, also for the workload of a Compose pr
   await run(tenant, 'set image deployment/api *=api:2')
   await run(tenant, `set image deployment/api *=${build} --dry-run=server`, 'is not loaded')
   assert.match((await runCommand(['undo', 'deployment/api', '--dry-run'], tenant)).stderr, 'is not loaded')
+})
+
+test("any client may check a project's manifest before its build is loaded, but not apply it", async () => {
+  const file = join(tempDir(), 'planned.json')
+  const labels = { app: 'planned' }
+  const containers = [{ name: 'planned', image: 'flotilla.invalid/shop/shop-planned:0123456789abcdef' }]
+  const metadata = { name: 'planned', labels: { [MANAGED_BY_LABEL]: MANAGED_BY } }
+  const spec = { selector: { matchLabels: labels }, template: { metadata: { labels }, spec: { containers } } }
+  writeFileSync(file, JSON.stringify({ apiVersion: 'apps/v1', kind: 'Deployment', metadata, spec }))
+  await run(tenant, 'create deployment planned --image planned:1')
+  for (const [namespace, refusal] of Object.entries({
+    shop: 'is not loaded',
+    [STAND_IN_NAMESPACE]: 'another namespace',
+  })) {
+    const apply = `apply -n ${namespace} -f ${file}`
+    await run(server, `${apply} --dry-run=server`)
+    const { code, stderr } = await runCommand([...apply.split(' '), '--dry-run'], server)
+    assert.is(code, 0, stderr)
+    await run(server, apply, refusal)
+  }
 })
 
 test('"why" gives a tenant a command that it may run', async () => {
