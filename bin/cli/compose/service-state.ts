@@ -56,7 +56,7 @@ export function listServicePods({ kind, metadata }: ApiObject, pods: readonly Po
 export function listContainers(workload: ApiObject, pods: readonly Pod[]): ServiceContainer[] {
   const own = listServicePods(workload, pods)
   const live = own.filter((pod) => !isTerminal(pod)).map(describeLivePod)
-  const isRestored = specOf(workload).completions === 0 && !isStopped(workload)
+  const isRestored = hasNoCompletions(workload) && !isStopped(workload)
   const exited = listServiceExits(workload, own).map(({ podName, uid, exitCode, finishedAt }): ServiceContainer => {
     const pod = own.find(({ metadata }) => metadata.uid === uid)
     return { state: 'exited', name: podName, pod, exitCode, since: finishedAt, ...(isRestored && { isRestored }) }
@@ -99,6 +99,11 @@ export function listServiceExits(workload: ApiObject, pods: readonly Pod[]): Rep
   const { metadata, status } = workload as Job
   const finishedAt = status?.conditions?.at(-1)?.lastTransitionTime ?? undefined
   return [{ podName: metadata.name, uid: '', exitCode: result.isComplete ? 0 : 1, finishedAt }]
+}
+
+/** A rollback or revert restores a completed Job with no completions, so that it does not run again. */
+export function hasNoCompletions(workload: ApiObject): boolean {
+  return workload.kind === 'Job' && specOf(workload).completions === 0
 }
 
 export function isStopped(workload: ApiObject): boolean {

@@ -8,7 +8,7 @@ import { specOf } from '../../../../lib/history/content.ts'
 import type { Manifest } from '../../../../lib/manifests/manifest-text.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
 import type { MappedService, ServiceDependency } from '../mapping/result.ts'
-import { countReplicas } from '../service-state.ts'
+import { countReplicas, hasNoCompletions } from '../service-state.ts'
 import { RECREATION, readConfigHash, readTemplateAnnotation, withTemplateAnnotation } from './config-hash.ts'
 import { listReruns, needsNewJob, withReruns } from './reruns.ts'
 import { isServiceWorkload, objectKey, type ProjectState, podLabels, serviceName } from './state.ts'
@@ -133,9 +133,9 @@ function withRecreation(workload: ApiObject, current: ApiObject | undefined, isF
   return withTemplateAnnotation(workload, RECREATION, isForced ? String((Number(count) || 0) + 1) : count)
 }
 
-/** A revert restores a completed Job with no completions, and that field is immutable. */
+/** The completions of a restored Job are immutable. */
 function withCompletions(workload: ApiObject, current: ApiObject | undefined): ApiObject {
-  const isRestored = current?.kind === 'Job' && specOf(current).completions === 0
+  const isRestored = current !== undefined && hasNoCompletions(current)
   return isRestored ? { ...workload, spec: { ...specOf(workload), completions: 0 } } : workload
 }
 
