@@ -74,7 +74,7 @@ async function exitCodeOf(error: unknown, out: Output, interrupted: AbortSignal)
   // It may describe a partial change, which also matters after an interruption or a closed pipe.
   if (error instanceof CommandFailure) {
     for (const message of error.messages) out.note(message)
-    return interrupted.aborted ? INTERRUPTED_EXIT_CODE : 1
+    return interrupted.aborted ? INTERRUPTED_EXIT_CODE : error.exitCode
   }
   if (out.isBroken) return 0
   if (interrupted.aborted) return INTERRUPTED_EXIT_CODE

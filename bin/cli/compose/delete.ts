@@ -12,6 +12,7 @@ import type { Listed } from '../objects/atomic/references.ts'
 import { DEFAULT_DELETE_SECONDS, type DeleteOptions, deleteTargets, shouldWait } from '../objects/delete.ts'
 import { listAttachments } from './data/attachments.ts'
 import { forgetMounts, readDeployedAttachments, recordMounts } from './data/record.ts'
+import { deleteWorkloads } from './delete-workloads.ts'
 import { planDeletion } from './deploy/deletion.ts'
 import { findForeignOwner, findNamesake, toServiceLabel } from './deploy/ownership.ts'
 import { isServiceWorkload, objectsOf, type ProjectState, readProjectState, serviceName } from './deploy/state.ts'
@@ -92,7 +93,7 @@ async function takeDown(
   // The pods need their names, policies and Secrets until they have stopped.
   for (const workloads of groupInStopOrder(project, deleted.filter(isServiceWorkload))) {
     await applyStopTimeout(session, state, workloads, options.stopSeconds)
-    await deleteTargets(session, workloads, deleteOptions, 'Foreground')
+    await deleteWorkloads(session, state.namespace, workloads, deleteOptions)
   }
   const rest = deleted.filter((each) => !isServiceWorkload(each) && !isHistory(each))
   await deleteTargets(session, rest, deleteOptions)
@@ -145,8 +146,8 @@ async function applyStopTimeout(
 ): Promise<void> {
   if (stopSeconds === undefined) return
   const pods = workloads.flatMap(({ object }) => listServicePods(object, objectsOf<Pod>(state, PODS)))
-  const deleteWorkloads = () => Promise.all(workloads.map(({ type, object }) => deleteObject(session, type, object)))
-  await withStopTimeout(session, pods, stopSeconds, deleteWorkloads)
+  const deleteAll = () => Promise.all(workloads.map(({ type, object }) => deleteObject(session, type, object)))
+  await withStopTimeout(session, pods, stopSeconds, deleteAll)
 }
 
 /** The pods have the `stop_grace_period` that was deployed, which may not be the file's. */

@@ -1,5 +1,5 @@
 /** The error that the Compose code throws for every failure. */
-import { CommandFailure } from '../terminal/failure.ts'
+import { CommandFailure, type FailureOptions } from '../terminal/failure.ts'
 
 /** A sentence with a remedy, or a message that already has its prefix, such as a refusal by the server. */
 export type Problem = string | { readonly formatted: string }
@@ -7,7 +7,7 @@ export type Problem = string | { readonly formatted: string }
 export class ProjectError extends CommandFailure {
   readonly problems: readonly Problem[]
 
-  constructor(problems: string | readonly Problem[], options?: ErrorOptions) {
+  constructor(problems: string | readonly Problem[], options?: FailureOptions) {
     const list = typeof problems === 'string' ? [problems] : problems
     super(list.map(formatProblem), options)
     this.problems = list

@@ -32,6 +32,8 @@ export interface ComposeOptions {
   readonly pull?: 'always' | 'missing' | 'never' | undefined
   /** Starts the services that have exited again, as `docker compose up` does. */
   readonly rerunsTasks?: boolean | undefined
+  /** Takes the messages that announce success, for a caller that still has to wait before it prints them. */
+  readonly deferSuccess?: (message: string) => void
 }
 
 /** Loads the project that the command line selects, and prints which further files were read. */

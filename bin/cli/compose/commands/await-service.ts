@@ -1,4 +1,5 @@
 /** Waits until the containers of a deployed service have reached a state. */
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { isReady } from '../../../../lib/workloads/pod-state.ts'
 import { formatReference } from '../../client/reference.ts'
@@ -59,9 +60,7 @@ export function createServiceWaiter(
         if (lost) report.warn(`service ${name}: its container on ${lost} may run until that machine responds again`)
         return
       }
-      const status = service.containers
-        .map((container) => explainFailedStart(container) ?? describeStatus(container, new Date()))
-        .join(', ')
+      const status = describeProgress(service, replaced, new Date())
       if (verdict === 'failed' || performance.now() >= untilMs)
         throw new ProjectError(`service ${name} did not ${VERBS[goal]}: ${status}; ${suggestNextStep(service)}`)
       if (performance.now() < nextProgressMs) continue
@@ -113,6 +112,23 @@ function suggestNextStep({ name, type, workload: { metadata }, containers }: Dep
   return hasRun ? `see "flotilla compose logs ${name}"` : `run "flotilla why ${reference}"`
 }
 
+/** Marks the containers that are being replaced, because their "Up" is not the awaited start. Pure. */
+export function describeProgress(
+  { workload, containers }: DeployedService,
+  replaced: ReadonlySet<string | undefined>,
+  now: Date,
+): string {
+  const statuses = containers.map((container) => {
+    const status = explainFailedStart(container) ?? describeStatus(container, now)
+    return isCurrent(container, workload, replaced) ? status : `${status} (previous container)`
+  })
+  return statuses.join(', ')
+}
+
+function isCurrent({ pod }: ServiceContainer, workload: ApiObject, replaced: ReadonlySet<string | undefined>): boolean {
+  return pod === undefined || (hasCurrentTemplate(pod, workload) && !replaced.has(pod.metadata.uid))
+}
+
 /** Pure. */
 export function evaluateGoal(
   { workload, containers }: DeployedService,
@@ -126,9 +142,7 @@ export function evaluateGoal(
     return awaited.every(hasEnded) ? 'met' : 'pending'
   }
   const reachable = containers.filter(({ state }) => state !== 'unknown')
-  const current = reachable.filter(
-    ({ pod }) => pod === undefined || (hasCurrentTemplate(pod, workload) && !replaced.has(pod.metadata.uid)),
-  )
+  const current = reachable.filter((container) => isCurrent(container, workload, replaced))
   // An update replaces the remaining containers only once the new ones are healthy.
   const isUpdating = reachable.some((container) => container.state === 'running' && !current.includes(container))
   if (current.some((container) => hasFailed(container, isUpdating ? 'service_healthy' : goal, now))) return 'failed'

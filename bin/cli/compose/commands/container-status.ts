@@ -60,10 +60,16 @@ export function describeWait(pod: Pod): string | undefined {
 /** Also covers a container that is retried, or that has ended without running its command. */
 export function explainFailedStart({ state, pod }: ServiceContainer): string | undefined {
   if (pod === undefined || state === 'stopping' || state === 'unknown') return undefined
-  return findStartFailure(pod) ?? findStartError(pod)
+  return findStartFailure(pod)
+}
+
+/** The exit code of `docker run` if the runtime's error is about the program: 127 if it is missing, otherwise 126. */
+export function toProgramExitCode(startError: string): number | undefined {
+  if (!/\bexec: \\?"/.test(startError)) return undefined
+  return /executable file not found|no such file or directory/.test(startError) ? 127 : 126
 }
 
 export function findStartFailure(pod: Pod): string | undefined {
   const { reason = '' } = pod.status?.containerStatuses?.[0]?.state?.waiting ?? {}
-  return START_FAILURES.has(reason) ? (describeWait(pod) ?? reason) : undefined
+  return START_FAILURES.has(reason) ? (describeWait(pod) ?? reason) : findStartError(pod)
 }

@@ -49,8 +49,10 @@ export async function up(session: Session, services: readonly string[], flags: U
     rerunsTasks: true,
   }
   const project = await loadSelectedProject(session, flags.files, options)
-  await applyLoadedProject(inServiceTerms(session, flags), project, options)
-  await awaitStart(session, project.name, [...selectServices(project, options)], flags)
+  await withDeferredSuccess(session, async (deferSuccess) => {
+    await applyLoadedProject(inServiceTerms(session, flags), project, { ...options, deferSuccess })
+    await awaitStart(session, project.name, [...selectServices(project, options)], flags)
+  })
   if (flags.detach || flags.wait || flags.atomic || flags.dryRun) return
 
   const report = createReporter(session)
@@ -84,14 +86,23 @@ export async function pull(session: Session, names: readonly string[], flags: Pu
 
 export async function rollback(session: Session, _arguments: unknown, flags: RolloutFlags): Promise<void> {
   const name = await findProjectName(flags, session.signal)
-  await rollbackProject(inServiceTerms(session, flags), name, toDeployOptions(flags))
-  const { services } = await readDeployed(session, name)
-  await awaitStart(
-    session,
-    name,
-    services.map((service) => service.name),
-    flags,
-  )
+  await withDeferredSuccess(session, async (deferSuccess) => {
+    await rollbackProject(inServiceTerms(session, flags), name, { ...toDeployOptions(flags), deferSuccess })
+    const { services } = await readDeployed(session, name)
+    const serviceNames = services.map((service) => service.name)
+    await awaitStart(session, name, serviceNames, flags)
+  })
+}
+
+/** Prints the deferred messages only if all of `work` succeeds. */
+async function withDeferredSuccess(
+  session: Session,
+  work: (deferSuccess: (message: string) => void) => Promise<void>,
+): Promise<void> {
+  const messages: string[] = []
+  await work((message) => messages.push(message))
+  const report = createReporter(session)
+  for (const message of messages) report.note(message)
 }
 
 /** An apply returns after its last write, but Compose only when the new containers have started. */

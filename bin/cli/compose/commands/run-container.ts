@@ -19,7 +19,7 @@ import { podTemplate } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
 import type { Reporter } from '../report.ts'
 import { createObject, DRY_RUN, deleteJob, patchObject, uninterrupted } from '../writes.ts'
-import { describeWait, findStartFailure } from './container-status.ts'
+import { describeWait, findStartFailure, toProgramExitCode } from './container-status.ts'
 import type { OneOff } from './one-off.ts'
 
 interface Context {
@@ -51,6 +51,10 @@ export async function runOneOff(
     context.keepsRunning = true
     await report.line(pod.metadata.name)
     return 0
+  } catch (cause) {
+    // The runtime's error arrives through the attachment or the pod's status, whichever is first.
+    const exitCode = toProgramExitCode(errorMessage(cause))
+    throw exitCode === undefined ? cause : new ProjectError(errorMessage(cause), { cause, exitCode })
   } finally {
     if (!context.keepsRunning) await cleanUp(context)
   }

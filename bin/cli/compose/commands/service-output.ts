@@ -30,7 +30,7 @@ export function inServiceTerms(session: Session, { progress }: ProjectFlags): Se
 /** Undefined for a detail of a service, such as its Secret. */
 function nameSubject({ type: { kind }, name }: Subject): string | undefined {
   if (kind === 'Service' && name.endsWith(PUBLISHED_SUFFIX))
-    return `ports of ${name.slice(0, -PUBLISHED_SUFFIX.length)}`
+    return `port mapping of ${name.slice(0, -PUBLISHED_SUFFIX.length)}`
   const noun = NOUNS[kind]
   return noun && `${noun} ${name}`
 }

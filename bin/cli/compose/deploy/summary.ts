@@ -52,9 +52,10 @@ export async function reportResult(
   const warnings = isWaiting ? await readImageVolumeWarnings(transaction.session, plan).catch(() => []) : []
   for (const warning of warnings) report.warn(warning)
   for (const route of plan.services.flatMap(describeRoutes)) report.note(route)
-  if (restored) report.note('the project is back at its previous apply; no data was reverted, and no task was repeated')
+  const announce = options.deferSuccess ?? report.note
+  if (restored) announce('the project is back at its previous apply; no data was reverted, and no task was repeated')
   if (!isWaiting && !options.services?.length)
-    report.note(`${restored ? '' : 'the project was applied; '}--wait also waits until its services are healthy`)
+    announce(`${restored ? '' : 'the project was applied; '}--wait also waits until its services are healthy`)
 }
 
 /** Only the agent knows which directories an image declares as volumes. */

@@ -62,7 +62,7 @@ export async function waitForService(
     if (nowMs < nextProgressMs) {
       await watch.waitForChange(Math.min(nextProgressMs, untilMs) - nowMs)
     } else {
-      await reportProgress()
+      await reportProgress(pods)
       nextProgressMs = performance.now() + PROGRESS_INTERVAL_MS
     }
   }
@@ -124,20 +124,26 @@ function runId(pod: Pod): string {
   return `${pod.metadata.uid} ${countRestarts(pod)}`
 }
 
+function describeActivity(pods: readonly Pod[]): string {
+  return pods.some(({ status }) => status?.phase === 'Running') ? 'is running' : 'has no running container'
+}
+
 /** Reports the diagnosis whenever it changes. */
 function createProgress(
   { transaction, report }: Operation,
   { name, workload, condition }: ServiceWait,
-): () => Promise<void> {
+): (pods: readonly Pod[]) => Promise<void> {
   let shown: string | undefined
-  return async () => {
+  return async (pods) => {
     const [checked] = await checkHealth(transaction.session, [workload]).catch((error: unknown) => {
       if (isTransientError(error)) return []
       throw error
     })
     if (checked === undefined) return
     const { cause, because, verdict } = checked.assessment
-    const detail = cause ? formatCause(cause) : printable(because[0] ?? `it ${verdict}`)
+    // The verdict of a Job only counts its pods.
+    const state = workload.after.kind === 'Job' ? describeActivity(pods) : verdict
+    const detail = cause ? formatCause(cause) : printable(because[0] ?? `it ${state}`)
     if (detail !== shown) report.note(`  waiting for ${name} to ${GOALS[condition]}: ${detail}`)
     shown = detail
   }

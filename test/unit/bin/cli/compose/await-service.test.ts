@@ -1,8 +1,8 @@
 /** When a command stops waiting for a service. */
 import { test } from 'uvu'
 import * as assert from 'uvu/assert'
-import { evaluateGoal } from '../../../../../bin/cli/compose/commands/await-service.ts'
-import { describeStatus } from '../../../../../bin/cli/compose/commands/container-status.ts'
+import { describeProgress, evaluateGoal } from '../../../../../bin/cli/compose/commands/await-service.ts'
+import { describeStatus, toProgramExitCode } from '../../../../../bin/cli/compose/commands/container-status.ts'
 import { evaluateCondition } from '../../../../../bin/cli/compose/deploy/conditions.ts'
 import { listContainers } from '../../../../../bin/cli/compose/service-state.ts'
 
@@ -45,6 +45,21 @@ test('a container that crashed has started, but not one whose command could not 
       assert.is(asDependency === 'failed', expected === 'failed')
     }
   }
+})
+
+test('the progress marks a container that is being replaced', () => {
+  const workload = { kind: 'Job', metadata: { uid: 'job' } }
+  const pod = { metadata: { uid: 'pod', ownerReferences: [{ uid: 'job', controller: true }] } }
+  const service = { workload, containers: [{ state: 'stopping', pod }] } as never
+  assert.is(describeProgress(service, new Set(), new Date()), 'Stopping')
+  assert.is(describeProgress(service, new Set(['pod']), new Date()), 'Stopping (previous container)')
+})
+
+test("only an error about the program has one of Docker's exit codes", () => {
+  assert.is(toProgramExitCode('exec: "nosuch": executable file not found in $PATH: unknown'), 127)
+  assert.is(toProgramExitCode('exec: "/nosuch": stat /nosuch: no such file or directory'), 127)
+  assert.is(toProgramExitCode('exec: "/etc/passwd": permission denied'), 126)
+  assert.is(toProgramExitCode('error mounting "/data": no such file or directory'), undefined)
 })
 
 test.run()
