@@ -5,6 +5,7 @@
  * FLOTILLA_BENCH_QUICK=1 runs a short smoke test.
  */
 
+import { addInstalledProgramsToPath } from '../support/requirements.ts'
 import { BENCHMARKS } from './benchmarks.ts'
 import { stopAll } from './flotilla/running.ts'
 import type { Benchmark, Settings } from './harness/figure.ts'
@@ -38,6 +39,7 @@ async function runBenchmark(question: Benchmark, settings: Settings): Promise<Re
 
 async function main(argv: readonly string[]): Promise<void> {
   const { names, json } = parseArguments(argv)
+  addInstalledProgramsToPath()
   const quick = process.env.FLOTILLA_BENCH_QUICK === '1'
   const settings: Settings = { quick, report: (text) => void (process.stderr.isTTY && console.error(`… ${text}`)) }
   const host = describeBenchHost()
