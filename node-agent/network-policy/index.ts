@@ -46,7 +46,7 @@ export interface Policies extends Runnable {
   enforce(pod: Readonly<Pod>, address: string): Promise<void>
 }
 
-/** Resync interval, which picks up changed machine addresses. */
+/** Resync interval, which picks up changed machine addresses and the pods that are not peers. */
 const RESYNC_MS = 10_000
 const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 /** Changes are batched for this long, or for a multiple of the last round's duration. */

@@ -20,6 +20,15 @@ export interface PolicySnapshot {
   readonly own: readonly Workload[]
   /** Labels, by namespace. */
   readonly namespaces: Readonly<Record<string, Labels>>
+  /** Absent if no rule selects peers, and from a checkpoint that version 0.4 wrote. */
+  readonly remote?: RemotePods | undefined
+}
+
+export interface RemotePods {
+  /** The pod ranges of the other machines. */
+  readonly ranges: readonly string[]
+  /** The addresses of all pods that were considered for `parties`. */
+  readonly knownAddresses: readonly string[]
 }
 
 export interface Rules {
@@ -46,6 +55,10 @@ type Direction = 'ingress' | 'egress'
 const ADDRESSES = 'ipv4_addr'
 const ADDRESSES_AND_PORTS = 'ipv4_addr . inet_proto . inet_service'
 const MAX_PORT = 65_535
+const KNOWN_PODS = 'known'
+const PEER_FIELDS: Readonly<Record<Direction, string>> = { ingress: 'ip saddr', egress: 'ip daddr' }
+/** A machine keeps this many addresses at each end of its range for itself. */
+const RESERVED_ADDRESSES = 2
 
 /** Undefined if no policy selects a pod on this machine. A rejected policy isolates its pods, but allows nothing. */
 export function plan(
@@ -59,10 +72,11 @@ export function plan(
       const policies = near.filter(({ spec }) => typesOf(spec).includes(direction))
       if (policies.length === 0) continue
       const accepted = policies.filter((policy) => !isRejected(policy))
-      const lines = accepted.flatMap(({ spec }) =>
-        rulesOf(spec, direction).flatMap((rule) => linesOf(rule, direction, pod, draft)),
-      )
-      draft.restrict(pod, direction, [...new Set(lines)].toSorted())
+      const rules = accepted.flatMap(({ spec }) => rulesOf(spec, direction))
+      const lines = new Set(rules.flatMap((rule) => linesOf(rule, direction, pod, draft)))
+      const selectsPods = rules.some(({ peers }) => peers.some(({ ipBlock }) => ipBlock === undefined))
+      const fallback = selectsPods ? draft.dropUnknownPods(direction) : []
+      draft.restrict(pod, direction, [...[...lines].toSorted(), ...fallback])
     }
   }
   return draft.rules.chains.size === 0 ? undefined : draft.rules
@@ -147,6 +161,23 @@ function createDraft(snapshot: PolicySnapshot) {
       const found = () => (peers.length === 0 ? snapshot.parties : selectWorkloads(snapshot, namespace, peers))
       return set(ADDRESSES_AND_PORTS, [namespace, peers, name, protocol], keysOf, found)
     },
+    /**
+     * A new pod's first packet can arrive before the watch reports its address. A rejection would fail a connection that
+     * the policy may allow, whereas TCP retransmits a dropped packet.
+     */
+    dropUnknownPods: (direction: Direction): string[] => {
+      const { ranges = [], knownAddresses = [] } = snapshot.remote ?? {}
+      const name = `await_${direction}`
+      if (!chains.has(name)) {
+        const podAddresses = podAddressesText(ranges)
+        if (podAddresses === '') return []
+        const field = PEER_FIELDS[direction]
+        chains.set(name, [`${field} { ${podAddresses} } ${field} != @${KNOWN_PODS} drop`])
+        sets.set(KNOWN_PODS, ADDRESSES)
+        for (const address of knownAddresses) addElement(KNOWN_PODS, address, '')
+      }
+      return [`goto ${name}`]
+    },
     restrict: ({ addresses: [address = ''] }: Workload, direction: Direction, lines: readonly string[]): void => {
       const name = `c${digestOf(lines.join('\n'))}`
       chains.set(name, lines)
@@ -167,7 +198,7 @@ function selectWorkloads(
 
 /** The nft rules for one policy rule; none if it refers only to ports or peers that do not exist. */
 function linesOf({ peers, ports }: Rule, direction: Direction, pod: Workload, draft: Draft): string[] {
-  const field = direction === 'ingress' ? 'ip saddr' : 'ip daddr'
+  const field = PEER_FIELDS[direction]
   const selectors = peers.filter(({ ipBlock }) => ipBlock === undefined)
   const blocks = blockText(peers)
   const who = [
@@ -213,6 +244,14 @@ function blockText(peers: readonly Peer[]): string {
       (ipBlock?.except ?? []).flatMap((cidr) => spanOf(cidr)),
     )
   })
+  return spansText(mergeSpans(spans), addressText)
+}
+
+function podAddressesText(ranges: readonly string[]): string {
+  const spans = ranges
+    .flatMap((cidr) => spanOf(cidr))
+    .map(([first, last]): Span => [first + RESERVED_ADDRESSES, last - RESERVED_ADDRESSES])
+    .filter(([first, last]) => first <= last)
   return spansText(mergeSpans(spans), addressText)
 }
 

@@ -1,6 +1,6 @@
 /**
  * Watches the workloads that this machine's rules depend on: its own pods and, only while a policy of one of them selects
- * peers, the fleet's Pods, Units and Namespaces. A change to any other workload causes no new snapshot.
+ * peers, the fleet's Pods, Units and Namespaces. A change to any other workload does not call `onChange`.
  */
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
@@ -15,6 +15,7 @@ import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { isPeer, type PeerSelector, type PolicySnapshot, peerSelectorsOf } from './plan.ts'
 import {
   labelsOf,
+  listRemoteRanges,
   type MachineAddresses,
   machineAddresses,
   podWorkload,
@@ -64,6 +65,14 @@ export function createWorkloadCache(options: WorkloadCacheOptions): WorkloadCach
     if (peers.length > 0) fleet ??= watchFleet(options, () => filter, onChange)
     return peers
   }
+  const describeRemotePods = (): PolicySnapshot['remote'] => {
+    if (fleet === undefined || filter.peers.length === 0) return undefined
+    return { knownAddresses: fleet.podAddresses(), ranges: listRemoteRanges(subnets(), options.machineName) }
+  }
+  const isOutdated = (machines: MachineAddresses): boolean => {
+    if (last === undefined || !isDeepStrictEqual(filter.machines, machines)) return true
+    return last.remote !== undefined && last.remote.knownAddresses !== fleet?.podAddresses()
+  }
   const stopFleet = async (): Promise<void> => {
     const stopping = fleet?.stop()
     fleet = undefined
@@ -75,14 +84,14 @@ export function createWorkloadCache(options: WorkloadCacheOptions): WorkloadCach
       if (!own.isReady) return undefined
       const machines = machineAddresses(subnets())
       if (filter.peers.length > 0) neededAtMs = clock.monotonicMs()
-      if (!last || !isDeepStrictEqual(filter.machines, machines)) {
+      if (isOutdated(machines)) {
         const pods = own.list()
         const peers = findPeers(policies, pods)
         filter = { peers, machines, namespaces: (peers.length > 0 && fleet?.namespaceLabels()) || {} }
         if (peers.length > 0 && !fleet?.isReady) return undefined
         const parties = fleet?.select(filter) ?? []
         const local = pods.flatMap((pod) => podWorkload(pod, machines) ?? [])
-        last = { policies, parties, own: local, namespaces: filter.namespaces }
+        last = { policies, parties, own: local, namespaces: filter.namespaces, remote: describeRemotePods() }
       }
       if (filter.peers.length === 0 && clock.monotonicMs() - neededAtMs > LINGER_MS) void stopFleet()
       return last
@@ -127,6 +136,10 @@ function runInformers(informers: readonly Pick<Informer<unknown>, 'start' | 'rea
 
 const NO_MACHINES: MachineAddresses = new Map()
 
+function addressOf(pod: Readonly<Pod>): string | undefined {
+  return podWorkload(pod, NO_MACHINES)?.addresses[0]
+}
+
 function watchOwnPods({ client, machineName, log }: WorkloadCacheOptions, onChange: () => void) {
   const pods = createInformer({ client, kind: Pod, fieldSelector: fieldEquals('spec.nodeName', machineName), log })
   distinctChanges(pods, (pod) => [pod.metadata.labels, podWorkload(pod, NO_MACHINES)]).subscribe(onChange)
@@ -152,7 +165,17 @@ function watchFleet({ client, log }: WorkloadCacheOptions, currentFilter: () => 
   distinctChanges(pods, (pod) => asPeer(pod, podWorkload)).subscribe(onChange)
   distinctChanges(units, (unit) => asPeer(unit, unitWorkload)).subscribe(onChange)
   distinctChanges(namespaces, ({ metadata }) => metadata.labels ?? {}).subscribe(onChange)
+  let podAddresses: readonly string[] | undefined
+  // The next resync is soon enough for a pod that is not a peer, because its traffic is denied either way.
+  distinctChanges(pods, addressOf).subscribe(() => {
+    podAddresses = undefined
+  })
   return Object.assign(runInformers([pods, units, namespaces], onChange), {
+    /** Keeps its identity until an address changes. */
+    podAddresses: (): readonly string[] => {
+      podAddresses ??= pods.list().flatMap((pod) => addressOf(pod) ?? [])
+      return podAddresses
+    },
     namespaceLabels: () => labelsOf(namespaces.list()),
     select: ({ peers }: PeerFilter): Workload[] => {
       const selectors = peers.map(({ podSelector }) => podSelector)

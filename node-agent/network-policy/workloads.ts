@@ -43,6 +43,12 @@ export function machineAddresses(subnets: readonly Readonly<Subnet>[]): MachineA
   return found
 }
 
+/** The pod ranges of all machines but this one. */
+export function listRemoteRanges(subnets: readonly Readonly<Subnet>[], machineName: string): string[] {
+  const specs = readSubnets(subnets).leases.map(({ subnet }) => subnet.spec)
+  return specs.filter((spec) => spec.machineName && spec.machineName !== machineName).map(({ cidr }) => cidr)
+}
+
 /** Undefined if the pod has no address or has released it. A host-network pod is indistinguishable from its machine. */
 export function podWorkload(
   pod: Readonly<Pod>,

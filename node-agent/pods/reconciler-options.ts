@@ -29,7 +29,7 @@ export interface ReconcilerOptions {
   > &
     Partial<Pick<MachineNetwork, 'dockerSettled' | 'isDockerSettled'>>
   readonly services: Pick<MachineServices, 'inNamespace'> &
-    Partial<Pick<MachineServices, 'forwardHostPorts' | 'isInRotation'>>
+    Partial<Pick<MachineServices, 'forwardHostPorts' | 'isInRotation' | 'catchUp'>>
   /** If absent, NetworkPolicies are not enforced. */
   readonly policies?: Pick<Policies, 'enforce'>
   /** Without it, pods are evicted only for exceeding their own limits. */

@@ -191,6 +191,7 @@ function createTools(
     requireCheckpoint: pods.requireCheckpoint,
     network: createPodNetwork({ ...options, engine, signal }),
     enforcePolicies: options.policies?.enforce ?? (async () => undefined),
+    catchUpServices: options.services.catchUp ?? (async () => undefined),
     limitSandboxCreation: limiter(SANDBOX_CONCURRENCY),
     sandboxes: contents.sandboxes,
     contents: contents.resolve,

@@ -49,6 +49,7 @@ export interface StepDependencies {
   readonly network: PodNetwork
   /** Resolves when NetworkPolicies are enforced for the pod at this address. */
   readonly enforcePolicies: (pod: Readonly<Pod>, address: string) => Promise<void>
+  readonly catchUpServices: (namespace: string, signal: AbortSignal) => Promise<void>
   /** Limits the number of sandboxes that are created concurrently. */
   readonly limitSandboxCreation: <T>(make: () => Promise<T>) => Promise<T>
   readonly contents: (pod: Readonly<Pod>, container: PodContainer, sandbox: Sandbox) => Promise<ResolvedContents>
@@ -211,6 +212,8 @@ async function start(
   await tools.network.connect(sandbox)
   await tools.sandboxes.dns.write(pod, sandbox)
   await tools.sandboxes.limitPod(pod, sandbox)
+  // With `depends_on`, a program may rely on its first connection.
+  if (attempt === 0 && isComposeObject(pod)) await tools.catchUpServices(pod.metadata.namespace ?? '', tools.signal)
   if (sandbox.address) await tools.enforcePolicies(pod, sandbox.address)
   if (startsOnAttach(pod) && name === pod.spec.containers[0]?.name)
     await connectWaitingClient(subject.uid, id, tools.signal)

@@ -32,6 +32,7 @@ import type { Elements } from '../network/listing.ts'
 import { isDockerBridge, isPodNetworkLink } from '../network/names.ts'
 import { createWarnOnce, type WarnOnce } from '../warn-once.ts'
 import { createBridge } from './bridge.ts'
+import { createCatchUp } from './catch-up.ts'
 import { createConnections } from './connections.ts'
 import { type IsInRotation, trackDepartingPorts } from './departures.ts'
 import { buildElements } from './elements.ts'
@@ -73,6 +74,8 @@ const REQUEST_TIMEOUT_MS = 5_000
 export interface MachineServices extends Runnable {
   /** Waits until Services are known. Empty if the machine is not in a pod network. */
   inNamespace(namespace: string, signal: AbortSignal): Promise<readonly Readonly<Service>[]>
+  /** Waits until the rules reflect the namespace's current Services. Never rejects: pods also start without a server. */
+  catchUp(namespace: string, signal: AbortSignal): Promise<void>
   /** Replaces the host ports of the machine's pods. */
   forwardHostPorts(ports: readonly HostPort[]): void
   readonly isInRotation: IsInRotation
@@ -87,6 +90,7 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
     following.emit('change')
   }
   const loop = createLoop()
+  const catchUp = createCatchUp(options.client)
   // A restarted agent keeps forwarding them until it has listed the pods, which may wait for Docker.
   const checkpoint = createCheckpoint<readonly HostPort[]>(options.dataDir, 'host-ports', systemClock.monotonicMs)
   let hostPorts: readonly HostPort[] | undefined
@@ -95,7 +99,7 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
     async start(signal) {
       const saved = await checkpoint.read(Array.isArray)
       hostPorts ??= saved ?? []
-      await run({ ...options, onKnown, hostPorts: () => hostPorts ?? [] }, loop, signal)
+      await run({ ...options, onKnown, onApplied: catchUp.markApplied, hostPorts: () => hostPorts ?? [] }, loop, signal)
     },
     isInRotation: (uid) => known?.isInRotation(uid) ?? false,
     forwardHostPorts(ports) {
@@ -103,6 +107,12 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
       hostPorts = ports
       loop.wake()
       checkpoint.save(ports, true).catch((err: unknown) => options.log.warn({ err }, 'failed to checkpoint host ports'))
+    },
+    async catchUp(namespace, signal) {
+      if (!options.network.localRange()) return
+      await catchUp.wait(namespace, signal).catch((err: unknown) => {
+        if (!signal.aborted) options.log.warn({ err, namespace }, 'cannot confirm that the Service rules are current')
+      })
     },
     async inNamespace(namespace, signal) {
       while (known === undefined && options.network.localRange()) await once(following, 'change', { signal })
@@ -114,6 +124,7 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
 
 type RunOptions = ServicesOptions & {
   readonly onKnown: (known: ServiceCache | undefined) => void
+  readonly onApplied: (objects: Objects) => void
   readonly hostPorts: () => readonly HostPort[]
 }
 
@@ -147,8 +158,10 @@ async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Prom
       return error
     })
     try {
-      const result = await proxier.apply(known, localRange)
-      return { ...result, error: await dnsSynced }
+      const { applied, ...result } = await proxier.apply(known, localRange)
+      const error = await dnsSynced
+      if (applied) options.onApplied(applied)
+      return { ...result, error }
     } finally {
       await dnsSynced
       await writeCache(known.checkpoint)
@@ -171,6 +184,9 @@ async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Prom
   await (signal.aborted ? known.checkpoint(true) : known.removeCheckpoint()).catch(() => undefined) // the API server is the source of truth
 }
 
+/** `applied` holds the objects that the rules now reflect. */
+type ProxierResult = Result & { readonly applied?: Objects }
+
 function createProxier(
   { client, machineName, network, hostPorts, onPortConflicts, onListenersChange, events }: RunOptions,
   warnOnce: WarnOnce,
@@ -188,8 +204,9 @@ function createProxier(
   const departingPorts = trackDepartingPorts(systemClock.monotonicMs)
   const updateFrontends = createFrontendIndex(departingPorts)
   const listeners = createListenerCache(systemClock.monotonicMs)
-  const apply = async (known: ServiceCache, own: OwnRange): Promise<Result> => {
-    const { slices, unitPorts = [], zone, reserved } = known.objects()
+  const apply = async (known: ServiceCache, own: OwnRange): Promise<ProxierResult> => {
+    const applied = known.objects()
+    const { slices, unitPorts = [], zone, reserved } = applied
     const machine = { ...describeMachine(machineName, own, network), zone, reserved, hostPorts: hostPorts() }
     const changes = known.takeChanges()
     const listensAt = listeners.read(changes)
@@ -232,10 +249,10 @@ function createProxier(
     const expiryMs = departingPorts.nextExpiryMs()
     if (isAwaitingListener) {
       listeners.expire()
-      return { requeueAfterMs: Math.min(listenerBackoff.nextMs(), expiryMs ?? RESYNC_MS) }
+      return { applied, requeueAfterMs: Math.min(listenerBackoff.nextMs(), expiryMs ?? RESYNC_MS) }
     }
     listenerBackoff.reset()
-    return expiryMs === undefined ? DONE : { requeueAfterMs: expiryMs }
+    return expiryMs === undefined ? { ...DONE, applied } : { applied, requeueAfterMs: expiryMs }
   }
   return { apply, idle: connections.idle }
 }

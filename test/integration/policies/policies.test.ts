@@ -37,12 +37,16 @@ const PORT = 8080
 async function run(machine: SimulatedMachine, name: string, namespace: string): Promise<NetworkNamespace> {
   const address = ADDRESSES[name] ?? ''
   const spot = await fleet.addContainer(machine, Number(address.split('.').at(-1)), PORT)
+  await reportPod(machine, name, namespace, address)
+  return spot
+}
+
+async function reportPod(machine: SimulatedMachine, name: string, namespace: string, address: string): Promise<void> {
   const ports = [{ name: 'http', containerPort: PORT }]
   const spec = { nodeName: machine.name, containers: [{ name, image: `${name}:1`, ports }] }
   await fleet.admin.create(Pod, { metadata: { name, labels: { app: name } }, spec } as Draft<typeof Pod>, { namespace })
   const body = { status: { phase: 'Running', podIP: address } }
   await fleet.admin.patch(Pod, name, { namespace, type: 'merge', subresource: 'status', body })
-  return spot
 }
 
 test.before(async () => {
@@ -190,6 +194,30 @@ test('each policy admits the allowed peers over TCP and UDP, and rejects all oth
     })
     await Promise.all(specs.map((_, at) => fleet.admin.delete(NetworkPolicy, `p${at}`, IN)))
   }
+})
+
+test('the first connection of a new pod waits until the destination knows the pod', async () => {
+  const [m1, m2] = fleet.machines
+  const spec = { ...select('db'), ingress: [{ from: [select('migrate'), select('far')] }] }
+  await fleet.admin.create(NetworkPolicy, { metadata: { name: 'db' }, spec }, IN)
+  await expect('far>db far>web', 'spy>db')
+  const callDb = (from: NetworkNamespace | undefined) => call(from, 'tcp', ADDRESSES.service ?? '', 80)
+  const migrate = await fleet.addContainer(m2, 4, PORT)
+  await m1.run(`nft 'add table ip arrivals
+    add chain ip arrivals count { type filter hook forward priority 0; }
+    add rule ip arrivals count ip saddr ${migrate.address} counter'`)
+  const connecting = fleet.talk(migrate, 'tcp', ADDRESSES.service ?? '', 80)
+  connecting.catch(() => undefined) // awaited below
+  const hasArrived = async () => /packets [1-9]/.test(await m1.run('nft list table ip arrivals'))
+  await until(hasArrived, { what: 'the first packet has arrived', timeoutMs: 20_000 })
+  await reportPod(m2, 'migrate', 'default', migrate.address)
+  const connection = await connecting
+  assert.match(connection.lines[0] ?? '', ADDRESSES.db ?? '')
+  await connection.stop('SIGKILL')
+  assert.is(await callDb(spots.spy), 'refused', 'a known pod is rejected')
+  assert.is(await callDb(m2), 'refused', 'a machine is rejected')
+  await m1.run('nft delete table ip arrivals')
+  await fleet.admin.delete(NetworkPolicy, 'db', IN)
 })
 
 const tables = ({ run }: SimulatedMachine) => run('nft list tables')
