@@ -52,8 +52,8 @@ function listAddedBuilds(object: ApiObject, previous: ApiObject | undefined): st
 }
 
 /**
- * A project's manifests are checked before its namespace is created and its builds are sent, so a dry run may name the
- * builds of the manifest that it applies. No upload follows an edit or an undo, and a real write is never exempt.
+ * A project's manifests are checked before its builds are sent, so a dry run may name the builds of the manifest that
+ * it applies. No upload follows an edit or an undo, and a real write is never exempt.
  */
 function isPlannedBuild(reference: string, object: ApiObject, options: AdmissionTarget['options']): boolean {
   if (!options.dryRun || options.restored !== undefined || !isComposeObject(object)) return false
@@ -75,9 +75,10 @@ export function imageOwnership(registry: Registry): AdmissionPlugin {
       return operation !== 'DELETE' && (kind.key === Pod.key || isNewTemplate)
     },
     validate: (object, { kind, namespace = '', previous, options }) => {
+      // A new project is checked in a stand-in, because its own namespace does not exist yet.
+      if (options.dryRun && namespace === STAND_IN_NAMESPACE && isComposeObject(object)) return
       for (const reference of listAddedBuilds(object, previous)) {
         if (isNamespaceReference(namespace, reference) || isFleetWide(reference)) continue
-        if (namespace === STAND_IN_NAMESPACE && isPlannedBuild(reference, object, options)) continue
         const remedy = `load the image with "flotilla image load -n ${namespace}"`
         throw rejection(kind, object, `the image name ${reference} belongs to another namespace; ${remedy}`)
       }
