@@ -4,6 +4,7 @@ import { BackupPolicy } from './backup/backup-policy.ts'
 import { BackupRepository } from './backup/backup-repository.ts'
 import { RestoreTest } from './backup/restore-test.ts'
 import { VolumeBackup } from './backup/volume-backup.ts'
+import { DNSName } from './dns/dns-name.ts'
 import { LoadedImage } from './image/loaded-image.ts'
 import type { Kind } from './kind/kind.ts'
 import { CSI } from './kubernetes/csi.ts'
@@ -63,6 +64,7 @@ export const FLOTILLA_KINDS: readonly Kind[] = [
   DataCopy,
   RestoreTest,
   NotificationReceiver,
+  DNSName,
   Upgrade,
   LoadedImage,
 ]

@@ -7,6 +7,7 @@ import { checkDrainRequest, DrainRequest, DrainStatus, dropCanceledRequest } fro
 import { ClosedSockets, MachineSockets } from './listening-sockets.ts'
 import { type MachineConditions, summarizeFault } from './machine-faults.ts'
 import { PortConflicts } from './port-conflicts.ts'
+import { checkPublicAddress } from './public-address.ts'
 
 const Resources = z.record(z.string(), Quantity)
 
@@ -220,7 +221,7 @@ export const Machine = defineKind({
       .optional(),
   },
   applyDefaults: dropCanceledRequest,
-  check: checkDrainRequest,
+  check: (machine, previous) => [...checkDrainRequest(machine, previous), ...checkPublicAddress(machine)],
   columns: [
     {
       name: 'Ready',

@@ -151,6 +151,7 @@ export const RESTORE_TESTS = builtIn('flotilla.dev', 'RestoreTest', 'restoretest
 export const BACKUP_POLICIES = clusterScoped(builtIn('flotilla.dev', 'BackupPolicy', 'backuppolicies'))
 export const BACKUP_REPOSITORIES = clusterScoped(builtIn('flotilla.dev', 'BackupRepository', 'backuprepositories'))
 export const RECEIVERS = clusterScoped(builtIn('flotilla.dev', 'NotificationReceiver', 'notificationreceivers'))
+export const DNS_NAMES = clusterScoped(builtIn('flotilla.dev', 'DNSName', 'dnsnames'))
 export const PODS = builtIn('', 'Pod', 'pods', 'po')
 export const TRANSFERS = builtIn('flotilla.dev', 'VolumeTransfer', 'volumetransfers')
 export const DATA_COPIES = builtIn('flotilla.dev', 'DataCopy', 'datacopies')

@@ -96,7 +96,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(READ, FLOTILLA, 'units/log', 'units/scale', 'units/status-text', 'updatepolicies', 'updatepolicies/status'),
     rule(READ, FLOTILLA, 'backuppolicies', ...withStatus('backuprepositories', 'volumebackups')),
     rule(READ, FLOTILLA, ...withStatus('notificationreceivers', 'volumetransfers', 'datacopies')),
-    rule(READ, FLOTILLA, ...withStatus('loadedimages', 'restoretests', 'upgrades')),
+    rule(READ, FLOTILLA, ...withStatus('dnsnames', 'loadedimages', 'restoretests', 'upgrades')),
     rule(READ, '', 'nodes', 'nodes/status'),
     rule(READ, 'networking.k8s.io', 'ingresses/log'),
     rule(['get'], '', 'namespaces/images'),
@@ -118,7 +118,7 @@ const FLEET: Readonly<Record<Level, readonly PolicyRule[]>> = {
     rule(['create', 'get'], FLOTILLA, 'units/action', 'units/exec'),
   ],
   admin: [
-    rule(WRITE, FLOTILLA, 'loadedimages', 'machines', 'subnets', 'updatepolicies'),
+    rule(WRITE, FLOTILLA, 'dnsnames', 'loadedimages', 'machines', 'subnets', 'updatepolicies'),
     rule(WRITE, FLOTILLA, 'backuppolicies', ...withStatus('notificationreceivers')),
     rule(['create', 'get'], FLOTILLA, 'machines/exec', 'machines/images', 'machines/log'),
     rule(['patch', 'update'], '', 'nodes'),

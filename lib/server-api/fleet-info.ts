@@ -29,6 +29,8 @@ export const SERVER_FEATURES = [
   'AccessRevocation',
   // Every user with the role cluster-admin may take a backup.
   'NamedAdministrators',
+  // The kind DNSName.
+  'DNSNames',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

@@ -65,6 +65,7 @@ const ADMINS = [
   'create roles.rbac.authorization.k8s.io',
   'update machines.flotilla.dev',
   'create updatepolicies.flotilla.dev',
+  'create dnsnames.flotilla.dev',
   'create notificationreceivers.flotilla.dev',
   'patch notificationreceivers/status.flotilla.dev',
 ]
