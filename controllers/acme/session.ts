@@ -3,9 +3,10 @@ import { Agent } from 'node:https'
 import acme from 'acme-client'
 import type { Settings } from '../../lib/acme/settings.ts'
 import { retry } from '../../lib/async/retry.ts'
+import { parseRetryAfter } from '../../lib/http/retry-after.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { describeProblem, type Problem, RefusedError, TransientError } from './errors.ts'
-import { parseRetryAfter, RetryAfterError } from './retry-after.ts'
+import { RetryAfterError } from './retry-after.ts'
 
 // The library's interceptors retry with timers that cannot be canceled, and replace network errors with a TypeError.
 acme.axios.interceptors.request.clear()

@@ -1,17 +1,15 @@
 /** Publishes and removes the TXT records of DNS-01 challenges. Imported on first use. */
 
 import { getServers } from 'node:dns'
-import { parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
 import { challengeName, checkNamespace, findZone, type Zone } from '../../../lib/acme/zones.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
+import { query } from '../../../lib/dns/exchange.ts'
+import { openProvider } from '../../../lib/dns/open.ts'
+import type { Provider } from '../../../lib/dns/provider.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { readCredential } from '../account.ts'
 import type { Pending, TxtRecord } from '../pending.ts'
-import { openCloudflare } from './cloudflare.ts'
-import { query } from './exchange.ts'
-import type { Provider } from './provider.ts'
-import { openRfc2136 } from './rfc2136.ts'
 
 const MAX_CNAMES = 8
 const CONCURRENCY = 8
@@ -49,7 +47,8 @@ export class ChallengeRecords {
       (old) => !records.some((one) => one.name === old.name && one.value === old.value),
     )
     await pending.save({ records: [...earlier, ...records] })
-    for (const { zone, name, value } of records) await (await this.#provider(zone)).add(name, value)
+    for (const { zone, name, value } of records)
+      await (await this.#provider(zone)).update({ add: [{ name, type: 'TXT', value }] })
     const startMs = systemClock.monotonicMs()
     const servers = new Map<string, readonly TxtRecord[]>()
     for (const record of records)
@@ -63,7 +62,7 @@ export class ChallengeRecords {
     const { pending, zones } = this.#context
     for (const { zone, name, value } of pending.records)
       if (zones.some((each) => each.name === zone && each.provider !== 'delegated'))
-        await (await this.#provider(zone)).remove(name, value)
+        await (await this.#provider(zone)).update({ remove: [{ name, type: 'TXT', value }] })
     await pending.save({ records: [] })
   }
 
@@ -123,10 +122,7 @@ export class ChallengeRecords {
   #provider(name: string): Promise<Provider> {
     const { client, zones, signal } = this.#context
     const zone = findZone(zones, name) as Zone
-    const open = (key: string): Promise<Provider> =>
-      zone.provider === 'cloudflare'
-        ? openCloudflare(zone, parseToken(key), signal)
-        : openRfc2136(zone, parseTsigKey(key), signal)
+    const open = (key: string): Promise<Provider> => openProvider(zone, key, signal)
     const provider = this.#providers.get(name) ?? readCredential(client, name, signal).then(open)
     this.#providers.set(name, provider)
     return provider

@@ -2,19 +2,19 @@
 /** DNS-01 and external account binding, against Pebble and Knot. No Ingress has an address, and nothing serves HTTP. */
 import { X509Certificate } from 'node:crypto'
 import * as assert from 'uvu/assert'
-import { openRfc2136 } from '../../../controllers/acme/dns/rfc2136.ts'
 import { PENDING_TYPE } from '../../../controllers/acme/pending.ts'
 import { Namespace, Secret } from '../../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { readAttempts } from '../../../lib/acme/attempts.ts'
 import { parseTsigKey } from '../../../lib/acme/credentials.ts'
+import { openRfc2136 } from '../../../lib/dns/rfc2136.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { startCloudflare, TOKEN } from './cloudflare.ts'
+import { rateLimited, startCloudflare, TOKEN } from './cloudflare.ts'
 import { runController } from './controller.ts'
 import { type Knot, startKnot, startResolver, TSIG_SECRET } from './knot.ts'
 import { type Pebble, startPebble } from './pebble.ts'
@@ -101,8 +101,8 @@ const cleanedUp = () =>
 
 test.before(async () => {
   ;[httpPort = 0] = await freePorts(1)
-  ;[fleet, knot] = await Promise.all([startTestServer(), startKnot(ZONES)])
-  secondary = await startKnot({ 'slow.test': [] }, knot.address)
+  ;[fleet, knot] = await Promise.all([startTestServer(), startKnot(ZONES, { updateTypes: ['TXT'] })])
+  secondary = await startKnot({ 'slow.test': [] }, { primary: knot.address })
   resolver = await startResolver(knot)
   pebble = await startPebble({ httpPort, lifetimeSeconds: 86_400, dnsServer: resolver.address, eabKey: EAB_KEY })
   ;[relay, cloudflare] = await Promise.all([startRelay(pebble), startCloudflare('cloud.test', knot)])
@@ -221,13 +221,13 @@ test('Cloudflare publishes the records, and a failed removal does not delay the 
   await succeed(set, 'revoked')
   await createIngress('cloud', ['*.eu.cloud.test', 'eu.cloud.test'])
   await failed('cloud', /Cloudflare .* HTTP 403: Invalid access token/)
-  cloudflare.state.failsDeletes = true
+  cloudflare.state.fault = (method) => (method === 'DELETE' ? rateLimited(300) : undefined)
   await succeed(set, `${TOKEN}\r\n`)
   assert.equal(await issuedNames('cloud'), ['*.eu.cloud.test', 'eu.cloud.test'])
   assert.equal([cloudflare.records.size, cloudflare.state.created], [2, 2])
   await wait('the warning', () => output.join().includes('ChallengeCleanupFailed'))
   await stopController()
-  cloudflare.state.failsDeletes = false
+  cloudflare.state.fault = undefined
   await startController()
   await cleanedUp()
   assert.is(cloudflare.records.size, 0)

@@ -1,4 +1,4 @@
-/** Knot DNS on loopback: a primary that accepts signed updates, or a secondary that transfers only on request. */
+/** Knot DNS: a primary that accepts signed updates, or a secondary that transfers only on request. */
 import { execFile } from 'node:child_process'
 import { createSocket } from 'node:dgram'
 import { Resolver } from 'node:dns/promises'
@@ -14,13 +14,26 @@ import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 export const TSIG_SECRET = Buffer.from('the secret of the test key').toString('base64')
+/** The content of a key file. */
+export const TSIG_KEY = `hmac-sha256:flotilla:${TSIG_SECRET}`
+
+export interface KnotOptions {
+  /** The local address to listen on. Defaults to loopback. */
+  readonly host?: string
+  readonly port?: number
+  /** The address of the server whose secondary this one is. */
+  readonly primary?: string
+  /** The record types that the key may update. */
+  readonly updateTypes?: readonly string[]
+}
 
 export type Knot = Awaited<ReturnType<typeof startKnot>>
 
 /** `zones` maps each zone to its records. */
-export async function startKnot(zones: Record<string, readonly string[]>, primary?: string) {
+export async function startKnot(zones: Record<string, readonly string[]>, options: KnotOptions = {}) {
+  const { host = '127.0.0.1', primary, updateTypes = ['A', 'TXT'] } = options
   const directory = tempDir()
-  const [port] = await freePorts(1)
+  const port = options.port ?? (await freePorts(1))[0]
   const socket = join(directory, 'knot.sock')
   const head = ['$TTL 60', '@ SOA ns admin 1 3600 3600 86400 60', '@ NS ns', 'ns A 127.0.0.1']
   if (primary === undefined)
@@ -29,7 +42,7 @@ export async function startKnot(zones: Record<string, readonly string[]>, primar
   const config = `
 server:
   rundir: ${directory}
-  listen: 127.0.0.1@${port}
+  listen: ${host}@${port}
   udp-workers: 1
   tcp-workers: 1
   background-workers: 1
@@ -46,7 +59,7 @@ acl:
   - id: update
     key: flotilla
     action: update
-    update-type: [TXT]
+    update-type: [${updateTypes.join(', ')}]
   - id: transfer
     address: 127.0.0.1
     action: transfer
@@ -60,7 +73,7 @@ ${Object.keys(zones)
   .join('')}`
   writeFileSync(join(directory, 'knot.conf'), config)
   const knotd = await startProcess([commandPath('knotd') ?? '', '-c', join(directory, 'knot.conf')])
-  const address = `127.0.0.1:${port}`
+  const address = `${host}:${port}`
   const resolver = new Resolver({ timeout: 1_000 })
   resolver.setServers([address])
   await until(() => Promise.all(Object.keys(zones).map((name) => resolver.resolveSoa(name))), { what: 'Knot' }).catch(
@@ -69,16 +82,19 @@ ${Object.keys(zones)
   return {
     address,
     control: (...args: string[]) => promisify(execFile)(commandPath('knotc') ?? '', ['-s', socket, ...args]),
-    txt: async (name: string): Promise<string[]> => {
-      const records = await resolver.resolveTxt(name).catch((error) => {
-        if (error.code !== 'ENOTFOUND' && error.code !== 'ENODATA') throw error
-        return []
-      })
-      return records.flat()
-    },
+    txt: async (name: string): Promise<string[]> => (await resolver.resolveTxt(name).catch(emptyIfAbsent)).flat(),
+    /** Sorted. */
+    a: async (name: string): Promise<string[]> => (await resolver.resolve4(name).catch(emptyIfAbsent)).toSorted(),
+    /** Increases with every change of the zone. */
+    serial: async (zone: string): Promise<number> => (await resolver.resolveSoa(zone)).serial,
     cname: async (name: string) => (await resolver.resolveCname(name).catch(() => []))[0],
     stop: () => knotd.stop(),
   }
+}
+
+function emptyIfAbsent(error: NodeJS.ErrnoException): never[] {
+  if (error.code !== 'ENOTFOUND' && error.code !== 'ENODATA') throw error
+  return []
 }
 
 /** The CA's resolver. Pebble expects it to follow CNAME records, which Knot does only within a zone. */

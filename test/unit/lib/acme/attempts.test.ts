@@ -1,6 +1,5 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { parseRetryAfter } from '../../../../controllers/acme/retry-after.ts'
 import {
   ATTEMPTS,
   type Attempt,
@@ -9,6 +8,7 @@ import {
   nextOrderMs,
   readAttempts,
 } from '../../../../lib/acme/attempts.ts'
+import { parseRetryAfter } from '../../../../lib/http/retry-after.ts'
 
 const test = suite('ACME backoff')
 const settings = { directory: 'https://ca.example/dir', email: undefined, caBundle: undefined, zones: [] }

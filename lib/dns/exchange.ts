@@ -2,8 +2,8 @@
 import { randomInt } from 'node:crypto'
 import { connect } from 'node:net'
 import * as dnsPacket from 'dns-packet'
-import { parseServer } from '../../../lib/acme/zones.ts'
-import { withDeadline } from '../../../lib/time/deadline.ts'
+import { parseServer } from '../acme/zones.ts'
+import { withDeadline } from '../time/deadline.ts'
 
 const TIMEOUT_MS = 5_000
 
