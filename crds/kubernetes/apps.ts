@@ -7,6 +7,7 @@ import { CountOrPercent, LabelSelector, StringMap } from '../kind/metadata.ts'
 import { controllerOf } from '../kind/owners.ts'
 import { recordAt, recordsAt } from '../kind/record.ts'
 import { PodTemplate, PodTemplateSpec, SELECTOR_COLUMN, TEMPLATE_COLUMNS } from './pod/template.ts'
+import { checkReplicaAnnotations } from './replicated-claims.ts'
 import {
   checkDaemonSetFields,
   checkDeploymentFields,
@@ -184,6 +185,7 @@ export const StatefulSet = defineBuiltIn({
     ...checkOptional(['spec', 'serviceName'], recordAt(object, 'spec')?.serviceName, dnsLabel),
     ...checkWorkloadFields(object),
     ...checkStatefulSetFields(object),
+    ...checkReplicaAnnotations(object),
   ],
 })
 

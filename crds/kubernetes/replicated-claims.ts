@@ -1,0 +1,119 @@
+/**
+ * The annotations with which a StatefulSet declares that its members replicate one data set, and the names of the members'
+ * claims. Without the declaration, the claims may be shards. Pure.
+ */
+import type { ApiObject, Metadata, Violation } from '../kind/kind.ts'
+import { selects } from '../kind/label-selector.ts'
+import { recordsAt } from '../kind/record.ts'
+import { checkLabels } from './label-rules.ts'
+import { optionalOneOf } from './shared/violations.ts'
+
+export const CLAIMS_ANNOTATION = 'flotilla.dev/claims'
+const REPLICAS = 'replicas'
+/** The labels of the primary's pod, as `KEY=VALUE,...`. */
+export const PRIMARY_ANNOTATION = 'flotilla.dev/primary'
+
+/** The values that Patroni, Spilo and common Redis charts give to a label such as `role`. */
+const PRIMARY_ROLES = ['master', 'primary', 'leader']
+
+interface Named {
+  readonly metadata: Readonly<Metadata>
+}
+
+/** A StatefulSet. Other workloads have no claim templates, and so own no claims. */
+export interface ClaimOwner extends Named {
+  readonly spec?: unknown
+}
+
+export interface ClaimName {
+  readonly namespace?: string | undefined
+  readonly name: string
+}
+
+/** The place of a claim in its StatefulSet. */
+export interface Membership<Owner extends ClaimOwner = ClaimOwner> {
+  readonly set: Owner
+  /** The name of the claim template. */
+  readonly template: string
+  readonly ordinal: number
+}
+
+export function declaresReplicas({ metadata }: Named): boolean {
+  return metadata.annotations?.[CLAIMS_ANNOTATION] === REPLICAS
+}
+
+export function formatDeclareCommand({ metadata }: Named): string {
+  return `kubectl annotate statefulset/${metadata.name} -n ${metadata.namespace} ${CLAIMS_ANNOTATION}=${REPLICAS}`
+}
+
+export function listClaimTemplates({ spec }: ClaimOwner): string[] {
+  return recordsAt(spec, 'volumeClaimTemplates').map(({ metadata }) => (metadata as Metadata | undefined)?.name ?? '')
+}
+
+export function memberPodName({ set, ordinal }: Omit<Membership, 'template'>): string {
+  return `${set.metadata.name}-${ordinal}`
+}
+
+export function memberClaimName(member: Membership): string {
+  return `${member.template}-${memberPodName(member)}`
+}
+
+/** Also finds a set that does not declare replicas, and an ordinal that the set is not scaled to. */
+export function findMembership<Owner extends ClaimOwner>(
+  { namespace, name }: ClaimName,
+  sets: readonly Owner[],
+): Membership<Owner> | undefined {
+  const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
+  if (!Number.isInteger(ordinal)) return undefined
+  for (const set of sets) {
+    if (set.metadata.namespace !== namespace) continue
+    const template = listClaimTemplates(set).find((each) => memberClaimName({ set, template: each, ordinal }) === name)
+    if (template !== undefined) return { set, template, ordinal }
+  }
+  return undefined
+}
+
+/** As `findMembership`, but only in a set that declares replicas. */
+export function findReplicaMembership<Owner extends ClaimOwner>(
+  claim: ClaimName,
+  sets: readonly Owner[],
+): Membership<Owner> | undefined {
+  return findMembership(claim, sets.filter(declaresReplicas))
+}
+
+/** The claims that the other members have from the same template, including members that were scaled away. */
+export function listSiblingClaims<Claim extends Named>(member: Membership, claims: readonly Claim[]): Claim[] {
+  return claims.filter(({ metadata }) => {
+    const other = findMembership(metadata, [member.set])
+    return other?.template === member.template && other.ordinal !== member.ordinal
+  })
+}
+
+/** Without the annotation, a conventional role label identifies the primary. */
+export function isPrimary(set: Named, { metadata: { labels = {} } }: Named): boolean {
+  const matchLabels = parsePrimary(set.metadata.annotations?.[PRIMARY_ANNOTATION] ?? '')
+  if (matchLabels) return selects({ matchLabels }, labels)
+  return Object.entries(labels).some(([key, value]) => key.endsWith('role') && PRIMARY_ROLES.includes(value))
+}
+
+function parsePrimary(selector: string): Record<string, string> | undefined {
+  const terms = selector.split(',').map((term) => term.split(/==?/).map((word) => word.trim()))
+  return terms.every((term) => term.length === 2) ? Object.fromEntries(terms) : undefined
+}
+
+export function checkReplicaAnnotations(set: ApiObject): Violation[] {
+  const { [CLAIMS_ANNOTATION]: claims, [PRIMARY_ANNOTATION]: primary } = set.metadata.annotations ?? {}
+  const claimsPath = ['metadata', 'annotations', CLAIMS_ANNOTATION]
+  const primaryPath = ['metadata', 'annotations', PRIMARY_ANNOTATION]
+  const violations = optionalOneOf(claimsPath, claims, [REPLICAS])
+  if (declaresReplicas(set) && listClaimTemplates(set).length === 0)
+    violations.push({ path: claimsPath, message: 'requires spec.volumeClaimTemplates' })
+  if (primary === undefined) return violations
+
+  if (claims === undefined)
+    violations.push({ path: primaryPath, message: `requires the annotation ${CLAIMS_ANNOTATION}=${REPLICAS}` })
+  const labels = parsePrimary(primary)
+  if (labels === undefined || checkLabels(primaryPath, labels).length > 0)
+    violations.push({ path: primaryPath, message: 'must be labels in the form KEY=VALUE,..., such as role=master' })
+  return violations
+}
