@@ -37,7 +37,7 @@ export interface Provider {
   readonly nameservers: readonly string[]
   /** The records of exactly this name, without those of a wildcard or a CNAME's target. A failure is never empty. */
   list(name: string, type: RecordType): Promise<ListedRecord[]>
-  /** Adds in order, and then removes. It is idempotent and keeps other records. Only RFC 2136 makes it atomic. */
+  /** Idempotent, and keeps other records. It is atomic with RFC 2136; Cloudflare adds in order, and then removes. */
   update(update: Update): Promise<void>
   /** Rejects if the name is delegated to another zone, or the key may not change its A records. Changes no record. */
   checkAccess(name: string): Promise<void>

@@ -103,8 +103,9 @@ async function updateRecords(primary: Primary, update: Update): Promise<void> {
   const records = [...add, ...remove]
   if (records.length === 0) return
   const additions = add.map((one) => encodeRecord(one.name, one.type, CLASS.IN, ttlSeconds, encodeValue(one)))
-  const removals = remove.map((one) => encodeRecord(one.name, one.type, CLASS.NONE, 0, encodeValue(one)))
-  const response = await sendUpdate(primary, [], [...additions, ...removals])
+  // Knot ignores the TTL of a record that it already has. Replacing the record in one update leaves no gap.
+  const removals = records.map((one) => encodeRecord(one.name, one.type, CLASS.NONE, 0, encodeValue(one)))
+  const response = await sendUpdate(primary, [], [...removals, ...additions])
   if (response.rcode === 'NOERROR') return
   const names = [...new Set(records.map(({ name }) => name))].join(' and ')
   const types = [...new Set(records.map(({ type }) => type))].join(' and ')

@@ -50,6 +50,12 @@ function success(result: object, details: object = {}): Reply {
   return { status: 200, body: { success: true, errors: [], messages: [], result, ...details } }
 }
 
+function authorize({ method, headers }: IncomingMessage): Reply | undefined {
+  if (headers.authorization === `Bearer ${TOKEN}`) return undefined
+  if (headers.authorization !== `Bearer ${READ_ONLY_TOKEN}`) return failure(403, 9109, 'Invalid access token')
+  return method === 'GET' ? undefined : failure(403, 10000, 'Authentication error')
+}
+
 function paginate(items: readonly object[], query: URLSearchParams): Reply {
   const page = Number(query.get('page') ?? 1)
   const size = Number(query.get('per_page') ?? 20)
@@ -98,15 +104,12 @@ export async function startCloudflare(zone: string, knot?: Knot) {
     return success(record)
   }
   const handle = async (request: IncomingMessage): Promise<Reply> => {
-    const { method = '', headers } = request
+    const { method = '' } = request
     const { pathname, searchParams: query } = new URL(request.url ?? '', 'http://127.0.0.1')
     const path = pathname.replace('/client/v4', '')
     const matches = (filter: string, value: string): boolean => value === (query.get(filter) ?? value)
-    const fault = state.fault?.(method, query)
-    if (fault) return fault
-    const isReadOnly = headers.authorization === `Bearer ${READ_ONLY_TOKEN}`
-    if (!isReadOnly && headers.authorization !== `Bearer ${TOKEN}`) return failure(403, 9109, 'Invalid access token')
-    if (isReadOnly && method !== 'GET') return failure(403, 10000, 'Authentication error')
+    const refusal = state.fault?.(method, query) ?? authorize(request)
+    if (refusal) return refusal
     if (method === 'GET' && path === '/zones') {
       const details = { id: ZONE_ID, name: zone, status: 'active', name_servers: knot ? [knot.address] : [] }
       return paginate(matches('name', zone) ? [details] : [], query)
@@ -118,7 +121,11 @@ export async function startCloudflare(zone: string, knot?: Knot) {
       return paginate(found, query)
     }
     if (method === 'POST' && path === RECORDS_PATH) return await save(JSON.parse(await text(request)))
-    const record = records.get(path.replace(`${RECORDS_PATH}/`, ''))
+    return await handleRecord(request, path.replace(`${RECORDS_PATH}/`, ''))
+  }
+  const handleRecord = async (request: IncomingMessage, id: string): Promise<Reply> => {
+    const { method } = request
+    const record = records.get(id)
     if (record === undefined) return failure(404, 81044, 'Record does not exist.')
     if (method === 'PATCH') return await save({ ...record, ...JSON.parse(await text(request)) })
     if (method !== 'DELETE') return failure(405, 10405, 'Method not allowed')
