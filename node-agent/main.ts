@@ -18,6 +18,8 @@ import { type LoadedImages, openLoadedImages } from './images/index.ts'
 import { createImageSessions } from './images/sessions.ts'
 import { ingressRunnable } from './ingress/index.ts'
 import { Traffic } from './ingress/traffic.ts'
+import { lostMachinesRunnable } from './lost-machines/index.ts'
+import { isWorkloadProcess } from './lost-machines/workloads.ts'
 import type { Renewal } from './machine/certificate.ts'
 import { crashDetector } from './machine/crashes.ts'
 import { diskMonitor } from './machine/disks/monitor.ts'
@@ -126,6 +128,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     register,
     ...(endpoint ? [load.recorder] : []),
     ...work,
+    createLostMachinesRunnable(options, network, services, manager),
     copies,
     stateCopies,
     restoreTestsRunnable({ ...options, network, services, loadedImages }),
@@ -235,6 +238,16 @@ function createServicesRunnable(
     // A host service may have started, and its port must be reserved before it stops again.
     onListenersChange: () => manager.requestSocketScan?.(),
   })
+}
+
+function createLostMachinesRunnable(
+  { client, name: machineName, log }: AgentOptions,
+  network: MachineNetwork,
+  services: MachineServices,
+  manager: SubsystemState,
+): Runnable {
+  const isWorkload = (pid: string): boolean => isWorkloadProcess(pid, manager)
+  return lostMachinesRunnable({ client, machineName, network, isWorkload, onUnreachable: services.setUnreachable, log })
 }
 
 function createDiskMonitor(

@@ -22,7 +22,7 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { ROOT_NAME } from '../../lib/network/root-subnet.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { type Action, canExpire, plan } from './plan.ts'
+import { type Action, canExpire, machineStateOf, plan } from './plan.ts'
 
 export interface SubnetOptions {
   readonly client: ApiReader & Pick<ApiWriter, 'create' | 'delete' | 'patch'>
@@ -73,7 +73,12 @@ export function createSubnets(options: SubnetOptions): Runnable {
 const parentOf = ({ spec }: Readonly<Subnet>) => spec.parent ?? ''
 
 function networkFields({ status }: Readonly<Machine>): unknown {
-  return [status?.networks, findCondition(status?.conditions, NETWORK_READY), isMachineReady({ status })]
+  return [
+    status?.networks,
+    findCondition(status?.conditions, NETWORK_READY),
+    isMachineReady({ status }),
+    machineStateOf({ status }),
+  ]
 }
 
 function needsAddress({ spec, status }: Readonly<Pod>): boolean {
@@ -109,6 +114,7 @@ async function perform(client: SubnetOptions['client'], action: Action, signal: 
     const body = { metadata: { resourceVersion }, spec: { wireguard: null } }
     return void (await client.patch(Subnet, name, { type: 'merge', body, signal }))
   }
-  const body = { metadata: { resourceVersion }, status: action.status }
+  const fields = Object.entries(action.status).map(([field, value]) => [field, value ?? null])
+  const body = { metadata: { resourceVersion }, status: Object.fromEntries(fields) }
   await client.patch(Subnet, name, { type: 'merge', subresource: 'status', body, signal })
 }

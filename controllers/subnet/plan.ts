@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { NETWORK_READY } from '../../crds/machine/network-isolation.ts'
+import { isIsolated, NETWORK_READY } from '../../crds/machine/network-isolation.ts'
 import { describeBackend, readPendingSwitch } from '../../crds/subnet/backend.ts'
 import { contains, type Ipv4Range, overlap, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
@@ -57,7 +57,7 @@ export function plan(observed: Observed): Action[] {
     ]
   const { network, leases } = read
   const keyFaults = network?.backend.type === 'wireguard' ? readWireguard(network, leases).faults : undefined
-  const names = new Set(machines.map(({ metadata }) => metadata.name))
+  const byName = new Map(machines.map((machine) => [machine.metadata.name, machine]))
   return subnets
     .toSorted((one, other) => (one.metadata.name < other.metadata.name ? -1 : 1))
     .flatMap((subnet): Action[] => {
@@ -65,12 +65,30 @@ export function plan(observed: Observed): Action[] {
       if (reason !== undefined) return [{ do: 'expire', subnet, reason }]
       // A reservation outlives its machine, but must not keep admitting the machine's key.
       const { machineName, wireguard } = subnet.spec
-      if (wireguard && machineName && !names.has(machineName))
+      if (wireguard && machineName && !byName.has(machineName))
         return [{ do: 'revoke', subnet, reason: 'its machine was removed' }]
       if (subnet === read.root) return planRoot(subnet, read, observed)
       const { name } = subnet.metadata
-      return planStatus(subnet, reportLease(subnet, read.faults.get(name), keyFaults?.get(name)), now)
+      const report = reportLease(subnet, read.faults.get(name), keyFaults?.get(name))
+      return planStatus(subnet, { ...report, machineState: holderStateOf(subnet, byName) }, now)
     })
+}
+
+/** Agents watch all Subnets anyway. Watching all Machines would send each of them every status update. */
+export function machineStateOf(machine: Readonly<Pick<Machine, 'status'>>): Status['machineState'] {
+  if (findCondition(machine.status?.conditions, 'Ready')?.status === 'Unknown') return 'Lost'
+  return isIsolated(machine) ? 'Isolated' : undefined
+}
+
+/** Only a reservation outlives its machine. */
+function holderStateOf(
+  { spec, status }: Readonly<Subnet>,
+  machines: ReadonlyMap<string, Readonly<Machine>>,
+): Status['machineState'] {
+  if (spec.machineName === undefined || status?.programmedGeneration === undefined) return undefined
+  const machine = machines.get(spec.machineName)
+  if (machine) return machineStateOf(machine)
+  return spec.reservation ? 'Removed' : status.machineState
 }
 
 /** The root and reservations never expire. */

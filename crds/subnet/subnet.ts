@@ -101,6 +101,22 @@ export const Subnet = defineKind({
           })
           .optional()
           .describe('Whether the machine can switch to WireGuard. Leases only.'),
+        machineState: z
+          .enum(['Lost', 'Isolated', 'Removed'])
+          .optional()
+          .describe('Set while the machine may be unreachable, so that the other machines probe it. Leases only.'),
+        connectionResets: z
+          .array(
+            z.strictObject({
+              machineName: z.string().describe('Name of the machine that was unreachable.'),
+              time: z.string().describe('Time of the first unanswered probe.'),
+              hostNetwork: z.boolean().describe("Whether the machine's own addresses were unreachable too."),
+            }),
+          )
+          .optional()
+          .describe(
+            'Machines to which this one has aborted connections. They abort their ends on return. Leases only.',
+          ),
         free: z.int().optional().describe('Number of ranges that can still be leased. Root Subnet only.'),
         used: z.int().optional().describe('Number of leased ranges. Root Subnet only.'),
         ranges: z

@@ -187,6 +187,32 @@ spec:
                       description: The UDP port for WireGuard, if another program uses it.
                       type: integer
                       format: int64
+                machineState:
+                  description: Set while the machine may be unreachable, so that the other machines probe it. Leases only.
+                  type: string
+                  enum:
+                    - Lost
+                    - Isolated
+                    - Removed
+                connectionResets:
+                  description: Machines to which this one has aborted connections. They abort their ends on return. Leases only.
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      machineName:
+                        type: string
+                        description: Name of the machine that was unreachable.
+                      time:
+                        type: string
+                        description: Time of the first unanswered probe.
+                      hostNetwork:
+                        type: boolean
+                        description: Whether the machine's own addresses were unreachable too.
+                    required:
+                      - machineName
+                      - time
+                      - hostNetwork
                 free:
                   description: Number of ranges that can still be leased. Root Subnet only.
                   type: integer

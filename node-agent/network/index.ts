@@ -14,7 +14,7 @@ import { readSubnets } from '../../crds/subnet/subnet-network.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { createInformer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
-import { createLoop } from '../../lib/controller/loop.ts'
+import { createLoop, type LoopOptions } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { installAdvice } from '../../lib/os/install-advice.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
@@ -78,6 +78,8 @@ export interface MachineNetwork extends Runnable {
   readonly table: Pick<Table, 'syncElements'>
   /** From the informer, or from the checkpoint until it has synced. */
   subnets(): readonly Readonly<Subnet>[]
+  /** Returns the unsubscribe function. */
+  subscribeToSubnets(listener: () => void): () => void
   /** Subscribes to the output of `nft monitor`; see `Table`. Returns the unsubscribe function. */
   subscribeToRules(onLine: Table['onMonitorLine']): () => void
   /** Why NetworkPolicies cannot be enforced, for the condition NetworkReady; undefined once they can. */
@@ -164,8 +166,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     checkpointed = await checkpoint.read(readSubnets)
     // Without a checkpoint there is nothing to fall back on, so wait for the API server.
     await Promise.race([synced, checkpointed ? sleep(systemClock, serverWaitMs, signal) : following])
-    const retry = { delayMs: RETRY, onError: status.reportSetupError }
-    await run({ sync: () => sync(signal), resyncMs: RESYNC_MS, retry, coalesceMs }, signal)
+    await run({ sync: () => sync(signal), ...scheduleOf(status.reportSetupError) }, signal)
     await Promise.all([following, ...others])
     await reconciler.stop()
   }
@@ -183,9 +184,14 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     table,
     subnets,
     machines: () => machinesIn(subnets()),
+    subscribeToSubnets: informer.subscribe,
     subscribeToRules: monitorFanOut.add,
     ...listeners,
   }
+}
+
+function scheduleOf(onError: (error: unknown) => void): Omit<LoopOptions, 'sync'> {
+  return { resyncMs: RESYNC_MS, retry: { delayMs: RETRY, onError }, coalesceMs }
 }
 
 function coalesceMs(syncMs: number): number {

@@ -4,6 +4,8 @@ import { gatewayOf } from '../../crds/subnet/subnet-network.ts'
 
 /** The nftables table of NetworkPolicies; that of the network itself is in rules.ts. */
 export const POLICIES_TABLE = 'ip flotilla-policies'
+/** Exists only while a machine is unreachable; see `node-agent/lost-machines`. */
+export const LOST_TABLE = 'ip flotilla-lost'
 
 /** The pod bridge. Every address on it belongs to the pod network. */
 export const BRIDGE = 'flotilla-pods'
@@ -15,7 +17,7 @@ export const isDockerBridge = (name: string): boolean => /^(?:docker0|br-[0-9a-f
 
 /** The machine's end of the link to the probe's namespace. Network managers leave links named veth* alone. */
 export const PROBE_LINK = 'vethflotilla'
-/** The UDP port on which the probe answers inside its namespace, and of its Service address. */
+/** The UDP port on which the probe answers inside its namespace, and of its Service address. The rules answer TCP. */
 export const PROBE_PORT = 4_240
 
 /** The addresses in a machine's range that are not for pods: the first and the last two. */

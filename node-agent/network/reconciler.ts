@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { APPLIED_BACKEND_ANNOTATION, formatBackend } from '../../crds/subnet/backend.ts'
+import { BOOT_ANNOTATION, formatBoot } from '../../crds/subnet/boot.ts'
 import { contains, type Ipv4Range, parseAddress, parseRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import {
@@ -14,6 +15,7 @@ import {
 } from '../../crds/subnet/subnet-network.ts'
 import { hasCurrentAgent, SUPPORT_ANNOTATION, SUPPORTED } from '../../crds/subnet/wireguard.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
+import { readBootID, readBootTimeMs, readInitStartTicks } from '../../lib/os/boot.ts'
 import { type Lock, tryLock } from '../../lib/os/socket-lock.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
 import type { Checkpoint } from '../last-known.ts'
@@ -295,6 +297,7 @@ async function joinNetwork(
       spec: { ...ends, backend: { type: network.backend.type }, wireguard: wireguard?.published },
       annotations: {
         [HOST_ADDRESSES_ANNOTATION]: localHosts.join(',') || undefined,
+        [BOOT_ANNOTATION]: formatBoot(lease.subnet, `${readBootID()}/${readInitStartTicks()}`, readBootTimeMs()),
         [SUPPORT_ANNOTATION]: findMissingTool() ?? SUPPORTED,
         [APPLIED_BACKEND_ANNOTATION]: formatBackend(network.backend),
       },

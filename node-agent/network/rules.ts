@@ -160,8 +160,10 @@ ${chain('guard', [
   ...(ranges.isTunneled ? [antiSpoofing(ranges)] : []),
 ])}
 ${chain('inward', [
-  // Only the pod network's links can reach loopback. Reject other clients, which would otherwise time out.
   'type filter hook prerouting priority -102; policy accept;',
+  // Shows other machines that this one is reachable, even without its agent and behind a host firewall.
+  `ip daddr ${probe} tcp dport ${PROBE_PORT} goto no`,
+  // Only the pod network's links can reach loopback. Reject other clients, which would otherwise time out.
   'iifname "lo" accept',
   'iifname "flannel.*" accept',
   `iifname "${BRIDGE}" accept`,

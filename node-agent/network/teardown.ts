@@ -10,7 +10,7 @@ import { syncAcceptRules, syncIpv6Rules } from './firewall.ts'
 import { syncFirewalld } from './firewalld.ts'
 import { allowLoopback, apply, observe } from './kernel.ts'
 import { NO_MESH } from './mesh.ts'
-import { POLICIES_TABLE } from './names.ts'
+import { LOST_TABLE, POLICIES_TABLE } from './names.ts'
 import { plan } from './plan.ts'
 import { serviceRangeCheckpoint } from './service-range.ts'
 import { removeSubnetEnv } from './subnet-env.ts'
@@ -26,6 +26,7 @@ export async function tearDownNetwork(table: Table, dnsAddress: string, dataDir:
   await removeBridge()
   await table.syncRules(undefined)
   await removeTable(POLICIES_TABLE)
+  await removeTable(LOST_TABLE)
   await syncAcceptRules(NO_MESH)
   await syncIpv6Rules(undefined)
   await syncFirewalld([]).catch(() => undefined) // firewalld forgets the sources at its next reload anyway

@@ -80,12 +80,17 @@ const OOM_POLICY_ANNOTATIONS = {
  */
 const UNFILTERED_SANDBOX_USER = '65535:65535'
 
+interface NetworkSettings {
+  readonly hasIpv6: boolean
+  readonly defaultSysctls?: Readonly<Record<string, string>>
+}
+
 /** `address` is the pod's in the pod network, in CIDR notation. Without one, the pod is on the host's or Docker's network. */
 export function sandboxOptions(
   pod: Readonly<Pod>,
   attempt: number,
   address: string | undefined,
-  { memory, runtime, cgroupParent, hasIpv6 }: HostSettings & { readonly hasIpv6: boolean },
+  { memory, runtime, cgroupParent, hasIpv6, defaultSysctls }: HostSettings & NetworkSettings,
 ): ContainerCreateOptions {
   const { spec } = pod
   const onHost = spec.hostNetwork === true
@@ -117,7 +122,7 @@ export function sandboxOptions(
       ...(isUnfiltered && { SecurityOpt: ['seccomp=unconfined'] }),
       ReadonlyRootfs: true,
       Mounts: sandboxMemoryMounts(pod),
-      Sysctls: address ? podNetworkSysctls(pod, hasIpv6) : sysctlsOf(pod),
+      Sysctls: address ? { ...defaultSysctls, ...podNetworkSysctls(pod, hasIpv6) } : sysctlsOf(pod),
       OomScoreAdj: sandboxOomScoreAdj(memory),
       ...(cgroupParent && { CgroupParent: cgroupParent, CpuShares: podSizeOf(pod).cpuShares }),
       ...(runtime && { Runtime: runtime }),

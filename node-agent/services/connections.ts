@@ -1,12 +1,12 @@
 /**
  * Deletes conntrack entries that point to removed endpoints. The kernel keeps a connection's endpoint for its lifetime.
- * A TCP connection closes with its endpoint unless the whole machine is lost, but a UDP flow never does.
+ * A TCP connection closes with its endpoint (for a lost machine, see `lost-machines`), but a UDP flow never does.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { limiter } from '../../lib/async/limiter.ts'
 import { run } from '../../lib/os/command.ts'
 import type { Elements, Group } from '../network/listing.ts'
-import { endpointAddress, type Protocol } from './endpoints.ts'
+import type { Protocol } from './endpoints.ts'
 
 /** A frontend, such as `10.96.0.7 . udp . 53`, and the endpoint that it was translated to. */
 export interface Connection {
@@ -14,12 +14,9 @@ export interface Connection {
   readonly endpoint: string
 }
 
-/** Whether the endpoint's machine was lost. Called only if connections to it are open. */
-type IsLost = (address: string) => Promise<boolean>
-
 export interface Connections {
   /** In the background, deletes the connections to endpoints that are not in `after`. */
-  clearStale(before: Elements, after: Elements, isLost: IsLost): void
+  clearStale(before: Elements, after: Elements): void
   /** Resolves when no cleanup is in progress. */
   idle(): Promise<void>
 }
@@ -30,14 +27,11 @@ export function createConnections(onError: (error: unknown) => void): Connection
   const serialize = limiter(1)
   serialize(() => run('conntrack', ['--version'])).catch(onError) // a separate package, which may be missing
   return {
-    clearStale: (before, after, isLost) => {
+    clearStale: (before, after) => {
       const udp = changedEndpoints(before, after, 'udp')
       if (udp.size > 0) serialize(() => deleteStaleFlows(udp)).catch(onError)
       const removed = removedAllPortsEndpoints(before, after)
       if (removed.length > 0) serialize(() => deleteAllPortsFlows(removed)).catch(onError)
-      const goneFromPorts = removedAddresses(changedEndpoints(before, after, 'tcp'), after)
-      const gone = [...new Set([...goneFromPorts, ...removed.map(({ endpoint }) => endpoint)])]
-      if (gone.length > 0) serialize(() => deleteLostConnections(gone, isLost)).catch(onError)
     },
     idle: () => serialize(async () => undefined),
   }
@@ -117,22 +111,4 @@ export function removedAllPortsEndpoints(before: Elements, after: Elements): Con
 async function deleteAllPortsFlows(removed: readonly Connection[]): Promise<void> {
   for (const { frontend, endpoint } of removed)
     await run('conntrack', ['-D', '-p', 'udp', '--orig-dst', frontend, '--reply-src', endpoint], OPTIONS)
-}
-
-/** The endpoint addresses that no frontend uses anymore. */
-function removedAddresses(frontends: ReadonlyMap<string, Endpoints>, after: Elements): string[] {
-  const gone = new Set([...frontends.values()].flatMap((each) => [...each.before].map(endpointAddress)))
-  for (const { after: left } of frontends.values()) for (const endpoint of left) gone.delete(endpointAddress(endpoint))
-  if (gone.size > 0)
-    for (const group of after.values()) for (const endpoint of group.values()) gone.delete(endpointAddress(endpoint))
-  return [...gone]
-}
-
-/** The client's next packet then reaches another endpoint or none, and gets a TCP reset. */
-async function deleteLostConnections(addresses: readonly string[], isLost: IsLost): Promise<void> {
-  for (const address of addresses) {
-    const which = ['-p', 'tcp', '--reply-src', address]
-    const { stdout } = await run('conntrack', ['-L', ...which, '--state', 'ESTABLISHED'], OPTIONS)
-    if (stdout !== '' && (await isLost(address))) await run('conntrack', ['-D', ...which], OPTIONS)
-  }
 }

@@ -7,6 +7,7 @@ import { addressText, contains, type Ipv4Range, parseAddress, parseRange } from 
 import { reservedFor, SPECIAL_RANGES } from '../../crds/subnet/service-range.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
+import { hasAddress, type Peer } from '../lost-machines/peers.ts'
 import type { TunnelHosts } from '../network/names.ts'
 import { isHostAddress, type ServiceNetwork } from '../network/service-overlap.ts'
 import { type HintMatch, type Location, matchHints } from './hints.ts'
@@ -73,6 +74,8 @@ export interface MachineContext extends Location {
   readonly fleet: { readonly ranges: readonly Ipv4Range[]; readonly addresses: ReadonlySet<string> }
   readonly services: ServiceNetwork
   readonly tunnelHosts?: TunnelHosts | undefined
+  /** Their endpoints are skipped. No controller removes them from a Service without a selector. */
+  readonly unreachable?: readonly Peer[]
   readonly units: readonly LocalUnit[]
   readonly hostPorts?: readonly HostPort[]
   readonly reserved?: ReservedPorts | undefined
@@ -228,6 +231,7 @@ function backendAt(
 ): Omit<Backend, 'hintMatch'> | undefined {
   const first = parseAddress(address ?? '')
   if (address === undefined || first === undefined || !isRoutable(address, context.services)) return undefined
+  if (context.unreachable?.some((peer) => hasAddress(peer, address))) return undefined
   if (address === context.gateway) {
     const unit = context.units.find((each) => each.port === port.port && each.protocol === port.protocol)
     return unit && { endpoint: unit.endpoint, isLocal: true, container: undefined }

@@ -67,7 +67,8 @@ export function createFrontendIndex(departing?: Pick<DepartingPorts, 'extend'>):
     const units = unitsOf(slices, unitPorts, machine, listensAt)
     const context = { ...machine, units: departing?.extend(units) ?? units }
     const ofServers = slices.filter(({ metadata }) => isServerSlice(metadata))
-    const servers = backendsOf(ofServers, 'https', 'tcp', context).map(({ endpoint }) => endpoint)
+    const serverBackends = backendsOf(ofServers, 'https', 'tcp', { ...context, unreachable: [] })
+    const servers = serverBackends.map(({ endpoint }) => endpoint)
     const previous = last
     // If the update throws, the next one starts over.
     last = undefined

@@ -7,25 +7,21 @@ import { networkInterfaces } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import type { Service } from '../../crds/kubernetes/index.ts'
-import { Machine } from '../../crds/machine/machine.ts'
-import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { MAX_PORT_CONFLICTS, type PortConflict } from '../../crds/machine/port-conflicts.ts'
 import { parseRange } from '../../crds/subnet/ipv4-range.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { createBackoff } from '../../lib/async/backoff.ts'
-import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiReader } from '../../lib/client/client.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { AGAIN, createLoop, type Loop, type SyncResult } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { systemClock } from '../../lib/time/clock.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { createCacheWriter } from '../cache-writer.ts'
 import { createDnsManager } from '../dns/index.ts'
 import type { DnsState } from '../dns/name-servers.ts'
 import { createCheckpoint } from '../last-known.ts'
+import type { Peer } from '../lost-machines/peers.ts'
 import type { MachineNetwork, OwnRange } from '../network/index.ts'
 import { allowLoopback } from '../network/kernel.ts'
 import type { Elements } from '../network/listing.ts'
@@ -69,7 +65,6 @@ const RESYNC_MS = 10_000
 const RETRY = { firstMs: 250, maxMs: RESYNC_MS }
 /** Changes are batched for this long. */
 const COALESCE_MS = 20
-const REQUEST_TIMEOUT_MS = 5_000
 
 export interface MachineServices extends Runnable {
   /** Waits until Services are known. Empty if the machine is not in a pod network. */
@@ -78,6 +73,8 @@ export interface MachineServices extends Runnable {
   catchUp(namespace: string, signal: AbortSignal): Promise<void>
   /** Replaces the host ports of the machine's pods. */
   forwardHostPorts(ports: readonly HostPort[]): void
+  /** Replaces the machines whose endpoints are skipped. */
+  setUnreachable(peers: readonly Peer[]): void
   readonly isInRotation: IsInRotation
 }
 
@@ -93,15 +90,21 @@ export function servicesRunnable(options: ServicesOptions): MachineServices {
   const catchUp = createCatchUp(options.client)
   // A restarted agent keeps forwarding them until it has listed the pods, which may wait for Docker.
   const checkpoint = createCheckpoint<readonly HostPort[]>(options.dataDir, 'host-ports', systemClock.monotonicMs)
+  let unreachable: readonly Peer[] = []
   let hostPorts: readonly HostPort[] | undefined
   return {
     name: 'services',
     async start(signal) {
       const saved = await checkpoint.read(Array.isArray)
       hostPorts ??= saved ?? []
-      await run({ ...options, onKnown, onApplied: catchUp.markApplied, hostPorts: () => hostPorts ?? [] }, loop, signal)
+      const state = { hostPorts: () => hostPorts ?? [], unreachable: () => unreachable }
+      await run({ ...options, onKnown, onApplied: catchUp.markApplied, ...state }, loop, signal)
     },
     isInRotation: (uid) => known?.isInRotation(uid) ?? false,
+    setUnreachable(peers) {
+      unreachable = peers
+      loop.wake()
+    },
     forwardHostPorts(ports) {
       if (isDeepStrictEqual(ports, hostPorts)) return
       hostPorts = ports
@@ -126,6 +129,7 @@ type RunOptions = ServicesOptions & {
   readonly onKnown: (known: ServiceCache | undefined) => void
   readonly onApplied: (objects: Objects) => void
   readonly hostPorts: () => readonly HostPort[]
+  readonly unreachable: () => readonly Peer[]
 }
 
 async function run(options: RunOptions, loop: Loop, signal: AbortSignal): Promise<void> {
@@ -146,7 +150,7 @@ async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Prom
   const known = watchServices({ ...options, onChange: loop.wake }, leaving.signal)
   options.onKnown(known)
   const warnOnce = createWarnOnce(options.log)
-  const proxier = createProxier(options, warnOnce, leaving.signal)
+  const proxier = createProxier(options, warnOnce)
   const dns = createDnsManager({ ...options, onState: options.onDnsState }, leaving.signal)
   const writeCache = createCacheWriter('Services', options.log, leaving.signal)
   await known.ready
@@ -188,9 +192,8 @@ async function serve(options: RunOptions, loop: Loop, signal: AbortSignal): Prom
 type ProxierResult = Result & { readonly applied?: Objects }
 
 function createProxier(
-  { client, machineName, network, hostPorts, onPortConflicts, onListenersChange, events }: RunOptions,
+  { machineName, network, hostPorts, unreachable, onPortConflicts, onListenersChange, events }: RunOptions,
   warnOnce: WarnOnce,
-  signal: AbortSignal,
 ) {
   const listenerBackoff = createBackoff(RETRY)
   const bridge = createBridge(systemClock.monotonicMs)
@@ -200,14 +203,19 @@ function createProxier(
       error,
     ),
   )
-  let appliedSlices: Objects['slices'] = []
   const departingPorts = trackDepartingPorts(systemClock.monotonicMs)
   const updateFrontends = createFrontendIndex(departingPorts)
   const listeners = createListenerCache(systemClock.monotonicMs)
   const apply = async (known: ServiceCache, own: OwnRange): Promise<ProxierResult> => {
     const applied = known.objects()
-    const { slices, unitPorts = [], zone, reserved } = applied
-    const machine = { ...describeMachine(machineName, own, network), zone, reserved, hostPorts: hostPorts() }
+    const { unitPorts = [], zone, reserved } = applied
+    const machine = {
+      ...describeMachine(machineName, own, network),
+      zone,
+      reserved,
+      hostPorts: hostPorts(),
+      unreachable: unreachable(),
+    }
     const changes = known.takeChanges()
     const listensAt = listeners.read(changes)
     const { context, frontends } = updateFrontends(changes, { machine, unitPorts, listensAt })
@@ -240,11 +248,7 @@ function createProxier(
       .catch((error: unknown) =>
         warnOnce('failed to configure the pod bridge; pods may not reach local endpoints through Services', error),
       )
-    const previousSlices = appliedSlices
-    connections.clearStale(before, after, (address) =>
-      isLost(client, machineOf(previousSlices, address), machineName, signal),
-    )
-    appliedSlices = slices
+    connections.clearStale(before, after)
     const isAwaitingListener = context.units.some(({ protocol, port }) => !listensAt(protocol, port))
     const expiryMs = departingPorts.nextExpiryMs()
     if (isAwaitingListener) {
@@ -293,26 +297,4 @@ function localAddresses(): { readonly outside: string[]; readonly all: string[] 
   // An external IP on `lo` is the usual way to accept traffic that is routed to the machine, so it may be captured.
   const all = found.filter(({ internal }) => !internal)
   return { outside: outside.map(({ address }) => address), all: all.map(({ address }) => address) }
-}
-
-function machineOf(slices: Objects['slices'], address: string): string | undefined {
-  const endpoints = slices.flatMap((slice) => slice.endpoints)
-  return endpoints.find(({ addresses }) => addresses[0] === address)?.nodeName
-}
-
-async function isLost(
-  client: ApiReader,
-  name: string | undefined,
-  ownName: string,
-  signal: AbortSignal,
-): Promise<boolean> {
-  if (name === undefined || name === ownName) return false
-  try {
-    const machine = await withDeadline(signal, REQUEST_TIMEOUT_MS, (stop) =>
-      client.get(Machine, name, { signal: stop }),
-    )
-    return !isMachineReady(machine) || isIsolated(machine)
-  } catch (error) {
-    return isApiError(error, 404)
-  }
 }

@@ -13,6 +13,7 @@ import type { EventRecorder } from '../../../lib/controller/events.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { uidOf } from '../../bound-objects.ts'
+import { readKeepaliveSysctls } from '../../lost-machines/keepalive.ts'
 import type { MachineNetwork } from '../../network/index.ts'
 import { type ContainerRequest, containerOptions, sandboxOptions } from '../container-options.ts'
 import { type Engine, type EngineContainer, LABEL } from '../engine.ts'
@@ -69,7 +70,8 @@ export function createSandboxes(options: SandboxesOptions): Sandboxes {
       const runtime = await runtimeOf(pod, docker, options)
       const address = pod.spec.hostNetwork ? undefined : await allocate()
       const cgroupParent = podLevelResources(pod.spec) && podCgroupParent(uidOf(pod), await docker.cgroupDriver())
-      return sandboxOptions(pod, attempt, address, { memory, runtime, cgroupParent, hasIpv6: hasIpv6() })
+      const network = { hasIpv6: hasIpv6(), defaultSysctls: address ? await readKeepaliveSysctls() : {} }
+      return sandboxOptions(pod, attempt, address, { memory, runtime, cgroupParent, ...network })
     },
     async containerOptions(request) {
       const { pod, container, attempt, imageUser, sandboxId } = request

@@ -353,18 +353,6 @@ test('a UDP client with a fixed source port reaches the current endpoints', asyn
   await change('both', at(FAR))
 })
 
-test('connections to a lost machine are reset', async () => {
-  const [m1, m2] = fleet.machines
-  const { address } = await fleet.addContainer(m2, 3, 8080)
-  await change('node', [{ addresses: [address], nodeName: 'm2' }])
-  await isTaken()
-  const talk = await fleet.talk(m1, 'tcp', '10.96.1.5', 80)
-  await m2.run('ip link set eth0 down')
-  await change('node', at(ONE))
-  await talk.waitForLine(/^cut$/)
-  await m2.run(`ip link set eth0 up; ip route add default via ${OUTSIDE}`)
-})
-
 test('without a tunnel, a unit that listens only on loopback refuses clients on other machines', async () => {
   await fleet.admin.patch(Subnet, 'net', { type: 'merge', body: { spec: { backend: { type: 'host-gw' } } } })
   const isRefused = async () => (await call(spots.far, 'tcp', UNITS, 7_001)) === 'refused'

@@ -9,6 +9,8 @@ import pino from 'pino'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { group } from '../../../lib/controller/runnable.ts'
+import { readTextOrEmpty } from '../../../lib/os/files.ts'
+import { lostMachinesRunnable } from '../../../node-agent/lost-machines/index.ts'
 import { createMachineNetwork, type NetworkState } from '../../../node-agent/network/index.ts'
 import { createPolicies } from '../../../node-agent/network-policy/index.ts'
 import { servicesRunnable } from '../../../node-agent/services/index.ts'
@@ -25,6 +27,9 @@ const network = createMachineNetwork({ ...shared, machineID: name, onState })
 const stopping = new AbortController()
 process.once('SIGTERM', () => stopping.abort())
 const services = servicesRunnable({ ...shared, network, hasDnsService: false })
+// These machines have no cgroups, so a Unit is a process with the argument `as-unit`.
+const isWorkload = (pid: string): boolean => readTextOrEmpty(`/proc/${pid}/cmdline`).includes('as-unit')
+const lostMachines = lostMachinesRunnable({ ...shared, network, isWorkload, onUnreachable: services.setUnreachable })
 const policies = createPolicies({ ...shared, network })
 // The request is the value of a pod's label `app`; the answer is whether its containers may start.
 const admission = createServer({ allowHalfOpen: true }, async (socket) => {
@@ -36,5 +41,5 @@ const admission = createServer({ allowHalfOpen: true }, async (socket) => {
 })
 rmSync(ADMISSION_SOCKET, { force: true })
 admission.listen(ADMISSION_SOCKET).unref()
-await group('machine', [network, services, policies]).start(stopping.signal)
+await group('machine', [network, services, lostMachines, policies]).start(stopping.signal)
 await client.close()
