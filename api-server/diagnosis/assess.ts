@@ -1,12 +1,9 @@
 /** Assesses an object by the rule of its kind, and by the rules that apply to all kinds. */
-import { Machine, Pod, Subnet, Unit, VolumeTransfer } from '../../crds/index.ts'
+import { Pod, Subnet, Unit, VolumeTransfer } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { NotificationReceiver } from '../../crds/notification/receiver.ts'
-import { isParent } from '../../crds/unit/unit-set.ts'
 import type { Assessment } from '../../lib/diagnosis/report.ts'
-import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { isPodAvailable } from '../../lib/workloads/pod-state.ts'
-import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import { isSingletonDown } from './health/availability.ts'
 import {
   assessDeletion,
   assessNamespaceContent,
@@ -39,16 +36,7 @@ export async function assess(object: PartialObject, view: View): Promise<Assessm
     const removal = assessment.cause?.reason === STUCK_TERMINATING ? suggestFinalizerRemoval(object, view) : []
     return { ...assessment, next: [...assessment.next, ...removal] }
   }
-  const isDown = assessment.health === 'progressing' && isUnavailable(object)
+  const isDown = isSingletonDown(object, assessment)
   const current: Assessment = isDown ? { ...assessment, isDown } : assessment
   return await withProgressDeadline(object, await withRepeatedFailures(object, current, view), rule, view)
-}
-
-/** For the kinds that have no replicas to count. */
-function isUnavailable(object: PartialObject): boolean {
-  if (isOfKind(object, Machine)) return !isMachineReady(object as Machine)
-  if (isOfKind(object, Pod)) return !isPodAvailable(object as Pod)
-  if (!isOfKind(object, Unit)) return false
-  const unit = object as Unit
-  return !isParent(unit) && unit.spec.desiredState === 'launched' && !isUnitAvailable(unit)
 }

@@ -88,10 +88,12 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
 }
 
 /** The failures of a machine are independent, so one that its owner tolerates must not hide the others. */
-function toProblems({ object, verdict, cause, affected = 1, otherCauses, isDown, operation }: Assessment): Problem[] {
+function toProblems(assessment: Assessment): Problem[] {
+  const { object, verdict, cause, affected = 1, otherCauses, isDown, isDegraded, operation } = assessment
   if (cause === undefined) return []
   const problem = { object, summary: verdict, cause, affected, ...(operation && { operation }) }
-  if (object.kind !== Machine.kind && object.kind !== CONTROL_PLANE) return [{ ...problem, otherCauses, isDown }]
+  if (object.kind !== Machine.kind && object.kind !== CONTROL_PLANE)
+    return [{ ...problem, otherCauses, isDown, isDegraded }]
   return [problem, ...(otherCauses ?? []).map((other) => ({ ...problem, cause: other }))]
 }
 

@@ -1,4 +1,5 @@
 /** Reads the consequences of an outage off the simulated fleet: for workloads, Services, budgets and data. */
+
 import type { SimulatedFleet, Workload } from '../../controllers/simulated-fleet.ts'
 import { completedBackups } from '../../crds/backup/volume-backup.ts'
 import { DataCopy, EndpointSlice, VolumeBackup } from '../../crds/index.ts'
@@ -10,6 +11,7 @@ import { findSoleDataCopies } from '../../lib/data-copies/on-machine.ts'
 import type { Finding } from '../../lib/workloads/simulation.ts'
 import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
 import { isPerMachine, type Outage } from './outage.ts'
+import { createSurvivalCheck, followsLeader } from './survival.ts'
 
 /** Best first. */
 const ENDPOINT_STATES = ['up', 'interrupted', 'noEndpoint'] as const
@@ -29,15 +31,18 @@ export function findEffects(fleet: SimulatedFleet, outage: Outage, names: readon
     if (isUp(each)) return outage.blocked.has(each) ? 'blocked' : names.includes(each.machine) ? 'stays' : 'moves'
     return isPerMachine(each) && each.machine && (isMirror(each.unit) || each.replicas.some(isUp)) ? 'stops' : 'down'
   }
+  const checkSurvival = createSurvivalCheck(fleet, isUp)
   const workloads = Array.from(affected, (each): Finding => {
     const effect = effectOf(each)
-    const message = isFenced(each) ? 'an exclusive unit stops without a control plane' : outage.reasons.get(each)
+    const reason = isFenced(each) ? 'an exclusive unit stops without a control plane' : outage.reasons.get(each)
+    const survival = effect === 'down' ? checkSurvival(each) : undefined
     return {
       effect,
+      ...(survival?.survives && { isDegraded: true }),
       object: refOf(each.unit.kind, each.name),
       from: outage.origins.get(each) ?? each.machine,
       to: effect === 'moves' ? each.machine : undefined,
-      message,
+      message: [reason, survival?.note].filter(Boolean).join('; ') || undefined,
     }
   })
   const budgets = [...new Set([...affected].flatMap((each) => each.budgets))].flatMap((budget): Finding[] => {
@@ -45,13 +50,22 @@ export function findEffects(fleet: SimulatedFleet, outage: Outage, names: readon
     const message = `needs ${desiredHealthy} healthy and would have ${currentHealthy}`
     return disruptionsAllowed > 0 ? [] : [{ effect: 'budget', object: refOf(budget.kind, keyOf(budget)), message }]
   })
-  return [...workloads, ...budgets, ...findEndpointLoss(fleet, outage, isUp)]
+  // The successor announces itself through the API.
+  const failsOver = (serviceKey: string, lost: Workload): boolean =>
+    hasControlPlane && checkSurvival(lost).survives && followsLeader(fleet, serviceKey, lost)
+  return [...workloads, ...budgets, ...findEndpointLoss(fleet, outage, isUp, failsOver)]
 }
 
 /** Only a Service that has a ready endpoint now can lose its last one. */
-function findEndpointLoss(fleet: SimulatedFleet, { origins }: Outage, isUp: (each: Workload) => boolean): Finding[] {
-  const stateOf = ({ targetRef: ref, nodeName = '' }: EndpointSlice['endpoints'][number]) => {
+function findEndpointLoss(
+  fleet: SimulatedFleet,
+  { origins }: Outage,
+  isUp: (each: Workload) => boolean,
+  failsOver: (serviceKey: string, lost: Workload) => boolean,
+): Finding[] {
+  const stateOf = (serviceKey: string, { targetRef: ref, nodeName = '' }: EndpointSlice['endpoints'][number]) => {
     const workload = fleet.workloads.get(ref?.kind === 'Pod' ? `pod/${ref.namespace}/${ref.name}` : `${ref?.name}`)
+    if (workload && !isUp(workload) && failsOver(serviceKey, workload)) return 'interrupted'
     if (workload ? !isUp(workload) : fleet.lost.has(nodeName)) return 'noEndpoint'
     return workload && origins.has(workload) ? 'interrupted' : 'up'
   }
@@ -59,7 +73,8 @@ function findEndpointLoss(fleet: SimulatedFleet, { origins }: Outage, isUp: (eac
   const states = new Map<string, ReturnType<typeof stateOf>>()
   for (const { metadata, endpoints } of fleet.list(EndpointSlice)) {
     const key = `${metadata.namespace}/${metadata.labels?.[SERVICE_NAME_LABEL] ?? ''}`
-    const found = [states.get(key), ...endpoints.filter(({ conditions }) => conditions?.ready !== false).map(stateOf)]
+    const ready = endpoints.filter(({ conditions }) => conditions?.ready !== false)
+    const found = [states.get(key), ...ready.map((endpoint) => stateOf(key, endpoint))]
     const best = ENDPOINT_STATES.find((state) => found.includes(state))
     if (best && !key.endsWith('/')) states.set(key, best)
   }

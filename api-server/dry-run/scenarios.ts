@@ -2,7 +2,7 @@
 import { hostname, networkInterfaces } from 'node:os'
 import { FLEET_KINDS, SimulatedFleet } from '../../controllers/simulated-fleet.ts'
 import { sortForUpdate } from '../../controllers/update/rollout.ts'
-import { DataCopy, EndpointSlice, Machine, UpdatePolicy, VolumeBackup } from '../../crds/index.ts'
+import { DataCopy, EndpointSlice, Endpoints, Machine, Service, UpdatePolicy, VolumeBackup } from '../../crds/index.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
 import { strategyOf } from '../../crds/update-policy/reboot-locks.ts'
 import { releaseOf } from '../../crds/update-policy/release.ts'
@@ -11,7 +11,7 @@ import { hostOfMemberName } from '../../lib/diagnosis/report.ts'
 import { createDisruptionLimiter, findUnavailable, serversOf } from '../../lib/update/reboot-limiter.ts'
 import { assignMachines } from '../../lib/update/reboot-membership.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import type { Finding, Impact, SimulationQuery } from '../../lib/workloads/simulation.ts'
+import { type Finding, type Impact, isOutage, type SimulationQuery } from '../../lib/workloads/simulation.ts'
 import { findData, findEffects } from './findings.ts'
 import { Outage } from './outage.ts'
 import type { Stored, StoreView } from './predictor.ts'
@@ -20,7 +20,6 @@ export type EtcdMember = { name: string; role: string; peerUrls: readonly string
 type Step = { readonly names: readonly string[]; readonly policy?: UpdatePolicy; readonly blocker?: string | undefined }
 
 const DEFAULT_POLICY = { metadata: { name: 'default' }, spec: { maxUnavailable: 1 } } as UpdatePolicy
-const isOutage = ({ effect }: Finding) => effect === 'down' || effect === 'blocked' || effect === 'noEndpoint'
 const serverAddresses = (fleet: SimulatedFleet) => addressesOf(fleet.list(EndpointSlice)).map(({ host }) => host)
 
 /** The machines of the query must exist. `etcd` is empty unless the servers manage it. */
@@ -29,7 +28,7 @@ export async function simulate(query: SimulationQuery, store: StoreView, etcd: E
   const parse = function* (handles: readonly Stored[]) {
     for (const handle of handles) yield store.read(handle)
   }
-  const kinds = [...FLEET_KINDS, DataCopy, EndpointSlice, Ingress, VolumeBackup, UpdatePolicy]
+  const kinds = [...FLEET_KINDS, DataCopy, Endpoints, EndpointSlice, Ingress, Service, VolumeBackup, UpdatePolicy]
   const objects = kinds.map((kind) => [kind, parse([...store.list(kind)])] as const)
   const fleet = await new SimulatedFleet().load(objects, signal)
   const outage = new Outage(fleet)

@@ -1,5 +1,6 @@
 /** Reduces a report to one finding per root cause. Pure. */
 
+import { listNames, rankByUrgency } from '../../lib/diagnosis/availability.ts'
 import {
   type Cause,
   CONTROL_PLANE,
@@ -11,7 +12,7 @@ import {
 } from '../../lib/diagnosis/report.ts'
 
 /** `others` are the top-level objects that fail for the same cause. */
-export type Finding = Problem & { readonly others: string[] }
+export type Finding = Problem & { readonly others: Problem[] }
 export type Observation = ReturnType<typeof observe>
 
 /** While an object has one of these, the report hides its other problems. */
@@ -59,17 +60,27 @@ export function observe(report: FleetReport, creationTimeOf: (object: ObjectRef)
       if (cause !== finding.cause && !isInfrastructure(root)) findings.set(key, { ...finding, otherCauses })
       continue
     }
-    finding.others.push(formatRef(object))
+    finding.others.push(problem)
     unsettled.add(formatRef(object))
   }
   return {
     report,
-    findings,
+    /** The most urgent first, because the queue is limited. */
+    findings: new Map([...findings].sort(([, a], [, b]) => rankFinding(a) - rankFinding(b))),
     /** Whether an object without a finding of its own cannot be called healthy yet. */
     isUnsettled: (object: string): boolean => storeOutage !== undefined || unsettled.has(object),
     isStoreDown: storeOutage !== undefined,
     isControlPlaneWorking: !storeOutage && withReason('NoLeader', 'StoreFull').length === 0,
   }
+}
+
+function rankFinding(finding: Finding): number {
+  return rankByUrgency([finding, ...finding.others])
+}
+
+/** The objects that are down for this cause. */
+export function listDown(finding: Finding): string[] {
+  return listNames([finding, ...finding.others], 'down')
 }
 
 /** Whether the problem is a finding of its own, even if its object has another. */

@@ -29,11 +29,17 @@ function toSlack(message: Message): object {
 function toAlerts(message: Message, receiver: string): object[] {
   const { type, fleet, object, summary, since, time } = message
   return listAlerts(message).map((labels) => ({
-    labels: { ...labels, fleet, object, severity: since ? 'critical' : 'info', source: 'flotilla', receiver },
+    labels: { severity: since ? 'critical' : 'info', ...labels, fleet, object, source: 'flotilla', receiver },
     annotations: { summary: `${object} ${summary}`, description: textOf(message) },
     startsAt: since ?? time,
     endsAt: type === 'resolved' ? time : new Date(Date.now() + ALERT_LIFETIME_MS).toISOString(),
   }))
+}
+
+/** Urgent, high or default. */
+function toNtfyPriority({ type, availability }: Message): string {
+  if (type !== 'problem') return '3'
+  return availability === 'down' ? '5' : '4'
 }
 
 /** Only Alertmanager takes more than one message. */
@@ -49,7 +55,7 @@ export function toPayload({ metadata: { name }, spec }: NotificationReceiver, qu
   const headers = {
     'content-type': 'text/plain; charset=utf-8',
     title,
-    priority: message.type === 'problem' ? '4' : '3',
+    priority: toNtfyPriority(message),
   }
   return { headers, body: truncate(textOf(message), MAX_NTFY_BYTES) }
 }

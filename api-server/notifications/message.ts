@@ -1,8 +1,10 @@
 /** The content of notifications. A message is also the body of the `json` format. */
+
 import { randomUUID } from 'node:crypto'
 import { stripVTControlCharacters } from 'node:util'
 import type { UpdatePolicy } from '../../crds/index.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { type Availability, listNames, sortByUrgency } from '../../lib/diagnosis/availability.ts'
 import { type Evidence, formatUndoCommand, type RecentChange } from '../../lib/diagnosis/evidence.ts'
 import { formatRef } from '../../lib/diagnosis/report.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
@@ -10,18 +12,27 @@ import type { Finding } from './findings.ts'
 import type { RepeatReason } from './repeats.ts'
 
 type Texts = Record<'object' | 'summary' | 'reason', string> &
-  Partial<Record<'id' | 'since' | 'cause' | 'change' | 'undo' | 'affected', string | undefined>>
+  Partial<
+    Record<
+      'id' | 'since' | 'cause' | 'change' | 'undo' | 'affected' | 'down' | 'degraded' | 'alsoAffected',
+      string | undefined
+    >
+  >
 
 /** The labels that distinguish the alerts of one object in Alertmanager. */
 interface AlertLabels {
   readonly alertname: string
   readonly escalation?: string
   readonly part?: string
+  readonly availability?: Availability
+  readonly severity?: 'warning'
 }
 
 export interface Message extends Readonly<Texts> {
   readonly type: 'problem' | 'resolved' | 'update' | 'summary' | 'test'
   readonly time: string
+  /** The worst state among the objects of a problem. */
+  readonly availability?: Availability
   readonly log?: readonly string[] | undefined
   /** Set on delivery. */
   readonly fleet?: string | undefined
@@ -45,6 +56,7 @@ const REPEAT_LABELS: Readonly<Record<RepeatReason, string>> = {
   reminder: 'still open',
 }
 const MAX_ALERTS = 8
+const MAX_NAMED = 8
 const MAX_LINE_LENGTH = 400
 /** Fits a server's last error with its remedy. Workloads get less, because hundreds of their messages may be stored. */
 const MAX_FLEET_CAUSE_LENGTH = 1_600
@@ -70,6 +82,7 @@ export function describeProblem(finding: Finding, { log, change }: Evidence, sta
   const where = cause.machine === undefined || cause.object.kind === 'Machine' ? '' : ` on ${cause.machine}`
   // The summary of a machine describes only its heartbeat.
   const isImpaired = object.kind === 'Machine' && cause.reason !== 'MachineNotReady'
+  const affected = sortByUrgency(others).map((other) => formatRef(other.object))
   const message = createMessage('problem', {
     object: formatRef(object),
     summary: isImpaired ? `has the problem ${cause.reason}` : summary,
@@ -77,12 +90,28 @@ export function describeProblem(finding: Finding, { log, change }: Evidence, sta
     since: new Date(startMs).toISOString(),
     change: change && describeChange(change),
     undo: change && undoCommand(change, finding, startMs),
-    affected: abbreviateList(others, 8),
+    affected: abbreviateList(affected, MAX_NAMED),
+    down: abbreviateList(listNames([finding, ...others], 'down'), MAX_NAMED),
+    degraded: abbreviateList(listNames([finding, ...others], 'degraded'), MAX_NAMED),
+    alsoAffected: abbreviateList(listNames(others, undefined), MAX_NAMED),
   })
   const isWorkload = Boolean(cause.object.namespace) || cause.object.kind === 'Unit'
   const maxLength = isWorkload ? MAX_LINE_LENGTH : MAX_FLEET_CAUSE_LENGTH
   const causeLine = toBoundedLine(`${formatRef(cause.object)}${where}: ${cause.message}`, maxLength)
-  return { ...message, cause: causeLine, log: log.length > 0 ? log.map(toLine) : undefined }
+  return {
+    ...message,
+    ...classify(message, finding),
+    cause: causeLine,
+    log: log.length > 0 ? log.map(toLine) : undefined,
+  }
+}
+
+/** A degraded workload is a warning. A failed machine or volume stays critical, whatever runs on it. */
+function classify({ reason, down, degraded }: Message, root: Finding): Pick<Message, 'availability' | 'alerts'> {
+  if (!down && !degraded) return {}
+  const availability = down ? 'down' : 'degraded'
+  const isWarning = !down && root.isDegraded
+  return { availability, alerts: [{ alertname: reason, availability, ...(isWarning && { severity: 'warning' }) }] }
 }
 
 function describeChange({ object, action, user, time, summary }: RecentChange): string {
@@ -109,7 +138,7 @@ export function listAlerts({ alerts, reason }: Message): readonly AlertLabels[] 
 export function describeRepeat(previous: Message, current: Message, repeat: RepeatReason): Message {
   const alerts = [...listAlerts(previous)]
   const escalation = String(Number(alerts.at(-1)?.escalation ?? 0) + 1)
-  if (repeat !== 'reminder') alerts.push({ alertname: current.reason, escalation })
+  if (repeat !== 'reminder') alerts.push({ alertname: current.reason, ...current.alerts?.[0], escalation })
   return { ...current, id: previous.id, since: previous.since, repeat, alerts: alerts.slice(-MAX_ALERTS) }
 }
 
@@ -126,10 +155,19 @@ export function describeUpdate({ metadata, status: { phase, haltedReason, condit
 
 /** The most important lines come first, because some formats cut the end. */
 export function textOf(message: Message): string {
-  const { type, object, summary, reason, cause, change, undo, since, time, affected, log = [] } = message
-  const { fleet, repeat, items = [] } = message
+  const { type, object, summary, reason, cause, change, undo, since, time, log = [] } = message
+  const { fleet, repeat, down, degraded, alsoAffected, items = [] } = message
   const times = type === 'problem' ? { since, details: `flotilla why ${object}` } : { since, at: time }
-  const facts = { fleet, cause, 'last change': change, 'to undo it': undo, ...times, 'also affects': affected }
+  const facts = {
+    down,
+    fleet,
+    cause,
+    'last change': change,
+    'to undo it': undo,
+    ...times,
+    degraded,
+    'also affects': alsoAffected,
+  }
   const lines = Object.entries(facts).flatMap(([label, text]) => (text ? `${label}: ${text}` : []))
   const suffix = type === 'problem' && !summary.includes(reason) ? ` (${reason})` : ''
   const heading = repeat ? `PROBLEM (${REPEAT_LABELS[repeat]})` : type.toUpperCase()

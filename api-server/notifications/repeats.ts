@@ -1,6 +1,6 @@
 /** Decides when an open problem is sent again. It never compares texts, which contain counters and ages. Pure. */
 import type { Cause } from '../../lib/diagnosis/report.ts'
-import { type Finding, isInfrastructure } from './findings.ts'
+import { type Finding, isInfrastructure, listDown } from './findings.ts'
 
 export type RepeatReason = 'worse' | 'new-cause' | 'reminder'
 
@@ -11,6 +11,8 @@ export interface Baseline {
   readonly reasons: readonly string[]
   /** See `measureLevel`. */
   readonly level: number
+  /** The objects that it was told are down. Absent in the state of an older release. */
+  readonly down?: readonly string[]
   /** The number of messages since the first one, or since the last reminder. */
   readonly escalations: number
   /** Set while the problem exceeds the baseline, and during short gaps. */
@@ -42,7 +44,7 @@ const EQUIVALENT_REASONS: readonly (readonly string[])[] = [
 
 export function createBaseline(finding: Finding, sentMs: number): Baseline {
   const reasons = listCauses(finding).map(normalizeReason).toReversed()
-  return { sentMs, reasons, level: measureLevel(finding), escalations: 0 }
+  return { sentMs, reasons, level: measureLevel(finding), down: listDown(finding), escalations: 0 }
 }
 
 /** Returns the baseline to keep if nothing is queued, and the message that is due, if any. */
@@ -54,7 +56,10 @@ export function planRepeat(
   const delayMs = Math.max(afterMs, MIN_DELAY_MS)
   const level = measureLevel(finding)
   const newCauses = listCauses(finding).filter((cause) => !before.reasons.includes(normalizeReason(cause)))
-  const isWorse = level > before.level
+  const known = new Set(before.down)
+  const newlyDown = listDown(finding).filter((name) => !known.has(name))
+  // The Services of a workload that is down add nothing to that news.
+  const isWorse = level > before.level || (newlyDown.length > 0 && !finding.isDown)
   const exceeds = isWorse || (newCauses.length > 0 && before.reasons.length < MAX_REASONS)
   const excess = trackExcess(before, exceeds, nowMs, delayMs)
   // The clock may have been set back.
@@ -64,6 +69,7 @@ export function planRepeat(
       sentMs: nowMs,
       reasons: [...before.reasons, ...newCauses.map(normalizeReason).toReversed()].slice(0, MAX_REASONS),
       level: Math.max(level, baseline.level),
+      down: [...known, ...newlyDown],
       escalations: before.escalations + 1,
     }
     const cause = newCauses[0] ?? findLatestCause(before, finding)
@@ -92,9 +98,11 @@ function normalizeReason({ reason }: Cause): string {
   return EQUIVALENT_REASONS.find((reasons) => reasons.includes(reason))?.[0] ?? reason
 }
 
-/** Rises at 2, 4, 8 … failed parts, and is highest when no replica is left. */
+/** Rises at 2, 4, 8 … failed parts, and beyond all of these with each object that is down. */
 function measureLevel(finding: Finding): number {
   if (finding.isDown) return OUTAGE_LEVEL
+  const downCount = listDown(finding).length
+  if (downCount > 0) return isInfrastructure(finding) ? OUTAGE_LEVEL + downCount : OUTAGE_LEVEL - 1
   const dependents = isInfrastructure(finding) ? finding.others.length : 0
   return Math.floor(Math.log2(finding.affected + dependents))
 }

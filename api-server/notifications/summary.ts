@@ -1,4 +1,5 @@
 /** Messages that list many objects: the weekly summary, and the daily reminder of many problems. */
+import { availabilityOf, sortByUrgency } from '../../lib/diagnosis/availability.ts'
 import { type FleetReport, formatRef, type Notice, type Problem } from '../../lib/diagnosis/report.ts'
 import { createMessage, type Message, toLine } from './message.ts'
 
@@ -11,7 +12,7 @@ const MAX_WEEKLY_PROBLEMS = 10
 export function describeWeek({ machines, problems, notices }: FleetReport, backups: readonly Notice[]): Message[] {
   const counts = `problems: ${problems.length}, notices: ${notices.length}`
   return splitIntoParts('WeeklySummary', `has ${machines.ready} of ${machines.total} machines ready; ${counts}`, [
-    ...problems.slice(0, MAX_WEEKLY_PROBLEMS).map(formatProblem),
+    ...sortByUrgency(problems).slice(0, MAX_WEEKLY_PROBLEMS).map(formatProblem),
     ...backups.map(({ object, message }) => `backup: ${formatRef(object)} ${message}`),
     ...notices.map(({ object, message }) => `notice: ${formatRef(object)}: ${message}`),
   ])
@@ -21,8 +22,9 @@ export function describeOpenProblems(problems: readonly Problem[]): Message[] {
   return splitIntoParts('OpenProblems', `still has ${problems.length} problems`, problems.map(formatProblem))
 }
 
-function formatProblem({ object, cause }: Problem): string {
-  return `problem: ${formatRef(object)} (${cause.reason})`
+function formatProblem(problem: Problem): string {
+  const availability = availabilityOf(problem)
+  return `problem: ${formatRef(problem.object)}${availability ? ` is ${availability}` : ''} (${problem.cause.reason})`
 }
 
 function splitIntoParts(reason: string, heading: string, lines: readonly string[]): Message[] {

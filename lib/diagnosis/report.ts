@@ -71,8 +71,10 @@ export interface Operation {
 export interface Extent {
   /** One cause for each further reason among the failed pods or instances. */
   readonly otherCauses?: readonly Cause[] | undefined
-  /** Set if no pod or instance is available. */
+  /** Set if it serves nothing: it has no available replica, no quorum, no working endpoint or no working route. */
   readonly isDown?: true | undefined
+  /** Set if it still serves, but lacks some of its replicas or routes. */
+  readonly isDegraded?: true | undefined
 }
 
 export interface Assessment extends Explanation, Extent {
@@ -120,7 +122,7 @@ export interface FleetReport {
   readonly counts: Readonly<Record<string, number>>
   /** Likely root causes first: the control plane, machines, updates, volumes, workloads, Services, Ingresses. */
   readonly problems: readonly Problem[]
-  /** Exceeds the length of `problems` if `?limit=` cut it. */
+  /** Exceeds the length of `problems` if `?limit=` cut it. With a limit, the objects that are down come first. */
   readonly problemCount: number
   /** Top-level objects that are starting or rolling out, those with an operation first; at most 100. */
   readonly progressing: readonly Notice[]

@@ -17,6 +17,7 @@ const HEADINGS = {
   blocked: 'Would be blocked',
   noEndpoint: 'Would have no endpoint',
   interrupted: 'Would be interrupted',
+  degraded: 'Would be degraded',
   budget: 'Budgets that would block evictions',
   onlyCopy: 'Data with no other copy',
   backedUp: 'Data with a backup',
@@ -28,7 +29,9 @@ const HEADINGS = {
 }
 
 export interface Finding {
-  readonly effect: keyof typeof HEADINGS
+  readonly effect: Exclude<keyof typeof HEADINGS, 'degraded'>
+  /** With `down`: only this replica is, and the others keep its application serving. */
+  readonly isDegraded?: true
   readonly object?: ObjectRef
   readonly from?: string
   readonly to?: string | undefined
@@ -39,11 +42,19 @@ export interface Finding {
 export type Impact = { readonly machines: readonly string[]; readonly ok: boolean; readonly findings: Finding[] }
 export type SimulationReport = { readonly ok: boolean; readonly results: readonly Impact[] }
 
+function sectionOf({ effect, isDegraded }: Finding): keyof typeof HEADINGS {
+  return isDegraded ? 'degraded' : effect
+}
+
+export function isOutage(finding: Finding): boolean {
+  return ['down', 'blocked', 'noEndpoint'].includes(sectionOf(finding))
+}
+
 export function describeImpact({ findings }: Impact): (readonly [heading: string, lines: string[]])[] {
   const describe = ({ object, from, to, message }: Finding) =>
     [object && formatRef(object) + (to ? ` from ${from} to ${to}` : from ? ` on ${from}` : ''), message].filter(Boolean)
   return Object.entries(HEADINGS).flatMap(([effect, heading]) => {
-    const lines = findings.flatMap((each) => (each.effect === effect ? describe(each).join(': ') : []))
+    const lines = findings.flatMap((each) => (sectionOf(each) === effect ? describe(each).join(': ') : []))
     return lines.length > 0 ? [[heading, lines.sort()] as const] : []
   })
 }

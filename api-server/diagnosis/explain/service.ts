@@ -4,7 +4,7 @@ import { backendOfPod, backendOfUnit } from '../../../controllers/endpoint-slice
 import { findUnmetRequirement, selects } from '../../../crds/kind/label-selector.ts'
 import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { forwardsAllPorts } from '../../../crds/kubernetes/docker-annotations.ts'
-import type { EndpointSlice, Pod, Service } from '../../../crds/kubernetes/index.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isIsolated } from '../../../crds/machine/network-isolation.ts'
 import { suggestSpelling } from '../../../crds/unit/ignored-settings.ts'
@@ -23,10 +23,10 @@ import {
 } from '../../../lib/diagnosis/report.ts'
 import { isPodAvailable, isTerminal, servingPorts } from '../../../lib/workloads/pod-state.ts'
 import { isActive } from '../../../lib/workloads/unit-state.ts'
+import { explainManualEndpoints, type ManualEndpoints, NO_ENDPOINTS } from './manual-endpoints.ts'
 import { explainPod } from './pod.ts'
 
-export interface ServiceSnapshot {
-  readonly service: Readonly<Service>
+export interface ServiceSnapshot extends ManualEndpoints {
   /** Pods in the Service's namespace. */
   readonly pods: readonly Readonly<Pod>[]
   readonly policies: readonly Readonly<Policy>[]
@@ -34,7 +34,6 @@ export interface ServiceSnapshot {
   readonly units: readonly Readonly<Unit>[]
   /** If nothing matches the selector: the workloads whose pod templates do. */
   readonly workloads?: readonly Assessment[]
-  readonly slices: readonly Readonly<EndpointSlice>[]
   /** Empty if the caller may not list them. */
   readonly machines: readonly Readonly<Machine>[]
   /** Undefined if the machines could not be probed. */
@@ -79,35 +78,16 @@ export function explainService(snapshot: ServiceSnapshot): Explanation {
     }
   if (!spec.ports?.length && spec.clusterIP !== 'None' && !forwardsAllPorts(snapshot.service))
     return { ...NO_ENDPOINTS, because: ['it has no ports'], next: ['set spec.ports'] }
-  if (Object.keys(spec.selector ?? {}).length === 0) return explainManualEndpoints(snapshot)
+  if (Object.keys(spec.selector ?? {}).length === 0) {
+    const networkProblems = findNetworkProblems(snapshot.machines).map(({ description }) => description)
+    return explainManualEndpoints(snapshot, networkProblems)
+  }
   const members = listMembers(snapshot)
   if (members.length > 0) return explainBackends(snapshot, members)
   // The caller may be unable to read the pods or units behind the endpoints.
   const count = listReadyEndpoints(snapshot.slices).length
   if (count === 0) return explainNoMatches(snapshot)
   return { verdict: `routes to ${pluralize(count, 'endpoint')}`, tone: 'good', because: [], next: [] }
-}
-
-const NO_ENDPOINTS = { verdict: 'has no working endpoints', tone: 'bad' } as const
-
-function explainManualEndpoints({ service, slices, machines }: ServiceSnapshot): Explanation {
-  const { name, namespace = 'default' } = service.metadata
-  const count = listReadyEndpoints(slices).length
-  if (count > 0)
-    return {
-      verdict: `routes to ${pluralize(count, 'endpoint')}`,
-      tone: 'good',
-      because: [
-        'it has no selector; its endpoints are managed manually',
-        ...findNetworkProblems(machines).map(({ description }) => description),
-      ],
-      next: [],
-    }
-  return {
-    ...NO_ENDPOINTS,
-    because: ['it has no selector and no manually created endpoints'],
-    next: [`set spec.selector, or create Endpoints named ${name} in the namespace ${namespace}`],
-  }
 }
 
 function explainNoMatches({ service, pods, units, workloads = [] }: ServiceSnapshot): Explanation {

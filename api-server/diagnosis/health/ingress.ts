@@ -3,7 +3,7 @@
 import { Machine, Secret, Service } from '../../../crds/index.ts'
 import * as network from '../../../crds/kubernetes/network.ts'
 import { FORBIDDEN, readCachedCertificate } from '../../../lib/diagnosis/certificate.ts'
-import type { Assessment, Notice } from '../../../lib/diagnosis/report.ts'
+import type { Assessment, Explanation, Extent, Notice } from '../../../lib/diagnosis/report.ts'
 import { isIssuedByFlotilla } from '../../../lib/ingress/acme.ts'
 import type { Ingress, IngressClass } from '../../../lib/ingress/class.ts'
 import type { IngressVerdict } from '../../../lib/ingress/plan.ts'
@@ -18,6 +18,7 @@ import {
   failed,
   firstFailure,
   HEALTHY,
+  type HealthResult,
   isAnyProgressing,
   PROGRESSING,
   toAssessment,
@@ -74,9 +75,15 @@ export async function assessIngress(ingress: Ingress, view: View): Promise<Asses
   const result = firstFailure(parts) ?? (isAnyProgressing(parts) ? PROGRESSING : HEALTHY)
   const probes = services.flatMap((service) => service.probes ?? [])
   return {
-    ...toAssessment(ingress, explanation, { ...result, affected: undefined }),
+    ...toAssessment(ingress, explanation, { ...result, ...judgeRoutes(explanation, parts), affected: undefined }),
     probes: probes[0] && { ...probes[0], endpoints: probes.flatMap(({ endpoints }) => endpoints) },
   }
+}
+
+/** A certificate that was not renewed costs no request until it expires. */
+function judgeRoutes({ tone }: Explanation, parts: readonly HealthResult[]): Extent {
+  if (!parts.some(({ cause }) => cause && cause.reason !== 'CertificateNotRenewed')) return {}
+  return tone === 'bad' ? { isDown: true } : { isDegraded: true }
 }
 
 interface ExpiringCertificate {

@@ -1,7 +1,7 @@
 /** The health of a LoadBalancer Service's ports on the machines. */
 import type { Service } from '../../../crds/kubernetes/index.ts'
 import { findPortsError, PORT_IN_USE } from '../../../crds/kubernetes/load-balancer.ts'
-import type { Assessment } from '../../../lib/diagnosis/report.ts'
+import type { Assessment, Extent } from '../../../lib/diagnosis/report.ts'
 import { ALLOWED_PORTS } from '../../../lib/ports/allowed-ports.ts'
 import type { View } from '../view.ts'
 import { APPLY_GRACE_MS, afterGrace, failed, toAssessment } from './result.ts'
@@ -25,6 +25,7 @@ export function withPortConflicts(backends: Assessment, service: Readonly<Servic
     ],
   } as const
   const failure = failed(service, PORT_IN_USE, message, { since: lastTransitionTime ?? undefined })
-  const result = backends.health === 'failed' ? backends : afterGrace(failure, APPLY_GRACE_MS, view)
+  const extent: Extent = hasAddress ? { isDegraded: true } : { isDown: true }
+  const result = backends.health === 'failed' ? backends : afterGrace({ ...failure, ...extent }, APPLY_GRACE_MS, view)
   return { ...backends, ...toAssessment(service, explanation, result) }
 }

@@ -92,11 +92,6 @@ export function firstFailure(parts: readonly HealthResult[]): HealthResult | und
   return { health: 'failed', cause, affected: failures.length, ...(otherCauses.length > 0 && { otherCauses }) }
 }
 
-/** Marks an object that has no available replica. */
-export function withAvailability(result: HealthResult, available: number, desired: number): HealthResult {
-  return result.health !== 'healthy' && available === 0 && desired > 0 ? { ...result, isDown: true } : result
-}
-
 export function isAnyProgressing(parts: readonly HealthResult[]): boolean {
   return parts.some(({ health }) => health === 'progressing')
 }
@@ -112,10 +107,10 @@ export function checkDeletion(object: PartialObject, view: View): HealthResult |
 }
 
 export function toAssessment(object: PartialObject, explanation: Explanation, result: HealthResult): Assessment {
-  const { health, cause, affected, waitingFor, otherCauses, isDown } = result
+  const { health, cause, affected, waitingFor, otherCauses, isDown, isDegraded } = result
   const { verdict, because, next } = explanation
   const tone = health === 'failed' ? 'bad' : explanation.tone
-  const extent = { affected, otherCauses, isDown }
+  const extent = { affected, otherCauses, isDown, isDegraded }
   return { object: toObjectRef(object), verdict, tone, because, next, health, cause, waitingFor, ...extent }
 }
 

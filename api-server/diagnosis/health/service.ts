@@ -35,6 +35,7 @@ import { listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { matchesNoMachine, noMatchingMachine } from './daemon-set.ts'
 import { withPortConflicts } from './load-balancer.ts'
+import { type CheckedEndpoint, findBrokenEndpoints, hasSelector, traceManualOutage } from './manual-endpoints.ts'
 import { checkPod } from './pod.ts'
 import {
   APPLY_GRACE_MS,
@@ -88,7 +89,13 @@ async function assessOnce(service: Readonly<Service>, view: View): Promise<Asses
   const { namespace } = service.metadata
   if (!view.canList(EndpointSlice, namespace) || !view.canList(Pod, namespace))
     return toBriefAssessment(service, 'was not checked, because you may not list its pods and EndpointSlices', HEALTHY)
-  if (view.query === undefined && !isAnyMachineIsolated(view) && (await isServing(service, view)))
+  const broken = await findBrokenEndpoints(service, view)
+  if (
+    view.query === undefined &&
+    broken.length === 0 &&
+    !isAnyMachineIsolated(view) &&
+    (await isServing(service, view))
+  )
     return toBriefAssessment(service, 'has endpoints', HEALTHY)
   const selector = service.spec.selector ?? {}
   // Units are cluster-scoped, and only the Services of one namespace select them.
@@ -100,6 +107,7 @@ async function assessOnce(service: Readonly<Service>, view: View): Promise<Asses
     machines: view.list<Machine>(Machine),
     slices: await view.listGroup<EndpointSlice>(EndpointSlice, byService, keyOf(service)),
     policies: view.list<Policy>(NetworkPolicy, namespace),
+    broken,
     attempts: view.query?.attempts,
   }
   const isEmpty = snapshot.pods.length + snapshot.units.length === 0
@@ -110,9 +118,11 @@ async function assessOnce(service: Readonly<Service>, view: View): Promise<Asses
       units: selectsUnits ? view.list<Unit>(Unit, undefined, MAX_CANDIDATES) : [],
     }
   const explanation = explainService({ ...snapshot, ...candidates, workloads })
-  const result =
-    checkDeletion(service, view) ??
-    (explanation.tone === 'bad' ? await checkOutage({ ...snapshot, workloads }, explanation, view) : HEALTHY)
+  const checkEndpoints = async (): Promise<HealthResult> => {
+    if (!hasSelector(service)) return await checkManualEndpoints(service, broken, explanation, view)
+    return explanation.tone === 'bad' ? await checkOutage({ ...snapshot, workloads }, explanation, view) : HEALTHY
+  }
+  const result = checkDeletion(service, view) ?? (await checkEndpoints())
   return { ...toAssessment(service, explanation, result), probes: planProbes(snapshot, view) }
 }
 
@@ -124,20 +134,34 @@ function isAnyMachineIsolated(view: View): boolean {
 /** Backends that are stopped or scaled to zero on purpose leave the Service healthy. */
 async function checkOutage(snapshot: ServiceSnapshot, { because }: Explanation, view: View): Promise<HealthResult> {
   const { service, pods, units, workloads = [] } = snapshot
-  const { selector = {}, clusterIP } = service.spec
-  // Operators use such Services only for their name.
-  if (Object.keys(selector).length === 0 && clusterIP === 'None') return HEALTHY
   const backends: HealthResult[] = [...workloads]
   for (const pod of pods) backends.push(await checkPod(pod, view))
   for (const unit of units) backends.push(await checkUnit(unit, view))
   const failure = firstFailure(backends)
-  if (failure) return { ...failure, affected: undefined }
+  if (failure) return { ...failure, affected: undefined, isDown: true }
   if (isAnyProgressing(backends) || because.includes(ENDPOINTS_PENDING.description)) return PROGRESSING
   const isStopped =
     pods.length === 0 && units.every(({ spec }) => spec.desiredState !== 'launched' || spec.replicas === 0)
   if (backends.length > 0 && isStopped) return HEALTHY
+  return noEndpoints(service, because, view)
+}
+
+async function checkManualEndpoints(
+  service: Readonly<Service>,
+  broken: readonly CheckedEndpoint[],
+  { tone, because }: Explanation,
+  view: View,
+): Promise<HealthResult> {
+  // Operators use headless Services without endpoints only for their name.
+  if (tone !== 'bad' || (service.spec.clusterIP === 'None' && broken.length === 0)) return HEALTHY
+  const traced = await traceManualOutage(service, broken, view)
+  if (traced === undefined) return noEndpoints(service, because, view)
+  return traced.health === 'healthy' ? traced : { ...traced, isDown: true }
+}
+
+function noEndpoints(service: Readonly<Service>, [message = '']: readonly string[], view: View): HealthResult {
   const since = service.metadata.creationTimestamp ?? undefined
-  return afterGrace(failed(service, 'NoEndpoints', because[0] ?? '', { since }), APPLY_GRACE_MS, view)
+  return afterGrace({ ...failed(service, 'NoEndpoints', message, { since }), isDown: true }, APPLY_GRACE_MS, view)
 }
 
 /** Assesses the top-level workloads whose pods the Service would select. */

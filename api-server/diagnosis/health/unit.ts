@@ -24,6 +24,7 @@ import { suggestProgramRepair } from '../explain/unit-program.ts'
 import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner, listOwnedCandidates } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
+import { withReplicaAvailability } from './availability.ts'
 import { checkBoundMachine, checkMachineFault } from './machine.ts'
 import { RECOVERY_MS, readinessGraceMs } from './pod.ts'
 import {
@@ -41,7 +42,6 @@ import {
   toAssessment,
   toBriefAssessment,
   toObjectRef,
-  withAvailability,
   withOperation,
 } from './result.ts'
 import { checkElapsedTimer, checkTimerRun, explainRun } from './runs.ts'
@@ -50,6 +50,11 @@ import { checkUnscheduled, diagnoseScheduling } from './scheduling.ts'
 const DEAD_REASONS: ReadonlySet<string | undefined> = new Set(['Failed', 'Exited'])
 
 export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Assessment> {
+  const { readyReplicas: available = 0, desiredReplicas: desired = 0 } = unit.status ?? {}
+  return await withReplicaAvailability(unit, await assessHealth(unit, view), { available, desired }, view)
+}
+
+async function assessHealth(unit: Readonly<Unit>, view: View): Promise<Assessment> {
   const name = unit.spec.machineName
   const machine = name ? view.get<Machine>(Machine, undefined, name) : undefined
   const isMachineHidden = !view.canGet(Machine, undefined, name ?? '')
@@ -57,8 +62,7 @@ export async function assessUnit(unit: Readonly<Unit>, view: View): Promise<Asse
   const diagnosis = isPending ? await diagnoseScheduling(unit, view) : undefined
   const explanation = explainUnit({ unit, machine, isMachineHidden, diagnosis, now: view.now })
   const operation = findUnfinishedRestart(unit) && restartOperation(unit)
-  const { readyReplicas = 0, desiredReplicas = 0 } = unit.status ?? {}
-  const result = withAvailability(await checkUnit(unit, view), readyReplicas, desiredReplicas)
+  const result = await checkUnit(unit, view)
   // Any error of the unit itself is then a consequence, and its remedy would mislead.
   if (name && result.cause?.reason === DISK_FAILURE) {
     const next = [`flotilla why machine/${name}`]

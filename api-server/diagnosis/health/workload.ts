@@ -7,6 +7,7 @@ import { hasExitedByItself, listExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { listOwnedCandidates, listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
+import { withReplicaAvailability } from './availability.ts'
 import { assessUnmatchedDaemonSet, matchesNoMachine } from './daemon-set.ts'
 import { checkExits } from './exits.ts'
 import { assessPod, checkPod, findLastExit } from './pod.ts'
@@ -22,7 +23,6 @@ import {
   isAnyProgressing,
   PROGRESSING,
   toAssessment,
-  withAvailability,
 } from './result.ts'
 import { UNSCHEDULABLE } from './scheduling.ts'
 
@@ -92,8 +92,8 @@ export async function assessWorkload(workload: Workload, view: View): Promise<As
   const result = checkDeletion(workload, view) ?? (await checkWorkload(workload, rollout, pods, view))
   const shown = result.health === 'healthy' ? [] : pods
   const verdict = describeRollout(workload, rollout, result)
-  const withExtent = withAvailability(result, rollout.available, rollout.desired)
-  const assessment = await assessWithPods(workload, verdict, withExtent, shown, view)
+  const explained = await assessWithPods(workload, verdict, result, shown, view)
+  const assessment = await withReplicaAvailability(workload, explained, rollout, view)
   const isStatefulRollout = workload.kind === 'StatefulSet' && rollout.toUpdate === rollout.desired
   return isStatefulRollout ? explainBlockingPod(workload, assessment, pods, view) : assessment
 }

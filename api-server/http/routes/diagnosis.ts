@@ -1,8 +1,10 @@
 /** `/flotilla.dev/diagnosis`: open to every authenticated user, because the report covers only what the caller may read. */
+
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import * as z from 'zod'
 import { ANONYMOUS, type Identity } from '../../../crds/access/identity.ts'
 import { Machine } from '../../../crds/index.ts'
+import { sortByUrgency } from '../../../lib/diagnosis/availability.ts'
 import { DIAGNOSIS_PATH, MAX_QUERIED_OBJECTS, type Notice, type ObjectQuery } from '../../../lib/diagnosis/report.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
 import type { Attributes } from '../../auth/authorize.ts'
@@ -74,7 +76,7 @@ async function reportFleet(
   const simulated = permissions.canRead(Machine) ? sources.findNotices() : []
   const [found, notices] = await Promise.all([sources.diagnosis.fleet(permissions, query.has('unready')), simulated])
   const report = { ...found, notices: [...notices, ...found.notices], serverVersion }
-  return limit === null ? report : { ...report, problems: report.problems.slice(0, Number(limit)) }
+  return limit === null ? report : { ...report, problems: sortByUrgency(report.problems).slice(0, Number(limit)) }
 }
 
 async function readQuery({ body }: FastifyRequest): Promise<ObjectQuery> {

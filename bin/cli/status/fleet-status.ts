@@ -1,5 +1,7 @@
 /** `flotilla status` without arguments: the size of the fleet and its problems. */
+
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
+import { type Availability, listNames, rankByUrgency } from '../../../lib/diagnosis/availability.ts'
 import type { Evidence } from '../../../lib/diagnosis/evidence.ts'
 import {
   CONTROL_PLANE,
@@ -103,7 +105,7 @@ function findUnlistedFailure({ problemCount, units, notices, scope }: ScopedRepo
   return isElecting ? 'no controllers are running until a leader is elected; check again in a few seconds' : undefined
 }
 
-/** Problems with the same root cause, in the order of the report. The first of a group is nearest to the cause. */
+/** Problems with the same root cause, the most urgent group first. The first of a group is nearest to the cause. */
 function groupByCause<T extends Problem>(problems: readonly T[]): [T, ...T[]][] {
   const groups = new Map<string, [T, ...T[]]>()
   for (const problem of problems) {
@@ -112,7 +114,7 @@ function groupByCause<T extends Problem>(problems: readonly T[]): [T, ...T[]][] 
     if (group) group.push(problem)
     else groups.set(key, [problem])
   }
-  return [...groups.values()]
+  return [...groups.values()].sort((a, b) => rankByUrgency(a) - rankByUrgency(b))
 }
 
 function toGroupKey(problem: Problem): string {
@@ -166,6 +168,11 @@ function summaryLines(summary: FleetSummary, isAll: boolean, paint: Paint): stri
   ]
   if (scope) lines.push('', `Showing only the namespace ${printable(scope.namespace)}`)
   if (scope?.problemsElsewhere) lines.push(`problems outside it: ${scope.problemsElsewhere}; run "flotilla status"`)
+  const impact = [
+    ...nameLine('Down     ', problems, 'down', isAll).map((line) => paint('bad', line)),
+    ...nameLine('Degraded ', problems, 'degraded', isAll).map((line) => paint('warn', line)),
+  ]
+  if (impact.length > 0) lines.push('', ...impact)
   const groups = groupByCause(problems)
   const shown = isAll ? groups : groups.slice(0, MAX_SHOWN)
   for (const group of shown) lines.push('', ...problemLines(group, isAll, paint))
@@ -196,17 +203,29 @@ function problemLines(
   paint: Paint,
 ): string[] {
   const { object, summary, cause, log = [], change } = root
-  const named = (isAll ? others : others.slice(0, MAX_NAMED)).map((other) => formatRef(other.object))
-  const more = others.length > named.length ? ` and ${others.length - named.length} more` : ''
   const details = [
     ...(isOwnCause(root) ? [] : [formatCause(cause)]),
     ...formatEvidence({ log, change }),
-    ...(named.length > 0 ? [`also affects ${named.join(', ')}${more}`] : []),
+    ...nameLine('down:', others, 'down', isAll),
+    ...nameLine('degraded:', others, 'degraded', isAll),
+    ...nameLine('also affects', others, undefined, isAll),
     summarizeProblem(root).command,
     ...formatOperation(root.operation).map((line) => printable(line)),
   ]
   const headline = `${formatRef(object)}${isOwnCause(root) ? `: ${cause.message}` : ` ${summary}`}`
-  return [paint('bad', printable(headline)), ...details.map((line) => `  ${line}`)]
+  return [paint(root.isDegraded ? 'warn' : 'bad', printable(headline)), ...details.map((line) => `  ${line}`)]
+}
+
+/** One line with the objects that are in this state, if there are any. */
+function nameLine(
+  label: string,
+  problems: readonly Problem[],
+  state: Availability | undefined,
+  isAll: boolean,
+): string[] {
+  const names = listNames(problems, state)
+  const limit = state === 'down' ? MAX_SHOWN : MAX_NAMED
+  return names.length === 0 ? [] : [printable(`${label} ${abbreviateList(names, isAll ? names.length : limit)}`)]
 }
 
 function noticeLines(title: string, notices: readonly Notice[], isAll: boolean, paint: Paint): string[] {

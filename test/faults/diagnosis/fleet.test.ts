@@ -181,7 +181,7 @@ step('only the faulty objects are listed, and problems with one cause are printe
   assert.equal(others, [])
   const { code, stdout } = await flotilla(['status', '--check', '--all'], product)
   assert.is(code, 1)
-  assert.match(stdout, 'also affects service/default/crash, ingress/default/crash')
+  assert.match(stdout, 'down: service/default/crash, ingress/default/crash')
 })
 
 step('each fault is in exactly one problem message and one resolved message', async () => {

@@ -74,7 +74,7 @@ ntfy('a protected topic gets a problem and its resolution, with the password in 
   }
   await breakIngress(server)
   const { priority, message } = await eventually('the problem', () => find('problem'))
-  assert.is(priority, 4)
+  assert.is(priority, 5)
   assert.match(message, /\ncause: .*missing does not exist/)
   await run(server, 'delete ingress shop')
   await eventually('the resolution', () => find('resolved'))

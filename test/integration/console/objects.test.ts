@@ -92,6 +92,7 @@ test('the overview traces a failed Deployment to its pod, and shows what runs on
   await open('/')
   const problem = region('Problems').getByRole('listitem').filter({ hasText: 'Deployment shop/checkout' })
   await see(/Pod shop\/checkout-1-a.*code 3/, problem)
+  await see('down:', problem)
   assert.not.match(await region('Problems').innerText(), 'shop/web')
   await page
     .getByRole('link', { name: /^(web-1-a|m1: ready)/ })
@@ -110,7 +111,7 @@ test('workloads show their rollout progress as it changes, and a rollout can be 
   await see('1 of 3 updated')
   await patch(`${APPS}/deployments/web/status`, { status: { updatedReplicas: 2 } })
   await see('2 of 3 updated')
-  await see('failed', page.getByRole('row').filter({ hasText: 'checkout' }))
+  await see('down', page.getByRole('row').filter({ hasText: 'checkout' }))
   await isAccessible()
   await page.getByRole('combobox', { name: 'state' }).selectOption('updating')
   await see('1 workload')

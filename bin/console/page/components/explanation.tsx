@@ -4,7 +4,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { type Assessment, type Cause, CONTROL_PLANE, type ObjectRef } from '../../../../lib/diagnosis/report.ts'
 import { useAssessment, useEvidence, usePlacement } from '../data/diagnosis.ts'
 import { useThrottled } from '../data/throttle.ts'
-import type { Tone } from '../format/states.ts'
+import { availabilityState, type Tone } from '../format/states.ts'
 import { sanitizeLine } from '../format/text.ts'
 import { Ago, inLocalTimes } from '../format/times.tsx'
 import { hrefOfObject } from '../hrefs.ts'
@@ -35,7 +35,7 @@ export function Explanation({ object: { apiVersion, kind, metadata }, hidesWhenH
   const { verdict, cause = value.waitingFor } = value
   const isOwnCause = cause?.object.name === name && cause.object.kind === kind
   const { because, next } = placement ?? value
-  const tone = value.health === 'progressing' ? 'working' : TONES[value.tone]
+  const tone = value.health === 'progressing' ? 'working' : (availabilityState(value)?.tone ?? TONES[value.tone])
   return (
     <section class={`panel why is-${tone}`} aria-label="Why">
       <p>

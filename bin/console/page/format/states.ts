@@ -1,4 +1,5 @@
 /** Derives the displayed state of a unit, machine or pod from its Table row. */
+import type { Extent } from '../../../../lib/diagnosis/report.ts'
 
 /** Determines a state's shape and color. */
 export type Tone = 'well' | 'working' | 'warning' | 'broken' | 'unknown' | 'quiet'
@@ -6,6 +7,15 @@ export type Tone = 'well' | 'working' | 'warning' | 'broken' | 'unknown' | 'quie
 export interface State {
   readonly label: string
   readonly tone: Tone
+}
+
+const DOWN: State = { label: 'down', tone: 'broken' }
+const DEGRADED: State = { label: 'degraded', tone: 'warning' }
+
+/** Undefined if the diagnosis calls the object neither down nor degraded. */
+export function availabilityState({ isDown, isDegraded }: Extent): State | undefined {
+  if (isDown) return DOWN
+  return isDegraded ? DEGRADED : undefined
 }
 
 const URGENT_FIRST: readonly Tone[] = ['broken', 'unknown', 'warning', 'working', 'quiet', 'well']
@@ -51,7 +61,7 @@ export function unitState(cell: Cell): State {
 
 function setState(ready: number, wanted: number): State {
   if (ready >= wanted) return { label: 'running', tone: 'well' }
-  return ready === 0 ? { label: 'down', tone: 'broken' } : { label: 'degraded', tone: 'warning' }
+  return ready === 0 ? DOWN : DEGRADED
 }
 
 export function machineState(cell: Cell): State {

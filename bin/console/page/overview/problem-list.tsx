@@ -6,7 +6,7 @@ import { formatCount, Shape } from '../components/indicators.tsx'
 import { StepActions } from '../components/next-steps.tsx'
 import { Panel } from '../components/panels.tsx'
 import { usePlacement } from '../data/diagnosis.ts'
-import type { Tone } from '../format/states.ts'
+import { availabilityState, type Tone } from '../format/states.ts'
 import { sanitizeLine } from '../format/text.ts'
 import { Ago, inLocalTimes } from '../format/times.tsx'
 import { hrefOf } from '../router.ts'
@@ -55,11 +55,13 @@ function Line({ problem, isDetailed, offersFix }: LineProps) {
   const machine = cause.machine && cause.object.kind !== 'Machine' ? ` on ${cause.machine}` : ''
   const href = hrefOfRef(cause.object)
   const next = cause.logPath ? 'Log' : 'Why'
+  const state = availabilityState(problem)
   return (
     <li>
-      <Shape tone="broken" />
+      <Shape tone={state?.tone ?? 'broken'} />
       <div class="grow">
         <p class="headline">
+          {state && <strong class={state.tone}>{state.label}: </strong>}
           <ObjectLink object={object} /> {sanitizeLine(inLocalTimes(summary))}
           {isOwnCause && !summary.includes(machine) && machine}
           {cause.since && (

@@ -1,7 +1,9 @@
 /** One list of all pod workloads, with their rollout progress. */
+
 import { useMemo } from 'preact/hooks'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { collectionPath } from '../../../../lib/client/resources.ts'
+import type { Problem } from '../../../../lib/diagnosis/report.ts'
 import { NAME, NAMESPACE, timeColumn } from '../components/columns.tsx'
 import { StateMark } from '../components/indicators.tsx'
 import { Listing } from '../components/listing.tsx'
@@ -12,7 +14,7 @@ import { useFleetReport } from '../data/diagnosis.ts'
 import { useFeeds } from '../data/feeds.ts'
 import { isListForbidden, namespaceFor, selectedNamespace } from '../data/namespace.ts'
 import { useThrottledVersion } from '../data/throttle.ts'
-import { type State, urgencyOf } from '../format/states.ts'
+import { availabilityState, type State, urgencyOf } from '../format/states.ts'
 import { hrefOfList, hrefOfObject, nameOfKey } from '../hrefs.ts'
 import { KINDS, type PageKind, WORKLOAD_KINDS } from '../kinds.ts'
 import { hrefOf } from '../router.ts'
@@ -36,6 +38,16 @@ function summarizer({ kind }: PageKind) {
 /** Row keys are `namespace/name/Kind`. */
 const kindOf = (key: string) => key.slice(key.lastIndexOf('/') + 1)
 
+function statesOfProblems(problems: readonly Problem[]): Map<string, State> {
+  const states = new Map<string, State>()
+  for (const problem of problems) {
+    const { namespace, name, kind } = problem.object
+    const key = `${namespace}/${name}/${kind}`
+    states.set(key, availabilityState(problem) ?? states.get(key) ?? FAILED)
+  }
+  return states
+}
+
 /** Lists all top-level kinds if `only` is undefined. */
 export function WorkloadList({ only }: { readonly only: PageKind | undefined }) {
   const types = only ? [only] : WORKLOAD_KINDS
@@ -47,10 +59,10 @@ export function WorkloadList({ only }: { readonly only: PageKind | undefined }) 
     })),
   )
   const { value: report } = useFleetReport(MAX_PROBLEMS)
-  const failed = new Set(report?.problems.map(({ object }) => `${object.namespace}/${object.name}/${object.kind}`))
+  const failed = statesOfProblems(report?.problems ?? [])
   const indexOf = (key: string) => types.findIndex(({ kind }) => kind === kindOf(key))
   const summaryOf = (key: string) => feeds[indexOf(key)]?.cellOf(key, 'Summary') as Summary | undefined
-  const stateOf = (key: string) => (failed.has(key) ? FAILED : summaryOf(key)?.state)
+  const stateOf = (key: string) => failed.get(key) ?? summaryOf(key)?.state
   const byState = useMemo(() => {
     const groups = new Map<string, Set<string>>()
     for (const key of feeds.flatMap(({ rows }) => rows.keys)) {
@@ -58,7 +70,7 @@ export function WorkloadList({ only }: { readonly only: PageKind | undefined }) 
       groups.set(word, (groups.get(word) ?? new Set<string>()).add(key))
     }
     return groups
-  }, [useThrottledVersion(feeds), feeds[0], [...failed].join()])
+  }, [useThrottledVersion(feeds), feeds[0], JSON.stringify([...failed])])
   const namespace = selectedNamespace()
   const tabs = WORKLOAD_KINDS.filter((type) => !isListForbidden(type)).map((type) => ({
     title: type.title,

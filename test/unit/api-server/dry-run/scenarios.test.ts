@@ -30,7 +30,9 @@ const run = (query: SimulationQuery, objects: readonly object[], etcd: EtcdMembe
 const summarize = ({ findings }: Impact) =>
   findings
     .filter(({ effect }) => effect !== 'controlPlane')
-    .map(({ object, effect, to }) => [object?.name, effect, to].filter(Boolean).join(' '))
+    .map(({ object, effect, isDegraded, to }) =>
+      [object?.name, isDegraded ? 'degraded' : effect, to].filter(Boolean).join(' '),
+    )
     .sort()
 
 const web = (machines: string[], pod = {}) => replicated('ReplicaSet', 'web', machines, pod)
@@ -88,11 +90,58 @@ const ignoreDisruption = {
 }
 const hostPath = { volumes: [{ name: 'v', hostPath: { path: '/srv' } }], container: { volumeMounts: [{ name: 'v' }] } }
 const hostPort = { container: { ports: [{ hostPort: 80 }] } }
+const members = (...machines: string[]) =>
+  replicated(
+    'StatefulSet',
+    'db',
+    machines,
+    {},
+    { volumeClaimTemplates: [{}], template: { metadata: { labels: { app: 'db' } } } },
+  )
+const withMetadata = (objects: ReturnType<typeof members>, name: string, more: object) =>
+  objects.map((each) => (each.metadata.name === name ? { ...each, metadata: { ...each.metadata, ...more } } : each))
+const declared = withMetadata(members('m1', 'm2'), 'db', { annotations: { 'flotilla.dev/claims': 'replicas' } })
+const leaderRecord = inDefault('v1', 'Endpoints', 'primary', {}, { annotations: { leader: 'db-0' } })
+const selectedBy = (selector: object) => [
+  withMetadata(declared, 'db-0', { labels: selector }),
+  inDefault('v1', 'Service', 'primary', { spec: { selector } }),
+  slice('primary', 'db-0'),
+]
 
 const FAILURES: [what: string, objects: object[], expected: string[], reason?: string][] = [
   ['a replica moves', web(['m1', 'm2']), ['web-0 moves m2']],
   ['a pod without a controller stays', [runningPod('bare', 'm1')], ['bare down'], 'no controller'],
   ['a StatefulSet waits', replicated('StatefulSet', 'db', ['m1']), ['db-0 down'], 'StatefulSet'],
+  ['members may be shards', members('m1', 'm2'), ['db-0 down'], 'may be a shard'],
+  ['declared replicas', declared, ['db-0 degraded'], '1 of 2 replicas'],
+  [
+    'members within their budget',
+    [members('m1', 'm2', 'm2'), budget('db', { maxUnavailable: 1 })],
+    ['db budget', 'db-0 degraded'],
+  ],
+  [
+    'members without their quorum',
+    [members('m1', 'm1', 'm2'), budget('db', { maxUnavailable: 1 })],
+    ['db budget', 'db-0 down', 'db-1 down'],
+    'budget needs 2',
+  ],
+  [
+    'the leader writes the Endpoints',
+    [declared, slice('primary', 'db-0'), leaderRecord],
+    ['db-0 degraded', 'primary interrupted'],
+  ],
+  ['a user wrote the Endpoints', [declared, slice('primary', 'db-0')], ['db-0 degraded', 'primary noEndpoint']],
+  [
+    'no leader is elected without the API',
+    [servers(1), declared, slice('primary', 'db-0'), leaderRecord],
+    ['db-0 degraded', 'primary noEndpoint', 'store down'],
+  ],
+  ['a Service selects a role', selectedBy({ role: 'master' }), ['db-0 degraded', 'primary interrupted']],
+  [
+    'a Service selects one member',
+    selectedBy({ 'statefulset.kubernetes.io/pod-name': 'db-0' }),
+    ['db-0 degraded', 'primary noEndpoint'],
+  ],
   [
     'per-machine instances stop',
     [replicated('DaemonSet', 'd', ['m1', 'm2']), global('m1'), global('m2')],
@@ -102,9 +151,9 @@ const FAILURES: [what: string, objects: object[], expected: string[], reason?: s
   ['a toleration delays the move', web(['m1'], unreachable({ tolerationSeconds: 300 })), ['web-0 moves m2'], '300 s'],
   ['an unlimited toleration prevents it', web(['m1'], unreachable()), ['web-0 down'], 'tolerates'],
   ['a template with a nodeName', web(['m1'], { nodeName: 'm1' }), ['web-0 down'], 'nodeName'],
-  ['a lack of capacity', web(['m1', 'm2'], { cpu: '3' }), ['web-0 down'], 'insufficient cpu'],
-  ['a host port', web(['m1', 'm2'], hostPort), ['web-0 down']],
-  ['anti-affinity', web(['m1', 'm2'], apartFrom('web')), ['web-0 down'], 'podAntiAffinity'],
+  ['a lack of capacity', web(['m1', 'm2'], { cpu: '3' }), ['web-0 degraded'], 'insufficient cpu'],
+  ['a host port', web(['m1', 'm2'], hostPort), ['web-0 degraded']],
+  ['anti-affinity', web(['m1', 'm2'], apartFrom('web')), ['web-0 degraded'], 'podAntiAffinity'],
   ['spread ignores the lost zone', web(['m1', 'm2'], spreadOver('zone', 'web')), ['web-0 moves m2']],
   [
     'preemption',
@@ -202,7 +251,7 @@ const DRAINS: typeof FAILURES = [
   [
     'a replacement that does not fit uses up the budget',
     [web(['m1', 'm1', 'm2'], { cpu: '2100m' }), budget('web', { maxUnavailable: 1 })],
-    ['web budget', 'web-0 down', 'web-1 blocked'],
+    ['web budget', 'web-0 degraded', 'web-1 blocked'],
   ],
   [
     'a budget of units',
@@ -224,7 +273,7 @@ for (const [query, rows] of [
     test(`${query.scenario}: ${what}`, async () => {
       const [impact] = (await run(query, [...TWO, ...objects])) as [Impact]
       assert.equal(summarize(impact), expected)
-      assert.is(impact.ok, !/down|blocked/.test(expected.join()))
+      assert.is(impact.ok, !/down|blocked|noEndpoint/.test(expected.join()))
       assert.ok(JSON.stringify(impact).includes(reason), JSON.stringify(impact))
     })
 

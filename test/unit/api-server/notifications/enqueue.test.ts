@@ -2,8 +2,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { enqueueDueMessages } from '../../../../api-server/notifications/enqueue.ts'
 import { observe } from '../../../../api-server/notifications/findings.ts'
+import { toPayload } from '../../../../api-server/notifications/formats.ts'
 import { type Message, textOf } from '../../../../api-server/notifications/message.ts'
 import { createState } from '../../../../api-server/notifications/state.ts'
+import type { NotificationReceiver } from '../../../../crds/notification/receiver.ts'
 import type { Cause, FleetReport, Problem } from '../../../../lib/diagnosis/report.ts'
 
 const test = suite('repeated notifications')
@@ -71,6 +73,46 @@ test('a replica on a lost machine does not hide the crash of the others', async 
     ...shop({ cause: lost, otherCauses: minute < 10 ? [] : [cause('Error')] }),
   ])
   assert.equal(sent, ['1 problem MachineNotReady', '11 problem Error'])
+})
+
+const encode = (format: string, message: Message) =>
+  toPayload({ metadata: { name: 'r' }, spec: { format } } as NotificationReceiver, [message])
+
+test('each workload of a lost machine that goes from degraded to down is sent, and named first', async () => {
+  const lost = { ...cause('MachineNotReady'), object: { kind: 'Machine', name: 'm1' } }
+  const downByPhase = [[], [19], [18, 19], [17, 19]]
+  const { sent, messages } = await play(39, (minute) => {
+    const workloads = Array.from({ length: 20 }, (_, n) => {
+      const isDown = downByPhase[Math.floor(minute / 10)]?.includes(n)
+      return shop({
+        object: { kind: 'Unit', name: `u${n}` },
+        cause: lost,
+        ...(isDown ? { isDown } : { isDegraded: true }),
+      })
+    })
+    return [...shop({ object: lost.object, cause: lost }), ...workloads.flat()]
+  })
+  assert.equal(
+    sent,
+    ['1 problem', '11 worse', '21 worse', '31 worse'].map((each) => `${each} MachineNotReady`),
+  )
+  assert.equal(
+    messages.map((message) => encode('ntfy', message).headers.priority),
+    ['4', '5', '5', '5'],
+  )
+  assert.match(textOf(messages[1] as Message), /^.*\ndown: unit\/u19\n[\s\S]*\ndegraded: unit\/u0, .* and 11 more$/)
+  assert.match(messages[1]?.affected ?? '', /^unit\/u19, /)
+})
+
+test('a degraded workload is a warning, its outage is critical, and both alerts are resolved', async () => {
+  const phases = [shop({ isDegraded: true }), shop({ isDown: true })]
+  const { messages } = await play(30, (minute) => phases[Math.floor(minute / 10)] ?? [])
+  const severities = messages.map((message) =>
+    encode('alertmanager', message)
+      .body.match(/warning|critical/g)
+      ?.join(),
+  )
+  assert.equal(severities, ['warning', 'warning,critical', 'warning,critical'])
 })
 
 test('growing counters, endless reasons and flapping cause at most ten messages a day', async () => {

@@ -23,7 +23,9 @@ function messageWith(text: string, overrides: Partial<RecentChange> = {}, startM
     summary: text,
     cause: { object, reason: 'Failed', message: text },
     affected: 1,
-    others: [text],
+    others: [
+      { object: { ...object, name: text }, summary: '', cause: { object, reason: '', message: '' }, affected: 1 },
+    ],
   }
   return describeProblem(finding, { log: Array(5).fill(text), change: { ...change, ...overrides } }, startMs)
 }

@@ -84,7 +84,10 @@ test('a lost machine includes the workloads that it displaced, but no earlier or
   ]
   const { findings } = observed([LOST, problem('DaemonSet/logs', 'MachineNotReady', LOST.cause), ...units])
   assert.equal([...findings.keys()], ['machine/m1 MachineNotReady', 'unit/old', 'unit/new', 'unit/late'])
-  assert.equal(findings.get('machine/m1 MachineNotReady')?.others, ['daemonset/logs', 'unit/displaced'])
+  assert.equal(
+    findings.get('machine/m1 MachineNotReady')?.others.map(({ object }) => object.name),
+    ['logs', 'displaced'],
+  )
 })
 
 test('an impaired machine includes the pods that it cannot start, but not those that crash or run elsewhere', () => {
