@@ -16,7 +16,7 @@ export function listNames(problems: readonly Problem[], availability: Availabili
 /** Lower is more urgent. An outage of the store comes first, because the rest of the report may then be outdated. */
 export function rankByUrgency(problems: readonly Problem[]): number {
   if (problems.some(isStoreOutage)) return 0
-  return problems.some(({ isDown }) => isDown) ? 1 : 2
+  return problems.some(({ isDown, cause }) => isDown || cause.reason === 'NoLeader') ? 1 : 2
 }
 
 export function sortByUrgency(problems: readonly Problem[]): Problem[] {

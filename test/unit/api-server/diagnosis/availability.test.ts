@@ -78,9 +78,10 @@ test('a tenant learns from the pod that the primary is lost', async () => {
   assert.equal([assessment.isDown, assessment.cause?.reason], [true, 'MachineNotReady'])
 })
 
-test('what is down is sorted before what is degraded', async () => {
+test('stopped controllers and what is down are sorted before what is degraded', async () => {
   const { report } = await assessFirst([...workload('StatefulSet', 2), ...manual(PRIMARY)])
-  assert.equal(sortByUrgency(report.problems).map(availabilityOf), ['down', 'degraded'])
+  const kinds = sortByUrgency(report.problems).map(({ object }) => object.kind)
+  assert.equal(kinds, ['ControlPlane', 'Service', 'StatefulSet'])
 })
 
 test.run()
