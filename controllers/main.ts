@@ -2,6 +2,7 @@
  * Assembles the controllers of one process. Informers always run; controllers run only while the process is the leader.
  */
 import type { Logger } from 'pino'
+import { DNSName } from '../crds/dns/dns-name.ts'
 import { CONTROLLERS_LEASE, EVENT_NAMESPACE, MACHINE_LEASES } from '../crds/group.ts'
 import type { ApiObject, Kind, ObjectOf } from '../crds/kind/kind.ts'
 import {
@@ -45,6 +46,7 @@ import { createComposeRecovery } from './compose-recovery/index.ts'
 import { createDataCopies } from './data-copies/index.ts'
 import { createDisruption } from './disruption/index.ts'
 import { createStaleTargetCleaner } from './disruption/stale-targets.ts'
+import { createDnsNames } from './dns-names/index.ts'
 import { createDrain } from './drain/index.ts'
 import { createDrainRequests } from './drain/requests/index.ts'
 import { createEndpointSlices } from './endpoint-slices/index.ts'
@@ -100,6 +102,7 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
   const machines = informer(Machine)
   const units = informer(Unit)
   const leases = informer(Lease, MACHINE_LEASES)
+  const dnsNames = informer(DNSName)
   const workloads = {
     pods: informer(Pod),
     deployments: informer(Deployment),
@@ -138,9 +141,11 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     lead: () => createLeaderControllers(shared, workloads, lifecycle),
   })
   const leaderClient = gatedClient(client, (signal, call) => load.track(election.whileLeading(signal, call)))
-  const shared = { ...options, client: leaderClient, machines, units, leases, events, load }
+  const shared = { ...options, client: leaderClient, machines, units, leases, dnsNames, events, load }
   const lifecycle = createMachineLifecycle({ ...shared, ...workloads })
   const all = group('controllers of this process', [
+    // Not awaited, because it cannot sync with a server that predates the kind.
+    { name: dnsNames.name, start: dnsNames.start },
     ...[...following, machines, units, leases, ...Object.values(workloads)],
     ...[events, leaderLease, election],
   ])
@@ -151,6 +156,7 @@ interface Shared extends ControllersOptions {
   readonly machines: Informer<Machine>
   readonly units: Informer<Unit>
   readonly leases: Informer<Lease>
+  readonly dnsNames: Informer<DNSName>
   readonly events: EventRecorder
   readonly load: ServerLoad
 }
@@ -174,6 +180,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
   return group('controllers', [
     leaseNamespace(client, log),
     lifecycle,
+    createDnsNames({ ...shared, leaseVerdict: lifecycle.leaseVerdict }),
     scheduler,
     createUnitSet({ ...shared, pods }),
     ...createNetworkControllers(shared, workloads, endpoints),

@@ -34,7 +34,7 @@ import { machinesOfUnit, setNotActive } from '../../lib/workloads/unit-state.ts'
 import { createEvictionLimiter } from './eviction-limiter.ts'
 import { createFaultPlanner, type FaultSources, type LifecycleActions } from './faults/index.ts'
 import { createLeaseMonitor, type LeaseMonitor } from './lease-monitor.ts'
-import { type Action, LEASE_EXPIRED, plan, planFinalizer, READY, UNIQUE } from './plan.ts'
+import { type Action, LEASE_EXPIRED, type LeaseVerdict, plan, planFinalizer, READY, UNIQUE } from './plan.ts'
 import { applyToPod, planPods } from './pods.ts'
 import { type SchedulableMachines, schedulableMachines } from './schedulable.ts'
 
@@ -60,6 +60,7 @@ const UPGRADE_SILENCE_MS = 60_000
 export interface MachineLifecycle extends Runnable {
   /** The machines as the scheduler must see them; kept current while this runs. */
   readonly schedulable: SchedulableMachines
+  readonly leaseVerdict: () => LeaseVerdict
 }
 
 /** Call it before the informers start; only the leader runs the result. */
@@ -128,7 +129,8 @@ export function createMachineLifecycle(options: LifecycleOptions): MachineLifecy
     () => controller.enqueue(ROUND),
   )
   const schedulable = schedulableMachines({ machines, leases: options.leases, leaseMonitor, clock, intervalMs })
-  return { ...group('machine-lifecycle', [schedulable, controller, trigger]), schedulable }
+  const leaseVerdict = (): LeaseVerdict => leaseMonitor.verdict(clock.monotonicMs())
+  return { ...group('machine-lifecycle', [schedulable, controller, trigger]), schedulable, leaseVerdict }
 }
 
 const RETRY = { firstMs: 50, maxMs: 1_000 }

@@ -43,7 +43,7 @@ const PAUSE_FACTOR = 4
 
 /** Must be started by the leader. Its informers run only while it does. */
 export function createUpdates(options: UpdateOptions): Runnable {
-  const { client, machines, pods, log, clock = systemClock } = options
+  const { client, machines, pods, dnsNames, log, clock = systemClock } = options
   const policies = createInformer({ client, kind: UpdatePolicy, log })
   const ofServers = { namespace: 'default', labelSelector: SERVERS_SELECTOR }
   const slices = createInformer({ client, kind: EndpointSlice, ...ofServers, log })
@@ -61,7 +61,7 @@ export function createUpdates(options: UpdateOptions): Runnable {
     const now = clock.now()
     const isUpgrading = upgrades.list().some(({ status }) => status?.lockID !== undefined)
     const observed = { policies: policies.list(), machines: machines.list(), servers: listServers(), isUpgrading, now }
-    const { reports, changes, requeueAt } = plan({ ...observed, listPods })
+    const { reports, changes, requeueAt } = plan({ ...observed, listPods, dnsNames: dnsNames?.list() ?? [] })
     isWriting = reports.length + changes.length > 0
     restUntilMs = clock.monotonicMs() + PAUSE_FACTOR * (clock.monotonicMs() - begunMs)
     await forEachConcurrently(reports, WRITES_AT_ONCE, async (report) => {
@@ -88,7 +88,7 @@ export function createUpdates(options: UpdateOptions): Runnable {
     { subscribe: inputs.subscribe, isRelevant },
     { subscribe: machines.subscribe, isRelevant: () => isWriting },
   ]
-  const sources = [policies, slices, upgrades, ...ofMachines, ...ofPods]
+  const sources = [policies, slices, upgrades, ...ofMachines, ...ofPods, ...(dnsNames ? [dnsNames] : [])]
   const trigger = createTrigger('update trigger', sources, () => controller.enqueue(ROUND))
   const rebalancer = createRebalancer(options, policies.list)
   const rebalancing = [rebalancer, createTrigger('rebalance trigger', [policies], () => rebalancer.enqueue(ROUND))]

@@ -4,7 +4,6 @@ import { strategyOf } from '../../crds/update-policy/reboot-locks.ts'
 import { evaluateWindows } from '../../crds/update-policy/reboot-windows.ts'
 import { UPDATE_DEFAULTS, type UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { validatePolicySpec } from '../../crds/update-policy/update-policy-check.ts'
-import type { ListPods } from './drained-pods.ts'
 import { REBOOT_DEADLINE_MS, type RebootLockRules } from './reboot-lock.ts'
 
 export interface PolicyLimits extends RebootLockRules {
@@ -29,7 +28,10 @@ const PROBATION_MS = 24 * 60 * MINUTE_MS
 const BOOT_MS = 5 * MINUTE_MS
 const DOWNLOADS = 10
 
-export function resolveLimits(policy: Readonly<UpdatePolicy>, now: Date, listPods: ListPods): PolicyLimits {
+export function resolveLimits(
+  policy: Readonly<UpdatePolicy>,
+  { now, listPods, awaitsDns }: Pick<RebootLockRules, 'now' | 'listPods' | 'awaitsDns'>,
+): PolicyLimits {
   const { spec } = policy
   const { drain, healthGates = [], bootTries = UPDATE_DEFAULTS.bootTries } = spec
   const drainTimeoutMs = durationOr(drain?.timeout, DRAIN_MS)
@@ -44,6 +46,7 @@ export function resolveLimits(policy: Readonly<UpdatePolicy>, now: Date, listPod
     drains: strategyOf(policy) === 'coordinated',
     drainTimeoutMs,
     listPods: (spec.healthGates?.some(({ workloadsBack }) => workloadsBack) ?? true) ? listPods : () => [],
+    awaitsDns,
     forceOnDrainTimeout: drain?.onTimeout === 'force',
     updateTimeoutMs:
       drainTimeoutMs +

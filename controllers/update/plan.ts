@@ -2,10 +2,12 @@
  * Plans the reboot locks and the status of all policies. Pure and stateless, so any controller can continue a rollout.
  */
 import { isDeepStrictEqual } from 'node:util'
+import type { DNSName } from '../../crds/dns/dns-name.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { serversOf } from '../../lib/update/reboot-limiter.ts'
 import { assignMachines } from '../../lib/update/reboot-membership.ts'
+import { findDnsWait } from '../dns-names/departure.ts'
 import type { ListPods } from './drained-pods.ts'
 import { buildCleanupChange, type Change } from './machine-change.ts'
 import { CLOCK_SKEW_MS, POSTPONED_ANNOTATION, REBOOT_LOCK_ANNOTATION } from './reboot-lock.ts'
@@ -18,6 +20,7 @@ export interface Observed {
   /** The addresses of the running API servers. */
   readonly servers: ReadonlySet<string>
   readonly listPods?: ListPods
+  readonly dnsNames?: readonly Readonly<DNSName>[]
   /** Suspends the reboots of a new policy too, which does not have the upgrade's lock yet. */
   readonly isUpgrading?: boolean
   readonly now: Date
@@ -50,14 +53,19 @@ export function plan({
   machines,
   servers: addresses,
   listPods = () => [],
+  dnsNames = [],
   isUpgrading = false,
   now,
 }: Observed): Plan {
   const shares = assignMachines(policies, machines)
   const servers = serversOf(policies, machines, addresses)
+  const dns = { names: dnsNames, machines, now }
+  const awaitsDns = (machine: Readonly<Machine>): boolean => findDnsWait(machine, dns) !== undefined
+  const dnsRechecks = machines.flatMap((machine) => findDnsWait(machine, dns)?.recheckAt ?? [])
+  const fleet = { machines, servers, listPods, awaitsDns, isUpgrading, now }
   const rollouts = policies.flatMap((policy) => {
     const membership = shares.get(policy.metadata.name)
-    return membership ? planRollout(policy, membership, { machines, servers, listPods, isUpgrading, now }) : []
+    return membership ? planRollout(policy, membership, fleet) : []
   })
   const owned = new Set([...shares.values()].flatMap((share) => share.machines))
   return {
@@ -74,12 +82,12 @@ export function plan({
       ...rollouts.flatMap(({ changes }) => changes),
       ...machines.flatMap((machine) => (owned.has(machine) ? [] : (buildCleanupChange(machine) ?? []))),
     ],
-    requeueAt: nextTime(rollouts, now),
+    requeueAt: nextTime(rollouts, dnsRechecks, now),
   }
 }
 
 /** Returns the earliest future deadline. */
-function nextTime(rollouts: readonly Rollout[], now: Date): Date | undefined {
+function nextTime(rollouts: readonly Rollout[], others: readonly Date[], now: Date): Date | undefined {
   const times = rollouts.flatMap(({ limits, progress, locks, members }) => {
     const { windowState, drainTimeoutMs } = limits
     const ofMachines = members.flatMap(({ machine: { metadata, spec } }) => {
@@ -90,7 +98,7 @@ function nextTime(rollouts: readonly Rollout[], now: Date): Date | undefined {
     const ofWindows = inMs(windowState.isOpen ? windowState.closesAt : windowState.opensAt)
     return [ofWindows, inMs(progress?.requeueAt), ...ofMachines, ...lockDeadlines]
   })
-  const ahead = times.filter((ms) => ms > now.getTime())
+  const ahead = [...times, ...others.map(inMs)].filter((ms) => ms > now.getTime())
   return ahead.length === 0 ? undefined : new Date(Math.min(...ahead))
 }
 

@@ -57,6 +57,7 @@ interface Fleet {
   readonly machines: readonly Readonly<Machine>[]
   readonly servers: Servers
   readonly listPods: ListPods
+  readonly awaitsDns: PolicyLimits['awaitsDns']
   readonly isUpgrading: boolean
   readonly now: Date
 }
@@ -64,10 +65,10 @@ interface Fleet {
 export function planRollout(
   policy: Readonly<UpdatePolicy>,
   membership: Membership,
-  { machines: allMachines, servers, listPods, isUpgrading, now }: Fleet,
+  { machines: allMachines, servers, listPods, awaitsDns, isUpgrading, now }: Fleet,
 ): Rollout {
   const { machines } = membership
-  const limits = resolveLimits(policy, now, listPods)
+  const limits = resolveLimits(policy, { now, listPods, awaitsDns })
   const failures = failuresOf(policy, machines, limits)
   const direction = decideDirection(policy, machines.length, failures)
   const locks = evaluateLocks(policy, machines, direction, limits, servers)

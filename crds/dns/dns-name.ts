@@ -6,8 +6,11 @@ import { checkSubdomain } from '../kubernetes/shared/names.ts'
 
 /** The namespace of `spec.secretRef`. */
 export const DNS_SECRET_NAMESPACE = 'kube-system'
-/** Delays a deletion, by at most half a minute, until the fleet's TXT records are removed. The A records stay. */
+/** Delays a deletion for one attempt to remove the fleet's TXT records. The A records stay. */
 export const RELEASE_FINALIZER = 'flotilla.dev/release-dns-name'
+
+/** A reboot waits for one TTL, which must fit into the deadline of its lock. */
+export const MAX_TTL_SECONDS = 600
 
 /** The reasons of the Ready condition, which is True only with Published. */
 export type DNSNameReason =
@@ -28,7 +31,12 @@ const Spec = z.strictObject({
       key: z.string().min(1).describe('Entry of the Secret.'),
     })
     .describe('Location of the TSIG key or API token.'),
-  ttlSeconds: z.int().min(1).max(3600).default(60).describe('TTL of the records. A planned reboot waits this long.'),
+  ttlSeconds: z
+    .int()
+    .min(1)
+    .max(MAX_TTL_SECONDS)
+    .default(60)
+    .describe('TTL of the records. A planned reboot waits this long.'),
   private: z.boolean().optional().describe('If true, private addresses are published too.'),
   takeOverFrom: z.string().optional().describe('Set it to status.otherOwnerID to take the name from that fleet.'),
   syncRequest: z.string().optional().describe('Set it to a new value to have the key and the records checked at once.'),
@@ -44,7 +52,7 @@ const Status = z.strictObject({
   observedGeneration: z.int().optional().describe('Generation of the spec that this status refers to.'),
   addresses: z.array(z.string()).optional().describe("The fleet's A records, as last read back from the provider."),
   withdrawn: z.array(Withdrawal).optional().describe('Addresses of machines that are no longer published.'),
-  ownerID: z.string().optional().describe("ID in the name's TXT record. A restored fleet gets a new one."),
+  ownerID: z.string().optional().describe('ID in the TXT record _flotilla.NAME. A restored fleet gets a new one.'),
   otherOwnerID: z.string().optional().describe('ID in the TXT record, if another fleet owns the name.'),
   conditions: Conditions.optional().describe('Ready is True if the records were read back and are as intended.'),
 })

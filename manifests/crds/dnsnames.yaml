@@ -90,7 +90,7 @@ spec:
                   description: TTL of the records. A planned reboot waits this long.
                   type: integer
                   minimum: 1
-                  maximum: 3600
+                  maximum: 600
                   format: int32
                 private:
                   description: If true, private addresses are published too.
@@ -139,7 +139,7 @@ spec:
                       - cachedUntil
                       - planned
                 ownerID:
-                  description: ID in the name's TXT record. A restored fleet gets a new one.
+                  description: ID in the TXT record _flotilla.NAME. A restored fleet gets a new one.
                   type: string
                 otherOwnerID:
                   description: ID in the TXT record, if another fleet owns the name.

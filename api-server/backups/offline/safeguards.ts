@@ -5,6 +5,7 @@
 
 import { BackupRepository, REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
 import { isFinished as isBackupFinished, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
+import { DNSName } from '../../../crds/dns/dns-name.ts'
 import { EndpointSlice, PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { withoutDrain } from '../../../crds/machine/drain.ts'
@@ -60,6 +61,7 @@ export class Safeguards {
     if (item.key.startsWith(kindPrefix(DataCopy))) return edit(item, this.#cancelDiscard)
     if (item.key.startsWith(kindPrefix(Upgrade))) return edit(item, this.#cancelUpgrade)
     if (item.key.startsWith(kindPrefix(Machine))) return edit(item, this.#cancelDrainRequest)
+    if (item.key.startsWith(kindPrefix(DNSName))) return edit(item, this.#disownName)
     if (item.key.startsWith(SERVER_SLICES_PREFIX)) return edit(item, this.#forgetServers)
     return item
   }
@@ -67,6 +69,12 @@ export class Safeguards {
   /** Clients and controllers would fail over to the original fleet, which accepts their certificates. */
   readonly #forgetServers = (slice: EndpointSlice): void => {
     if (isServerSlice(slice.metadata)) slice.endpoints = []
+  }
+
+  /** The original fleet may still serve the name, so this one has to take it over explicitly. */
+  readonly #disownName = (name: DNSName): void => {
+    name.spec.takeOverFrom = undefined
+    name.status = { otherOwnerID: name.status?.ownerID ?? 'unknown' }
   }
 
   readonly #makeReadOnly = ({ spec }: BackupRepository): void => {

@@ -1,5 +1,7 @@
 /** The health of machines. */
 
+import { findDnsWait } from '../../../controllers/dns-names/departure.ts'
+import { DNSName } from '../../../crds/dns/dns-name.ts'
 import { DataCopy, Machine, Pod, Subnet, Unit, UpdatePolicy } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
@@ -156,6 +158,15 @@ export function isAnyMachineDown(view: View): boolean {
   return view.memoize('any machine down', () => !view.list<Machine>(Machine).every(isMachineReady))
 }
 
+/** A removal reports its wait in its own status. */
+function describeDnsWait(machine: Readonly<Machine>, view: View): string[] {
+  if (view.query === undefined || machine.spec?.drain?.remove || isRebooting(machine, view)) return []
+  const names = view.list<DNSName>(DNSName)
+  if (names.length === 0) return []
+  const wait = findDnsWait(machine, { names, machines: view.list<Machine>(Machine), now: new Date() })
+  return wait ? [`its reboot is ${wait.message}`] : []
+}
+
 export async function assessMachine(machine: Readonly<Machine>, view: View): Promise<Assessment> {
   const { name } = machine.metadata
   const bound = async <T>(kind: typeof Unit | typeof Pod) =>
@@ -167,7 +178,7 @@ export async function assessMachine(machine: Readonly<Machine>, view: View): Pro
   const volumes = isInService || !view.canList(DataCopy) ? [] : await describeVolumesOn(name, view)
   // The lease of a machine that is down shows its last report.
   const peers = view.query && isMachineReady(machine) ? describePeers(name, view.list<Subnet>(Subnet)) : []
-  const because = [...explanation.because, ...volumes, ...peers]
+  const because = [...explanation.because, ...describeDnsWait(machine, view), ...volumes, ...peers]
   const rescues = view.query && findDiskFailure(machine) ? await listDataRemedies(name, view) : []
   const next = [...rescues, ...explanation.next]
   return explainDrain(machine, toAssessment(machine, { ...explanation, because, next }, checkMachine(machine, view)))

@@ -119,7 +119,7 @@ function readRequestState(machine: Readonly<Machine>, isStopping: boolean): Drai
       // The condition becomes True before the request has confirmed that no data is left.
       return drain?.outcome === 'draining' ? drain : { outcome: 'draining', message }
     case 'Removing': {
-      const canTakeLong = machine.metadata.deletionTimestamp || machine.spec?.drain?.etcdMember
+      const canTakeLong = message.startsWith('waiting') || machine.spec?.drain?.etcdMember
       return { outcome: 'removing', message, line: drain?.line, detail: canTakeLong ? message : undefined }
     }
     case 'Succeeded':

@@ -3,6 +3,8 @@
  * members. It owns `status.drain` and the VolumeTransfers that it creates, and keeps no state, so any leader can
  * continue a request.
  */
+
+import type { DNSName } from '../../../crds/dns/dns-name.ts'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
@@ -24,6 +26,7 @@ import { createController, createTrigger, DONE, type Reconcile } from '../../../
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { homeOfUnit } from '../../../lib/data-copies/movable.ts'
 import { readMembers } from '../../../lib/server-api/member-requests.ts'
+import { findDnsWait } from '../../dns-names/departure.ts'
 import type { VolumeTransfersOptions } from '../../volume-transfer/index.ts'
 import { apply, REMOVED_MACHINE } from './apply.ts'
 import { plan } from './plan.ts'
@@ -32,6 +35,7 @@ import type { Observed, ObservedEtcd, ObservedImages } from './steps.ts'
 export interface DrainRequestsOptions extends VolumeTransfersOptions {
   readonly client: ApiClient
   readonly leases: Informer<Lease>
+  readonly dnsNames: Pick<Informer<DNSName>, 'list'>
 }
 
 /** For transfers and replicas, while a request is active. */
@@ -103,6 +107,7 @@ async function observe(
     residentUnits: units.inGroup(homeOfUnit, name),
     etcd: activeRequest(machine)?.etcdMember ? await observeEtcd(client, signal) : undefined,
     images: await observeImages(machine, options, signal),
+    dnsWait: findDnsWait(machine, { names: options.dnsNames.list(), machines: machines.list(), now: new Date() }),
     getClaim: (namespace, claim) => claims.get(`${namespace}/${claim}`),
     getVolume: (volume) => volumes.get(volume),
     listVolumesOn: (host) => volumes.inGroup(directoryMachine, host),

@@ -24,6 +24,7 @@ const STEPS: readonly Step[] = [
   removeUnreachableMember,
   drain,
   awaitImageCopies,
+  awaitDns,
   removeMember,
   deleteMachine,
 ]
@@ -85,6 +86,10 @@ function awaitImageCopies(_: DrainRequest, { machine, images: observed }: Observ
     (image) => image.spec.copies > 0 && others.some((other) => canReceiveCopy(other, image.spec)),
   )
   return awaited && { phase: 'Draining', message: `copying the image ${awaited.spec.reference} to another machine` }
+}
+
+function awaitDns({ remove }: DrainRequest, { dnsWait }: Observed): Incomplete | undefined {
+  return remove && dnsWait ? { phase: 'Removing', message: dnsWait.message } : undefined
 }
 
 function deleteMachine({ remove }: DrainRequest, { machine, now }: Observed): Incomplete | undefined {

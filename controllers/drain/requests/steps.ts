@@ -7,6 +7,7 @@ import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
 import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
+import type { DnsWait } from '../../dns-names/departure.ts'
 
 export interface ObservedEtcd {
   readonly members: readonly MemberReport[]
@@ -32,6 +33,8 @@ export interface Observed {
   readonly etcd?: ObservedEtcd | undefined
   /** Only for the removal of a machine that stores loaded images. */
   readonly images?: ObservedImages | undefined
+  /** Set while clients may still resolve a DNSName to the machine. */
+  readonly dnsWait?: DnsWait | undefined
   readonly getClaim: (namespace: string, name: string) => Readonly<PersistentVolumeClaim> | undefined
   readonly getVolume: (name: string) => Readonly<PersistentVolume> | undefined
   readonly listVolumesOn: (machine: string) => readonly Readonly<PersistentVolume>[]

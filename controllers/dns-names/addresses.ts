@@ -1,0 +1,112 @@
+/** Chooses the addresses that a DNSName publishes. Pure. */
+import type { DNSName } from '../../crds/dns/dns-name.ts'
+import { activeRequest } from '../../crds/machine/drain-request.ts'
+import type { Machine } from '../../crds/machine/machine.ts'
+import { publicAddressOf } from '../../crds/machine/public-address.ts'
+import { isPublicAddress } from '../../crds/subnet/ipv4-range.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { INGRESS_READY } from '../../lib/ingress/class.ts'
+import { FIREWALL_BLOCKED, isExcluded } from '../../lib/ingress/machines.ts'
+import { isMachineReady } from '../../lib/workloads/machine-state.ts'
+import { canForward } from '../load-balancer/plan.ts'
+import { isMarkedUnknown, type LeaseVerdict } from '../machine-lifecycle/plan.ts'
+import { REBOOT_LOCK_ANNOTATION } from '../update/reboot-lock.ts'
+
+/** How long the proxy of a withdrawn address must be healthy before the address is published again. */
+const STABLE_MS = { afterFailure: 120_000, afterPlannedAbsence: 10_000 }
+
+export interface Fleet {
+  readonly machines: readonly Readonly<Machine>[]
+  readonly verdict: LeaseVerdict
+  /** How long the machine's `ProxyState` has been unchanged. */
+  readonly stableForMs: (machine: string) => number
+}
+
+export interface ProxyState {
+  readonly machine: string
+  readonly address: string | undefined
+  /** An `impaired` proxy runs, but is firewalled or cannot reach other machines. None runs without an Ingress. */
+  readonly health: 'healthy' | 'impaired' | 'not running' | 'excluded' | 'failed'
+  /** The machine is about to reboot or to be removed. */
+  readonly isLeaving: boolean
+}
+
+export function readProxyState(machine: Readonly<Machine>): ProxyState {
+  return {
+    machine: machine.metadata.name,
+    address: publicAddressOf(machine),
+    health: readHealth(machine),
+    isLeaving: isLeaving(machine),
+  }
+}
+
+function readHealth(machine: Readonly<Machine>): ProxyState['health'] {
+  if (isExcluded(machine)) return 'excluded'
+  if (!isMachineReady(machine)) return 'failed'
+  const proxy = findCondition(machine.status?.conditions, INGRESS_READY)
+  if (proxy === undefined) return 'not running'
+  if (proxy.status !== 'True') return 'failed'
+  return proxy.reason === FIREWALL_BLOCKED || !canForward(machine) ? 'impaired' : 'healthy'
+}
+
+function isLeaving(machine: Readonly<Machine>): boolean {
+  const { metadata, spec, status } = machine
+  if (activeRequest(machine)?.remove || metadata.deletionTimestamp) return true
+  if (metadata.annotations?.[REBOOT_LOCK_ANNOTATION] === undefined) return false
+  const lockedBoot = spec?.desiredUpdate?.bootID
+  const hasRebooted = lockedBoot !== undefined && lockedBoot !== status?.bootID
+  // A release that fails its trial reboots again without waiting.
+  return !hasRebooted || status?.update?.phase === 'Trial' || status?.update?.phase === 'RollingBack'
+}
+
+export function isPublishable({ spec }: Readonly<DNSName>, { address }: ProxyState): boolean {
+  return address !== undefined && (spec.private === true || isPublicAddress(address))
+}
+
+/** The best proxies that the name may point to, including those that are leaving. */
+export function listUsableProxies(name: Readonly<DNSName>, machines: Fleet['machines']): ProxyState[] {
+  const proxies = machines.map(readProxyState).filter((proxy) => isPublishable(name, proxy))
+  const withHealth = (wanted: ProxyState['health']): ProxyState[] => proxies.filter(({ health }) => health === wanted)
+  const isIngressInUse = machines
+    .filter(isMachineReady)
+    .some(({ status }) => findCondition(status?.conditions, INGRESS_READY) !== undefined)
+  // The name must resolve before the first Ingress can get its certificate.
+  return isIngressInUse ? firstNonEmpty(withHealth('healthy'), withHealth('impaired')) : withHealth('not running')
+}
+
+export interface Choice {
+  /** Sorted. Empty if no proxy is usable, in which case the records must be left alone. */
+  readonly addresses: readonly string[]
+  /** The choice may change with time alone. */
+  readonly isProvisional: boolean
+}
+
+export function chooseAddresses(name: Readonly<DNSName>, published: readonly string[], fleet: Fleet): Choice {
+  const usable = listUsableProxies(name, fleet.machines)
+  if (usable.length === 0) return { addresses: [], isProvisional: false }
+  const isPublished = ({ address = '' }: ProxyState): boolean => published.includes(address)
+  const staying = usable.filter((proxy) => !proxy.isLeaving)
+  const stable = staying.filter((proxy) => isPublished(proxy) || isStable(name, proxy, fleet))
+  const chosen = firstNonEmpty(stable, staying, usable.filter(isPublished), usable)
+  const wanted = new Set(chosen.flatMap(({ address }) => address ?? []))
+  const kept = published.filter((address) => !wanted.has(address) && isInDoubt(address, fleet))
+  return { addresses: [...wanted, ...kept].sort(), isProvisional: kept.length > 0 || stable.length < staying.length }
+}
+
+function isStable({ status }: Readonly<DNSName>, proxy: ProxyState, { stableForMs }: Fleet): boolean {
+  const withdrawal = status?.withdrawn?.find(({ address }) => address === proxy.address)
+  if (withdrawal === undefined) return true
+  return stableForMs(proxy.machine) >= (withdrawal.planned ? STABLE_MS.afterPlannedAbsence : STABLE_MS.afterFailure)
+}
+
+/** After an outage of the control plane, a machine that is marked as lost gets another lease in which to report. */
+function isInDoubt(address: string, { machines, verdict }: Fleet): boolean {
+  if (!verdict.isReliable) return true
+  return machines
+    .filter((machine) => publicAddressOf(machine) === address)
+    .some((machine) => isMarkedUnknown(machine) && !verdict.expired.has(machine.metadata.name))
+}
+
+function firstNonEmpty<T>(...lists: readonly T[][]): T[] {
+  return lists.find((list) => list.length > 0) ?? []
+}

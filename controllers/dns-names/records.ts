@@ -1,0 +1,47 @@
+/**
+ * The records of a maintained name. TXT records mark its owner and each address that the owner has published, so that
+ * the address is recognized even after its machine, or the whole fleet, is gone.
+ */
+import type { DnsRecord, ListedRecord, Provider } from '../../lib/dns/provider.ts'
+
+const OWNER_PREFIX = 'flotilla-owner='
+const ADDRESS_PREFIX = 'flotilla-address='
+
+export interface Records {
+  readonly a: readonly ListedRecord[]
+  readonly aaaa: readonly string[]
+  readonly cname: readonly string[]
+  /** More than one during a takeover. */
+  readonly owners: readonly string[]
+  readonly markedAddresses: readonly string[]
+}
+
+/** A name of their own, because TXT records at the host name would share their TTL with others, such as SPF. */
+function markerName(host: string): string {
+  return host.startsWith('*.') ? `_flotilla-wildcard.${host.slice(2)}` : `_flotilla.${host}`
+}
+
+export function addressRecord(host: string, address: string): DnsRecord {
+  return { name: host, type: 'A', value: address }
+}
+
+export function markerRecords(host: string, owners: readonly string[], addresses: readonly string[]): DnsRecord[] {
+  const values = [...addresses.map((address) => ADDRESS_PREFIX + address), ...owners.map((id) => OWNER_PREFIX + id)]
+  return values.map((value) => ({ name: markerName(host), type: 'TXT', value }))
+}
+
+export async function readRecords(provider: Provider, host: string): Promise<Records> {
+  const [a, aaaa, cname, markers] = await Promise.all([
+    provider.list(host, 'A'),
+    provider.list(host, 'AAAA').then(sortedValues),
+    provider.list(host, 'CNAME').then(sortedValues),
+    provider.list(markerName(host), 'TXT').then(sortedValues),
+  ])
+  const withPrefix = (prefix: string): string[] =>
+    markers.filter((value) => value.startsWith(prefix)).map((value) => value.slice(prefix.length))
+  return { a, aaaa, cname, owners: withPrefix(OWNER_PREFIX), markedAddresses: withPrefix(ADDRESS_PREFIX) }
+}
+
+export function sortedValues(records: readonly ListedRecord[]): string[] {
+  return records.map(({ value }) => value).sort()
+}

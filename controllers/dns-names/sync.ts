@@ -1,0 +1,123 @@
+/** Brings the records of one DNSName up to date at its provider, and releases a name that is being deleted. */
+import { randomUUID } from 'node:crypto'
+import { DNS_SECRET_NAMESPACE, DNSName, RELEASE_FINALIZER } from '../../crds/dns/dns-name.ts'
+import { Secret } from '../../crds/kubernetes/index.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import type { EventRecorder } from '../../lib/controller/events.ts'
+import { openProvider } from '../../lib/dns/open.ts'
+import type { Provider } from '../../lib/dns/provider.ts'
+import { sameJson } from '../../lib/encoding/same-json.ts'
+import type { Clock } from '../../lib/time/clock.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
+import type { Fleet } from './addresses.ts'
+import { type Outcome, plan } from './plan.ts'
+import { markerRecords, readRecords } from './records.ts'
+import { buildStatus } from './status.ts'
+
+export interface SyncDeps {
+  readonly client: Pick<ApiClient, 'get' | 'patch' | 'update'>
+  readonly events: Pick<EventRecorder, 'record'>
+  readonly clock: Clock
+  readonly observeFleet: () => Fleet
+}
+
+export const PROVIDER_TIMEOUT_MS = 45_000
+const RELEASE_TIMEOUT_MS = 20_000
+/** One update adds, and the next one removes. */
+const MAX_UPDATES = 2
+
+/** Resolves with the provider's error, if any, which is also reported in the status. Rejects if the API fails. */
+export async function syncName(deps: SyncDeps, stored: DNSName, signal: AbortSignal): Promise<unknown> {
+  const { client, clock, observeFleet } = deps
+  const ownerID = stored.status?.ownerID ?? randomUUID()
+  const name = await prepare(deps, stored, ownerID, signal)
+  const key = await readKey(deps, name, signal)
+  let failure: unknown
+  const outcome = await withDeadline(signal, scaledTimeout(PROVIDER_TIMEOUT_MS), async (limited) =>
+    converge(await open(name, key, limited), name, ownerID, observeFleet),
+  ).catch((error: unknown): Outcome => {
+    signal.throwIfAborted()
+    failure = error
+    const { addresses = [], otherOwnerID } = name.status ?? {}
+    return { reason: 'ProviderFailed', message: errorMessage(error), addresses, otherOwnerID }
+  })
+  const status = buildStatus(name, outcome, observeFleet(), clock.now())
+  if (!sameJson(status, name.status)) {
+    await client.update(DNSName, { ...name, status }, { subresource: 'status', signal })
+    const type = outcome.reason === 'Published' ? 'Normal' : 'Warning'
+    deps.events.record(name, { type, reason: outcome.reason, message: outcome.message })
+  }
+  return failure
+}
+
+/** Stores the finalizer and the ID before any record depends on them. */
+async function prepare(deps: SyncDeps, stored: DNSName, ownerID: string, signal: AbortSignal): Promise<DNSName> {
+  const { finalizers = [] } = stored.metadata
+  const name = finalizers.includes(RELEASE_FINALIZER)
+    ? stored
+    : await setFinalizers(deps, stored, [...finalizers, RELEASE_FINALIZER], signal)
+  if (name.status?.ownerID === ownerID) return name
+  const status = { ...name.status, ownerID }
+  return await deps.client.update(DNSName, { ...name, status }, { subresource: 'status', signal })
+}
+
+async function converge(provider: Provider, name: DNSName, ownerID: string, observe: () => Fleet): Promise<Outcome> {
+  const { metadata, status } = name
+  const hasFailed = findCondition(status?.conditions, 'Ready')?.reason === 'ProviderFailed'
+  // A key that cannot write must be noticed before a machine fails.
+  if (hasFailed || status?.observedGeneration !== metadata.generation) await provider.checkAccess(metadata.name)
+  let records = await readRecords(provider, metadata.name)
+  const fleet = observe()
+  for (let updates = 0; ; updates++) {
+    const { update, ...outcome } = plan({ name, ownerID, records, fleet })
+    if (update === undefined) return outcome
+    if (updates === MAX_UPDATES)
+      throw new Error(`${name.spec.server} accepted the update, but returns other records or another TTL`)
+    await provider.update(update)
+    records = await readRecords(provider, metadata.name)
+  }
+}
+
+/** Removes the fleet's TXT records and keeps the A records. A failing provider does not block the deletion. */
+export async function releaseName(deps: SyncDeps, name: DNSName, signal: AbortSignal): Promise<void> {
+  const { name: host, finalizers = [] } = name.metadata
+  if (!finalizers.includes(RELEASE_FINALIZER)) return
+  const key = await readKey(deps, name, signal)
+  try {
+    await withDeadline(signal, RELEASE_TIMEOUT_MS, async (limited) => {
+      const provider = await open(name, key, limited)
+      const { owners, markedAddresses } = await readRecords(provider, host)
+      const isSoleOwner = owners.length === 1 && owners[0] === name.status?.ownerID
+      if (isSoleOwner) await provider.update({ remove: markerRecords(host, owners, markedAddresses) })
+    })
+  } catch (error) {
+    signal.throwIfAborted()
+    const message = `its TXT records may remain, so adding it again may require --take-over: ${errorMessage(error)}`
+    deps.events.record(name, { type: 'Warning', reason: 'ReleaseFailed', message })
+  }
+  const others = finalizers.filter((finalizer) => finalizer !== RELEASE_FINALIZER)
+  await setFinalizers(deps, name, others, signal)
+}
+
+function setFinalizers(deps: SyncDeps, name: DNSName, finalizers: string[], signal: AbortSignal): Promise<DNSName> {
+  const body = { metadata: { resourceVersion: name.metadata.resourceVersion, finalizers } }
+  return deps.client.patch(DNSName, name.metadata.name, { type: 'merge', body, signal })
+}
+
+async function readKey({ client }: SyncDeps, { spec }: DNSName, signal: AbortSignal): Promise<string | undefined> {
+  const { name, key } = spec.secretRef
+  const secret = await client.get(Secret, name, { namespace: DNS_SECRET_NAMESPACE, signal }).catch(ignoreApiError(404))
+  const base64 = secret?.data?.[key]
+  return typeof base64 === 'string' ? Buffer.from(base64, 'base64').toString() : undefined
+}
+
+async function open({ metadata, spec }: DNSName, key: string | undefined, signal: AbortSignal): Promise<Provider> {
+  const { zone = metadata.name, provider, server, secretRef } = spec
+  if (key !== undefined) return await openProvider({ name: zone, provider, server }, key, signal)
+  const problem = `Secret ${DNS_SECRET_NAMESPACE}/${secretRef.name} has no entry ${secretRef.key}`
+  throw new Error(`${problem}; run "flotilla ingress dns add" again with --key-file`)
+}
