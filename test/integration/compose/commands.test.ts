@@ -105,7 +105,7 @@ step('run hides its arguments, and leaves nothing behind after Ctrl-C or a faile
   assert.is((await running.interrupt()).code, 130)
   assert.match((await expect(127, 'run web no-such-program')).stderr, 'not found')
   assert.match((await expect(127, 'run -d web /no/such/program')).stderr, 'no such file')
-  assert.match((await expect(126, 'run web /etc/passwd')).stderr, 'permission denied')
+  assert.match((await expect(126, 'run web /etc/hosts')).stderr, 'permission denied')
   assert.equal(await listOneOffs(), [])
 })
 
