@@ -138,7 +138,11 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     namespace: EVENT_NAMESPACE,
     cached: () => leaderLease.list()[0],
     timing: leaderTiming(options.leaseDurationMs),
-    lead: () => createLeaderControllers(shared, workloads, lifecycle),
+    lead: () => {
+      // The watches may be connected to the previous leader's dead host, which TCP keepalive takes 15 s to detect.
+      if (servers && servers.list.inOrder().length > 1) client.reconnect()
+      return createLeaderControllers(shared, workloads, lifecycle)
+    },
   })
   const leaderClient = gatedClient(client, (signal, call) => load.track(election.whileLeading(signal, call)))
   const shared = { ...options, client: leaderClient, machines, units, leases, dnsNames, events, load }
