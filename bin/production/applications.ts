@@ -4,6 +4,7 @@ import { hasDurableState } from '../../crds/backup/state-directories.ts'
 import type { DaemonSet, Deployment, Pod, StatefulSet, Unit } from '../../crds/index.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { podLevelResources } from '../../crds/kubernetes/pod/pod-resources.ts'
+import { declaresReplicas } from '../../crds/kubernetes/replicated-claims.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { isGlobal, isParent, parentUid } from '../../crds/unit/unit-set.ts'
 import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
@@ -32,12 +33,15 @@ export interface Application {
   readonly members: readonly { readonly ref: string; readonly machine: string | undefined }[]
   /** The Services that select it. */
   readonly services: Facts['services']
+  readonly images: readonly string[]
   readonly missingRequests: readonly string[]
   readonly hasProbe: boolean
   /** Without such a rule, the scheduler places its replicas by load alone. */
   readonly spreadsOverMachines: boolean
   /** A second replica would not share the data, or would corrupt it. */
   readonly hasData: boolean
+  /** Whether it declares that each member holds a copy of the same data. */
+  readonly replicatesData: boolean
   /** Whether a failover would start it without its data. */
   readonly mayLeaveState: boolean
   readonly isExclusive: boolean
@@ -86,12 +90,14 @@ function describeWorkload(
     isScalable: kind !== 'DaemonSet',
     members: pods.map((pod) => ({ ref: formatRef({ kind: 'Pod', ...pod.metadata }), machine: pod.spec.nodeName })),
     services: findServices(namespace, labels, facts),
+    images: template.spec.containers.flatMap(({ image }) => image ?? []),
     missingRequests: RESOURCES.filter((resource) => !isRequested(resource)),
     hasProbe: template.spec.containers.some(({ readinessProbe }) => readinessProbe),
     hasData:
       kind === 'StatefulSet' ||
       writableVolumes(template).some((volume) => volume.persistentVolumeClaim ?? volume.hostPath),
     spreadsOverMachines: hasMachineRule(template.spec.topologySpreadConstraints),
+    replicatesData: kind === 'StatefulSet' && declaresReplicas({ metadata }),
     mayLeaveState: false,
     isExclusive: false,
     isPinned: Boolean(template.spec.nodeName ?? template.spec.nodeSelector?.['kubernetes.io/hostname']),
@@ -119,9 +125,11 @@ function describeUnit(unit: Readonly<Unit>, facts: ApplicationFacts): Applicatio
       machine: each.spec.machineName,
     })),
     services: findServices(UNITS_NAMESPACE, labels, facts),
+    images: [],
     missingRequests: RESOURCES.filter((resource) => spec.resources?.requests?.[resource] === undefined),
     hasProbe: spec.readinessProbe !== undefined,
     hasData: instances.some(hasDurableState),
+    replicatesData: false,
     mayLeaveState: mayLeaveState(unit),
     spreadsOverMachines: hasMachineRule(spec.placement?.spread),
     isExclusive: spec.failover === 'exclusive',

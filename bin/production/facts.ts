@@ -1,8 +1,10 @@
 /** What the items of the checklist are judged by. */
 import type { StoredToken } from '../../crds/access/bootstrap-token.ts'
+import type { DNSName } from '../../crds/dns/dns-name.ts'
 import * as kinds from '../../crds/index.ts'
 import type { ObjectOf } from '../../crds/kind/kind.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
+import { IngressClass } from '../../crds/kubernetes/network.ts'
 import { NotificationReceiver } from '../../crds/notification/receiver.ts'
 import type { Assessment } from '../../lib/diagnosis/report.ts'
 import type { MemberReport } from '../../lib/server-api/control-plane.ts'
@@ -24,6 +26,7 @@ export const LISTED_KINDS = {
   statefulSets: kinds.StatefulSet,
   daemonSets: kinds.DaemonSet,
   services: kinds.Service,
+  ingressClasses: IngressClass,
   autoscalers: HorizontalPodAutoscaler,
   budgets: kinds.PodDisruptionBudget,
   volumes: kinds.PersistentVolume,
@@ -44,6 +47,11 @@ export const LISTED_KINDS = {
 
 type Lists = { readonly [Name in keyof typeof LISTED_KINDS]: readonly ObjectOf<(typeof LISTED_KINDS)[Name]>[] }
 
+export interface Site {
+  readonly addresses: readonly string[]
+  readonly maintainedBy: DNSName | undefined
+}
+
 export interface Facts extends Lists {
   readonly now: Date
   readonly hosts: ObservedByName<Host>
@@ -56,8 +64,8 @@ export interface Facts extends Lists {
   readonly clocks: Assessment
   /** The simulated loss of each machine. */
   readonly machineLosses: SimulationReport
-  /** The addresses of each Ingress host name, as the workstation resolves it. */
-  readonly siteAddresses: ObservedByName<readonly string[]>
+  /** Each Ingress host name, as the workstation resolves it. */
+  readonly sites: ObservedByName<Site>
   readonly legacyClients: { readonly isDenied: boolean }
   readonly joinTokens: readonly StoredToken[]
   /** The names of the receivers' Secrets that have a heartbeat URL. */

@@ -1,6 +1,7 @@
 /** Reads the facts. Changes nothing, and a fact that cannot be read does not affect the others. */
 import { lookup } from 'node:dns/promises'
 import { readTokenSecret, TOKEN_TYPE } from '../../crds/access/bootstrap-token.ts'
+import { DNSName } from '../../crds/dns/dns-name.ts'
 import { Lease, Machine, Secret } from '../../crds/index.ts'
 import type { Kind, ObjectOf } from '../../crds/kind/kind.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
@@ -28,8 +29,10 @@ import {
   type Observations,
   type Observed,
   type ObservedByName,
+  type Site,
 } from './facts.ts'
 import { inspectHost, inspectRunningDocker } from './hosts.ts'
+import { findMaintainedName } from './maintained-names.ts'
 
 type ListName = keyof typeof LISTED_KINDS
 type Readers = { readonly [Name in Exclude<FactName, ListName>]: (session: Session) => Promise<Facts[Name]> }
@@ -41,7 +44,7 @@ const READERS: Readers = {
   now: async () => new Date(),
   hosts: (session) => inspectMachines(session, inspectHost),
   dockerDaemons: (session) => inspectMachines(session, inspectRunningDocker),
-  siteAddresses: resolveSites,
+  sites: resolveSites,
   async announcedServers(session) {
     const leases = await list(session, Lease, { namespace: 'kube-system' })
     return leases.filter(({ metadata }) => metadata.name.startsWith('flotilla-server-')).length
@@ -130,10 +133,14 @@ async function inspectMachines<T>(
 }
 
 /** The system's resolver applies its own timeout. */
-async function resolveSites(session: Session): Promise<Facts['siteAddresses']> {
+async function resolveSites(session: Session): Promise<Facts['sites']> {
   const rules = (await list(session, Ingress)).flatMap(({ spec }) => spec?.rules ?? [])
   const names = rules.flatMap(({ host }) => (host && !host.startsWith('*') ? host : []))
-  const resolve = async (name: string): Promise<string[]> =>
-    (await lookup(name, { all: true })).map(({ address }) => address)
+  // A server that does not have the kind maintains no names.
+  const maintained = (await list(session, DNSName).catch(ignoreApiError(404))) ?? []
+  const resolve = async (name: string): Promise<Site> => ({
+    addresses: (await lookup(name, { all: true })).map(({ address }) => address),
+    maintainedBy: await findMaintainedName(name, maintained),
+  })
   return observeEach(names, resolve, session.signal)
 }

@@ -7,6 +7,7 @@ import { budgetSelects } from '../../../lib/workloads/disruption.ts'
 import { mayLeaveState } from '../../../lib/workloads/unit-failover.ts'
 import { shellWord } from '../../install/remote/scripts.ts'
 import { APPLICATION_FACTS, type Application, type ApplicationFacts, listApplications } from '../applications.ts'
+import { suggestReplication } from '../databases.ts'
 import type { Facts } from '../facts.ts'
 import { about, defineItem, exempt, type Finding, failed, type Item, unknown } from '../item.ts'
 
@@ -66,6 +67,7 @@ function judgeReplicas(
   autoscalers: Facts['autoscalers'],
 ): Finding | undefined {
   const { object, namespace, services } = application
+  if (application.replicatesData) return judgeReplicatedData(application)
   if (services.length === 0) return undefined
   const autoscaler = autoscalers.find(
     ({ metadata, spec: { scaleTargetRef: target } }) =>
@@ -78,7 +80,8 @@ function judgeReplicas(
   const peers = all.filter((other) => services.every((service) => other.services.includes(service)))
   const placements = peers.flatMap(({ members }) => members.flatMap(({ machine }) => machine || []))
   if (new Set(placements).size > 1) return undefined
-  if (application.isPinned) return exempt('pinned to a machine, and down whenever that machine is')
+  if (application.isPinned)
+    return exemptWithAdvice('pinned to a machine, and down whenever that machine is', application)
   if (application.replicas === 1) return judgeSingleReplica(application)
   if (placements.length < 2)
     return failed('fewer than two replicas are scheduled', `flotilla why ${shellWord(formatRef(object))}`)
@@ -91,6 +94,25 @@ function judgeReplicas(
   )
 }
 
+/** Two members on one machine are lost together, which costs a set of three its quorum. */
+function judgeReplicatedData(application: Application): Finding | undefined {
+  if (application.replicas === 1) return failed('only one member', setCommand('replicas', application, '3'))
+  const placements = application.members.flatMap(({ machine }) => machine || [])
+  if (placements.length < 2)
+    return failed('fewer than two members are scheduled', `flotilla why ${shellWord(formatRef(application.object))}`)
+  const crowded = placements.find((machine) => {
+    const count = placements.filter((other) => other === machine).length
+    return count > 1 && count >= placements.length / 2
+  })
+  if (crowded === undefined) return undefined
+  return failed(`at least half of the members are on ${crowded}`, 'flotilla volume move VOLUME --to MACHINE')
+}
+
+function exemptWithAdvice(message: string, application: Application): Finding {
+  const advice = suggestReplication(application)
+  return exempt(advice ? `${message}; ${advice}` : message)
+}
+
 function scaleUpCommands(application: Application): string[] {
   const scale = setCommand('replicas', application, '2')
   return application.spreadsOverMachines ? [scale] : [setCommand('spread', application), scale]
@@ -99,7 +121,10 @@ function scaleUpCommands(application: Application): string[] {
 function judgeSingleReplica(application: Application): Finding {
   if (application.mayLeaveState) return reportUnprotectedState(formatRef(application.object))
   if (application.hasData)
-    return exempt('one replica with its own data, which is unavailable while its machine is down')
+    return exemptWithAdvice(
+      'one replica with its own data, which is unavailable while its machine is down',
+      application,
+    )
   if (application.isExclusive) return exempt('an exclusive unit, which restarts on another machine')
   if (application.isScalable) return failed('only one replica', ...scaleUpCommands(application))
   return failed(

@@ -1,12 +1,12 @@
 /** The items about surviving the loss of a host. */
-import { isIPv4 } from 'node:net'
 import { CONTROL_PLANE, formatRef } from '../../../lib/diagnosis/report.ts'
 import { countTolerableFailures, displayName, isVoter } from '../../../lib/server-api/membership.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { Impact } from '../../../lib/workloads/simulation.ts'
 import { APPLICATION_FACTS, type Application, listApplications } from '../applications.ts'
-import { ADD_MACHINE, about, defineItem, type Finding, failed, type Item, judgeEach, unknown } from '../item.ts'
+import { ADD_MACHINE, about, defineItem, type Finding, failed, type Item, unknown } from '../item.ts'
+import { dns } from './dns.ts'
 
 const WANTED_SERVERS = 3
 const MAX_NAMED = 3
@@ -79,23 +79,5 @@ function judgeLoss({ findings }: Impact, movable: ReadonlySet<string>): Finding 
   )
   return failed(`without it, ${names} would stay down: ${first.message ?? 'no machine fits'}`, ADD_MACHINE)
 }
-
-const dns = defineItem({
-  id: 'dns',
-  title: "No site's host name depends on one machine",
-  needs: ['siteAddresses', 'machines'],
-  judge: ({ siteAddresses, machines }) =>
-    judgeEach(siteAddresses, (addresses) => {
-      // One host often has an address of each family.
-      const [only, ...others] = new Set(addresses.some(isIPv4) ? addresses.filter(isIPv4) : addresses)
-      if (others.length > 0) return undefined
-      const machine = machines.find(({ status }) => status?.addresses?.some(({ address }) => address === only))
-      if (machine === undefined)
-        return unknown(`the only address, ${only}, may be a load balancer or one machine behind NAT`)
-      return failed(
-        `only ${machine.metadata.name} has a DNS record; add records for other machines at your DNS provider`,
-      )
-    }),
-})
 
 export const AVAILABILITY_ITEMS: readonly Item[] = [servers, spareRoom, dns]

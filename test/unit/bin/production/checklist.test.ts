@@ -5,6 +5,8 @@ import { processIo } from '../../../../bin/cli/terminal/io.ts'
 import { ITEMS, type ItemResult, judgeChecklist } from '../../../../bin/production/checklist.ts'
 import { type FactName, LISTED_KINDS } from '../../../../bin/production/facts.ts'
 import type { Host } from '../../../../bin/production/hosts.ts'
+import { findMaintainedName } from '../../../../bin/production/maintained-names.ts'
+import type { DNSName } from '../../../../crds/dns/dns-name.ts'
 import { programWith } from '../../../support/cli.ts'
 import { splitArguments } from '../../../support/production.ts'
 import { deployment, inNamespace, podSpec, serviceUnit, workload } from '../../../support/workload-objects.ts'
@@ -67,6 +69,42 @@ const SCHEDULED = {
 const GRANT = { roleRef: { name: 'edit' }, subjects: [{ kind: 'User', name: 'anna' }] }
 const CROWDED = { ...web(2), pods: [pod('a'), pod('b')] }
 
+const [M1, M2, M3, OTHER] = ['192.0.2.1', '192.0.2.2', '192.0.2.3', '198.51.100.1']
+const proxyMachine = (name: string, address: string, status: string) => ({
+  metadata: { name, annotations: { 'flotilla.dev/public-address': address } },
+  status: {
+    conditions: [
+      { type: 'Ready', status: 'True' },
+      { type: 'IngressReady', status },
+    ],
+  },
+})
+const site = (addresses: string[], maintainedBy?: object) => ({
+  sites: new Map([['shop.example', { value: { addresses, maintainedBy } }]]),
+  machines: [proxyMachine('m1', M1, 'True'), proxyMachine('m2', M2, 'True'), proxyMachine('m3', M3, 'False')],
+})
+const dnsName = (status: string, ...addresses: string[]) =>
+  named('shop.example', { status: { addresses, conditions: [{ type: 'Ready', status }] } })
+const floating = (activeReplicas: number) => {
+  const content = `[Service]\nEnvironment=FLOATING_ADDRESS=${OTHER}\n[X-Fleet]\nGlobal=true\n`
+  return { units: [named('address.service', { spec: { content }, status: { activeReplicas } })] }
+}
+const TRUSTED = {
+  ingressClasses: [
+    { metadata: { name: 'flotilla', annotations: { 'ingress.flotilla.dev/trusted-proxies': '198.51.100.0/24' } } },
+  ],
+}
+const DECLARED = { 'flotilla.dev/claims': 'replicas' }
+const database = (image: string, machines: string[], annotations = {}) => {
+  const template = named('db', { spec: { containers: [{ image }] } })
+  const spec = { replicas: machines.length, selector: { matchLabels: LABELS }, template }
+  return {
+    statefulSets: [{ metadata: { ...template.metadata, annotations }, spec }],
+    services: web(1).services,
+    pods: machines.map((nodeName, at) => named(`db-${at}`, { spec: { ...podSpec(), nodeName } })),
+  }
+}
+
 /** For each item, facts that fail it, with a part of the text that it must print. */
 const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrides])[] = [
   ['hardware', '1.9 of 3 GiB of memory', host({ hardware: { cores: 2, memoryGiB: 1.9, diskGiB: 37 } })],
@@ -83,11 +121,20 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
   ['servers', 'etcd status', members(false, false, false)],
   ['servers', 'move its data', { etcdMembers: undefined }],
   ['spare-room', 'fewer than two', {}],
-  ['dns', 'only m1', { siteAddresses: observed(['192.0.2.1', '2001:db8::1']) }],
+  ['dns', 'only m1', site([M1, '2001:db8::1'])],
+  ['dns', 'ingress dns add', site([M1])],
+  ['dns', `no machine has ${OTHER}`, site([M1, M2, OTHER])],
+  ['dns', 'points to m3', site([M1, M2, M3])],
+  ['dns', 'only m1', site([M1], dnsName('True', M1, M2))],
+  ['dns', 'is not maintained', site([M1, M2], dnsName('False', M1, M2))],
+  ['dns', 'fewer than two addresses', { ...site([OTHER], dnsName('True', M1)), ...TRUSTED }],
+  ['dns', 'fewer than two machines can hold', { ...site([OTHER]), ...floating(1) }],
   ['requests', '--cpu CPU --memory MEMORY', web(1)],
   ['probes', '--port 80', web(1)],
   ['replicas', 'set replicas', web(1)],
   ['replicas', 'flotilla why', web(2)],
+  ['replicas', 'only one member', database('etcd', ['m1'], DECLARED)],
+  ['replicas', 'members are on m1', database('etcd', ['m1', 'm1', 'm2'], DECLARED)],
   ['replicas', 'set spread', CROWDED],
   [
     'replicas',
@@ -194,12 +241,36 @@ test('a typical rented server passes', () => {
     assert.is(judge(id).state, 'passed', id)
 })
 
+test('maintained names, floating addresses and front proxies pass, and static records get advice', () => {
+  assert.equal(judge('dns', site([M1, M2], dnsName('True', M1, M2))).findings, [])
+  assert.equal(judge('dns', { ...site([OTHER]), ...floating(2) }).findings, [])
+  assert.equal(judge('dns', { ...site([OTHER]), ...TRUSTED }).findings, [])
+  assert.match(JSON.stringify(judge('dns', site([M1, M2]))), /"passed".*ingress dns add/)
+})
+
+test('a maintained name is found through CNAME records and wildcards', async () => {
+  const names = [named('fleet.test'), named('*.apps.test')] as unknown as DNSName[]
+  const aliases: Record<string, string> = { www: 'shop', shop: 'Fleet.test', 'cdn.apps.test': 'other', loop: 'loop' }
+  const find = (name: string) => findMaintainedName(name, names, async (alias) => aliases[alias])
+  assert.is(await find('www'), names[0])
+  assert.is(await find('wiki.apps.test'), names[1])
+  for (const name of ['cdn.apps.test', 'apps.test', 'loop']) assert.is(await find(name), undefined, name)
+})
+
+test('a single database gets advice for its kind, and a replicated one passes', () => {
+  const report = (image: string) => JSON.stringify(judge('replicas', database(image, ['m1'])))
+  assert.match(report('registry.test:5000/postgres:15'), 'docs/guides/replicated-postgresql.md')
+  assert.match(report('redis'), 'Sentinel')
+  assert.not.match(report('umami:postgresql-latest'), 'failover')
+  assert.equal(judge('replicas', database('patroni:1', ['m1', 'm2', 'm3'], DECLARED)).findings, [])
+})
+
 test('what could not be observed never passes', () => {
   for (const { id, state } of judgeChecklist({}, new Set())) assert.is(state, 'unknown', id)
   assert.is(judge('hardware', { hosts: new Map([['m1', { error: 'the machine is not ready' }]]) }).state, 'unknown')
   assert.is(judge('nodejs', { announcedServers: 3 }).state, 'unknown')
   assert.is(judge('servers', { etcdMembers: undefined, announcedServers: 3 }).state, 'unknown')
-  assert.is(judge('dns', { siteAddresses: observed(['198.51.100.1']) }).state, 'unknown')
+  assert.is(judge('dns', site([OTHER, '198.51.100.2'])).state, 'unknown')
 })
 
 test.run()
