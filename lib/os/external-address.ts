@@ -6,18 +6,25 @@ import { type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 
 type Interfaces = NodeJS.Dict<NetworkInterfaceInfo[]>
 
+/**
+ * The label of an address that moves between machines, as in manifests/examples/floating-address.yaml. Node.js lists
+ * such an address as an interface of this name.
+ */
+export const FLOATING_LABEL = 'floating'
+
 /** Host-local container and VM interfaces. */
 const INNER = /^(?:flotilla|docker|br-|veth|virbr|podman|lxc|lxd|cni|cali|flannel)/
 
 /**
  * Prefers the default-route interface and IPv4, and uses container interfaces only as a last resort. Never returns a
- * link-local address.
+ * link-local or floating address.
  */
 export function findExternalAddress(
   interfaces: Interfaces = networkInterfaces(),
   leadingOut: ReadonlySet<string> = defaultRouteInterfaces(),
 ): string | undefined {
-  const found = Object.entries(interfaces).flatMap(([name, infos = []]) =>
+  const permanent = Object.entries(interfaces).filter(([name]) => name !== FLOATING_LABEL)
+  const found = permanent.flatMap(([name, infos = []]) =>
     infos
       .filter(({ internal, address }) => !internal && !/^(?:fe[89ab]|169\.254\.)/i.test(address))
       .map(({ address, family }) => {
@@ -30,14 +37,18 @@ export function findExternalAddress(
 
 const DISCARD_PORT = 9
 
-/** This host's IPv4 address on the route to `host`, unless that is loopback. Connecting a UDP socket sends nothing. */
+/**
+ * This host's IPv4 address on the route to `host`, unless that is loopback or floating. Connecting a UDP socket sends
+ * nothing.
+ */
 export async function findSourceAddress(host: string): Promise<string | undefined> {
   const socket = createSocket('udp4')
   try {
     socket.connect(DISCARD_PORT, host)
     await once(socket, 'connect')
     const { address } = socket.address()
-    return address.startsWith('127.') ? undefined : address
+    const isFloating = networkInterfaces()[FLOATING_LABEL]?.some((info) => info.address === address)
+    return isFloating || address.startsWith('127.') ? undefined : address
   } catch {
     return undefined // no IPv4 route
   } finally {

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs'
 import { networkInterfaces } from 'node:os'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { run, runOrThrow, toolEnv } from '../../lib/os/command.ts'
+import { FLOATING_LABEL } from '../../lib/os/external-address.ts'
 import { installAdvice } from '../../lib/os/install-advice.ts'
 import { sendSignal } from '../../lib/os/signals.ts'
 import { isDockerBridge, isPodNetworkLink } from '../network/names.ts'
@@ -48,10 +49,13 @@ export async function requireSupportedVersion(haproxy: string, signal: AbortSign
   )
 }
 
-/** Port 443 cannot be bound to the wildcard address, because the agent listens on it at the API's Service address. */
+/**
+ * Port 443 cannot be bound to the wildcard address, because the agent listens on it at the API's Service address.
+ * A floating address is forwarded by its Unit instead: HAProxy could not restart with an address that has moved away.
+ */
 export function findListeners(services: ServiceNetwork): Listeners {
   const addresses = Object.entries(networkInterfaces())
-    .filter(([link]) => !isPodNetworkLink(link) && !isDockerBridge(link))
+    .filter(([link]) => !isPodNetworkLink(link) && !isDockerBridge(link) && link !== FLOATING_LABEL)
     .flatMap(([, entries = []]) =>
       entries.map(({ address }) => address).filter((address) => isRoutable(address, services)),
     )

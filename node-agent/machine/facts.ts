@@ -13,7 +13,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import { parseEnclosingRange, rangeText } from '../../crds/subnet/ipv4-range.ts'
 import { readBootID, readInitStartTicks } from '../../lib/os/boot.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
-import { findExternalAddress } from '../../lib/os/external-address.ts'
+import { FLOATING_LABEL, findExternalAddress } from '../../lib/os/external-address.ts'
 import { isPodNetworkLink } from '../network/names.ts'
 
 type Status = NonNullable<Machine['status']>
@@ -112,9 +112,10 @@ export function addresses(host: string, found: string | undefined): NonNullable<
 
 type Interfaces = NodeJS.Dict<NetworkInterfaceInfo[]>
 
-/** Excludes the interfaces of the fleet network. */
+/** Excludes the interfaces of the fleet network, and floating addresses. */
 function ownInterfaces(): Interfaces {
-  return Object.fromEntries(Object.entries(networkInterfaces()).filter(([name]) => !isPodNetworkLink(name)))
+  const all = Object.entries(networkInterfaces())
+  return Object.fromEntries(all.filter(([name]) => !isPodNetworkLink(name) && name !== FLOATING_LABEL))
 }
 
 /** The machine's IPv4 subnets, sorted. */

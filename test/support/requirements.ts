@@ -158,6 +158,7 @@ const PROBES = {
   helm: { holds: command('helm'), lacking: 'helm is not installed' },
   traefik: { holds: command('traefik'), lacking: 'traefik is not installed' },
   haproxy: { holds: command('haproxy'), lacking: 'haproxy is not installed' },
+  keepalived: { holds: command('keepalived'), lacking: 'keepalived is not installed' },
   libfaketime: { holds: () => faketimeLibrary() !== undefined, lacking: 'libfaketime is not installed' },
   knot: { holds: command('knotd'), lacking: 'knot is not installed' },
   pebble: { holds: command('pebble-challtestsrv'), lacking: 'pebble is not installed' },

@@ -4,6 +4,7 @@ import { type Ipv4Range, parseRange } from '../../../crds/subnet/ipv4-range.ts'
 import { SPECIAL_RANGES } from '../../../crds/subnet/service-range.ts'
 import { INGRESS_PORTS } from '../../../lib/ingress/class.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
+import { FLOATING_LABEL } from '../../../lib/os/external-address.ts'
 import { readIptables } from '../../network/firewall.ts'
 import { isDockerBridge, isPodNetworkLink, PROBE_LINK } from '../../network/names.ts'
 import { TABLE } from '../../network/rules.ts'
@@ -47,7 +48,9 @@ function listExternalLinks(): string[] {
   return Object.entries(networkInterfaces())
     .filter(([, addresses = []]) => addresses.some(({ family, internal }) => family === 'IPv4' && !internal))
     .map(([label]) => label.split(':')[0] ?? label)
-    .filter((link) => !isPodNetworkLink(link) && !isDockerBridge(link) && link !== PROBE_LINK)
+    .filter(
+      (link) => !isPodNetworkLink(link) && !isDockerBridge(link) && link !== PROBE_LINK && link !== FLOATING_LABEL,
+    )
 }
 
 function toIptablesFirewall(saved: string): Firewall {

@@ -17,6 +17,8 @@ const CASES: readonly (readonly [string, Readonly<Record<string, readonly string
   ["Docker's bridge first", { docker0: ['172.17.0.1'], eth0: ['10.1.2.3'] }, '10.1.2.3'],
   ['the default route on the second interface', { ens1: ['192.168.9.1'], eth0: ['10.1.2.3'] }, '10.1.2.3'],
   ['no default route', { ens1: ['192.168.9.1'] }, '192.168.9.1'],
+  ['a floating address first', { floating: ['192.168.9.50'], ens1: ['192.168.9.1'] }, '192.168.9.1'],
+  ['a floating address alone', { floating: ['192.168.9.50'] }, undefined],
   ['IPv6 only', { docker0: ['172.17.0.1'], eth0: ['fe80::1', '2001:db8::1'] }, '2001:db8::1'],
   ['link-local ones alone', { eth0: ['fe80::1', '169.254.7.7'] }, undefined],
   ['only an internal network', { docker0: ['172.17.0.1'] }, '172.17.0.1'],
