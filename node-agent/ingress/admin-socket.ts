@@ -38,6 +38,12 @@ export async function runningVersion(): Promise<string | undefined> {
   }
 }
 
+/** Whether HAProxy is running, and a client is connected to its newest worker. */
+export async function hasClients(): Promise<boolean> {
+  const info = await sendCommand(ADMIN_SOCKET, 'show info').catch(() => '')
+  return /^CurrConns: [1-9]/m.test(info)
+}
+
 /** Whether each server is enabled, by backend and server name. */
 async function observeServers(): Promise<Map<string, Map<string, boolean>>> {
   const backends = new Map<string, Map<string, boolean>>()

@@ -71,8 +71,17 @@ export interface ServedCertificate {
   readonly host: string
 }
 
+/** Endpoints as `ADDRESS:PORT`. */
+export interface EndpointUse {
+  /** Those whose Service has another endpoint. */
+  readonly redundant: Set<string>
+  /** Those that some backend sends requests to. */
+  readonly selected: Set<string>
+}
+
 export interface ProxyPlan extends Pick<PlanInput, 'thumbprint' | 'frontProxies'> {
   readonly backends: readonly Backend[]
+  readonly endpoints: EndpointUse
   /** The user lists and stick tables that backends refer to. */
   readonly sections: readonly string[]
   /** Of two with the same host, path and type, the first applies. */
@@ -94,6 +103,8 @@ export interface PlanInput extends Location {
   readonly frontProxies: FrontProxies
   /** The backend names and the IDs of certificates, patterns and canaries that HAProxy refused to load. */
   readonly rejected: ReadonlySet<string>
+  /** The endpoints that do not respond to this machine. */
+  readonly unreachable?: ReadonlySet<string>
 }
 
 interface Context extends PlanInput {
@@ -101,6 +112,7 @@ interface Context extends PlanInput {
   /** The hosts under `spec.tls`, as `namespace host`. */
   readonly tlsHosts: ReadonlySet<string>
   readonly backends: Map<string, Backend>
+  readonly endpoints: EndpointUse
   readonly canaries: Map<string, Canary>
   readonly sections: Set<string>
 }
@@ -119,6 +131,7 @@ export function planProxy(input: PlanInput): ProxyPlan {
     report,
     tlsHosts: new Set(tlsHosts),
     backends: new Map(),
+    endpoints: { redundant: new Set(), selected: new Set() },
     canaries: new Map(),
     sections: new Set(),
   }
@@ -149,6 +162,7 @@ export function planProxy(input: PlanInput): ProxyPlan {
   const challenges = challenged.map((host): Match => ({ host, path, pathType: 'Prefix', target: CHALLENGE }))
   return {
     backends: [...context.backends.values()],
+    endpoints: context.endpoints,
     sections: [...context.sections],
     matches: [...paths, ...challenges, ...fallbacks],
     regexHosts,
@@ -215,9 +229,7 @@ function backendFor(
   const id = source.ingress.replace('/', ':')
   const endpointsAt = (service: string, port: ServicePort | undefined): string[] => {
     const targets = port ? targetsOf(sources.slices(`${namespace}/${service}`), port, context) : []
-    // A sticky client must reach the same endpoint through every machine.
-    const chosen = isSticky(given) ? targets : preferHinted(targets)
-    return [...new Set(chosen.map(({ address }) => address))].sort()
+    return chooseEndpoints(targets, given, context)
   }
   const resolved = backend && resolvePort(sources.service(`${namespace}/${backend.name}`), backend)
   const port = resolved && 'port' in resolved ? resolved.port : undefined
@@ -272,6 +284,21 @@ interface Target {
   /** With the port. */
   readonly address: string
   readonly hintMatch: HintMatch
+}
+
+/** Keeps unreachable endpoints if there is no other, so that the first one to recover is used at once. */
+function chooseEndpoints(
+  targets: readonly Target[],
+  settings: Settings,
+  { unreachable, endpoints }: Context,
+): string[] {
+  const reachable = targets.filter(({ address }) => !unreachable?.has(address))
+  const usable = reachable.length > 0 ? reachable : targets
+  // A sticky client must reach the same endpoint through every machine.
+  const chosen = isSticky(settings) ? usable : preferHinted(usable)
+  if (targets.length > 1) for (const { address } of targets) endpoints.redundant.add(address)
+  for (const { address } of chosen) endpoints.selected.add(address)
+  return [...new Set(chosen.map(({ address }) => address))].sort()
 }
 
 function targetsOf(slices: readonly Readonly<EndpointSlice>[], { name = '' }: ServicePort, input: PlanInput): Target[] {

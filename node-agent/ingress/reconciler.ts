@@ -30,6 +30,7 @@ import { requireNoLoadBalancer } from './load-balancers.ts'
 import { planProxy } from './plan.ts'
 import { createPortGuard } from './ports.ts'
 import { createProxy, type IngressProxy } from './proxy.ts'
+import { createReachabilityMonitor } from './reachability.ts'
 import { type WatchedSources, watchSources } from './sources.ts'
 import { type IngressOptions, type ProxyState, ProxyUnavailable } from './state.ts'
 
@@ -131,6 +132,7 @@ function createRouteSync(
   const report = createProblemReporter(events)
   const unsubscribe = network.subscribe?.(onChange)
   signal.addEventListener('abort', () => unsubscribe?.(), { once: true })
+  const reachability = createReachabilityMonitor(onChange, log, signal)
   let sources: WatchedSources | undefined
   let patientUntilMs: number | undefined
   const apply = async (
@@ -158,7 +160,9 @@ function createRouteSync(
       thumbprint: challengeThumbprint(builtIn),
       frontProxies: readFrontProxies(builtIn),
       rejected: proxy.rejected,
+      unreachable: reachability.unreachable,
     })
+    reachability.follow(plan.endpoints)
     report([...ingresses.verdicts].map(([key, { ingress }]) => [ingress, plan.problems.get(key) ?? []]))
     const ports = createPortGuard(dataDir, machine)
     const requireUnreserved = async (): Promise<void> => {
@@ -167,5 +171,9 @@ function createRouteSync(
     }
     return proxy.apply(plan, { ...ports, requireUnreserved }, signal)
   }
-  return { apply, release: () => sources?.follow(new Set(), new Set()), ended: () => sources?.ended }
+  const release = (): void => {
+    sources?.follow(new Set(), new Set())
+    reachability.follow(undefined)
+  }
+  return { apply, release, ended: () => sources?.ended }
 }

@@ -11,7 +11,7 @@ import { LOG_RING } from './access-log.ts'
 import { frontendRules, routeMap } from './frontend.ts'
 import { LUA_SCRIPTS } from './lua.ts'
 import { CHALLENGE, NOT_FOUND, type ProxyPlan, type ServedCertificate } from './plan.ts'
-import { ADMIN_SOCKET, RUN_DIRECTORY } from './state.ts'
+import { ADMIN_SOCKET, PROXY_UID, RUN_DIRECTORY } from './state.ts'
 
 export const CONFIG_FILE = `${RUN_DIRECTORY}/haproxy.cfg`
 export const SELF_SIGNED_FILE = `${RUN_DIRECTORY}/self-signed.pem`
@@ -27,16 +27,14 @@ export interface Rendered {
   readonly files: ReadonlyMap<string, string>
 }
 
-const NOBODY = 65_534
-
 const GLOBAL = [
   `stats socket ${ADMIN_SOCKET} mode 600 level admin`,
   // In HAProxy 2.6, each agent that exits leaves its log session open until the next request.
   'stats maxconn 1000',
   'log stderr format short daemon notice',
   `chroot ${CHROOT}`,
-  `uid ${NOBODY}`,
-  `gid ${NOBODY}`,
+  `uid ${PROXY_UID}`,
+  `gid ${PROXY_UID}`,
   'fd-hard-limit 65536',
   // With SO_REUSEPORT, another proxy could bind the same ports and receive half of the connections.
   'noreuseport',
@@ -95,7 +93,7 @@ export function render(plan: ProxyPlan, { tlsAddresses, hasIpv6 }: Listeners): R
   const frontend = (scheme: 'http' | 'https', listeners: readonly string[]) => [
     section(`frontend ${scheme}`, [
       ...listeners,
-      `bind unix@${CHROOT}/${scheme}.sock accept-proxy mode 600 uid ${NOBODY}`,
+      `bind unix@${CHROOT}/${scheme}.sock accept-proxy mode 600 uid ${PROXY_UID}`,
       ...frontendRules(plan, scheme, routes),
     ]),
     section(`backend successor-${scheme}`, [

@@ -9,6 +9,8 @@ import type { FleetAddresses } from './firewall/blocked-ports.ts'
 import type { Traffic } from './traffic.ts'
 
 export const PROXY_SERVICE = 'flotilla-ingress.service'
+/** The user and group `nobody`, as which the workers run. */
+export const PROXY_UID = 65_534
 /** The configuration, keys and sockets. It is in memory, so that private keys never reach the disk. */
 export const RUN_DIRECTORY = '/run/flotilla-ingress'
 export const ADMIN_SOCKET = `${RUN_DIRECTORY}/admin.sock`
