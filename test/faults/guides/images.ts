@@ -1,10 +1,13 @@
 /** No registry is reachable, so the public images that the guides name are built from Debian's packages. */
 import { join } from 'node:path'
+import * as assert from 'uvu/assert'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
 import type { UserDocker } from '../../support/compose.ts'
 import type { Packages } from '../../support/lab/debian-packages.ts'
 import { importDebianImage } from '../../support/pods/debian-image.ts'
+import { runProcess } from '../../support/process.ts'
 
+const BUILD_TIMEOUT_MS = 900_000
 const WITH_DEPENDENCIES = { suite: 'bookworm', architecture: architecture(process.arch) }
 const POSTGRESQL: Packages = {
   ...WITH_DEPENDENCIES,
@@ -26,4 +29,11 @@ export async function buildNginxImages(docker: UserDocker, tags: readonly string
     const options = ['--tag', `nginx:${tag}`, '--build-arg', `RELEASE=${tag}`]
     await docker.docker(['build', ...options, join(import.meta.dirname, 'images/nginx')])
   }
+}
+
+/** Builds `patroni:1` from the example's own Dockerfile. The result is cached until its inputs change. */
+export async function buildPatroniImage({ env }: UserDocker): Promise<void> {
+  const script = join(import.meta.dirname, 'images/patroni.sh')
+  const { code, stderr } = await runProcess([script], { env, timeoutMs: BUILD_TIMEOUT_MS })
+  assert.is(code, 0, stderr)
 }
