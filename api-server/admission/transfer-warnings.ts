@@ -1,10 +1,12 @@
-/** Warns of a restore from a doubtful or outdated backup, and of the replicas that a revert or reset stops. */
+/** Warns of a restore from a doubtful or outdated backup, and of the replicas that a transfer stops or cannot stop. */
+
 import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
 import { type BackupSource, completedBackups, sourceKey, sourceOf } from '../../crds/backup/volume-backup.ts'
 import { DataCopy, Pod, Unit, VolumeBackup, VolumeTransfer } from '../../crds/index.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { describeMissingData, listCaptureRisks } from '../../lib/backups/restore-risks.ts'
 import { type Copy, copiesOf, findNewerCopy, formatRevertCommand, ownerKey } from '../../lib/data-copies/copies.ts'
+import { describeSecondWriter, findUnfencedCopy } from '../../lib/data-copies/second-writer.ts'
 import { listClaimReplicas, listUnitReplicas, type Replica } from '../../lib/workloads/volume-replicas.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -19,10 +21,19 @@ export function transferWarnings(context: PluginContext): AdmissionPlugin {
       const operation = transferOperation(transfer)
       const listVisible = visibleTo(request, context)
       if (operation === 'Restore') describeRestore(transfer, listVisible, context.registry).forEach(request.warn)
+      describeUnfenced(transfer, listVisible, context.registry).forEach(request.warn)
       if (operation === 'Revert' || operation === 'Reset')
         describeStop(transferTarget(transfer), listVisible).forEach(request.warn)
     },
   }
+}
+
+function describeUnfenced(transfer: VolumeTransfer, listVisible: ListVisible, registry: Registry): string[] {
+  const { namespace } = transfer.metadata
+  const visible = listVisible<DataCopy>(DataCopy, namespace)
+  const copy = findUnfencedCopy(transfer, visible ?? listStored<DataCopy>(registry, DataCopy, namespace))
+  if (copy === undefined) return []
+  return [`${ownerKey(copy)}: ${describeSecondWriter(copy, visible ? copy.spec.machineName : 'its machine')}`]
 }
 
 function describeRestore(transfer: VolumeTransfer, listVisible: ListVisible, registry: Registry): string[] {

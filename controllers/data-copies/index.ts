@@ -1,7 +1,9 @@
 /** Maintains the DataCopies of each claim and Unit, and deletes the data of those that expire or are discarded. */
+
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
 import { type BackupSource, parseSourceKey, sourceKey, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
-import { Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import { MACHINE_LEASES } from '../../crds/group.ts'
+import { type Lease, Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { affects, transferTarget, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -31,6 +33,7 @@ export interface DataCopiesOptions extends ControllerDeps {
   readonly pods: Informer<Pod>
   readonly units: Informer<Unit>
   readonly machines: Informer<Machine>
+  readonly leases: Informer<Lease>
 }
 
 interface Sources extends DataCopiesOptions {
@@ -124,6 +127,7 @@ function observeCaches(owner: BackupSource, sources: Sources): Observed {
     copies: copiesOf(copies.inGroup(ownerKey, sourceKey(owner)), owner),
     transfers: transfers.inGroup(ownersOfTransfer, sourceKey(owner)),
     machines: machines.list(),
+    findLease: (name: string) => sources.leases.get(`${MACHINE_LEASES}/${name}`),
     now: new Date(),
   }
   if (owner.kind === 'Unit') return { ...common, unit: units.get(owner.name), volumes: [], pods: [] }

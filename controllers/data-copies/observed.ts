@@ -1,6 +1,6 @@
 /** The state from which the copies of one claim or Unit are planned, and queries on it. Pure. */
 import type { BackupSource } from '../../crds/backup/volume-backup.ts'
-import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import type { Lease, PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isFinished, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -19,6 +19,7 @@ export interface Observed {
   /** The transfers that affect the owner. */
   readonly transfers: readonly Transfer[]
   readonly machines: readonly Readonly<Machine>[]
+  readonly findLease?: (machineName: string) => Readonly<Lease> | undefined
   readonly unit?: Readonly<Unit> | undefined
   readonly claim?: Readonly<PersistentVolumeClaim> | undefined
   /** The volumes whose claimRef names the claim. */

@@ -1,13 +1,23 @@
 /** Decides the next write for the copies of one claim or Unit. Pure. */
+
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
 import { directoryState } from '../../crds/machine/volume-directories.ts'
-import { type Copy, expiryTime, findCurrent, isKept, isLost, mayBeNewerThan } from '../../lib/data-copies/copies.ts'
+import {
+  type Copy,
+  expiryTime,
+  findCurrent,
+  hasLateWrites,
+  isKept,
+  isLost,
+  mayBeNewerThan,
+} from '../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../lib/data-copies/deletion.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { isMachineReadable, isMachineReady, isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import { planClaim } from './claims.ts'
 import { planDeletion } from './deletion.ts'
 import { findMachine, findReplacingTransfer, findVolume, type Observed } from './observed.ts'
+import { endOutage, findUnreachableTime } from './outage.ts'
 import { record, type Step } from './steps.ts'
 import { planUnit } from './units.ts'
 
@@ -24,9 +34,14 @@ export function plan(observed: Observed): Step | undefined {
   const { owner, copies } = observed
   return (
     firstResult(copies, (copy) =>
-      record(copy, { state: findState(copy, observed), hasFailedDisk: hasFailedDisk(copy, observed) }),
+      record(copy, {
+        state: findState(copy, observed),
+        hasFailedDisk: hasFailedDisk(copy, observed),
+        unreachableTime: findUnreachableTime(copy, observed),
+      }),
     ) ??
     (owner.kind === 'Unit' ? planUnit(observed) : planClaim(observed)) ??
+    firstResult(copies, (copy) => endOutage(copy, observed)) ??
     firstResult(copies.filter(isKept), (copy) => relateToCurrent(copy, observed)) ??
     firstResult(copies, (copy) => record(copy, { message: explain(copy, observed) })) ??
     planDeletion(observed)
@@ -77,7 +92,7 @@ function explain(copy: Copy, { copies }: Observed): string | undefined {
   const { role, reason, newerThanBackup, isRetained, report } = copy.status ?? {}
   if (role === 'Discarded') return report?.message ?? `waiting for ${copy.spec.machineName} to delete it`
   if (role !== 'Kept' || reason === undefined) return report?.message
-  const cause = REASON_TEXTS[reason]
+  const cause = hasLateWrites(copy) ? 'it was replaced, but written to while unreachable' : REASON_TEXTS[reason]
   if (isRetained) return `${cause}; kept until an administrator deletes its volume and files`
   if (isLost(copy)) return `${cause}; its files are unavailable, and it stays listed in case they return`
   const expiry = expiryTime(copy)

@@ -73,6 +73,7 @@ export function buildCurrentStatus(copy: Copy, cause: Transfer | Operation, obse
     message: undefined,
     replacedBy: undefined,
     lastUsedTime: undefined,
+    unreachableTime: undefined,
     keepUntil: undefined,
     newerThanBackup: undefined,
     precedesLoss: undefined,

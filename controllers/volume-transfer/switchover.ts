@@ -2,6 +2,7 @@
  * Rebinds the claims of a group. Pure. It cannot fail or be canceled. The old and the new volumes stay held until every
  * claim has been rebound, so no pod starts on a mix of them.
  */
+
 import { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import {
   DATA_REPLACED_AT,
@@ -17,6 +18,7 @@ import {
   SWITCHED_TOGETHER,
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
+import { describeSecondWriter, findUnfencedCopy } from '../../lib/data-copies/second-writer.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { claimReference } from '../persistent-volumes/plan.ts'
 import { formatSwitchedVolumes } from './kept-volumes.ts'
@@ -99,6 +101,8 @@ export function reportSwitched(transfer: Transfer, observed: Observed): Step {
   else if (kept && isLost(kept, observed))
     parts.push(`it replaces persistentvolume/${sourceVolume}, whose data is unavailable`)
   else if (hasReplacedData) parts.push(`the replaced data is kept in persistentvolume/${sourceVolume}`)
+  const unfenced = findUnfencedCopy(transfer, observed.listCopies())
+  if (unfenced) parts.push(describeSecondWriter(unfenced))
   if (observed.getClaim(transfer.spec.claimName) === undefined) parts.push('the claim was deleted meanwhile')
   return report(transfer, { phase: 'Succeeded', message: parts.join('; '), hasReplacedData })
 }

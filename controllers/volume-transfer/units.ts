@@ -4,6 +4,7 @@
  * The units are held: their agent stops, uninstalls and releases them, and no other claims them. The
  * transfer can fail until the target reports that the state is in place. Only then does the source set its state aside.
  */
+
 import { isWithin, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
@@ -17,6 +18,7 @@ import {
 } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { homeOfUnit } from '../../lib/data-copies/movable.ts'
+import { describeSecondWriter, findUnfencedCopy } from '../../lib/data-copies/second-writer.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { isMachineReadable } from '../../lib/workloads/machine-state.ts'
 import { findDataRefusal } from './admit-unit.ts'
@@ -45,8 +47,10 @@ function planUnheld(transfer: Transfer, observed: Observed): Step {
     if (!hasMachine(machineName, observed)) return fail(transfer, `${machineName} was removed`)
     if (isAwaitingMachine(transfer) || awaitsRecord(transfer, observed)) return WAIT
     const hasReplacedData = hasReplacedState(transfer, observed)
-    const message = progress?.note ?? `the data is on ${machineName}`
-    return report(transfer, { phase: 'Succeeded', message, hasReplacedData })
+    const parts = [progress?.note ?? `the data is on ${machineName}`]
+    const unfenced = findUnfencedCopy(transfer, observed.listCopies())
+    if (unfenced) parts.push(describeSecondWriter(unfenced))
+    return report(transfer, { phase: 'Succeeded', message: parts.join('; '), hasReplacedData })
   }
   const failure = transfer.metadata.deletionTimestamp ? CANCELED : findMachineFailure(transfer, observed)
   if (failure) return fail(transfer, failure)
@@ -142,6 +146,8 @@ function handOver(transfer: Transfer, observed: Observed): Step {
   const parts = [`the data is on ${machineName}`]
   if (sourceMachine) parts.push(describeSource(transfer))
   if (progress?.note) parts.push(progress.note)
+  const unfenced = findUnfencedCopy(transfer, observed.listCopies())
+  if (unfenced) parts.push(describeSecondWriter(unfenced))
   if (absent) parts.push(`the unit is not there yet: run "flotilla why unit/${absent.metadata.name}"`)
   const hasReplacedData = hasReplacedState(transfer, observed)
   return report(transfer, { phase: 'Succeeded', message: parts.join('; '), hasReplacedData })

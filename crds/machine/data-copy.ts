@@ -46,6 +46,7 @@ const Report = z.strictObject({
   isSuperseded: flag('Whether the machine has stored that another copy replaced that generation.'),
   isLeftBehind: flag('Whether the machine has stored that the Unit left that generation behind.'),
   checkID: text('The status.checkID that this report answers.'),
+  lateWriteTime: text('Time of a write to a replaced copy that followed status.unreachableTime.'),
   sequence: z.int().min(0).optional().describe("Counter that is also stored on the copy's disk, to detect a rollback."),
   rollback: z
     .strictObject({
@@ -93,6 +94,8 @@ const Status = z.strictObject({
     .describe('An unbroken history of writes. A move continues a lineage, and every other origin begins one.'),
   replacedBy: text('VolumeTransfer that has replaced the copy.'),
   lastUsedTime: text('When the copy stopped being current.'),
+  unreachableTime: text('When its machine stopped reporting, by its own clock. Stays set if the copy is replaced.'),
+  rebuildMessage: text('What the rebuild of a replica whose machine was removed is waiting for.'),
   keepUntil: text('When the copy expires. If unset, it is kept until it is discarded.'),
   newerThanBackup: text('Time of a restored backup that lacks the last writes to this copy.'),
   precedesLoss: flag('Whether later data was lost, or the history is unknown, so that this copy may be the best one.'),

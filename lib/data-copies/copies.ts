@@ -85,9 +85,26 @@ export function isAbandoned(copy: Copy, copies: readonly Copy[]): boolean {
   return copy.status?.reason === 'LeftBehind' || copy.status?.reason === 'DeletedInUse'
 }
 
+/** Whether a transfer has replaced the copy without being able to stop its workload. */
+export function wasReplacedUnreachable(copy: Copy): boolean {
+  const { reason, replacedBy, unreachableTime } = copy.status ?? {}
+  return isKept(copy) && reason === 'Replaced' && replacedBy !== undefined && unreachableTime !== undefined
+}
+
+/** Whether such a copy was written to. A report from an earlier outage does not apply. */
+export function hasLateWrites(copy: Copy): boolean {
+  const { report, unreachableTime = '' } = copy.status ?? {}
+  return wasReplacedUnreachable(copy) && Date.parse(report?.lateWriteTime ?? '') >= Date.parse(unreachableTime)
+}
+
+/** Whether the user has yet to choose between the copy's late writes and the current data. */
+export function isDiverged(copy: Copy): boolean {
+  return hasLateWrites(copy) && copy.spec.discard !== 'Force' && (!isLost(copy) || isDiskAbsent(copy))
+}
+
 export interface CopyProblem {
-  /** `Lost`, `Unreachable` and `RolledBack` concern the current copy, and `Abandoned` a kept one. */
-  readonly kind: 'Lost' | 'Unreachable' | 'RolledBack' | 'Abandoned'
+  /** `Lost`, `Unreachable` and `RolledBack` concern the current copy, and the others a kept one. */
+  readonly kind: 'Lost' | 'Unreachable' | 'RolledBack' | 'Abandoned' | 'Diverged'
   readonly copy: Copy
 }
 
@@ -98,8 +115,10 @@ export function findCopyProblems(copies: readonly Copy[]): CopyProblem[] {
   if (current && isLost(current)) problems.push({ kind: 'Lost', copy: current })
   else if (current?.status?.state === 'Unreachable') problems.push({ kind: 'Unreachable', copy: current })
   else if (current && isRolledBack(current)) problems.push({ kind: 'RolledBack', copy: current })
-  for (const copy of copies.toSorted(newestFirst))
+  for (const copy of copies.toSorted(newestFirst)) {
     if (isAbandoned(copy, copies)) problems.push({ kind: 'Abandoned', copy })
+    if (isDiverged(copy)) problems.push({ kind: 'Diverged', copy })
+  }
   return problems
 }
 

@@ -31,6 +31,8 @@ export function describeProblem({ kind, copy }: CopyProblem): string {
   if (kind === 'RolledBack')
     return `its disk on ${machineName} was rolled back; to continue with that data: flotilla volume accept ${key}`
   const discard = `to continue without it: ${formatDiscardCommand(copy)}`
+  if (kind === 'Diverged')
+    return `its replaced copy on ${machineName} has later writes; to use it: ${formatRevertCommand(copy)}; ${discard}`
   if (isLost(copy)) return `its earlier data on ${machineName} is lost; ${discard}`
   return `it has left its data on ${machineName}; to bring it back: ${formatRevertCommand(copy)}; ${discard}`
 }

@@ -1,6 +1,6 @@
 /** How the CLI and the console request that a kept copy become current. Pure. */
 import type { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, generationOf, isAbandoned, isAvailable, isDisowned, isKept } from './copies.ts'
+import { type Copy, generationOf, isAbandoned, isAvailable, isDisowned, isDiverged, isKept } from './copies.ts'
 
 /** An older agent reports no copies, and finds replaced data only through the transfer that replaced it. */
 export function buildRevertSpec(copy: Copy): Pick<VolumeTransfer['spec'], 'copyName' | 'revertTransferName'> {
@@ -23,5 +23,5 @@ export function findRevertObstacle(copy: Copy): string | undefined {
 
 /** Whether the owner has run on this copy and left it, so that a revert that names no copy may mean this one. */
 export function isReportedLoss(copy: Copy, copies: readonly Copy[]): boolean {
-  return isAbandoned(copy, copies) && isAvailable(copy) && generationOf(copy) > 0
+  return (isAbandoned(copy, copies) || isDiverged(copy)) && isAvailable(copy) && generationOf(copy) > 0
 }

@@ -1,4 +1,5 @@
 /** Watches the DataCopies of this machine, and checks the disks of the current ones for rollbacks. */
+
 import type { Logger } from 'pino'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { keyedLimiter } from '../../lib/async/limiter.ts'
@@ -13,6 +14,7 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { findMountPoint, listMountPoints } from '../../lib/os/mount-points.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { removeCounter } from './counters.ts'
+import { createLateWriteChecks } from './late-writes.ts'
 import { advanceCounter, checkCounter, hasCounter } from './rollback.ts'
 
 export interface DataCopiesOptions {
@@ -51,6 +53,7 @@ export function createDataCopies(options: DataCopiesOptions): DataCopies {
   const fieldSelector = fieldEquals('spec.machineName', machineName)
   const informer = createInformer({ client, kind: DataCopy, fieldSelector, log })
   informer.subscribe(onChange)
+  const lateWrites = createLateWriteChecks(informer, options)
 
   const exclusively = keyedLimiter()
   // Each operation on a hung disk would block another thread.
@@ -91,7 +94,7 @@ export function createDataCopies(options: DataCopiesOptions): DataCopies {
     },
     // It has no `ready`, because the agent must start without the API server.
     start: async (signal) => {
-      await group('data copies', [controller, informer]).start(signal)
+      await group('data copies', [controller, lateWrites, informer]).start(signal)
       await advanceAll(informer.list(), STOP_TIMEOUT_MS)
     },
   }

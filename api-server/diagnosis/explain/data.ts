@@ -38,6 +38,8 @@ export function explainCopyProblem(problem: CopyProblem, data: OwnerData): DataF
   switch (problem.kind) {
     case 'Abandoned':
       return explainAbandoned(problem, data)
+    case 'Diverged':
+      return explainDiverged(problem)
     case 'RolledBack':
       return explainRollback(problem, data)
     case 'Lost':
@@ -97,6 +99,23 @@ function explainRollback(problem: CopyProblem, data: OwnerData): DataFinding {
     message: `its disk on ${copy.spec.machineName} was rolled back ${target}, so later writes are missing`,
     since: detectionTime,
     remedies: backup && isDiskNewer(copy, backup) ? [accept, ...restore] : [...restore, accept],
+  }
+}
+
+function explainDiverged(problem: CopyProblem): DataFinding {
+  const { copy } = problem
+  const { unreachableTime, lastUsedTime, isRetained } = copy.status ?? {}
+  const discard = isRetained ? `kubectl delete pv ${copy.spec.volumeName}` : formatDiscardCommand(copy)
+  return {
+    ...problem,
+    reason: 'DataDiverged',
+    summary: 'lacks writes that went to its replaced copy',
+    message: `its replaced copy on ${copy.spec.machineName} was written to after that machine became unreachable at ${unreachableTime}`,
+    since: lastUsedTime,
+    remedies: [
+      `to switch to that copy, and set the current data aside: ${formatRevertCommand(copy)}`,
+      `to give up those writes: ${discard}`,
+    ],
   }
 }
 

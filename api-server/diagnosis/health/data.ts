@@ -77,12 +77,12 @@ export async function listDataRemedies(machineName: string, view: View): Promise
   return remedies
 }
 
-function affects({ kind, copy }: CopyProblem, owner: PartialObject): boolean {
+function affects({ copy }: CopyProblem, owner: PartialObject): boolean {
   // The record of a claim's new volume follows shortly after the binding.
   if (!isOfKind(owner, Unit))
-    return kind === 'Abandoned' || copy.spec.volumeName === (owner as PersistentVolumeClaim).spec.volumeName
+    return isKept(copy) || copy.spec.volumeName === (owner as PersistentVolumeClaim).spec.volumeName
   const unit = owner as Unit
-  if (kind === 'Abandoned') return !unit.spec.disposableState
+  if (isKept(copy)) return !unit.spec.disposableState
   // A transfer renames the directories of the Unit that it holds.
   return hasDurableState(unit) && !heldBy(unit)
 }
