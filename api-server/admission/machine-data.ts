@@ -1,8 +1,10 @@
 /** Warns every client of the data that a drain, a removal or a deletion leaves on a machine. */
+
 import { CONTROLLERS_USER } from '../../crds/access/identity.ts'
 import { completedBackups } from '../../crds/backup/volume-backup.ts'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
-import { DataCopy, Machine, PersistentVolume, Unit, VolumeBackup } from '../../crds/index.ts'
+import { DataCopy, Machine, PersistentVolume, Pod, StatefulSet, Unit, VolumeBackup } from '../../crds/index.ts'
+import type { Kind } from '../../crds/kind/kind.ts'
 import { isDraining } from '../../crds/machine/drain.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
 import { offerNewerCopy } from '../../lib/backups/restore-risks.ts'
@@ -14,9 +16,11 @@ import {
   describeSoleCopies,
   MAX_NAMED,
 } from '../../lib/data-copies/on-machine.ts'
+import { findPeers, hasHealthyReplica, type RedundancySources } from '../../lib/data-copies/redundancy.ts'
 import { describeStayingState, findStayingCopies, findStayingState } from '../../lib/data-copies/staying.ts'
 import { findSoleCopies } from '../../lib/images/holders.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
+import { isMachineReadable } from '../../lib/workloads/machine-state.ts'
 import { mayLeaveState } from '../../lib/workloads/unit-failover.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
@@ -35,7 +39,7 @@ export function machineDataWarnings(context: PluginContext): AdmissionPlugin {
       const listVisible = visibleTo(request, context)
       if (startsLeavingData(machine, previous)) describeDrain(machine, listVisible, registry).forEach(request.warn)
       else if (machine.spec?.unschedulable && !previous.spec?.unschedulable)
-        describeCordon(machine.metadata.name, listVisible, registry).forEach(request.warn)
+        describeCordon(machine, listVisible, registry).forEach(request.warn)
     },
     validateDelete: (object, request) =>
       describeDeletion(object as Machine, visibleTo(request, context), registry).forEach(request.warn),
@@ -56,8 +60,8 @@ function describeDrain(machine: Readonly<Machine>, listVisible: ListVisible, reg
   const moving = moveVolumes
     ? findMovableData(name, listStored(registry, PersistentVolume), listStored(registry, Unit), remove)
     : undefined
-  const data = describeStayingData(name, listVisible, moving)
-  if (data.length > 0 && !moveVolumes) data.push(suggestMove(name))
+  const { warnings: data } = describeStayingData(name, listVisible, registry, moving)
+  if (data.length > 0 && !moveVolumes) data.push(...suggestMove(machine))
   const images = describeSoleImages(machine, listVisible, registry)
   if (images === undefined) return data
   return [...data, `${images}; other machines copy them while it is drained and running, see "flotilla image list"`]
@@ -65,22 +69,26 @@ function describeDrain(machine: Readonly<Machine>, listVisible: ListVisible, reg
 
 function describeDeletion(machine: Readonly<Machine>, listVisible: ListVisible, registry: Registry): string[] {
   const { name } = machine.metadata
-  const data = describeStayingData(name, listVisible)
-  if (data.length > 0)
-    data.push(`the fleet loses that data with ${name}; to use its backups, run "flotilla volume restore --all"`)
+  const { warnings: data, isAtRisk } = describeStayingData(name, listVisible, registry)
+  if (isAtRisk)
+    data.push(
+      `the fleet loses that data with ${name}, unless it is replicated; to use its backups, run "flotilla volume restore --all"`,
+    )
   const images = describeSoleImages(machine, listVisible, registry)
   if (images) data.push(`${images}; see "flotilla image list", and load them again`)
   return [...data, ...offerRemainingCopies(name, listVisible)]
 }
 
 /** "kubectl drain" begins with a plain cordon. */
-function describeCordon(name: string, listVisible: ListVisible, registry: Registry): string[] {
+function describeCordon(machine: Readonly<Machine>, listVisible: ListVisible, registry: Registry): string[] {
+  const { name } = machine.metadata
   const copies = listVisible<DataCopy>(DataCopy) ?? []
   const atRisk = copies.filter((copy) => copy.spec.machineName === name && mayBeLeftBehind(copy, registry))
   const ofSameUnits = atRisk.flatMap(({ spec }) => copiesOf(copies, spec.owner))
   const others = copies.filter((copy) => !ofSameUnits.includes(copy))
-  const warnings = [...describeMachineData(name, ofSameUnits), ...describePinnedData(name, others)]
-  return warnings.length > 0 ? [...warnings, suggestMove(name)] : []
+  const sources = createRedundancySources(listVisible, registry)
+  const warnings = [...describeMachineData(name, ofSameUnits, sources), ...describePinnedData(name, others)]
+  return warnings.length > 0 ? [...warnings, ...suggestMove(machine)] : []
 }
 
 function mayBeLeftBehind({ spec, status }: DataCopy, registry: Registry): boolean {
@@ -89,19 +97,47 @@ function mayBeLeftBehind({ spec, status }: DataCopy, registry: Registry): boolea
   return entry !== undefined && mayLeaveState(objectOf(entry) as Unit)
 }
 
-function suggestMove(name: string): string {
-  return `to move volumes and unit state with their workloads, use "flotilla drain ${name} --move-volumes"`
+function suggestMove(machine: Readonly<Machine>): string[] {
+  const command = `flotilla drain ${machine.metadata.name} --move-volumes`
+  return isMachineReadable(machine) ? [`to move volumes and unit state with their workloads, use "${command}"`] : []
 }
 
-function describeStayingData(name: string, listVisible: ListVisible, moving?: MovableData): string[] {
+interface StayingData {
+  readonly warnings: string[]
+  /** False if all of it has a healthy replica. */
+  readonly isAtRisk: boolean
+}
+
+function describeStayingData(
+  name: string,
+  listVisible: ListVisible,
+  registry: Registry,
+  moving?: MovableData,
+): StayingData {
   const copies = listVisible<DataCopy>(DataCopy)
-  const ofCopies = copies
-    ? describeSoleCopies(name, findStayingCopies(name, copies, moving))
-    : describeMachineData(name, undefined)
+  const sources = createRedundancySources(listVisible, registry)
+  const staying = copies && findStayingCopies(name, copies, moving)
+  const ofCopies = staying ? describeSoleCopies(name, staying, sources) : describeMachineData(name, undefined, sources)
   const units = findStayingState(name, listVisible<Unit>(Unit) ?? [], moving)
   const warnings = [...ofCopies, ...describeStayingState(name, units)]
+  const isReplicated = staying?.every(({ copy, isCurrent }) => isCurrent && hasHealthyReplica(findPeers(copy, sources)))
+  if (isReplicated && units.length === 0) return { warnings, isAtRisk: false }
   const advice = `copy that data before you erase ${name} or run "apt purge flotilla" on it; "flotilla volume list" shows all of it`
-  return warnings.length > 0 ? [...warnings, advice] : []
+  return { warnings: [...warnings, advice], isAtRisk: true }
+}
+
+/** A user who may list a StatefulSet may know which of its members are healthy. */
+function createRedundancySources(listVisible: ListVisible, registry: Registry): RedundancySources {
+  const find = <T>(kind: Kind, namespace: string | undefined, name: string): T | undefined => {
+    const entry = registry.find({ kind, namespace, name })
+    return entry && (objectOf(entry) as T)
+  }
+  return {
+    listSets: (namespace) => listVisible<StatefulSet>(StatefulSet, namespace) ?? [],
+    listBackups: (namespace) => listVisible<VolumeBackup>(VolumeBackup, namespace) ?? [],
+    findPod: (namespace, name) => find<Pod>(Pod, namespace, name),
+    findMachine: (name) => find<Machine>(Machine, undefined, name),
+  }
 }
 
 function describeSoleImages(

@@ -12,7 +12,7 @@ import { type ClusterCache, createCluster } from './cache/cluster.ts'
 import { isActiveUnit } from './cache/index.ts'
 import { allRejections, firstRejection, prepareFilters, selectBestHost } from './choose.ts'
 import { createRequestLookup, findGroupRejection, groupByDependency, placeTogether } from './co-scheduling.ts'
-import { FILTERS } from './rules/index.ts'
+import { FILTERS, SCORES } from './rules/index.ts'
 import { nodeAffinity } from './rules/node-affinity.ts'
 import { getPlacementRequest } from './rules/placement-request.ts'
 import { ready } from './rules/ready.ts'
@@ -38,6 +38,20 @@ export function buildCluster({ machines, units, now }: Observed): ClusterCache {
     if (host) cluster.place(getPlacementRequest(unit), host)
   }
   return cluster
+}
+
+/** All machines by their summed scores for unbound units that go to one machine, best first. No filter is applied. */
+export function rankMachines(group: readonly Readonly<Unit>[], observed: Observed): string[] {
+  const members = new Map(group.map((unit) => [unit.metadata.name, unit]))
+  const others = observed.units.filter(({ metadata }) => !members.has(metadata.name))
+  const cluster = buildCluster({ ...observed, units: [...others, ...members.values()] })
+  const requests = [...members.values()].map(getPlacementRequest)
+  const totals = SCORES.map((rule) => {
+    const scores = requests.flatMap((request) => rule.score?.(rule.constraintOf(request), request, cluster) ?? [])
+    return (host: Host): number => scores.reduce((sum, score) => sum + score(host), 0)
+  })
+  const compare = (a: Host, b: Host): number => totals.reduce((order, total) => order || total(a) - total(b), 0)
+  return cluster.hosts.toSorted(compare).map(({ name }) => name)
 }
 
 export interface MachineVerdict {

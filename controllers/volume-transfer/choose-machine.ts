@@ -1,4 +1,6 @@
 /** Picks the machine that receives a transfer. Pure. */
+import type { Unit } from '../../crds/unit/unit.ts'
+import { rankMachines } from '../scheduler/simulate.ts'
 import { hasMachine, type Observed } from './observed.ts'
 
 export type Placement = { readonly machineName: string } | Refusal
@@ -11,6 +13,8 @@ export interface Refusal {
 
 interface Choice {
   readonly requested: string | undefined
+  /** The units or pods that will run on the machine, unbound. */
+  readonly workloads: readonly Readonly<Unit>[]
   readonly excluded: string | undefined
   /** In order of preference. */
   readonly preferred?: readonly (string | undefined)[]
@@ -19,14 +23,15 @@ interface Choice {
   readonly check: (machineName: string) => Refusal | undefined
 }
 
-/** The requested machine, else the first preferred one that is suitable, else the one with the fewest workloads. */
+/** The requested machine, else the first preferred one that is suitable, else the one that the scheduler prefers. */
 export function chooseMachine(choice: Choice, observed: Observed): Placement {
-  const { requested, excluded, preferred = [], avoided = [], check } = choice
+  const { requested, workloads, excluded, preferred = [], avoided = [], check } = choice
   if (requested && !hasMachine(requested, observed))
     return { refusal: `machine ${requested} does not exist; run "flotilla get machines"` }
   if (requested) return check(requested) ?? { machineName: requested }
 
-  const names = sortByLoad(observed).filter((name) => name !== excluded)
+  const fleet = { machines: observed.machines, units: observed.listScheduled(), now: observed.now }
+  const names = rankMachines(workloads, fleet).filter((name) => name !== excluded)
   const notAvoided = names.filter((name) => !avoided.includes(name))
   const refusals: Refusal[] = []
   for (const machineName of new Set([...preferred, ...notAvoided, ...names])) {
@@ -40,11 +45,4 @@ export function chooseMachine(choice: Choice, observed: Observed): Placement {
     refusal: [...reasons].join('; ') || 'the fleet has no other machine',
     lacksMembers: refusals.some(({ lacksMembers }) => lacksMembers),
   }
-}
-
-function sortByLoad({ machines, listScheduled }: Observed): string[] {
-  const counts = new Map<string | undefined, number>()
-  const load = (name: string | undefined): number => counts.get(name) ?? 0
-  for (const { spec } of listScheduled()) counts.set(spec.machineName, load(spec.machineName) + 1)
-  return machines.map(({ metadata }) => metadata.name).sort((a, b) => load(a) - load(b) || a.localeCompare(b))
 }

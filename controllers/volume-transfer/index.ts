@@ -1,4 +1,5 @@
 /** Drives VolumeTransfers: stops an application, and switches it to the data that an agent has prepared. */
+
 import { UNIT_BACKUP_NAMESPACE, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import {
@@ -7,20 +8,13 @@ import {
   type Pod,
   PodDisruptionBudget,
 } from '../../crds/kubernetes/index.ts'
-import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, type Informer, keyOf, namespaceOf } from '../../lib/client/informer.ts'
-import {
-  type ControllerDeps,
-  createController,
-  createTrigger,
-  DONE,
-  type Reconcile,
-} from '../../lib/controller/controller.ts'
+import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { isOpenFailure } from '../../lib/data-copies/failed-transfers.ts'
 import { aborted } from '../../lib/time/clock.ts'
@@ -33,6 +27,7 @@ import { apply, type Context } from './apply.ts'
 import { endOrphanedHold } from './clean-up.ts'
 import { findTransfer, type Observed, type Transfer } from './observed.ts'
 import { plan } from './plan.ts'
+import { createRebuilds, type RebuildOptions } from './rebuild-controller.ts'
 import { isRecovering } from './recovery.ts'
 
 const WORKLOAD_INFORMERS = [
@@ -46,11 +41,10 @@ const WORKLOAD_INFORMERS = [
 ] as const
 type WorkloadInformers = Record<(typeof WORKLOAD_INFORMERS)[number], Pick<Informer<Workload>, 'list'>> & BudgetSources
 
-export interface VolumeTransfersOptions extends ControllerDeps, WorkloadInformers {
+export interface VolumeTransfersOptions extends RebuildOptions, WorkloadInformers {
   readonly client: ApiReader & ApiWriter
   readonly claims: Informer<PersistentVolumeClaim>
   readonly volumes: Informer<PersistentVolume>
-  readonly copies: Informer<DataCopy>
   readonly transfers: Informer<VolumeTransfer>
   readonly pods: Informer<Pod>
   readonly units: Informer<Unit>
@@ -103,7 +97,8 @@ export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable
       unsubscribe()
     },
   }
-  return group('volume-transfers', [budgets, controller, sweeper, following, trigger])
+  const rebuilds = createRebuilds(options, (namespace, signal) => observe(namespace, sources, signal))
+  return group('volume-transfers', [budgets, controller, sweeper, following, trigger, rebuilds])
 }
 
 function byOpenWork(transfer: Transfer): string {

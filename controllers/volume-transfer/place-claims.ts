@@ -1,4 +1,5 @@
 /** Finds a machine on which an application can run with all of its volumes after a group of transfers. Pure. */
+
 import type { PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
@@ -23,6 +24,7 @@ import {
   type Transfer,
   type Volume,
 } from './observed.ts'
+import { findReplicaMachines } from './replica-machines.ts'
 
 const INTER_POD_RULES = [podAffinity.name, podSpread.name]
 /** Stands in for the pods of a claim that has none. */
@@ -39,20 +41,33 @@ export function placeClaims(members: Members, observed: Observed): Placement {
   const [home] = homes.size === 1 ? homes : []
   const unsuitable = findUnsuitableMachines(application.users, requested !== undefined, observed)
   const isMove = members.every((member) => transferOperation(member) === 'Move')
+  const replicas = findReplicaMachines(claimNames, observed)
+  // A restore or import may be needed to end an outage, so it joins another replica if it must.
+  const mustStayApart = requested === undefined && (isMove || members.every(({ spec }) => spec.empty))
   const check = (machine: string): Refusal | undefined => {
     const refusal =
       findUnreachableRevert(members, machine, observed) ?? findDivergingTransfer(staying, machine, observed)
     // Data that stays where it is strands no pod, even on a cordoned machine.
     if (refusal || (machine === home && hasWritableMachine(home, observed))) return refusal
-    return findSplit(staying, machine, isMove, observed) ?? unsuitable.get(machine)
+    const joining = mustStayApart ? findJoinedReplica(machine, replicas) : undefined
+    return findSplit(staying, machine, isMove, observed) ?? unsuitable.get(machine) ?? joining
   }
+  const related = [...findSetMachines(members[0], observed), ...findImportMachines(members[0], observed)]
   const preferred = [
     ...staying.map((name) => claimMachine(name, observed)),
     ...homes,
-    ...findSetMachines(members[0], observed),
-    ...findImportMachines(members[0], observed),
+    ...related.filter((machine = '') => !replicas.has(machine)),
   ]
-  return chooseMachine({ requested, excluded: isMove ? home : undefined, preferred, check }, observed)
+  const workloads = asUnits((application.users.length > 0 ? application.users : [ANY_POD]).map(asPendingPod))
+  const excluded = isMove ? home : undefined
+  return chooseMachine({ requested, workloads, excluded, preferred, avoided: [...replicas], check }, observed)
+}
+
+function findJoinedReplica(machine: string, replicas: ReadonlySet<string>): Refusal | undefined {
+  if (!replicas.has(machine)) return undefined
+  const machines = [...replicas].sort().join(', ')
+  const advice = 'add a machine, or let two replicas share one with --to in "flotilla volume move" or "reset"'
+  return { refusal: `the other replicas are on ${machines}; ${advice}` }
 }
 
 function requiredMachine(transfer: Transfer, observed: Observed): string | undefined {

@@ -4,7 +4,6 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { isGlobal } from '../../crds/unit/unit-set.ts'
 import { homeOfUnit } from '../../lib/data-copies/movable.ts'
 import { getPlacementRequest } from '../scheduler/rules/placement-request.ts'
-import { sharesPort } from '../scheduler/rules/unit-ports.ts'
 import { buildCluster, diagnoseIn } from '../scheduler/simulate.ts'
 import { chooseMachine, type Placement, type Refusal } from './choose-machine.ts'
 import type { Observed } from './observed.ts'
@@ -31,26 +30,20 @@ export function placeUnits(
   const unsuitable = findUnsuitableMachines(unit, [...new Set([...tied, ...units])], observed)
   const check = (machine: string): Refusal | undefined =>
     unsuitable.get(machine) ?? (isInPlace ? undefined : findSharedState(units, machine, observed))
-  const avoided = findMachinesWithPortConflict(units, observed)
+  const workloads = units.map(asUnbound)
   // Units that have lost their machine are restored one at a time, and the others follow the first.
-  return chooseMachine({ requested, excluded: home, preferred: tied.map(homeOfUnit), avoided, check }, observed)
+  return chooseMachine({ requested, excluded: home, preferred: tied.map(homeOfUnit), workloads, check }, observed)
 }
 
-function findMachinesWithPortConflict(units: Units, observed: Observed): string[] {
-  const requests = units.map(getPlacementRequest)
-  return observed
-    .listUnits()
-    .filter((other) => requests.some((request) => sharesPort(request, getPlacementRequest(other))))
-    .flatMap(({ spec }) => spec.machineName ?? [])
+/** Without its status, the unit is not tied to the machine that its state is about to leave. */
+function asUnbound(unit: Readonly<Unit>): Unit {
+  return { ...unit, spec: { ...unit.spec, desiredState: 'launched', machineName: '' }, status: {} }
 }
 
 function findUnsuitableMachines(unit: Readonly<Unit>, units: Units, observed: Observed): Map<string, Refusal> {
   const names = new Set(units.map(({ metadata }) => metadata.name))
   const others = observed.listScheduled().filter(({ metadata }) => !names.has(metadata.name))
-  // Without their status, the units are not tied to the machine that their state is about to leave.
-  const unbound = units.map(
-    (one): Unit => ({ ...one, spec: { ...one.spec, desiredState: 'launched', machineName: '' }, status: {} }),
-  )
+  const unbound = units.map(asUnbound)
   const cluster = buildCluster({ machines: observed.machines, units: [...others, ...unbound], now: observed.now })
   const request = getPlacementRequest(unbound[units.indexOf(unit)] ?? unit)
   const unsuitable = new Map<string, Refusal>()

@@ -1,4 +1,5 @@
 /** The copies whose data the fleet would lose with a machine. Pure. */
+
 import { groupBy } from '../util/group-by.ts'
 import { abbreviateList } from '../util/text.ts'
 import {
@@ -12,9 +13,11 @@ import {
   ownerKey,
 } from './copies.ts'
 import { type DeletionRequest, mayDelete } from './deletion.ts'
+import { describeRedundancy, type RedundancySources } from './redundancy.ts'
 
 /** Per warning, because warnings are HTTP headers. */
 export const MAX_NAMED = 10
+const MAX_EXPLAINED = 4
 
 export interface SoleCopy {
   readonly copy: Copy
@@ -60,21 +63,34 @@ function describeOnlyCopy(copies: readonly SoleCopy[]): string {
   return copies.some(({ hasOlderCopy }) => hasOlderCopy) ? 'the only current copy' : 'the only copy'
 }
 
-/** One sentence for the current copies, and one for the kept ones. `copies` is undefined if the reader may not list them. */
-export function describeMachineData(machine: string, copies: readonly Copy[] | undefined): string[] {
+/** `copies` is undefined if the reader may not list them. */
+export function describeMachineData(
+  machine: string,
+  copies: readonly Copy[] | undefined,
+  sources: RedundancySources,
+): string[] {
   if (copies === undefined)
     return [`${machine} may store the only copy of volumes and unit state, which you may not list`]
-  return describeSoleCopies(machine, findSoleDataCopies(machine, copies))
+  return describeSoleCopies(machine, findSoleDataCopies(machine, copies), sources)
 }
 
-export function describeSoleCopies(machine: string, sole: readonly SoleCopy[]): string[] {
-  const current = sole.filter(({ isCurrent }) => isCurrent)
+/** One sentence for the copies without a replica or backup, one for each of the others, and one for the kept copies. */
+export function describeSoleCopies(machine: string, sole: readonly SoleCopy[], sources: RedundancySources): string[] {
+  const current = sole
+    .filter(({ isCurrent }) => isCurrent)
+    .map((each) => ({ ...each, clauses: describeRedundancy(each.copy, sources) }))
+  const unique = current.filter(({ clauses }) => clauses.length === 0)
+  const redundant = current.filter(({ clauses }) => clauses.length > 0)
   const kept = sole.filter(({ isCurrent }) => !isCurrent)
   const sentences: string[] = []
-  if (current.length > 0)
+  if (unique.length > 0)
     sentences.push(
-      `${machine} stores ${describeOnlyCopy(current)} of ${listOwners(current)}; that data does not move to another machine`,
+      `${machine} stores ${describeOnlyCopy(unique)} of ${listOwners(unique)}; that data does not move to another machine`,
     )
+  for (const each of redundant.slice(0, MAX_EXPLAINED))
+    sentences.push([`${machine} stores ${listOwners([each])}`, ...each.clauses].join('; '))
+  if (redundant.length > MAX_EXPLAINED)
+    sentences.push(`${machine} also stores ${listOwners(redundant.slice(MAX_EXPLAINED))}`)
   if (kept.length > 0)
     sentences.push(
       `${machine} keeps data of ${listOwners(kept)} that may exist nowhere else; see "flotilla volume list"`,

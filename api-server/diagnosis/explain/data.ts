@@ -1,4 +1,5 @@
 /** Describes a problem of a copy of data, and the commands that resolve it. Pure. */
+
 import { isDump } from '../../../crds/backup/empty-backups.ts'
 import type { VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { findLastWithData, isDiskNewer, listBackupsOfCopy } from '../../../lib/backups/copy-backups.ts'
@@ -15,6 +16,7 @@ import {
   isLost,
   ownerKey,
 } from '../../../lib/data-copies/copies.ts'
+import { describePeers, hasHealthyReplica, type Peers } from '../../../lib/data-copies/redundancy.ts'
 
 type Backup = Readonly<VolumeBackup>
 
@@ -22,6 +24,7 @@ type Backup = Readonly<VolumeBackup>
 export interface OwnerData {
   readonly copies: readonly Copy[]
   readonly backups: readonly Backup[]
+  readonly peers?: Peers | undefined
 }
 
 export interface DataFinding extends CopyProblem {
@@ -64,16 +67,18 @@ function describeLoss({ spec, status }: Copy): Pick<DataFinding, 'reason' | 'mes
 
 function explainLost(problem: CopyProblem, data: OwnerData): DataFinding {
   const { copy } = problem
-  const remedies = [...suggestReplacements(copy, data), `to start empty: flotilla volume reset ${ownerKey(copy)}`]
+  const remedies = suggestRecovery(copy, data)
+  if (!hasHealthyReplica(data.peers)) remedies.push(`to start empty: flotilla volume reset ${ownerKey(copy)}`)
   if (isDiskAbsent(copy)) remedies.unshift(`to continue with its data, mount the disk on ${copy.spec.machineName}`)
   else if (copy.status?.state === 'Missing')
     remedies.unshift('if the directory still exists, put it back or mount its disk')
-  return { ...problem, ...describeLoss(copy), summary: 'is missing its data', remedies }
+  const { reason, message } = describeLoss(copy)
+  return { ...problem, reason, message: withPeers(message, copy, data), summary: 'is missing its data', remedies }
 }
 
 function explainUnreachable(problem: CopyProblem, data: OwnerData): DataFinding {
-  const message = `its data is on ${problem.copy.spec.machineName}, which is not ready`
-  const remedies = suggestReplacements(problem.copy, data)
+  const message = withPeers(`its data is on ${problem.copy.spec.machineName}, which is not ready`, problem.copy, data)
+  const remedies = suggestRecovery(problem.copy, data)
   return { ...problem, reason: 'MachineNotReady', summary: 'cannot reach its data', message, remedies }
 }
 
@@ -81,7 +86,7 @@ function explainFailedDisk(problem: CopyProblem, data: OwnerData): DataFinding {
   const { copy } = problem
   const message = `its data is on ${copy.spec.machineName}, which has a failed disk`
   const move = `to move it: flotilla volume move ${ownerKey(copy)} --to MACHINE`
-  const remedies = copy.status?.state === 'Present' ? [move] : suggestReplacements(copy, data)
+  const remedies = copy.status?.state === 'Present' ? [move] : suggestRecovery(copy, data)
   return { ...problem, reason: 'DataOnFailedDisk', summary: 'may be unable to store data', message, remedies }
 }
 
@@ -170,6 +175,17 @@ function describeDeletedClaim(copy: Copy): string {
 function describeLocation({ spec, status }: Copy): string {
   if (status?.state === 'MachineRemoved') return `was on the removed machine ${spec.machineName}`
   return status?.state === 'Missing' ? `is missing on ${spec.machineName}` : `is on ${spec.machineName}`
+}
+
+function withPeers(message: string, { status }: Copy, { peers }: OwnerData): string {
+  return [message, peers && describePeers(peers), status?.rebuildMessage].filter(Boolean).join('; ')
+}
+
+/** Takes a current copy. A healthy replica has newer data than any backup. */
+function suggestRecovery(copy: Copy, data: OwnerData): string[] {
+  if (!hasHealthyReplica(data.peers)) return suggestReplacements(copy, data)
+  const condition = copy.status?.state === 'Unreachable' ? `if ${copy.spec.machineName} will not recover, ` : ''
+  return [`${condition}to rebuild it from its replicas on an empty volume: flotilla volume reset ${ownerKey(copy)}`]
 }
 
 /** The kept copy and the backup that come closest to a copy that is out of reach. */

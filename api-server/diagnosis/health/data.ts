@@ -2,9 +2,10 @@
  * Claims and Units that may not be using their newest data, according to their DataCopies. These problems leave the
  * health of a running workload unchanged, so they cannot fail a rollout.
  */
+
 import { hasDurableState } from '../../../crds/backup/state-directories.ts'
 import { completedBackups, parseSourceKey, sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
-import { DataCopy, PersistentVolumeClaim, Pod, Unit, VolumeBackup } from '../../../crds/index.ts'
+import { DataCopy, Machine, PersistentVolumeClaim, Pod, StatefulSet, Unit, VolumeBackup } from '../../../crds/index.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
 import { heldBy } from '../../../crds/machine/volume-directories.ts'
@@ -17,6 +18,7 @@ import {
   isKept,
   ownerKey,
 } from '../../../lib/data-copies/copies.ts'
+import { findPeers, type RedundancySources } from '../../../lib/data-copies/redundancy.ts'
 import { type Assessment, type Cause, formatRef, type Problem } from '../../../lib/diagnosis/report.ts'
 import { type DataFinding, explainCopyProblem } from '../explain/data.ts'
 import { forEachYielding, type Indexer } from '../object-index.ts'
@@ -62,7 +64,20 @@ export async function findDataFindings(owner: PartialObject, view: View): Promis
   if (problems.length === 0) return []
   const history = await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source))
   const backups = completedBackups(history, source)
-  return problems.map((problem) => explainCopyProblem(problem, { copies, backups }))
+  const current = findCurrent(copies)
+  const peers = current && findPeers(current, createRedundancySources(view))
+  return problems.map((problem) => explainCopyProblem(problem, { copies, backups, peers }))
+}
+
+/** A user who may list a StatefulSet may know which of its members are healthy. */
+export function createRedundancySources(view: View): RedundancySources {
+  const all = view.unrestricted()
+  return {
+    listSets: (namespace) => view.list(StatefulSet, namespace),
+    listBackups: (namespace) => view.list<VolumeBackup>(VolumeBackup, namespace),
+    findPod: (namespace, name) => all.get<Pod>(Pod, namespace, name),
+    findMachine: (name) => all.get<Machine>(Machine, undefined, name),
+  }
 }
 
 /** The best remedy for each claim or Unit that cannot use its data on the machine. */

@@ -26,7 +26,7 @@ import { explainMachine } from '../explain/machine.ts'
 import { describePeers } from '../explain/pod-network.ts'
 import { byMachine } from '../indexers.ts'
 import type { PartialObject, View } from '../view.ts'
-import { listDataRemedies } from './data.ts'
+import { createRedundancySources, listDataRemedies } from './data.ts'
 import { checkDrainRequest, DRAIN_GRACE_MS, explainDrain } from './drain.ts'
 import {
   APPLY_GRACE_MS,
@@ -184,8 +184,9 @@ export async function assessMachine(machine: Readonly<Machine>, view: View): Pro
   return explainDrain(machine, toAssessment(machine, { ...explanation, because, next }, checkMachine(machine, view)))
 }
 
-/** Names the claims and Units whose only copy is on the machine. Empty in a report about the fleet. */
+/** Names the claims and Units whose data is on the machine. Empty in a report about the fleet. */
 export async function describeVolumesOn(name: string, view: View): Promise<string[]> {
   if (view.query === undefined) return []
-  return describeMachineData(name, view.canList(DataCopy) ? await view.scan<DataCopy>(DataCopy) : undefined)
+  const copies = view.canList(DataCopy) ? await view.scan<DataCopy>(DataCopy) : undefined
+  return describeMachineData(name, copies, createRedundancySources(view))
 }

@@ -1,6 +1,10 @@
 /** `flotilla simulate` and `flotilla drain --dry-run`: prints the server's prediction. */
+import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { MACHINES } from '../../../lib/client/resources.ts'
+import { isMachineReadable } from '../../../lib/workloads/machine-state.ts'
 import * as simulation from '../../../lib/workloads/simulation.ts'
+import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { machineNameOf } from './drain.ts'
@@ -41,5 +45,8 @@ async function noteLocalData(session: Session, machine: string): Promise<void> {
   const { volumes } = movable
   if (volumes.length === 0) return
   session.out.note(printable(`a drain leaves the data of ${volumes.join(', ')} on ${machine}`))
-  session.out.note(printable(`to move it with its applications, run: flotilla drain ${machine} --move-volumes`))
+  const { api, signal } = session
+  const stored = await readObject(api, MACHINES, machine, { signal }).catch(ignoreApiError(403))
+  if (isMachineReadable(stored as Machine | undefined))
+    session.out.note(printable(`to move it with its applications, run: flotilla drain ${machine} --move-volumes`))
 }

@@ -65,10 +65,11 @@ function refusalOf(
       fix: 'delete that pod, or use another claim',
     }
   if (volume ? allows(volume, host) : placed.size === 0 || [...placed.values()].includes(host)) return undefined
+  const [namespace, claimName] = name.split('/')
   return {
     reason: `the volume of ${claim} is on another machine`,
     isOther: true,
-    fix: `run "flotilla volume move pvc/${name} --to ${host.name}"; if that machine is down, bring it back or run "flotilla volume restore pvc/${name}"`,
+    fix: `if that machine is ready, run "flotilla volume move pvc/${name} --to ${host.name}"; otherwise, "flotilla why pvc/${claimName} -n ${namespace}" lists the choices`,
   }
 }
 

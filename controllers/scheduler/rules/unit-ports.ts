@@ -16,7 +16,7 @@ export const unitPorts: Rule<readonly string[]> = createRule({
   cacheHints: { minScore: () => 0 },
 })
 
-export function sharesPort(one: PlacementRequest, other: PlacementRequest): boolean {
+function sharesPort(one: PlacementRequest, other: PlacementRequest): boolean {
   const ports = unitPorts.constraintOf(one) ?? []
   return ports.some((port) => unitPorts.constraintOf(other)?.includes(port))
 }

@@ -1,5 +1,7 @@
 /** Builds a StatefulSet's pods and PersistentVolumeClaims, and applies the claim retention policy. Pure. */
+
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
+import { declaresReplicas } from '../../../crds/kubernetes/replicated-claims.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
@@ -40,11 +42,20 @@ export function newPod(set: Set, { ordinal, revision }: Replica, template: PodTe
     metadata: { ...metadata, name, labels: { ...metadata.labels, ...own } },
     spec: {
       ...spec,
+      ...(declaresReplicas(set) && { affinity: withMembersApart(set, spec.affinity) }),
       hostname: name,
       subdomain: set.spec.serviceName,
       ...(volumes.length > 0 && { volumes: volumes as Pod['spec']['volumes'] }),
     },
   }
+}
+
+/** Only a preference, so that the set still starts in a fleet with fewer machines than members. */
+function withMembersApart({ spec }: Set, affinity: Pod['spec']['affinity']): Pod['spec']['affinity'] {
+  const podAffinityTerm = { topologyKey: 'kubernetes.io/hostname', labelSelector: spec.selector }
+  const own = affinity?.podAntiAffinity
+  const preferred = [...(own?.preferredDuringSchedulingIgnoredDuringExecution ?? []), { weight: 100, podAffinityTerm }]
+  return { ...affinity, podAntiAffinity: { ...own, preferredDuringSchedulingIgnoredDuringExecution: preferred } }
 }
 
 interface NewClaim {

@@ -1,0 +1,63 @@
+/** Carries out the plans of `rebuild.ts`, and reports them in the DataCopies, which tenants can read. */
+import { DataCopy } from '../../crds/machine/data-copy.ts'
+import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
+import { type Informer, keyOf } from '../../lib/client/informer.ts'
+import {
+  type ControllerDeps,
+  createController,
+  createTrigger,
+  DONE,
+  type Reconcile,
+} from '../../lib/controller/controller.ts'
+import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import type { Copy } from '../../lib/data-copies/copies.ts'
+import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
+import { apply, type Context } from './apply.ts'
+import { planRebuild } from './rebuild.ts'
+
+export interface RebuildOptions extends ControllerDeps {
+  readonly copies: Informer<DataCopy>
+  readonly leaseDurationMs?: number | undefined
+}
+
+type Observe = (namespace: string, signal: AbortSignal) => Context
+
+/** Only the claims that have lost their machine are polled. */
+const POLL_MS = 5_000
+/** After an outage of the control plane, pods and machines look healthy until they report or their leases expire. */
+const SETTLING_LEASES = 3
+const MAX_MESSAGE_LENGTH = 1_000
+
+export function createRebuilds(options: RebuildOptions, observe: Observe): Runnable {
+  const { copies, leaseDurationMs = DEFAULT_LEASE_DURATION_MS, events, log } = options
+  const settledAtMs = performance.now() + SETTLING_LEASES * leaseDurationMs
+  const reconcile: Reconcile = async ({ name: key }, { signal }) => {
+    const copy = copies.get(key)
+    if (copy === undefined || byOpenRebuild(copy).length === 0) return DONE
+    if (performance.now() >= settledAtMs) await advanceRebuild(copy, observe(copy.metadata.namespace ?? '', signal))
+    return { requeueAfterMs: POLL_MS }
+  }
+  const warnings = { events, objectOf: copies.get }
+  const controller = createController({ name: 'replica-rebuild', reconcile, warnings, log })
+  const trigger = createTrigger('replica-rebuild trigger', [copies], () => {
+    for (const copy of copies.inGroup(byOpenRebuild, 'open')) controller.enqueue(keyOf(copy))
+  })
+  return group('replica-rebuilds', [controller, trigger])
+}
+
+function byOpenRebuild({ spec, status }: Copy): string[] {
+  const hasLostMachine = spec.volumeName && status?.role === 'Current' && status.state === 'MachineRemoved'
+  return hasLostMachine || status?.rebuildMessage ? ['open'] : []
+}
+
+async function advanceRebuild(copy: Copy, context: Context): Promise<void> {
+  const { client, observed, call } = context
+  const rebuild = planRebuild(copy, observed)
+  if (rebuild?.create) await client.create(VolumeTransfer, rebuild.create, call).catch(ignoreApiError(409))
+  if (rebuild?.delete) await apply({ do: 'delete', kind: VolumeTransfer, object: rebuild.delete }, context)
+  const message = rebuild?.message.slice(0, MAX_MESSAGE_LENGTH)
+  if (message === copy.status?.rebuildMessage) return
+  const body = { status: { rebuildMessage: message ?? null } }
+  await client.patch(DataCopy, copy.metadata.name, { ...call, type: 'merge', subresource: 'status', body })
+}

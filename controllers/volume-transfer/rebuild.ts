@@ -1,0 +1,155 @@
+/**
+ * Decides whether a declared replica whose machine was removed starts again on empty volumes. Pure.
+ *
+ * A rebuild is an ordinary reset, so the old volume is kept. It is requested only if the other members evidently have
+ * the data, because an empty member can erase its peers or outvote them.
+ */
+import { createHash } from 'node:crypto'
+import { backupNamePrefix } from '../../crds/backup/volume-backup.ts'
+import {
+  findMembership,
+  findReplicaMembership,
+  listClaimTemplates,
+  type Membership,
+  memberClaimName,
+} from '../../crds/kubernetes/replicated-claims.ts'
+import { directoryMachine, restoredRevision } from '../../crds/machine/volume-directories.ts'
+import { isFinished, SOLE_REQUEST, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
+import { type Copy, isRolledBack } from '../../lib/data-copies/copies.ts'
+import { listOtherMembers, type OtherMember } from '../../lib/workloads/other-members.ts'
+import { findApplication } from './application.ts'
+import {
+  boundVolume,
+  findVolumeCopy,
+  hasMachine,
+  isLost,
+  type Observed,
+  phaseAgeMs,
+  type Transfer,
+} from './observed.ts'
+import { placeClaims } from './place-claims.ts'
+import { createMemberLookups } from './replica-machines.ts'
+
+export interface Rebuild {
+  /** For the copy's `status.rebuildMessage`. */
+  readonly message: string
+  readonly create?: Transfer
+  /** A failed attempt that is due to be repeated. */
+  readonly delete?: Transfer
+}
+
+const RETRY_AFTER_MS = 300_000
+
+/** Returns undefined unless the copy is that of a declared replica on a removed machine. */
+export function planRebuild(copy: Copy, observed: Observed): Rebuild | undefined {
+  const member = findReplicaMembership(copy.spec.owner, observed.getClaimScope().workloads)
+  if (member === undefined || member.set.metadata.deletionTimestamp) return undefined
+  const others = listOtherMembers(member, createMemberLookups(observed))
+  const isRemoved = findRemovedCopy(member, observed)?.metadata.name === copy.metadata.name
+  if (!isRemoved || others.length === 0) return undefined
+
+  const removed = others.filter(({ ordinal }) => findRemovedCopy({ ...member, ordinal }, observed))
+  const survivors = others.filter((other) => !removed.includes(other))
+  const refuse = (reason: string): Rebuild => ({ message: `it is not rebuilt automatically, because ${reason}` })
+  const obstacle = findVolumeObstacle(member, observed)
+  if (obstacle) return refuse(obstacle)
+  if (removed.length > 0 && survivors.length <= removed.length + 1)
+    return refuse('half or more of the members have lost their machines')
+
+  const predecessor = removed.find(({ ordinal }) => ordinal < member.ordinal)
+  const awaited = findAwaited(member, survivors, observed) ?? (predecessor && `the rebuild of ${predecessor.name}`)
+  if (awaited) return waitFor(awaited)
+  if (!survivors.some((other) => hasRunSince(other, copy.status?.unreachableTime)))
+    return refuse('all other members have restarted since its machine was lost, and may lack its last writes')
+  return requestReset(member, observed)
+}
+
+function waitFor(awaited: string): Rebuild {
+  return { message: `its rebuild on an empty volume is waiting for ${awaited}` }
+}
+
+function listClaimNames(member: Membership): string[] {
+  return listClaimTemplates(member.set).map((template) => memberClaimName({ ...member, template }))
+}
+
+function findRemovedCopy(member: Membership, observed: Observed): Copy | undefined {
+  const volume = boundVolume(memberClaimName(member), observed)
+  const copy = volume && findVolumeCopy(volume, observed)
+  return copy && !hasMachine(copy.spec.machineName, observed) ? copy : undefined
+}
+
+function findVolumeObstacle(member: Membership, observed: Observed): string | undefined {
+  const own = listClaimNames(member)
+  const foreign = findApplication(own, observed).claimNames.find((name) => !own.includes(name))
+  if (foreign) return `its pods also use pvc/${foreign}, which is not a replica`
+  for (const name of own) {
+    const volume = boundVolume(name, observed)
+    const machine = volume && directoryMachine(volume)
+    if (!volume || !machine) return `pvc/${name} has no volume that Flotilla has provisioned`
+    if (observed.getClaim(name)?.metadata.deletionTimestamp) return `pvc/${name} is being deleted`
+    if (hasMachine(machine, observed)) return `pvc/${name} of the same member has data on ${machine}`
+    if (restoredRevision(volume) !== undefined) return "its volume's record comes from a restored backup of the server"
+  }
+  return undefined
+}
+
+function findAwaited(member: Membership, survivors: readonly OtherMember[], observed: Observed): string | undefined {
+  const running = observed.transfers
+    .filter((transfer) => !isFinished(transfer))
+    .find(({ metadata: { namespace }, spec }) =>
+      findMembership({ namespace, name: spec.claimName ?? '' }, [member.set]),
+    )
+  if (running) return `volumetransfer/${running.metadata.name}`
+  const unhealthy = survivors.find(({ isHealthy, ordinal }) => !isHealthy || !hasData({ ...member, ordinal }, observed))
+  if (unhealthy) return `${unhealthy.name} to be healthy`
+  // The pod is deleted when the lease expires. By then, a machine that failed at the same time is known to be lost.
+  const oldPod = observed.listClaimPods(memberClaimName(member)).find(({ spec }) => spec.nodeName)
+  return oldPod && `pod ${oldPod.metadata.name} to be deleted from ${oldPod.spec.nodeName}`
+}
+
+function hasData(member: Membership, observed: Observed): boolean {
+  return listClaimNames(member).every((name) => {
+    const volume = boundVolume(name, observed)
+    if (volume === undefined || isLost(volume, observed)) return false
+    const copy = findVolumeCopy(volume, observed)
+    return copy === undefined || !isRolledBack(copy)
+  })
+}
+
+/** The machines' conditions do not show a site-wide outage, because no controller runs during it. */
+function hasRunSince({ pod }: OtherMember, time = ''): boolean {
+  const containers = pod?.status?.containerStatuses ?? []
+  const startTimesMs = containers.map(({ state }) => Date.parse(state?.running?.startedAt ?? ''))
+  return containers.length > 0 && startTimesMs.every((startMs) => startMs <= Date.parse(time))
+}
+
+function requestReset(member: Membership, observed: Observed): Rebuild {
+  const reset = draftReset(member, observed)
+  const { name } = reset.metadata
+  const earlier = observed.transfers.find(({ metadata }) => metadata.name === name)
+  if (earlier) {
+    const isDue = phaseAgeMs(earlier, observed) > RETRY_AFTER_MS
+    return {
+      ...waitFor(`a retry of volumetransfer/${name}: ${earlier.status?.message}`),
+      ...(isDue && { delete: earlier }),
+    }
+  }
+  const placement = placeClaims([reset], observed)
+  if ('refusal' in placement) return waitFor(`a suitable machine: ${placement.refusal}`)
+  return { ...waitFor(`volumetransfer/${name}`), create: reset }
+}
+
+/** The name derives from the lost volume, so that no plan resets a member twice. Admission adds its other claims. */
+function draftReset(member: Membership, observed: Observed): Transfer {
+  const { namespace = '' } = member.set.metadata
+  const [claimName = ''] = listClaimNames(member)
+  const volumeName = boundVolume(claimName, observed)?.metadata.name ?? ''
+  const suffix = createHash('sha256').update(volumeName).digest('hex').slice(0, 10)
+  const prefix = backupNamePrefix({ kind: 'PersistentVolumeClaim', namespace, name: claimName })
+  return {
+    apiVersion: 'flotilla.dev/v1',
+    kind: VolumeTransfer.kind,
+    metadata: { name: `rebuild-${prefix}${suffix}`, namespace, annotations: { [SOLE_REQUEST]: 'true' } },
+    spec: { claimName, empty: true },
+  }
+}
