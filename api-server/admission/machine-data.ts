@@ -20,7 +20,7 @@ import { findPeers, hasHealthyReplica, type RedundancySources } from '../../lib/
 import { describeStayingState, findStayingCopies, findStayingState } from '../../lib/data-copies/staying.ts'
 import { findSoleCopies } from '../../lib/images/holders.ts'
 import { abbreviateList } from '../../lib/util/text.ts'
-import { isMachineReadable } from '../../lib/workloads/machine-state.ts'
+import { isKnownUnreadable } from '../../lib/workloads/machine-state.ts'
 import { mayLeaveState } from '../../lib/workloads/unit-failover.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
@@ -99,7 +99,7 @@ function mayBeLeftBehind({ spec, status }: DataCopy, registry: Registry): boolea
 
 function suggestMove(machine: Readonly<Machine>): string[] {
   const command = `flotilla drain ${machine.metadata.name} --move-volumes`
-  return isMachineReadable(machine) ? [`to move volumes and unit state with their workloads, use "${command}"`] : []
+  return isKnownUnreadable(machine) ? [] : [`to move volumes and unit state with their workloads, use "${command}"`]
 }
 
 interface StayingData {

@@ -17,6 +17,11 @@ export function isMachineReadable(machine: MachineConditions | undefined): boole
   )
 }
 
+/** Whether the machine is known to be unable to send its data. False until it has a Ready condition. */
+export function isKnownUnreadable(machine: MachineConditions | undefined): boolean {
+  return findCondition(machine?.status?.conditions, 'Ready') !== undefined && !isMachineReadable(machine)
+}
+
 /** Whether the machine is ready, and can store data. */
 export function isMachineWritable(machine: MachineConditions | undefined): boolean {
   return isMachineReady(machine) && findDiskFailure(machine) === undefined

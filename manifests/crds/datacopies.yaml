@@ -235,6 +235,16 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 4096
+                unreachableTime:
+                  description: When its machine stopped reporting, by its own clock. Stays set if the copy is replaced.
+                  type: string
+                  minLength: 1
+                  maxLength: 4096
+                rebuildMessage:
+                  description: What the rebuild of a replica whose machine was removed is waiting for.
+                  type: string
+                  minLength: 1
+                  maxLength: 4096
                 keepUntil:
                   description: When the copy expires. If unset, it is kept until it is discarded.
                   type: string
@@ -324,6 +334,11 @@ spec:
                       type: boolean
                     checkID:
                       description: The status.checkID that this report answers.
+                      type: string
+                      minLength: 1
+                      maxLength: 4096
+                    lateWriteTime:
+                      description: Time of a write to a replaced copy that followed status.unreachableTime.
                       type: string
                       minLength: 1
                       maxLength: 4096

@@ -2,7 +2,7 @@
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { MACHINES } from '../../../lib/client/resources.ts'
-import { isMachineReadable } from '../../../lib/workloads/machine-state.ts'
+import { isKnownUnreadable } from '../../../lib/workloads/machine-state.ts'
 import * as simulation from '../../../lib/workloads/simulation.ts'
 import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
@@ -47,6 +47,6 @@ async function noteLocalData(session: Session, machine: string): Promise<void> {
   session.out.note(printable(`a drain leaves the data of ${volumes.join(', ')} on ${machine}`))
   const { api, signal } = session
   const stored = await readObject(api, MACHINES, machine, { signal }).catch(ignoreApiError(403))
-  if (isMachineReadable(stored as Machine | undefined))
+  if (!isKnownUnreadable(stored as Machine | undefined))
     session.out.note(printable(`to move it with its applications, run: flotilla drain ${machine} --move-volumes`))
 }

@@ -151,6 +151,22 @@ test('a rollback is reported with the last backup before it, until it is accepte
   assert.equal(await findProblems([CLAIM, recordedCopy('new', status, { acceptedRollback: detectionTime })]), [])
 })
 
+test('a copy that was replaced while unreachable is a problem only if it was written to', async () => {
+  const replaced = {
+    role: 'Kept',
+    reason: 'Replaced',
+    replacedBy: 'restore',
+    unreachableTime: '2026-03-02T00:00:00Z',
+  } as const
+  const written = { ...replaced, report: { lateWriteTime: '2026-03-02T00:01:00Z' } }
+  const commands = /volume revert .*--copy old; .*volume discard .*--copy old$/
+  const claim = [CLAIM, recordedCopy('new')]
+  await assertOneProblem([...claim, recordedCopy('old', written)], 'DataDiverged', commands, HIDDEN_FROM_TENANTS)
+  await assertOneProblem([unit(), ...afterFailover(written)], 'DataDiverged', commands)
+  assert.equal(await findProblems([...claim, recordedCopy('old', replaced)]), [])
+  assert.equal(await findProblems([...claim, recordedCopy('old', written, { discard: 'Force' })]), [])
+})
+
 test('a claim that was deleted in use is a problem once it has a new volume', async () => {
   const objects = [CLAIM, recordedCopy('old', { role: 'Kept', reason: 'DeletedInUse', keepUntil: 'tomorrow' })]
   assert.equal(await findProblems(objects), [])

@@ -1,8 +1,10 @@
 /** Runs the transfer controller's plans against objects in memory, with stand-ins for the agents and the binder. */
+
 import pino from 'pino'
 import { mergePatch } from '../../../../api-server/registry/patch/merge.ts'
 import { createBudgetLookups, type LookupSources } from '../../../../controllers/drain/budget-lookups.ts'
 import { directoryFor } from '../../../../controllers/persistent-volumes/plan.ts'
+import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { claimNames } from '../../../../controllers/scheduler/volume-claims.ts'
 import { apply, type Context } from '../../../../controllers/volume-transfer/apply.ts'
 import { endOrphanedHold } from '../../../../controllers/volume-transfer/clean-up.ts'
@@ -126,7 +128,7 @@ export class Simulation {
 
   /** The volume that a new pod would get for the claim, if any. */
   mountable(claim: string): string | undefined {
-    const volume = boundVolume(claim, this.#observe())
+    const volume = boundVolume(claim, this.observe())
     return volume && !heldBy(volume) ? volume.metadata.name : undefined
   }
 
@@ -164,7 +166,7 @@ export class Simulation {
   }
 
   #controllerActions(): Action[] {
-    const observed = this.#observe()
+    const observed = this.observe()
     const client = {
       get: async (kind: Kind, name: string) => this.get(kind, name),
       list: async (kind: Kind) => ({ items: this.list(kind) }),
@@ -211,7 +213,7 @@ export class Simulation {
     this.#objects.delete(`PersistentVolume/${name}`)
   }
 
-  #observe(): Observed {
+  observe(): Observed {
     return {
       transfers: this.list(VolumeTransfer),
       machines: this.list(Machine),
@@ -224,7 +226,7 @@ export class Simulation {
       getUnit: (name) => this.get(Unit, name),
       listClaimPods: (name = '') => this.list(Pod).filter((pod) => claimNames(pod).includes(name)),
       listUnits: () => this.list(Unit),
-      listScheduled: () => this.list(Unit),
+      listScheduled: () => [...this.list(Unit), ...asUnits(this.list(Pod))],
       getClaimScope: () => ({ namespace: 'shop', pods: this.list(Pod), workloads: this.list(StatefulSet) }),
       getBudgetLookups: (overlay) => createBudgetLookups(this.#budgetSources(), overlay),
       now: new Date(this.nowMs),
