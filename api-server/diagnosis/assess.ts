@@ -1,4 +1,5 @@
 /** Assesses an object by the rule of its kind, and by the rules that apply to all kinds. */
+import { DNSName } from '../../crds/dns/dns-name.ts'
 import { Pod, Subnet, Unit, VolumeTransfer } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { NotificationReceiver } from '../../crds/notification/receiver.ts'
@@ -16,7 +17,7 @@ import { HEALTHY, isOfKind, STUCK_TERMINATING, toBriefAssessment, toObjectRef } 
 import { findRule, RULES } from './rules.ts'
 import type { PartialObject, View } from './view.ts'
 
-const OPTIONAL_KINDS: readonly Kind[] = [NotificationReceiver, VolumeTransfer, Subnet]
+const OPTIONAL_KINDS: readonly Kind[] = [DNSName, NotificationReceiver, VolumeTransfer, Subnet]
 
 /** The kinds that a caller must be able to list for a complete report, likely root causes first. */
 export const CHECKED_KINDS: readonly Kind[] = RULES.map(({ kind }) => kind).filter(

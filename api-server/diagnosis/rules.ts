@@ -4,6 +4,7 @@
  */
 
 import { REBOOT_LOCK_ANNOTATION } from '../../controllers/update/reboot-lock.ts'
+import { DNSName } from '../../crds/dns/dns-name.ts'
 import {
   CronJob,
   DaemonSet,
@@ -36,6 +37,7 @@ import type { Assessment } from '../../lib/diagnosis/report.ts'
 import { assessAutoscaler } from './health/autoscaler.ts'
 import { assessCronJob } from './health/cron-job.ts'
 import { assessByConditions } from './health/custom-resource.ts'
+import { assessDnsName } from './health/dns-name.ts'
 import { assessTransfer, listOpenTransfers } from './health/drain.ts'
 import { assessIngress } from './health/ingress.ts'
 import { assessJob } from './health/job.ts'
@@ -123,6 +125,7 @@ export const RULES: readonly Rule[] = [
   { kind: HorizontalPodAutoscaler, list: listAll, assess: assessAutoscaler, deadline: DEFAULT },
   { kind: Service, list: listAll, assess: assessService, deadline: 'it waits only for its backends' },
   { kind: Ingress, list: listAll, assess: assessIngress, deadline: 'it waits only for its Services' },
+  { kind: DNSName, list: listAll, assess: assessDnsName, deadline: DEFAULT },
   { kind: NotificationReceiver, list: listAll, assess: assessReceiver, deadline: 'each delivery has a timeout' },
   { kind: VolumeTransfer, list: listOpenTransfers, assess: assessTransfer, deadline: { afterMs: HOUR_MS } },
   {

@@ -22,7 +22,7 @@ export type DNSNameReason =
   | 'NoHealthyProxy'
 
 const Spec = z.strictObject({
-  zone: z.string().describe('DNS zone that contains the name.'),
+  zone: z.string().optional().describe('DNS zone that contains the name. By default, it is discovered.'),
   provider: z.enum(['rfc2136', 'cloudflare']).describe('How the zone is updated.'),
   server: z.string().describe("HOST[:PORT] of the server that accepts updates, or the URL of Cloudflare's API."),
   secretRef: z
@@ -85,7 +85,7 @@ export const DNSName = defineKind({
 export type DNSName = ObjectOf<typeof DNSName>
 export type Withdrawal = z.output<typeof Withdrawal>
 
-function checkHostName(name: string): string | undefined {
+export function checkHostName(name: string): string | undefined {
   if (name.split('.').some((label) => label.length > 63)) return 'each label must be no more than 63 characters'
   return checkSubdomain(name.replace(/^\*\./, ''))
 }
@@ -97,7 +97,7 @@ const MIN_CLOUDFLARE_TTL_SECONDS = 30
 function checkSpec({ metadata, spec }: ApiObject): Violation[] {
   const { zone, provider, server, ttlSeconds } = spec as z.output<typeof Spec>
   const invalid = (field: string, message: string): Violation[] => [{ path: ['spec', field], message }]
-  if (checkSubdomain(zone) !== undefined || !`.${metadata.name}`.endsWith(`.${zone}`))
+  if (zone !== undefined && (checkSubdomain(zone) !== undefined || !`.${metadata.name}`.endsWith(`.${zone}`)))
     return invalid('zone', `must be a zone that contains ${metadata.name}`)
   if (provider === 'rfc2136') return /^[\w.:[\]-]+$/.test(server) ? [] : invalid('server', 'must be HOST or HOST:PORT')
   if (!API_URL.test(server)) return invalid('server', 'must be an https:// URL, or an http:// URL of 127.0.0.1')

@@ -59,8 +59,8 @@ spec:
               type: object
               properties:
                 zone:
+                  description: DNS zone that contains the name. By default, it is discovered.
                   type: string
-                  description: DNS zone that contains the name.
                 provider:
                   type: string
                   enum:
@@ -102,7 +102,6 @@ spec:
                   description: Set it to a new value to have the key and the records checked at once.
                   type: string
               required:
-                - zone
                 - provider
                 - server
                 - secretRef

@@ -1,16 +1,18 @@
 /** `flotilla acme zone`: edits the zones for DNS-01. */
 import { domainToASCII } from 'node:url'
+import type { DNSName } from '../../../crds/dns/dns-name.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
-import { parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
+import { CREDENTIALS, parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
 import { parseServer, readZones, type Zone } from '../../../lib/acme/zones.ts'
-import { INGRESS_CLASSES } from '../../../lib/client/resources.ts'
+import { DNS_NAMES, INGRESS_CLASSES } from '../../../lib/client/resources.ts'
 import { ACME_DIRECTORY, ACME_ZONES } from '../../../lib/ingress/acme.ts'
 import { CLASS_NAME, type IngressClass } from '../../../lib/ingress/class.ts'
+import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { annotate, readKeyFile, requireCredentialPermissions, storeCredential } from './acme.ts'
-import { findObject } from './objects.ts'
+import { findObject, listAll } from './objects.ts'
 
 export interface ZoneOptions {
   readonly namespaces?: string[]
@@ -27,7 +29,9 @@ const CLOUDFLARE_API = 'https://api.cloudflare.com/client/v4'
 /** Settings of an existing zone that are not given keep their values. */
 export async function setZone(session: Session, written: string, options: ZoneOptions): Promise<void> {
   const { name, old, others, metadata } = await findZoneEntry(session, written)
-  const { provider, server } = chooseProvider(options, old)
+  const chosen = chooseProvider(options, old)
+  if (chosen === undefined) throw new Error('specify --rfc2136, --cloudflare or --delegated')
+  const { provider, server } = chosen
   const { namespaces = old?.namespaces ?? [], nameservers = old?.nameservers ?? [], keyFile } = options
   if (namespaces.length === 0) throw new Error('specify the namespaces that may order in the zone with --namespaces')
   const invalid = namespaces.find((one) => one !== '*' && !/^[a-z\d-]{1,63}$/.test(one))
@@ -38,6 +42,7 @@ export async function setZone(session: Session, written: string, options: ZoneOp
   const key = keyFile && (await readKeyFile(session, keyFile, provider === 'rfc2136' ? parseTsigKey : parseToken))
   const changesKey = Boolean(key) || provider === 'delegated'
   if (changesKey) await requireCredentialPermissions(session)
+  if (provider !== old?.provider && old !== undefined) await requireUnusedKey(session, name)
   const version = changesKey ? await storeCredential(session, name, key) : {}
   const zones = [...others, { name, namespaces, provider, server, ...(nameservers.length > 0 && { nameservers }) }]
   await annotate(session, { ...version, [ACME_ZONES]: JSON.stringify(zones) }, metadata.resourceVersion)
@@ -50,6 +55,7 @@ export async function removeZone(session: Session, written: string): Promise<voi
   if (old === undefined)
     throw new Error(`the zone ${name} is not configured; run "flotilla acme zone list" to list them`)
   await requireCredentialPermissions(session)
+  await requireUnusedKey(session, name)
   await annotate(session, { [ACME_ZONES]: others.length > 0 ? JSON.stringify(others) : null }, metadata.resourceVersion)
   await storeCredential(session, name, undefined)
   await session.out.line(`Removed the zone ${name}. Its hosts are validated with HTTP-01, which excludes wildcards.`)
@@ -68,6 +74,16 @@ export async function listZones(session: Session, { output }: OutputOptions): Pr
   await out.write(tablePrinter(columns, { paint: out.paint }).print(rows))
 }
 
+/** The A records of a name may be maintained with the zone's key. */
+async function requireUnusedKey(session: Session, zone: string): Promise<void> {
+  if (!(await hasFeature(session, 'DNSNames'))) return
+  const names = await listAll<DNSName>(session, DNS_NAMES)
+  const user = names.find(({ spec: { secretRef } }) => secretRef.name === CREDENTIALS.name && secretRef.key === zone)
+  if (user === undefined) return
+  const remedy = `first give it a key of its own with "flotilla ingress dns add '${user.metadata.name}' --key-file FILE"`
+  throw new Error(`dnsname/${user.metadata.name} uses the key of the zone ${zone}; ${remedy}`)
+}
+
 async function findZoneEntry(session: Session, written: string) {
   const name = domainToASCII(written).replace(/\.$/, '')
   if (checkSubdomain(name.replace(/^_acme-challenge\./, '')) !== undefined)
@@ -79,14 +95,14 @@ async function findZoneEntry(session: Session, written: string) {
   return { name, old, others: zones.filter((zone) => zone !== old), metadata }
 }
 
-function chooseProvider(options: ZoneOptions, old: Zone | undefined): Pick<Zone, 'provider' | 'server'> {
+type ProviderChoice = Pick<Zone, 'provider' | 'server'>
+
+/** Returns `old` if no option names a provider. */
+export function chooseProvider(options: ZoneOptions, old: ProviderChoice | undefined): ProviderChoice | undefined {
   const { rfc2136, cloudflare, cloudflareApi, delegated } = options
   if (rfc2136 !== undefined) return { provider: 'rfc2136', server: rfc2136 }
   if (delegated) return { provider: 'delegated', server: '' }
-  if (!cloudflare && cloudflareApi === undefined) {
-    if (old === undefined) throw new Error('specify --rfc2136, --cloudflare or --delegated')
-    return old
-  }
+  if (!cloudflare && cloudflareApi === undefined) return old
   const server = cloudflareApi ?? (old?.provider === 'cloudflare' ? old.server : CLOUDFLARE_API)
   if (!/^(https:\/\/[\w.-]+|http:\/\/127\.0\.0\.1)(:\d+)?(\/[\w/.-]*)?$/.test(server))
     throw new Error('--cloudflare-api must be an https:// URL, or an http:// URL of 127.0.0.1')

@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
 import { jsonOutputOption } from '../terminal/options.ts'
+import { addDnsCommands } from './dns/commands.ts'
 
 export function addIngressCommands(program: Command, io: Io = processIo): void {
   addExpose(program, io)
@@ -60,6 +61,7 @@ function addIngress(program: Command, io: Io): void {
     'flotilla ingress trust --proxy-protocol 10.0.0.2',
   ])
   addMachineChoice(ingress, io)
+  addDnsCommands(ingress, io)
 }
 
 function addMachineChoice(ingress: Command, io: Io): void {

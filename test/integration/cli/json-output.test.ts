@@ -71,6 +71,7 @@ const FLEET_CASES: readonly Case[] = [
   ['legacy-clients status', '', { allowed: true }],
   ['acme status', '', { enabled: true, 'certificates.0.hosts': ['shop.example'], 'certificates.0.expiresAt': null }],
   ['acme zone list', '', { '0.name': 'blog.example', '0.provider': 'delegated' }],
+  ['ingress dns status', '', { length: 0 }],
   ['ingress trust', '', { forwardedHeaders: ['10.0.0.0/8'], proxyProtocol: [] }],
   ['simulate failure', 'm1', { 'results.0.machines': ['m1'] }],
   ['simulate update', '', { 'results.0.machines': ['m1'] }],

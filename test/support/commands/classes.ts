@@ -21,7 +21,7 @@ export const NAMESPACED_READS = [
 export const FLEET_READS = [
   ...['version', 'cat', 'machine list', 'token list', 'user list', 'notify list', 'certs', 'backups key'],
   ...['ca status', 'secrets status', 'network status', 'update status', 'legacy-clients status'],
-  ...['acme zone list', 'ingress trust', 'etcd members', 'etcd status'],
+  ...['acme zone list', 'ingress trust', 'ingress dns status', 'etcd members', 'etcd status'],
   ...['simulate failure', 'simulate update', 'cloud-config validate'],
 ]
 
@@ -38,6 +38,7 @@ export const FLEET_ACTIONS = [
   ...['up', 'down', 'console', 'server', 'controllers', 'agent', 'dns'],
   ...['start', 'stop', 'load', 'unload', 'reload', 'kill', 'set failover', 'set isolation'],
   ...['ingress add-class', 'ingress exclude', 'ingress include'],
+  ...['ingress dns add', 'ingress dns remove', 'ingress dns set-address'],
   ...['acme enable', 'acme disable', 'acme zone set', 'acme zone remove', 'notify add', 'notify test', 'notify remove'],
   ...['cordon', 'uncordon', 'drain', 'rebalance', 'reboot', 'upgrade', 'network set'],
   ...['update window', 'update pause', 'update resume', 'update approve', 'update rollback', 'update init'],

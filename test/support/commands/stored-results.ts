@@ -206,6 +206,7 @@ export const STORE_ONLY_COMMANDS = [
   ...['set requests', 'set probe', 'set replicas', 'set spread', 'set budget', 'set failover', 'set isolation'],
   ...['volume check', 'volume accept', 'volume schedule', 'backups disable', 'notify add', 'notify remove'],
   ...['ingress add-class', 'ingress exclude', 'ingress include', 'network set', 'discovery new'],
+  ...['ingress dns add', 'ingress dns remove', 'ingress dns set-address'],
   ...['acme enable', 'acme disable', 'acme zone set', 'acme zone remove', 'etcd remove', 'etcd defrag', 'etcd disarm'],
   ...['compose up', 'compose down', 'compose restart', 'compose stop', 'compose start', 'compose scale'],
   ...['compose pull', 'compose rollback'],

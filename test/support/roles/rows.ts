@@ -134,8 +134,9 @@ const IMPORT = `volume import ${CLAIM} --from {source} --machine m1`
 const MOVE = `volume move ${CLAIM} --to m2`
 const RESET = `volume reset ${CLAIM}`
 const ADD_RECEIVER = 'notify add chat-{n} --url {receiver}'
+const ADD_NAME = 'ingress dns add {n}.shop.test --cloudflare-api {cloudflare} --key-file {token}'
 
-/** They need the controllers, the machine m1 and a notification `{receiver}`. */
+/** They need the controllers, the machine m1, a notification `{receiver}`, and `{cloudflare}` with a `{token}` file. */
 export const MACHINE_ROWS: readonly Row[] = [
   { command: 'apply -f - --atomic --min-ready 0s', stdin: listOf([idleWeb]), needs: 'tenant' },
   { command: `restart ${WEB}`, needs: 'tenant', prepare: [[idleWeb]] },
@@ -152,6 +153,9 @@ export const MACHINE_ROWS: readonly Row[] = [
   { command: ADD_RECEIVER, needs: 'admin' },
   { command: 'notify test chat-{n}', needs: 'admin', prepare: [ADD_RECEIVER] },
   { command: 'notify remove chat-{n}', needs: 'admin', prepare: [ADD_RECEIVER] },
+  { command: 'ingress dns set-address m1 203.0.113.1', needs: 'admin' },
+  { command: ADD_NAME, needs: 'admin' },
+  { command: 'ingress dns remove {n}.shop.test', needs: 'admin', prepare: [ADD_NAME] },
   { command: 'drain m1 --move-volumes', needs: 'admin', prepare: ['uncordon m1'] },
   { command: 'machine remove host-{n} --force', needs: 'admin', prepare: [[machine]] },
 ]

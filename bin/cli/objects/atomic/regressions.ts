@@ -128,7 +128,7 @@ async function isRegression(context: Context, { object, cause }: Finding): Promi
 
 /** Other namespaces affect a Service only through its workload, and an Ingress also by claiming its hosts. */
 function isInReach({ kind, namespace }: ObjectRef, changes: readonly Change[]): boolean {
-  if (kind !== 'Service' && kind !== 'Ingress') return kind !== 'CronJob' && kind !== 'NotificationReceiver'
+  if (kind !== 'Service' && kind !== 'Ingress') return !['CronJob', 'DNSName', 'NotificationReceiver'].includes(kind)
   return changes.some((change) => {
     const scope = change.type.kind === 'Namespace' ? change.name : change.namespace
     return (scope ?? namespace) === namespace || (kind === 'Ingress' && change.type.kind === kind)

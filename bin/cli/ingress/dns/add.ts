@@ -1,0 +1,129 @@
+/**
+ * `flotilla ingress dns add`: stores each DNSName, waits for the controller's result, and undoes a change that fails.
+ * Only the controller contacts the provider, which the user's workstation may be unable to reach.
+ */
+import { randomUUID } from 'node:crypto'
+import { DNSName } from '../../../../crds/dns/dns-name.ts'
+import { parseTimeoutMs } from '../../../../crds/kind/duration.ts'
+import { waitFor } from '../../../../lib/async/wait-for.ts'
+import { retryOnConflict } from '../../../../lib/client/conflicts.ts'
+import { DNS_NAMES } from '../../../../lib/client/resources.ts'
+import { typedClient } from '../../../../lib/client/typed-client.ts'
+import { findCondition } from '../../../../lib/controller/conditions.ts'
+import { sameJson } from '../../../../lib/encoding/same-json.ts'
+import { withDeadline } from '../../../../lib/time/deadline.ts'
+import { errorMessage } from '../../../../lib/util/errors.ts'
+import { requireFeature } from '../../client/fleet-info.ts'
+import { permissionFor, requirePermissions } from '../../client/permissions.ts'
+import type { Session } from '../../client/session.ts'
+import { CommandFailure } from '../../terminal/failure.ts'
+import { printable } from '../../terminal/output.ts'
+import { type Change, type NameOptions, prepareChanges } from './changes.ts'
+import { deleteKey, deleteOwnedKey, listKeyPermissions, setKeyOwner, storeKey } from './keys.ts'
+import { findName, POLL_MS, parseHostName } from './names.ts'
+import { deleteName } from './remove.ts'
+
+export interface AddOptions extends NameOptions {
+  readonly takeOver?: boolean
+  readonly timeout: string
+}
+
+interface Attempt {
+  /** Makes the controller read the records back even if nothing has changed, and identifies this run's writes. */
+  readonly syncRequest: string
+  readonly takeOver: boolean
+  readonly timeoutMs: number
+}
+
+const CONFLICT_ATTEMPTS = 10
+const UNDO_TIMEOUT_MS = 120_000
+
+/** Stops at the first name that fails. */
+export async function addNames(session: Session, written: readonly string[], options: AddOptions): Promise<void> {
+  const hosts = [...new Set(written.map(parseHostName))]
+  const { takeOver = false, timeout, keyFile } = options
+  const attempt: Attempt = { syncRequest: randomUUID(), takeOver, timeoutMs: parseTimeoutMs(timeout) }
+  await requireFeature(session, 'DNSNames')
+  await requirePermissions(session, [
+    ...['get', 'create', 'update', 'delete'].map((verb) => permissionFor(verb, DNS_NAMES)),
+    ...(keyFile === undefined ? [] : listKeyPermissions(['get', 'create', 'patch', 'delete'])),
+  ])
+  const changes = await prepareChanges(session, hosts, options)
+  for (const [index, change] of changes.entries()) {
+    const { host, previous, newKey } = change
+    const result = await publish(session, change, attempt).catch(async (error: unknown) => {
+      const outcome = await undoAndDescribe(session, change, attempt)
+      const skipped = hosts.slice(index + 1).map((other) => `${other} was skipped.`)
+      throw new CommandFailure([printable(`error: ${host}: ${errorMessage(error)}`), outcome, ...skipped])
+    })
+    if (previous && newKey !== undefined) await deleteOwnedKey(session, previous)
+    await session.out.line(printable(`dnsname/${host} ${describeChange(change)}; ${result}`))
+  }
+}
+
+function describeChange({ previous, spec }: Change): string {
+  if (previous === undefined) return 'created'
+  if (previous.status?.otherOwnerID !== undefined) return 'taken over'
+  return sameJson(previous.spec, spec) ? 'unchanged' : 'configured'
+}
+
+/** Resolves with the description of the records that were read back. */
+async function publish(session: Session, change: Change, attempt: Attempt): Promise<string> {
+  const { api, signal } = session
+  const { host, previous, newKey } = change
+  const spec = { ...change.spec, syncRequest: attempt.syncRequest }
+  if (newKey !== undefined) await storeKey(session, spec.secretRef, newKey)
+  const stored = previous
+    ? await replaceSpec(session, host, spec)
+    : await typedClient(api).create(DNSName, { metadata: { name: host }, spec }, { signal })
+  if (newKey !== undefined) await setKeyOwner(session, stored)
+  let status = await awaitStatus(session, host, attempt)
+  if (attempt.takeOver && status.otherOwnerID !== undefined) {
+    await replaceSpec(session, host, { ...spec, takeOverFrom: status.otherOwnerID })
+    status = await awaitStatus(session, host, attempt)
+  }
+  const ready = findCondition(status.conditions, 'Ready')
+  if (ready?.status === 'True') return ready.message
+  // The controller's message suggests a command without the provider, which a new name needs.
+  if (ready?.reason === 'OwnedByAnotherFleet' && !previous)
+    throw new Error('the name belongs to another fleet; if that fleet no longer runs, repeat this with --take-over')
+  throw new Error(ready?.message)
+}
+
+function replaceSpec({ api, signal }: Session, host: string, spec: DNSName['spec']): Promise<DNSName> {
+  const client = typedClient(api)
+  return retryOnConflict(CONFLICT_ATTEMPTS, async () => {
+    const current = await client.get(DNSName, host, { signal })
+    return await client.update(DNSName, { ...current, spec }, { signal })
+  })
+}
+
+function awaitStatus(session: Session, host: string, attempt: Attempt): Promise<NonNullable<DNSName['status']>> {
+  const readCurrentStatus = async (): Promise<DNSName['status']> => {
+    const name = await findName(session, host)
+    if (name?.spec.syncRequest !== attempt.syncRequest)
+      throw new Error('another client has changed or removed the name')
+    return name.status?.observedGeneration === name.metadata.generation ? name.status : undefined
+  }
+  const what = 'the controllers have not checked the records (see "flotilla status")'
+  return waitFor(readCurrentStatus, { what, timeoutMs: attempt.timeoutMs, everyMs: POLL_MS, signal: session.signal })
+}
+
+/** Has its own signal, so that it also runs after Ctrl-C. */
+async function undoAndDescribe(session: Session, change: Change, attempt: Attempt): Promise<string> {
+  try {
+    await withDeadline(undefined, UNDO_TIMEOUT_MS, (signal) => undo({ ...session, signal }, change, attempt))
+    return change.previous ? `The settings of ${change.host} were not changed.` : `${change.host} was not added.`
+  } catch (error) {
+    return `The change could not be undone: ${errorMessage(error)}; run "flotilla ingress dns status"`
+  }
+}
+
+async function undo(session: Session, { host, previous, spec, newKey }: Change, attempt: Attempt): Promise<void> {
+  const current = await findName(session, host)
+  const isOwnWrite = current?.spec.syncRequest === attempt.syncRequest
+  if (isOwnWrite && previous) await replaceSpec(session, host, previous.spec)
+  else if (isOwnWrite) await deleteName(session, current)
+  const isKeyInUse = !isOwnWrite && current?.spec.secretRef.name === spec.secretRef.name
+  if (newKey !== undefined && !isKeyInUse) await deleteKey(session, spec.secretRef)
+}

@@ -1,0 +1,50 @@
+/** `flotilla ingress dns remove`: deletes DNSNames and their keys. */
+import { DNSName } from '../../../../crds/dns/dns-name.ts'
+import { waitFor } from '../../../../lib/async/wait-for.ts'
+import { ignoreApiError } from '../../../../lib/client/api-error.ts'
+import { DNS_NAMES } from '../../../../lib/client/resources.ts'
+import { typedClient } from '../../../../lib/client/typed-client.ts'
+import { findCondition } from '../../../../lib/controller/conditions.ts'
+import { requireFeature } from '../../client/fleet-info.ts'
+import { permissionFor, requirePermissions } from '../../client/permissions.ts'
+import type { Session } from '../../client/session.ts'
+import { findName, POLL_MS, parseHostName } from './names.ts'
+
+/** Covers a running sync and the release, even if the provider does not respond. */
+const RELEASE_TIMEOUT_MS = 90_000
+
+/** The garbage collector deletes the keys. */
+export async function removeNames(session: Session, written: readonly string[]): Promise<void> {
+  const { out } = session
+  const hosts = new Set(written.map(parseHostName))
+  await requireFeature(session, 'DNSNames')
+  await requirePermissions(session, [permissionFor('get', DNS_NAMES), permissionFor('delete', DNS_NAMES)])
+  // A misspelled name changes nothing.
+  const names: DNSName[] = []
+  for (const host of hosts) {
+    const name = await findName(session, host)
+    if (!name)
+      throw new Error(`the fleet does not maintain ${host}; run "flotilla ingress dns status" to list its names`)
+    names.push(name)
+  }
+  for (const name of names) {
+    const host = name.metadata.name
+    await deleteName(session, name)
+    await out.line(`dnsname/${host} deleted; its A records stay, but no longer follow the proxies`)
+    if (findCondition(name.status?.conditions, 'Ready')?.reason === 'ProviderFailed')
+      out.warn(`the provider of ${host} was failing, so adding the name again may require --take-over`)
+  }
+}
+
+/** Waits for the controller, which needs the key to remove the fleet's TXT records. */
+export async function deleteName(session: Session, { metadata }: DNSName): Promise<void> {
+  const { api, signal } = session
+  const { name: host, uid = '' } = metadata
+  await typedClient(api).delete(DNSName, host, { uid, signal }).catch(ignoreApiError(404))
+  const checkGone = async (): Promise<true | undefined> => {
+    const current = await findName(session, host)
+    return current?.metadata.uid === uid ? undefined : true
+  }
+  const what = `the controllers have not released ${host} yet (see "flotilla status")`
+  await waitFor(checkGone, { what, timeoutMs: RELEASE_TIMEOUT_MS, everyMs: POLL_MS, signal })
+}
