@@ -22,6 +22,8 @@ import { INACTIVE_NAMESPACES_MIGRATION, podSecurity } from './pod-security/index
 import { validatingPolicies } from './policies/index.ts'
 import { portAdmission } from './ports/index.ts'
 import { resourceQuota } from './quota/index.ts'
+import { replicaBackupAdmission } from './replica-backups.ts'
+import { replicaTransferAdmission } from './replica-transfers.ts'
 import { runtimeClass } from './runtime-class.ts'
 import { type MemberSource, serverMachineAdmission } from './server-machines.ts'
 import { SINGLE_WRITER_ADMISSION } from './single-writer.ts'
@@ -74,6 +76,8 @@ export async function startAdmission(
     scheduleWarnings(registry),
     discardAdmission(registry),
     unitPortWarnings(registry),
+    replicaBackupAdmission(registry),
+    replicaTransferAdmission(registry),
     transferWarnings(context),
     UNIT_STATE_ADMISSION,
     serverMachineAdmission(registry, etcd),

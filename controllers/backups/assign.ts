@@ -5,6 +5,7 @@ import { findCondition } from '../../lib/controller/conditions.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { draftBackup } from './plan.ts'
+import { describeReplica, findReplicaRefusal } from './replicas.ts'
 import {
   type BackupSet,
   type Context,
@@ -63,7 +64,7 @@ async function tryStart(backup: Backup, round: Round): Promise<BackupStatus | un
 
   if (round.isRepositoryLocked()) return pending('waiting for the maintenance of the repository')
   if (round.busy.has(machineName)) return pending(`waiting for another backup on ${machineName}`)
-  const set = findSet(subject, round)
+  const set = findReplicaRefusal(subject, round) ?? findSet(subject, round)
   if (typeof set === 'string') return failed(set)
   round.busy.add(machineName)
   try {
@@ -93,7 +94,9 @@ async function assignSet(first: Backup, set: BackupSet, round: Round): Promise<v
 /** Returns a backup of the subject that is waiting, or creates one. */
 async function ensureBackup(subject: Subject, setID: string, round: Round): Promise<Backup> {
   const { client, signal } = round
-  const waiting = findHistory(subject, round).findLast((backup) => isActive(backup) && !backup.status?.machineName)
+  const waiting = findHistory(subject, round)
+    .filter(({ spec }) => spec.source.name === subject.metadata.name)
+    .findLast((backup) => isActive(backup) && !backup.status?.machineName)
   if (waiting) return waiting
   const draft = draftBackup(subject.metadata, setID)
   try {
@@ -105,11 +108,13 @@ async function ensureBackup(subject: Subject, setID: string, round: Round): Prom
 }
 
 function assignment({ subject, location }: SetMember, { group, warnings }: BackupStatus, round: Round): BackupStatus {
+  const replica = describeReplica({ subject, location }, round)
   return {
     ...location,
+    ...replica,
     ...pending(`assigned to ${location.machineName}`),
     group,
-    warnings,
+    warnings: replica.warnings ? [...new Set([...(warnings ?? []), ...replica.warnings])] : warnings,
     policyName: findPolicy(subject, round)?.metadata.name,
     startTime: new Date().toISOString(),
   }

@@ -1,6 +1,7 @@
 /** The decisions about backups: where and when one is taken. Pure. */
 import { createHash } from 'node:crypto'
-import { type BackupPolicy, DEFAULT_MAX_PAUSE_SECONDS } from '../../crds/backup/backup-policy.ts'
+import { type BackupPolicy, pauseLimitSeconds } from '../../crds/backup/backup-policy.ts'
+import { REPLICA_ORDINALS, REPLICA_SERIES } from '../../crds/backup/replica-backups.ts'
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
 import {
   type BackupStatus,
@@ -35,7 +36,7 @@ export const BEING_TRANSFERRED = 'the volume is being moved or restored'
 
 /** They describe the claim's current volume, and would mislead the binder about a restored one. */
 const BINDING_PREFIXES = ['pv.kubernetes.io/', 'volume.kubernetes.io/', 'volume.beta.kubernetes.io/']
-const BINDING_KEYS = [BINDING_MODE, DATA_REPLACED_AT, REPLACED_VOLUME, USED_BYTES]
+const BINDING_KEYS = [BINDING_MODE, DATA_REPLACED_AT, REPLACED_VOLUME, USED_BYTES, REPLICA_SERIES, REPLICA_ORDINALS]
 /** Annotations are stored in a tag, which every listing of the repository downloads. */
 const MAX_ANNOTATION_BYTES = 8 * 1024
 const HOUR_MS = 3_600_000
@@ -134,8 +135,8 @@ export function pauseBackoffEndMs(
   policy: Readonly<BackupPolicy> | undefined,
   backups: readonly Readonly<VolumeBackup>[],
 ): number {
-  const limit = policy?.spec.maxPauseSeconds ?? DEFAULT_MAX_PAUSE_SECONDS
   const [last] = backups
+  const limit = pauseLimitSeconds(policy?.spec, last?.status)
   const stalls = [...backups, undefined].findIndex((backup) => (backup?.status?.exceededPauseSeconds ?? 0) < limit)
   if (last === undefined || stalls === 0 || !usesPause(policy)) return 0
   return backupTimeMs(last) + Math.min(6 * 2 ** (stalls - 1), 24) * HOUR_MS

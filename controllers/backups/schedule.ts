@@ -8,6 +8,7 @@ import { expectsBackups, nextRunMs } from '../../lib/backups/schedule.ts'
 import { ignoreApiError, isApiError, isNamespaceTerminating } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { draftBackup, dueAtMs, MAX_FAILED_KEPT, pauseBackoffEndMs } from './plan.ts'
+import { chooseScheduledSubject } from './replicas.ts'
 import { type Context, findCurrentCopy, findHistory, findPolicy, findSet, isActive, type Subject } from './subjects.ts'
 
 const STATEFUL = 'stateful'
@@ -27,12 +28,14 @@ export async function scheduleBackups(context: Context, signal: AbortSignal): Pr
       nextMs = Math.min(nextMs, dueMs)
       continue
     }
-    const set = findSet(subject, context)
+    const chosen = chooseScheduledSubject(subject, dueMs, context)
+    if (chosen === undefined) continue
+    const set = findSet(chosen, context)
     if (typeof set === 'string') continue
     const members = set.members.map((member) => member.subject)
     if (members.some((member) => covered.has(member) || mustWait(member, context))) continue
     for (const member of members) covered.add(member)
-    drafts.push(draftBackup(subject.metadata, String(dueMs)))
+    drafts.push(draftBackup(chosen.metadata, String(dueMs)))
   }
   await forEachConcurrently(drafts, AT_ONCE, async (draft) => {
     await context.client.create(VolumeBackup, draft, { signal }).catch((error: unknown) => {

@@ -1,17 +1,19 @@
 /** Looks up claims and Units in the caches: their data, their backups, and the sets that they are saved in. */
 import { type BackupPolicy, policyFor } from '../../crds/backup/backup-policy.ts'
+import { templateKey } from '../../crds/backup/replica-backups.ts'
 import {
   type BackupSource,
   type BackupStatus,
-  backupSourceKey,
-  backupsOf,
+  backupTemplateKey,
+  backupTimeMs,
   IMPORTED,
   isFinished,
   sourceFor,
   sourceKey,
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
-import type { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import type { PersistentVolume, PersistentVolumeClaim, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
+import { findReplicaMembership, type Membership } from '../../crds/kubernetes/replicated-claims.ts'
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
@@ -24,6 +26,7 @@ import { BEING_TRANSFERRED, type Location, locateClaim, locateUnit, usesPause } 
 const WORKLOAD_CACHES = ['statefulSets', 'deployments', 'sets', 'controllers', 'daemons', 'jobs', 'cronJobs'] as const
 
 export interface FleetCaches extends Record<(typeof WORKLOAD_CACHES)[number], { list(): readonly Workload[] }> {
+  readonly statefulSets: { list(): readonly Readonly<StatefulSet>[] }
   readonly copies: Informer<DataCopy>
   readonly machines: Informer<Machine>
   readonly units: Informer<Unit>
@@ -66,11 +69,19 @@ export function findPolicy({ metadata }: Subject, { policies }: Context): Readon
   return policyFor(policies.list(), metadata)
 }
 
-/** Newest first. */
-export function findHistory({ metadata }: Subject, { backups }: Context): Readonly<VolumeBackup>[] {
-  const source = sourceFor(metadata)
-  const all = backupsOf(backups.inGroup(backupSourceKey, sourceKey(source)), source)
-  return all.filter((backup) => isFinished(backup) || isActive(backup))
+export function findReplica({ metadata }: Subject, context: Context): Membership<Readonly<StatefulSet>> | undefined {
+  return findReplicaMembership(metadata, context.statefulSets.list())
+}
+
+/** Newest first. Replicas share their history. */
+export function findHistory(subject: Subject, context: Context): Readonly<VolumeBackup>[] {
+  const source = sourceFor(subject.metadata)
+  const isReplica = findReplica(subject, context) !== undefined
+  return context.backups
+    .inGroup(backupTemplateKey, templateKey(source))
+    .filter((backup) => isReplica || backup.spec.source.name === source.name)
+    .filter((backup) => isFinished(backup) || isActive(backup))
+    .sort((a, b) => backupTimeMs(b) - backupTimeMs(a))
 }
 
 export function findCurrentCopy(source: BackupSource, { copies }: FleetCaches): Copy | undefined {

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { policyFor } from '../../crds/backup/backup-policy.ts'
 import { type BackupRepository, REPOSITORY_NAME } from '../../crds/backup/backup-repository.ts'
-import { setSources } from '../../crds/backup/backup-set.ts'
+import { listCoveredNames, templateKey } from '../../crds/backup/replica-backups.ts'
 import { RestoreTest, type RestoreTestStatus } from '../../crds/backup/restore-test.ts'
 import {
   isTestAssigned,
@@ -15,9 +15,11 @@ import {
   type BackupSource,
   backupNamePrefix,
   backupSourceKey,
+  backupTemplateKey,
   completedBackups,
+  parseSourceKey,
+  sourceFor,
   sourceKey,
-  sourceOf,
   type VolumeBackup,
 } from '../../crds/backup/volume-backup.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
@@ -81,7 +83,7 @@ export function createRestoreTests(options: Options): Runnable {
 }
 
 function findBackups(source: BackupSource, { backups }: Context): Readonly<VolumeBackup>[] {
-  const all = completedBackups(backups.inGroup(backupSourceKey, sourceKey(source)), source)
+  const all = completedBackups(backups.inGroup(backupTemplateKey, templateKey(source)), source)
   // The backups of a deleted namespace are listed elsewhere, and cannot be restored from there.
   return all.filter(({ metadata }) => metadata.namespace === source.namespace)
 }
@@ -155,8 +157,10 @@ async function createDueTests(context: Context, signal: AbortSignal): Promise<nu
   const policies = context.policies.list()
   let nextMs = Number.POSITIVE_INFINITY
   if (!policies.some(({ spec }) => spec.restoreTest?.schedule)) return nextMs
-  const keys = [...backups.groups(backupSourceKey).keys()].sort()
-  const sources = keys.flatMap((key) => backups.inGroup(backupSourceKey, key).slice(0, 1)).map(sourceOf)
+  // A replica may have no backups of its own.
+  const claimKeys = context.claims.list().map(({ metadata }) => sourceKey(sourceFor(metadata)))
+  const keys = new Set([...backups.groups(backupSourceKey).keys(), ...claimKeys])
+  const sources = [...keys].sort().flatMap((key) => parseSourceKey(key) ?? [])
   const started = new Set<string>()
   const isBeingTested = (source: BackupSource): boolean =>
     started.has(sourceKey(source)) || !findTests(source, context).every(isTestFinished)
@@ -170,7 +174,7 @@ async function createDueTests(context: Context, signal: AbortSignal): Promise<nu
       continue
     }
     const [newest] = findBackups(source, context)
-    if (newest === undefined || setSources(source, newest).some(isBeingTested)) continue
+    if (newest === undefined || listCoveredNames(newest).some((name) => isBeingTested({ ...source, name }))) continue
     started.add(sourceKey(source))
     // With a stale cache, the same name is created again and rejected.
     const suffix = createHash('sha256').update(`${metadata.uid} ${dueMs}`).digest('hex').slice(0, 8)

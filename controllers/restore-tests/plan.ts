@@ -2,6 +2,7 @@
 
 import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
 import { acceptEmptyCommand, findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
+import { isReplicaBackup, listCoveredNames } from '../../crds/backup/replica-backups.ts'
 import {
   DEFAULT_COMMAND_TIMEOUT_SECONDS,
   type RestoreTest,
@@ -57,9 +58,15 @@ export function planTest(test: Test, observed: Observed): Plan {
   const [newest] = history
   if (newest === undefined) return { status: failed(`there is no backup; ${takeBackup}`, nowMs) }
 
-  const members = setSources(source, newest)
+  const members = setSources({ ...source, name: newest.spec.source.name }, newest)
   const backups = members.flatMap((member) => findSetMember(observed.backups(member), newest) ?? []).map(toTestedBackup)
-  const selection = { backups, snapshotTime: newest.status?.snapshotTime, startTime: new Date(nowMs).toISOString() }
+  const replicaNames = isReplicaBackup(newest) ? listCoveredNames(newest) : undefined
+  const selection = {
+    backups,
+    ...(replicaNames && { replicaNames }),
+    snapshotTime: newest.status?.snapshotTime,
+    startTime: new Date(nowMs).toISOString(),
+  }
   const refuse = (message: string): Plan => ({ status: { ...selection, ...failed(message, nowMs) } })
   const missing = members.find(({ name }) => !backups.some(({ sourceName }) => sourceName === name))
   if (missing) {
@@ -77,7 +84,8 @@ export function planTest(test: Test, observed: Observed): Plan {
   if (command.length === 0 && (test.spec.container || test.spec.timeoutSeconds))
     return { status: failed('a container or timeout applies only to a command; add one after "--"', nowMs) }
 
-  const home = observed.locate(source)
+  const replicaHomes = replicaNames?.flatMap((name) => observed.locate({ ...source, name }) ?? [])
+  const home = replicaHomes?.find((name) => machineState(name, observed) === 'Ready') ?? observed.locate(source)
   const machineName = settings.machineName ?? chooseMachine([home, newest.status?.machineName], observed)
   if (machineName === undefined) return refuse('no machine is available; choose one with --machine')
   if (source.kind === 'Unit' && command.length > 0 && machineName !== home)

@@ -24,7 +24,7 @@ import {
   phaseAgeMs,
   type Transfer,
 } from './observed.ts'
-import { placeClaims } from './place-claims.ts'
+import { placeGroup } from './replicas.ts'
 import { FINALIZER, fail, report, type Step, WAIT } from './steps.ts'
 
 /** How long a group waits for its next member. */
@@ -59,7 +59,7 @@ function admitMembers(members: Members, mayBeJoined: boolean, observed: Observed
   if ('refusal' in drafts) return refuse(drafts)
   const complete: Members = [...members, ...drafts]
   const refusal = findMemberRefusal(complete, observed)
-  const placement = refusal ? { refusal } : placeClaims(complete, observed)
+  const placement = refusal ? { refusal } : placeGroup(complete, observed)
   if ('refusal' in placement) return refuse(placement)
 
   const { machineName } = placement
@@ -69,7 +69,7 @@ function admitMembers(members: Members, mayBeJoined: boolean, observed: Observed
   const arrived = members.find(hasArrived)
   if (arrived) return report(arrived, { phase: 'Succeeded', message: `the data is already on ${machineName}` })
   const uids = members.map(({ metadata }) => metadata.uid ?? '')
-  return report(leader, { ...buildFirstStatus(leader, observed), machineName, members: uids })
+  return report(leader, { ...buildFirstStatus(leader, observed), ...placement, members: uids })
 }
 
 function addMember(draft: Transfer, leader: Transfer, { transfers }: Observed): Step {

@@ -1,11 +1,13 @@
 /** Decides which other claims a transfer must include, so that the application's data stays consistent. Pure. */
 import { findSetMember } from '../../crds/backup/backup-set.ts'
+import { findReceiverName, isBackupOf } from '../../crds/backup/replica-backups.ts'
 import { completedBackups, sourceKey } from '../../crds/backup/volume-backup.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { findApplication } from './application.ts'
 import { findContemporaries, findRevertedVolume } from './kept-volumes.ts'
 import { boundVolume, findTransfer, isGone, type Observed, type Transfer, type Volume } from './observed.ts'
+import { addReplicas, replacesReplicas } from './replicas.ts'
 
 export interface Companion {
   /** The transfer that the other claim needs. */
@@ -16,8 +18,12 @@ export interface Companion {
 
 export function listCompanions(transfer: Transfer, observed: Observed): Companion[] {
   const planners = { Move: planMoves, Restore: planRestores, Revert: planReverts, Reset: planResets, Import: () => [] }
-  const companions = planners[transferOperation(transfer)](transfer, observed)
-  return companions.filter(({ spec }) => spec.claimName !== transfer.spec.claimName)
+  const request = transfer.spec.group && findTransfer(transfer.spec.group.name, observed)
+  // The request alone decides which claims of the other replicas are emptied.
+  if (transfer.spec.empty && request && replacesReplicas(request, observed)) return []
+  const planned = planners[transferOperation(transfer)](transfer, observed)
+  const companions = planned.filter(({ spec }) => spec.claimName !== transfer.spec.claimName)
+  return replacesReplicas(transfer, observed) ? addReplicas(transfer, companions, observed) : companions
 }
 
 /** A volume that cannot move refuses the placement, unless its data is gone. */
@@ -31,9 +37,11 @@ function planMoves(move: Transfer, observed: Observed): Companion[] {
 function planRestores(restore: Transfer, observed: Observed): Companion[] {
   const { backupName, machineName, allowPartial } = restore.spec
   const backup = observed.getBackup(backupName)
-  if (backup === undefined || backup.spec.source.name !== restore.spec.claimName) return []
-  return (backup.status?.setMembers ?? []).map((claimName) => {
-    const history = completedBackups(observed.listBackups(), { ...transferTarget(restore), name: claimName })
+  const target = transferTarget(restore)
+  if (backup === undefined || !isBackupOf(backup, target)) return []
+  return (backup.status?.setMembers ?? []).map((savedName) => {
+    const claimName = findReceiverName(savedName, backup, target.name)
+    const history = completedBackups(observed.listBackups(), { ...target, name: savedName })
     const member = findSetMember(history, backup)
     const missing = `the backup of pvc/${claimName} from the same instant is missing; choose another backup, or restore this one into a new claim`
     const spec = { claimName, backupName: member?.metadata.name, machineName, allowPartial }

@@ -30,7 +30,8 @@ const INTER_POD_RULES = [podAffinity.name, podSpread.name]
 /** Stands in for the pods of a claim that has none. */
 const ANY_POD = { metadata: { name: '', namespace: '' }, spec: { containers: [] } } as unknown as ClaimUser
 
-export function placeClaims(members: Members, observed: Observed): Placement {
+/** `taken` is set if other replicas are in the same group, and lists their machines. */
+export function placeClaims(members: Members, observed: Observed, taken?: readonly string[]): Placement {
   const [requested, conflicting] = new Set(members.flatMap((member) => requiredMachine(member, observed) ?? []))
   if (conflicting) return { refusal: `the claims must go to one machine, not to ${requested} and ${conflicting}` }
 
@@ -41,9 +42,9 @@ export function placeClaims(members: Members, observed: Observed): Placement {
   const [home] = homes.size === 1 ? homes : []
   const unsuitable = findUnsuitableMachines(application.users, requested !== undefined, observed)
   const isMove = members.every((member) => transferOperation(member) === 'Move')
-  const replicas = findReplicaMachines(claimNames, observed)
+  const replicas = taken ? new Set(taken) : findReplicaMachines(claimNames, observed)
   // A restore or import may be needed to end an outage, so it joins another replica if it must.
-  const mustStayApart = requested === undefined && (isMove || members.every(({ spec }) => spec.empty))
+  const mustStayApart = !taken && requested === undefined && (isMove || members.every(({ spec }) => spec.empty))
   const check = (machine: string): Refusal | undefined => {
     const refusal =
       findUnreachableRevert(members, machine, observed) ?? findDivergingTransfer(staying, machine, observed)

@@ -47,7 +47,8 @@ function lead(leader: Transfer, followerUids: readonly string[], observed: Obser
 
 function follow(follower: Transfer, leader: Transfer | undefined, observed: Observed): Step {
   if (leader?.status === undefined) return fail(follower, 'another transfer of its group was canceled')
-  const { phase, message = '', machineName, members, baseline } = leader.status
+  const { phase, message = '', memberMachines, members, baseline } = leader.status
+  const machineName = memberMachines?.[follower.spec.claimName ?? ''] ?? leader.status.machineName
   if (phase === 'Failed') return fail(follower, message)
   if (phase === 'Succeeded') return reportSwitched(follower, observed)
   if (follower.status?.phase === undefined)

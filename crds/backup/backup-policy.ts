@@ -115,6 +115,16 @@ export function volumeRetention(
   return policyFor(policies, metadata)?.spec.retention ?? KEEP_ALL
 }
 
+interface PauseLimit {
+  readonly maxPauseSeconds?: number | undefined
+}
+
+/** Takes the spec of a policy, and the status of a backup. */
+export function pauseLimitSeconds(policy: PauseLimit | undefined, backup: PauseLimit | undefined): number {
+  const limit = policy?.maxPauseSeconds ?? DEFAULT_MAX_PAUSE_SECONDS
+  return Math.min(limit, backup?.maxPauseSeconds ?? limit)
+}
+
 export function serverRetention(policies: readonly Readonly<BackupPolicy>[]): Retention {
   return policies.find(({ metadata }) => metadata.name === DEFAULT_POLICY)?.spec.retention ?? DEFAULT_RETENTION
 }

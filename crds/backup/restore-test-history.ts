@@ -17,10 +17,12 @@ export function requestedSource({ metadata, spec }: Test): BackupSource {
   return { ...spec.source, namespace: metadata.namespace ?? '' }
 }
 
-/** The requested source, and the other members of its backup's set. */
+/** The requested source, the other members of its backup's set, and their replicas. */
 export function testedSources(test: Test): BackupSource[] {
   const source = requestedSource(test)
-  return test.status?.backups?.map(({ sourceName }) => ({ ...source, name: sourceName })) ?? [source]
+  const { backups = [], replicaNames = [] } = test.status ?? {}
+  const names = new Set([source.name, ...backups.map(({ sourceName }) => sourceName), ...replicaNames])
+  return [...names].map((name) => ({ ...source, name }))
 }
 
 /** In Unix milliseconds. Unlike the completion time, it does not depend on a machine's clock. */

@@ -57,6 +57,7 @@ const Status = z.strictObject({
   message: z.string().optional().describe('The current step, or the cause of the failure.'),
   machineName: z.string().optional().describe('Machine that runs the test.'),
   backups: z.array(TestedBackup).optional().describe('The newest backup, and those that were taken with it.'),
+  replicaNames: z.array(z.string()).optional().describe('Claims of all replicas that share these backups.'),
   snapshotTime: z.string().optional().describe('Time of the data.'),
   command: z.array(z.string()).optional().describe('The command, from the spec or the policy.'),
   timeoutSeconds: z.int().optional().describe('Longest time that the command may take.'),

@@ -2,6 +2,7 @@ import * as z from 'zod'
 import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type Metadata, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
+import { isBackupOf, templateKey } from './replica-backups.ts'
 import { type BackupSource, sourceKey } from './source-key.ts'
 
 /** Units have no namespace, so their backups are listed in one that tenants cannot access. */
@@ -67,6 +68,7 @@ const Status = z.strictObject({
     })
     .optional()
     .describe('The backups that the machine is to take in one pause.'),
+  maxPauseSeconds: z.int().optional().describe("Lowers the policy's limit for a replica that may be the primary."),
   exceededPauseSeconds: z
     .number()
     .optional()
@@ -135,6 +137,10 @@ export function backupSourceKey(backup: Readonly<VolumeBackup>): string {
   return sourceKey(sourceOf(backup))
 }
 
+export function backupTemplateKey(backup: Readonly<VolumeBackup>): string {
+  return templateKey(sourceOf(backup))
+}
+
 export function isFinished({ status }: Readonly<VolumeBackup>): boolean {
   return status?.phase === 'Completed' || status?.phase === 'Failed'
 }
@@ -144,9 +150,9 @@ export function backupTimeMs({ metadata, status }: Readonly<VolumeBackup>): numb
   return Date.parse(status?.snapshotTime ?? status?.completionTime ?? metadata.creationTimestamp ?? '')
 }
 
-/** Newest first. */
+/** Newest first, including those of the source's replicas. */
 export function backupsOf(backups: readonly Readonly<VolumeBackup>[], source: BackupSource): Readonly<VolumeBackup>[] {
-  const own = backups.filter((backup) => backupSourceKey(backup) === sourceKey(source))
+  const own = backups.filter((backup) => isBackupOf(backup, source))
   return own.sort((a, b) => backupTimeMs(b) - backupTimeMs(a))
 }
 

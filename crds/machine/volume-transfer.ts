@@ -4,7 +4,7 @@ import * as z from 'zod'
 import { type BackupSource, UNIT_BACKUP_NAMESPACE } from '../backup/volume-backup.ts'
 import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
-import { type Condition, Conditions, Quantity } from '../kind/metadata.ts'
+import { type Condition, Conditions, Quantity, StringMap } from '../kind/metadata.ts'
 
 const text = (description: string) => z.string().min(1).optional().describe(description)
 const list = (description: string) => z.array(z.string()).optional().describe(description)
@@ -101,6 +101,7 @@ const Status = z.strictObject({
   sourceVolume: text('PersistentVolume that is replaced.'),
   targetVolume: text('PersistentVolume that a revert binds again.'),
   members: list('UIDs of the transfers that switch together. The others follow the phase of the first.'),
+  memberMachines: StringMap.optional().describe('Machine of each claim, if the members are replicas.'),
   backupTime: text('Time of the backup that is restored.'),
   setID: text('Set of the backup that is restored.'),
   units: list('Units that are stopped: the named one, and those that share its state or are tied to it.'),

@@ -1,5 +1,6 @@
 /** Finds the backups that can replace a copy of data, for restores, the diagnosis and retention. Pure. */
 import { findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
+import { isReplicaBackup } from '../../crds/backup/replica-backups.ts'
 import { backupTimeMs, completedBackups, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { type Copy, isKept, isRolledBack } from '../data-copies/copies.ts'
 
@@ -42,11 +43,18 @@ export function wasRestoredFrom(backup: Backup, copy: Copy | undefined): boolean
 export function isOfReplacedData(backup: Backup, current: Copy | undefined): boolean {
   const { lineage, origin } = current?.status ?? {}
   if (lineage === undefined || wasRestoredFrom(backup, current)) return false
+  if (isReplicaBackup(backup)) return isOfReplacedReplicas(backup, current)
   if (backup.status?.copy?.lineage) return !isOfLineage(backup, current)
   // A backup of release 0.4.0 records no copy, so the time decides, unless the origin may have kept the data.
   if (origin === undefined || ['Creation', 'Move', 'Recovery'].includes(origin.operation)) return false
   const startMs = Date.parse(backup.status?.startTime ?? '') || backupTimeMs(backup)
   return startMs + ROUNDING_MS <= Date.parse(origin.time)
+}
+
+/** Each replica has a lineage of its own, and gets the same data again after a reset. */
+function isOfReplacedReplicas(backup: Backup, current: Copy | undefined): boolean {
+  const origin = current?.status?.origin
+  return ['Restore', 'Revert', 'Import'].includes(origin?.operation ?? '') && isTakenBefore(backup, origin?.time)
 }
 
 /** Whether the copy's disk was rolled back, but still has later writes than the backup. */
@@ -57,6 +65,7 @@ export function isDiskNewer(copy: Copy, backup: Backup): boolean {
 function hasDataOf(backup: Backup, copy: Copy): boolean {
   const { lastUsedTime, origin } = copy.status ?? {}
   const recorded = backup.status?.copy
+  if (isReplicaBackup(backup)) return precedesLastUse(backup, copy)
   // A reverted copy has a new lineage, but the same name.
   if (isOfLineage(backup, copy) || wasRestoredFrom(backup, copy) || recorded?.name === copy.metadata.name) return true
   // The time decides if the lineage has no record, as after a restore of the server.

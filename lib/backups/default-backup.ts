@@ -1,5 +1,6 @@
 /** Chooses the backup of a restore that names none, from the records of the owner's copies. Pure. */
 import { findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
+import { isReplicaBackup, replicaSeries } from '../../crds/backup/replica-backups.ts'
 import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import {
   type Copy,
@@ -36,7 +37,8 @@ export interface Loss {
 export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[]): Choice | undefined {
   const [newest] = backups
   if (newest === undefined) return undefined
-  const loss = findLoss(backups, copies)
+  // The other replicas have continued after the loss of this one.
+  const loss = isReplicaBackup(newest) ? undefined : findLoss(backups, copies)
   const skipTo = (backup: Backup, cause: string): Choice => ({
     backup,
     skipsNewest: true,
@@ -91,8 +93,11 @@ function listUnresolved(copies: readonly Copy[]): Copy[] {
   return unresolved.sort(newestFirst).reverse()
 }
 
-/** The backups of release 0.4.0 and earlier record no copy. */
-function haveSameLineage({ status: a }: Backup, { status: b }: Backup): boolean {
+/** The backups of release 0.4.0 and earlier record no copy. Declaring replicas continues every lineage. */
+function haveSameLineage(one: Backup, other: Backup): boolean {
+  const series = [one, other].flatMap((backup) => replicaSeries(backup) ?? [])
+  if (series.length > 0) return new Set(series).size === 1
+  const [a, b] = [one.status, other.status]
   return a?.copy && b?.copy ? a.copy.lineage === b.copy.lineage : a?.series === b?.series
 }
 

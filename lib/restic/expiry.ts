@@ -1,7 +1,15 @@
 /** Decides which backups expire. Pure, and shared by the controller that deletes them and the API server's warning. */
 import { findSuddenlyEmpty, isDump, isEmptyComparedTo } from '../../crds/backup/empty-backups.ts'
+import { replicaSeries, templateKey } from '../../crds/backup/replica-backups.ts'
 import { keepsAll, RETENTION_RULES, type Retention } from '../../crds/backup/retention.ts'
-import { backupSourceKey, backupTimeMs, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import {
+  backupSourceKey,
+  backupsOf,
+  backupTemplateKey,
+  backupTimeMs,
+  sourceOf,
+  type VolumeBackup,
+} from '../../crds/backup/volume-backup.ts'
 import { findLastWithData, listBackupsOfCopy } from '../backups/copy-backups.ts'
 import { type Copy, isLost, isRolledBack, ownerKey } from '../data-copies/copies.ts'
 import { groupBy } from '../util/group-by.ts'
@@ -66,16 +74,20 @@ export function explainRetention(completed: readonly Backup[], inputs: Retention
 
   const copiesBySource = groupBy(inputs.copies, ownerKey)
   const goodHistories: Backup[][] = []
-  for (const [source, own] of groupBy(backups, backupSourceKey)) {
+  const byTemplate = groupBy(backups, backupTemplateKey)
+  for (const [source, owner] of new Map(backups.map((backup) => [backupSourceKey(backup), sourceOf(backup)]))) {
+    // The backups of its replicas use up periods, but are kept by the rules of their own claims.
+    const shared = backupsOf(byTemplate.get(templateKey(owner)) ?? [], owner)
     const retention = inputs.findRetention(source)
-    const empty = findSuddenlyEmpty(own)
-    for (const history of groupBy(own, isDump).values()) {
+    const empty = findSuddenlyEmpty(shared)
+    for (const history of groupBy(shared, isDump).values()) {
       const good = history.filter((backup) => !empty.has(backup))
       goodHistories.push(good)
       // The rules also run without the empty backups, so that those cannot use up the periods.
       const series = [...splitIntoSeries(history), ...splitIntoSeries(good)]
       const keptByRules = series.flatMap((each) => [...applyRules(each, retention, backupTimeMs)])
-      for (const [backup, rules] of keptByRules) keep(backup, ...rules)
+      const ownKept = keptByRules.filter(([backup]) => backupSourceKey(backup) === source)
+      for (const [backup, rules] of ownKept) keep(backup, ...rules)
       for (const [backup, need] of findNeededBackups(history, copiesBySource.get(source) ?? [])) keep(backup, need)
     }
   }
@@ -127,7 +139,7 @@ function setIdentity(backup: Backup): string | Backup {
 }
 
 function splitIntoSeries(history: readonly Backup[]): Iterable<Backup[]> {
-  return groupBy(history, ({ status }) => status?.series).values()
+  return groupBy(history, (backup) => replicaSeries(backup) ?? backup.status?.series).values()
 }
 
 /**

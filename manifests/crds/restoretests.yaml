@@ -141,6 +141,11 @@ spec:
                     required:
                       - sourceName
                       - snapshotID
+                replicaNames:
+                  description: Claims of all replicas that share these backups.
+                  type: array
+                  items:
+                    type: string
                 snapshotTime:
                   description: Time of the data.
                   type: string

@@ -210,6 +210,10 @@ spec:
                   required:
                     - id
                     - backupNames
+                maxPauseSeconds:
+                  description: Lowers the policy's limit for a replica that may be the primary.
+                  type: integer
+                  format: int64
                 exceededPauseSeconds:
                   description: The maxPauseSeconds that a failed backup reached. It delays the next one.
                   type: number

@@ -190,6 +190,11 @@ spec:
                   type: array
                   items:
                     type: string
+                memberMachines:
+                  description: Machine of each claim, if the members are replicas.
+                  type: object
+                  additionalProperties:
+                    type: string
                 backupTime:
                   description: Time of the backup that is restored.
                   type: string

@@ -1,7 +1,8 @@
 /** Turns the VolumeBackups of a set into a job, and its outcome into their statuses. */
 import { randomUUID } from 'node:crypto'
-import { BackupPolicy } from '../../crds/backup/backup-policy.ts'
+import { BackupPolicy, pauseLimitSeconds } from '../../crds/backup/backup-policy.ts'
 import { type BackupStatus, sourceKey, sourceOf, VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { PRIMARY_ANNOTATION } from '../../crds/kubernetes/replicated-claims.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { loadRepository, READ_ONLY, type Repository } from '../../lib/restic/repository.ts'
 import { restic } from '../../lib/restic/run.ts'
@@ -72,7 +73,7 @@ export async function attemptSet(
   } catch (error) {
     if (repository) removeStaleLocks(repository)
     const exceeded = error instanceof PauseLimitError && { exceededPauseSeconds: error.maxPauseSeconds }
-    statuses = backups.map(() => ({ ...failedStatus(errorMessage(error)), ...exceeded }))
+    statuses = backups.map((backup) => ({ ...failedStatus(describeFailure(error, backup)), ...exceeded }))
   }
   hasEnded = true
   await progress // must not overwrite the final message
@@ -85,13 +86,20 @@ export async function attemptSet(
   )
 }
 
+function describeFailure(error: unknown, { status }: Backup): string {
+  const isPrimaryLimit = error instanceof PauseLimitError && error.maxPauseSeconds === status?.maxPauseSeconds
+  if (!isPrimaryLimit) return errorMessage(error)
+  return `copying the changed files took longer than ${error.maxPauseSeconds} s, the limit for a member that may be the primary; make sure that the StatefulSet has a healthy standby and the annotation ${PRIMARY_ANNOTATION}, keep the volume on XFS or btrfs, or use a dump command`
+}
+
 async function loadMember(backup: Backup, host: Host, signal: AbortSignal): Promise<Member> {
   const { policyName, claim, copy, warnings = [] } = backup.status ?? {}
   const source = sourceKey(sourceOf(backup))
+  const policy = policyName ? (await host.client.get(BackupPolicy, policyName, { signal })).spec : undefined
   return {
     name: backup.spec.source.name,
     target: await guardLookup(`the data of ${source}`, () => findTarget(backup, host, signal)),
-    policy: policyName ? (await host.client.get(BackupPolicy, policyName, { signal })).spec : {},
+    policy: { ...policy, maxPauseSeconds: pauseLimitSeconds(policy, backup.status) },
     tags: { source, claim: claim && encodeTag(claim), copy: copy && encodeTag(copy) },
     warnings,
   }

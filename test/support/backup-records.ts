@@ -1,4 +1,5 @@
 /** VolumeBackups and DataCopies for the tests of retention and its diagnosis. */
+import { REPLICA_ORDINALS, REPLICA_SERIES } from '../../crds/backup/replica-backups.ts'
 import { type BackupStatus, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { type CopyStatus, DataCopy } from '../../crds/machine/data-copy.ts'
 
@@ -34,4 +35,10 @@ export function recordedCopy(name: string, status: CopyStatus = {}, spec: Partia
 /** The part of a backup's status that refers to `recordedCopy(name)`. */
 export function takenFrom(name: string): BackupStatus {
   return { copy: { name, generation: 1, lineage: name } }
+}
+
+/** The part of a backup's status that makes it valid for three replicas. */
+export function ofReplicas(): BackupStatus {
+  const annotations = { [REPLICA_SERIES]: 'replicas', [REPLICA_ORDINALS]: '0,1,2' }
+  return { machineName: 'm1', claim: { storage: '1Gi', accessModes: ['ReadWriteOnce'], annotations } }
 }

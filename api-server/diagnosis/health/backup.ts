@@ -1,10 +1,12 @@
 /** Failed, overdue, empty and missing backups. They never make a workload unhealthy, so they cannot fail a rollout. */
 import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
+import { templateKey } from '../../../crds/backup/replica-backups.ts'
 import { stateDirectories } from '../../../crds/backup/state-directories.ts'
 import {
   type BackupSource,
-  backupSourceKey,
+  backupsOf,
+  backupTemplateKey,
   backupTimeMs,
   sourceFor,
   sourceKey,
@@ -32,20 +34,31 @@ interface History extends BackupHealth {
   readonly source: BackupSource
 }
 
-export const bySource: Indexer = (handle, source) => [backupSourceKey(source.read(handle) as VolumeBackup)]
+const byTemplate: Indexer = (handle, source) => [backupTemplateKey(source.read(handle) as VolumeBackup)]
 const byOwner: Indexer = (handle, source) => [ownerKey(source.read(handle) as DataCopy)]
 export const byState: Indexer = (handle, source) =>
   source.contains(handle, 'StateDirectory') && stateDirectories(source.read(handle) as Unit)[0] ? ['stateful'] : []
 
+export async function readBackups(source: BackupSource, view: View): Promise<Readonly<VolumeBackup>[]> {
+  return backupsOf(await view.listGroup<VolumeBackup>(VolumeBackup, byTemplate, templateKey(source)), source)
+}
+
+/** A problem of the backups that replicas share is reported once. */
 export async function checkBackups(view: View): Promise<{ problems: Problem[]; notices: Notice[] }> {
   const repository = findRepository(view)
   const problems = repository ? findRepositoryProblems(repository) : []
   const notices = repository ? findRepositoryNotices(repository) : []
+  const reported = new Set<string>()
   for (const history of await readHistories(view)) {
     const object = toObjectRef(history.subject)
     const findings = checkHistory(history, view)
     const summary = describeState(history, view)
-    problems.push(...findings.map((finding) => toBackupProblem(history.subject, summary, finding)))
+    for (const finding of findings) {
+      const { namespace, name } = (finding.evidence[0] ?? history.subject).metadata
+      const key = `${finding.reason}/${namespace}/${name}`
+      if (!reported.has(key)) problems.push(toBackupProblem(history.subject, summary, finding))
+      reported.add(key)
+    }
     if (findings.length === 0) notices.push(...findNotices(history, view).map((message) => ({ object, message })))
   }
   return { problems, notices }
@@ -114,7 +127,7 @@ function isStoredElsewhere(subject: PartialObject, view: View): boolean {
 async function readHistory(subject: PartialObject, view: View): Promise<History | undefined> {
   const source = sourceFor(subject.metadata)
   if (!view.canList(VolumeBackup, source.namespace)) return undefined
-  const backups = await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source))
+  const backups = await readBackups(source, view)
   const policy = needsBackups(subject, view) ? findPolicy(subject, view) : undefined
   const mayListCopies = view.canList(DataCopy, source.namespace)
   const copies = mayListCopies ? await view.listGroup<DataCopy>(DataCopy, byOwner, sourceKey(source)) : []

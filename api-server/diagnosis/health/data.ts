@@ -23,7 +23,7 @@ import { type Assessment, type Cause, formatRef, type Problem } from '../../../l
 import { type DataFinding, explainCopyProblem } from '../explain/data.ts'
 import { forEachYielding, type Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
-import { bySource, describeBackupState } from './backup.ts'
+import { describeBackupState, readBackups } from './backup.ts'
 import { isOfKind, toObjectRef } from './result.ts'
 
 const SUSPECT = 'suspect'
@@ -62,7 +62,7 @@ export async function findDataFindings(owner: PartialObject, view: View): Promis
   const copies = await view.listGroup<Copy>(DataCopy, byOwner, sourceKey(source))
   const problems = findProblems(copies).filter((problem) => affects(problem, owner))
   if (problems.length === 0) return []
-  const history = await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source))
+  const history = await readBackups(source, view)
   const backups = completedBackups(history, source)
   const current = findCurrent(copies)
   const peers = current && findPeers(current, createRedundancySources(view))

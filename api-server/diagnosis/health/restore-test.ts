@@ -2,6 +2,7 @@
 import { testDueAtMs } from '../../../controllers/restore-tests/schedule.ts'
 import { BackupPolicy, policyFor } from '../../../crds/backup/backup-policy.ts'
 import { BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
+import { isReplicaBackup, listCoveredNames } from '../../../crds/backup/replica-backups.ts'
 import {
   isTestFinished,
   lastTestSuccessTime,
@@ -16,13 +17,13 @@ import {
   sourceFor,
   sourceKey,
 } from '../../../crds/backup/volume-backup.ts'
-import { PersistentVolumeClaim, RestoreTest, Unit, VolumeBackup } from '../../../crds/index.ts'
+import { PersistentVolumeClaim, RestoreTest, Unit } from '../../../crds/index.ts'
 import { age } from '../../../crds/kind/age.ts'
 import { checkRestoreTest } from '../../../lib/backups/health.ts'
 import type { Assessment, Problem } from '../../../lib/diagnosis/report.ts'
 import type { Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
-import { bySource, byState, toBackupProblem } from './backup.ts'
+import { byState, readBackups, toBackupProblem } from './backup.ts'
 import { isOfKind } from './result.ts'
 
 type Test = Readonly<RestoreTest>
@@ -85,16 +86,15 @@ async function findDeadlineMs({ metadata }: PartialObject, tests: readonly Test[
   if (!policy?.spec.restoreTest?.schedule) return Number.POSITIVE_INFINITY
 
   const source = sourceFor(metadata)
-  const backups = completedBackups(
-    await view.listGroup<VolumeBackup>(VolumeBackup, bySource, sourceKey(source)),
-    source,
-  )
+  const backups = completedBackups(await readBackups(source, view), source)
   const oldest = backups.at(-1)
   if (oldest === undefined) return Number.POSITIVE_INFINITY
   // A test that waits for its machine is listed only under the member for which it was created.
-  for (const name of backups[0]?.status?.setMembers ?? [source.name]) {
+  for (const name of new Set([source.name, ...listCoveredNames(backups[0] ?? oldest)])) {
     const active = (await findTests({ ...source, name }, view)).findLast((test) => !isTestFinished(test))
     if (active) return testTimeMs(active) + GRACE_MS.finish
   }
-  return Math.max(testDueAtMs(policy, tests), backupTimeMs(oldest)) + GRACE_MS.create
+  // A new replica has backups that are older than its claim.
+  const joinedMs = backups.some(isReplicaBackup) ? Date.parse(metadata.creationTimestamp ?? '') : 0
+  return Math.max(testDueAtMs(policy, tests), backupTimeMs(oldest), joinedMs) + GRACE_MS.create
 }

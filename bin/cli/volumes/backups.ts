@@ -1,5 +1,6 @@
 /** `flotilla volume backup`, and the lookups that the volume commands share. */
 import { setTimeout as delay } from 'node:timers/promises'
+import { isReplicaBackup } from '../../../crds/backup/replica-backups.ts'
 import {
   type BackupSource,
   backupNamePrefix,
@@ -10,8 +11,22 @@ import {
   UNIT_BACKUP_NAMESPACE,
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
+import type { StatefulSet } from '../../../crds/kubernetes/index.ts'
+import {
+  declaresReplicas,
+  formatDeclareCommand,
+  listClaimTemplates,
+  memberClaimName,
+} from '../../../crds/kubernetes/replicated-claims.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { CLAIMS, collectionPath, type ResourceType, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
+import {
+  CLAIMS,
+  collectionPath,
+  type ResourceType,
+  STATEFUL_SETS,
+  UNITS,
+  VOLUME_BACKUPS,
+} from '../../../lib/client/resources.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { listObjects, readObject } from '../client/objects.ts'
 import { parseReference } from '../client/reference.ts'
@@ -32,6 +47,23 @@ export function parseSource(word: string, namespace: string): BackupSource {
   const reference = word.includes('/') ? parseReference(word, namespace) : undefined
   if (reference?.type === CLAIMS || reference?.type === UNITS) return sourceFor(reference)
   throw new Error(`"${word}" is not a volume; use pvc/NAME or unit/NAME, as "flotilla volume list" prints them`)
+}
+
+/** Also accepts a StatefulSet that declares replicas, for which any of its claims can stand. */
+export async function resolveSource(session: Session, word: string, namespace?: string): Promise<BackupSource> {
+  const { api, signal } = session
+  const reference = word.includes('/') ? parseReference(word, namespace ?? api.namespace) : undefined
+  if (reference?.type !== STATEFUL_SETS) return parseSource(word, namespace ?? api.namespace)
+  const location = { namespace: reference.namespace, signal }
+  const set = (await readObject(api, STATEFUL_SETS, reference.name, location)) as StatefulSet
+  const [template] = listClaimTemplates(set)
+  if (template === undefined) throw new Error(`${word} has no claim templates; name a claim with pvc/NAME`)
+  if (!declaresReplicas(set))
+    throw new Error(
+      `the claims of ${word} may have different data; name one with pvc/NAME, or, if they are replicas, run: ${formatDeclareCommand(set)}`,
+    )
+  const name = memberClaimName({ set, template, ordinal: set.spec.ordinals?.start ?? 0 })
+  return sourceFor({ namespace: reference.namespace, name })
 }
 
 /** For the commands that do not support Units. `participle` completes "can be …". */
@@ -64,7 +96,7 @@ export async function listBackups(session: Session, namespace: string | undefine
 
 export async function backUp(session: Session, word: string, options: ListOptions): Promise<void> {
   const { api, out, signal } = session
-  const source = parseSource(word, options.namespace ?? api.namespace)
+  const source = await resolveSource(session, word, options.namespace)
   const { namespace, kind, name } = source
   await readObject(api, kind === 'Unit' ? UNITS : CLAIMS, name, { namespace, signal })
   const metadata = { generateName: backupNamePrefix(source) }
@@ -77,12 +109,16 @@ export async function backUp(session: Session, word: string, options: ListOption
   const { value } = await api.request('POST', collectionPath(VOLUME_BACKUPS, namespace), { body, signal })
   const backup = await follow(session, value as VolumeBackup)
   const { phase, message, snapshotID, snapshotTime, totalBytes, pauseSeconds } = backup.status ?? {}
-  if (phase === 'Failed') throw new Error(printable(`the backup of ${sourceKey(source)} failed: ${message}`))
+  // The server chooses among replicas.
+  const saved = sourceOf(backup)
+  if (phase === 'Failed') throw new Error(printable(`the backup of ${sourceKey(saved)} failed: ${message}`))
   const pause = pauseSeconds ? `, paused for ${pauseSeconds.toFixed(1)} s` : ''
-  const summary = `${sourceKey(source)} backed up at ${snapshotTime}: snapshot ${snapshotID}, ${formatBytes(totalBytes ?? 0)}${pause}`
+  const summary = `${sourceKey(saved)} backed up at ${snapshotTime}: snapshot ${snapshotID}, ${formatBytes(totalBytes ?? 0)}${pause}`
   await out.line(options.output ? JSON.stringify(backup) : summary)
-  const others = backup.status?.setMembers?.filter((member) => member !== name) ?? []
+  const others = backup.status?.setMembers?.filter((member) => member !== saved.name) ?? []
   if (others.length > 0) out.note(printable(`backed up at the same instant: pvc/${others.join(', pvc/')}`))
+  if (isReplicaBackup(backup))
+    out.note('the members of its StatefulSet are replicas, so this backup covers all of them')
   for (const warning of backup.status?.warnings ?? []) out.note(printable(`warning: ${warning}`))
 }
 

@@ -12,7 +12,7 @@ import { readObject } from '../client/objects.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { parseSource } from './backups.ts'
+import { resolveSource } from './backups.ts'
 
 interface CheckOptions {
   readonly namespace?: string
@@ -34,7 +34,7 @@ export async function checkVolume(
   options: CheckOptions,
 ): Promise<number> {
   const { api, out, signal } = session
-  const source = parseSource(word, options.namespace ?? api.namespace)
+  const source = await resolveSource(session, word, options.namespace)
   const body = {
     apiVersion: RestoreTest.apiVersion,
     kind: RestoreTest.kind,

@@ -31,6 +31,7 @@ export function addVolumeCommands(program: Command, io: Io = processIo): void {
     )
   addCommand(volume, 'backup', 'back up a volume now, and wait for the result', [
     'flotilla volume backup pvc/data-db-0 -n shop',
+    'flotilla volume backup statefulset/pg      one standby, if the set declares replicas',
     'flotilla volume backup unit/registry.service',
   ])
     .argument('<volume>', 'pvc/NAME or unit/NAME')

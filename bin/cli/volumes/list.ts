@@ -28,7 +28,7 @@ import { copiesOf, findCopyProblems, newestFirst, ownerKey } from '../../../lib/
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
-import { type ListOptions, list, listBackups, parseSource } from './backups.ts'
+import { type ListOptions, list, listBackups, resolveSource } from './backups.ts'
 import { listCopies, readCopies } from './copies.ts'
 import { summarizeVolumes, type VolumeFacts } from './volume-summaries.ts'
 
@@ -40,8 +40,8 @@ const COPY_FIELDS = ['copy', 'volume', 'machine', 'role', 'state', 'message']
 
 /** Lists the backups of one volume, or all volumes, and then their copies. */
 export async function listVolumes(session: Session, word: string | undefined, options: ListOptions): Promise<void> {
-  const { api, out } = session
-  if (word !== undefined) return await listOne(session, parseSource(word, options.namespace ?? api.namespace), options)
+  const { out } = session
+  if (word !== undefined) return await listOne(session, await resolveSource(session, word, options.namespace), options)
   const facts = await loadFacts(session, options.namespace)
   const rows = summarizeVolumes(facts)
   if (options.output) return await out.line(JSON.stringify(rows))

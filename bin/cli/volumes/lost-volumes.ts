@@ -11,7 +11,7 @@ import {
   sourceOf,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import type { PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
+import type { PersistentVolumeClaim, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
@@ -31,12 +31,14 @@ import {
 import { describeNewerCopy, describeProblem, describeUnreadyMachine } from '../../../lib/data-copies/messages.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { CheckedCopies } from './check-copies.ts'
+import { spareReplicas } from './lost-replicas.ts'
 
 type Backup = Readonly<VolumeBackup>
 
 export interface Inventory extends CheckedCopies {
   readonly backups: readonly Backup[]
   readonly claims: readonly PersistentVolumeClaim[]
+  readonly statefulSets?: readonly StatefulSet[]
   readonly units: readonly Unit[]
   readonly machines: readonly Machine[]
 }
@@ -75,7 +77,7 @@ export function planRecovery(inventory: Inventory): Map<string, Decision> {
     const unconfirmed = ask('its data could not be checked; see "flotilla status", and repeat this')
     decisions.set(key, inventory.unconfirmed.has(key) ? unconfirmed : offerNewerCopy(decision, volume))
   }
-  return refuseSharedTargets(decisions)
+  return refuseSharedTargets(spareReplicas(decisions, inventory))
 }
 
 function describeVolume(source: BackupSource, inventory: Inventory): Volume {

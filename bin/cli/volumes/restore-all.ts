@@ -1,12 +1,20 @@
 /** `flotilla volume restore --all`. Repeating it restores only what is still lost. */
 
 import { type BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
+import { isReplicaBackup, listCoveredNames } from '../../../crds/backup/replica-backups.ts'
 import { sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
-import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
+import { transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { BACKUP_REPOSITORIES, CLAIMS, MACHINES, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
+import {
+  BACKUP_REPOSITORIES,
+  CLAIMS,
+  MACHINES,
+  STATEFUL_SETS,
+  UNITS,
+  VOLUME_BACKUPS,
+} from '../../../lib/client/resources.ts'
 import { type Copy, type CopyProblem, findCopyProblems, ownerKey } from '../../../lib/data-copies/copies.ts'
 import { describeProblem } from '../../../lib/data-copies/messages.ts'
 import { NOT_ENABLED } from '../../../lib/restic/repository.ts'
@@ -75,11 +83,13 @@ async function restoreApplication(
   try {
     const set = findSet(inventory.backups, backup)
     const transfers = await restoreSet(session, set, target, options)
-    const keys = set.map(sourceOf).map(sourceKey)
+    const covered = listCoveredNames(backup).map((name) => ({ ...sourceOf(backup), name }))
+    const replicas = isReplicaBackup(backup) ? [target, ...(transfers ?? []).map(transferTarget)] : []
+    const keys = [...covered, ...replicas].map(sourceKey)
     return { keys, outcome: transfers ? 'restored' : 'failed', transfers }
   } catch (error) {
-    if (!(error instanceof BackupNotFoundError)) throw error
-    const key = sourceKey(sourceOf(backup))
+    if (!(error instanceof BackupNotFoundError || isApiError(error, 400))) throw error
+    const key = sourceKey(isReplicaBackup(backup) ? target : sourceOf(backup))
     session.out.note(printable(`error: ${key} was not restored: ${error.message}`))
     return { keys: [key], outcome: 'failed' }
   }
@@ -110,6 +120,7 @@ async function loadInventory(session: Session, options: RestoreOptions): Promise
     ...(await checkCopies(session, options, machines)),
     backups: await list(session, VOLUME_BACKUPS, namespace),
     claims: await list(session, CLAIMS, namespace),
+    statefulSets: await list(session, STATEFUL_SETS, namespace),
     units: includesUnits ? await list(session, UNITS) : [],
     machines,
   }

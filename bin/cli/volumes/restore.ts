@@ -2,12 +2,12 @@
 
 import { isDump } from '../../../crds/backup/empty-backups.ts'
 import {
-  type BackupSource,
-  sourceFor,
-  sourceKey,
-  sourceOf,
-  type VolumeBackup,
-} from '../../../crds/backup/volume-backup.ts'
+  findReceiverName,
+  isBackupOf,
+  isReplicaBackup,
+  listCoveredNames,
+} from '../../../crds/backup/replica-backups.ts'
+import { type BackupSource, sourceFor, sourceKey, type VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
@@ -23,7 +23,7 @@ import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
-import { CONTROLLER_WAIT_MS, list, listBackups, parseSource } from './backups.ts'
+import { CONTROLLER_WAIT_MS, list, listBackups, resolveSource } from './backups.ts'
 import { BackupNotFoundError, chooseBackup, findSet } from './choose-backup.ts'
 import { readCopiesIfAllowed } from './copies.ts'
 import { findGlobalInstances } from './lost-volumes.ts'
@@ -51,14 +51,17 @@ interface Selection extends Choice {
 const POLL_MS = 250
 
 export async function restore(session: Session, word: string, options: RestoreOptions): Promise<number> {
-  const { api, out } = session
+  const { out } = session
   const timeoutMs = parseTimeoutMs(options.timeout)
-  const source = parseSource(word, options.namespace ?? api.namespace)
+  const source = await resolveSource(session, word, options.namespace)
   const { backup, set, note, skipsNewest } = await selectBackups(session, source, options)
-  // The server warns about the chosen backup, but does not know which one was skipped.
-  if (note && (skipsNewest || !(await hasFeature(session, 'DataWarnings')))) out.note(printable(`warning: ${note}`))
+  // The server warns about the chosen backup, but does not know which one was skipped. A refusal has no warnings.
+  if (note && (skipsNewest || isReplicaBackup(backup) || !(await hasFeature(session, 'DataWarnings'))))
+    out.note(printable(`warning: ${note}`))
   const isUnitState = source.kind === 'Unit' && !isDump(backup)
-  const target = await (isUnitState ? findTargetUnit : findTargetClaim)(session, backup, options)
+  const target = isUnitState
+    ? await findTargetUnit(session, backup, options)
+    : await findTargetClaim(session, source, backup, options)
   const transfers = await restoreSet(session, set, target, options)
   if (transfers === undefined) return 1
   if (options.dryRun) return 0
@@ -82,8 +85,11 @@ export async function restoreSet(
 ): Promise<VolumeTransfer[] | undefined> {
   const { out } = session
   const requests: TransferRequest[] = []
-  for (const [index, backup] of set.entries()) {
-    const receiver = index === 0 ? target : sourceOf(backup)
+  const [chosen] = set
+  if (chosen === undefined) return []
+  for (const backup of set) {
+    const name = backup === chosen ? target.name : findReceiverName(backup.spec.source.name, chosen, target.name)
+    const receiver = { ...target, name }
     const { snapshotTime, machineName } = backup.status ?? {}
     const action = dryRun ? 'would restore' : 'restoring'
     await out.line(
@@ -97,7 +103,8 @@ export async function restoreSet(
     return []
   }
   // Controllers that record no copies would restore only the requested claim, so they get the whole group.
-  const needsGroup = requests.length > 1 && !(await readCopiesIfAllowed(session, target))?.length
+  const needsGroup =
+    requests.length > 1 && !isReplicaBackup(chosen) && !(await readCopiesIfAllowed(session, target))?.length
   const transfers = await runTransfers(session, needsGroup ? requests : requests.slice(0, 1))
   if (!haveSucceeded(transfers)) return undefined
   if (transfers.length < requests.length)
@@ -163,10 +170,10 @@ export async function ensureNamespace({ api, out, signal }: Session, name: strin
 
 async function findTargetClaim(
   { api, signal }: Session,
+  source: BackupSource,
   backup: Backup,
   options: RestoreOptions,
 ): Promise<BackupSource> {
-  const source = sourceOf(backup)
   const { namespace } = source
   const name = options.as?.replace(/^pvc\//, '')
   if (name === undefined) {
@@ -176,7 +183,7 @@ async function findTargetClaim(
   }
   if (await readObjectIfExists(api, CLAIMS, name, { namespace, signal }))
     throw new Error(`pvc/${name} already exists in the namespace ${namespace}; choose another name for --as`)
-  if (name === source.name && (backup.status?.setMembers?.length ?? 0) > 1)
+  if (isBackupOf(backup, { ...source, name }) && listCoveredNames(backup).length > 1)
     throw new Error(`pvc/${name} is restored together with its application; omit --as, or choose another name`)
   return sourceFor({ namespace, name })
 }

@@ -14,7 +14,7 @@ import {
 import { buildRevertSpec, findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { listBackups, parseSource } from './backups.ts'
+import { listBackups, resolveSource } from './backups.ts'
 import { getNamedCopy, readCopiesIfAllowed, requireCopies } from './copies.ts'
 import { replaceData } from './replaced-data.ts'
 import { prepareRevertByTransfer } from './without-records.ts'
@@ -27,9 +27,9 @@ interface Options {
 }
 
 export async function revert(session: Session, word: string, options: Options): Promise<number> {
-  const { api, out } = session
+  const { out } = session
   const timeoutMs = parseTimeoutMs(options.timeout)
-  const target = parseSource(word, options.namespace ?? api.namespace)
+  const target = await resolveSource(session, word, options.namespace)
   const key = sourceKey(target)
   const copies = await (options.copy === undefined ? readCopiesIfAllowed : requireCopies)(session, target)
   if (copies === undefined)

@@ -24,6 +24,7 @@ export function addTransferCommands(volume: Command, io: Io): void {
       'flotilla volume restore pvc/data-db-0 -n shop',
       'flotilla volume restore pvc/data-db-0 --at 2h --as old-data',
       'flotilla volume restore unit/registry.service --snapshot 4f9c01d2',
+      'flotilla volume restore statefulset/pg      all members, if the set declares replicas',
       'flotilla volume restore --all --dry-run',
     ],
   )

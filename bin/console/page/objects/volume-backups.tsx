@@ -1,5 +1,7 @@
 /** The backups and restore tests of a claim or Unit. */
 // Only types: the modules of the kinds load zod, which the page's Content-Security-Policy does not allow.
+
+import { isBackupOf } from '../../../../crds/backup/replica-backups.ts'
 import type { RestoreTest } from '../../../../crds/backup/restore-test.ts'
 import { findUnresolvedFailure, lastTestSuccessTime } from '../../../../crds/backup/restore-test-history.ts'
 import type { BackupSource, VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
@@ -29,10 +31,8 @@ export function toSource({ namespace, name }: ObjectName): BackupSource {
 }
 
 /** Newest first. */
-function findBackups(backups: readonly VolumeBackup[], { kind, namespace, name }: BackupSource): VolumeBackup[] {
-  const isOwn = ({ metadata, spec: { source } }: VolumeBackup): boolean =>
-    source.kind === kind && source.name === name && (source.namespace ?? metadata.namespace) === namespace
-  return backups.filter(isOwn).sort((a, b) => backupTimeMs(b) - backupTimeMs(a))
+function findBackups(backups: readonly VolumeBackup[], source: BackupSource): VolumeBackup[] {
+  return backups.filter((backup) => isBackupOf(backup, source)).sort((a, b) => backupTimeMs(b) - backupTimeMs(a))
 }
 
 function lastTestSuccessMs(tests: readonly RestoreTest[], source: BackupSource): number | undefined {
