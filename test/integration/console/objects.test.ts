@@ -393,4 +393,14 @@ test('on a small screen, the menu opens the views, which fit its width', async (
   await page.setViewportSize({ width: 1280, height: 800 })
 })
 
+test('the overview lists what is down before what is degraded', async () => {
+  const failing = { ready: false, restartCount: 5, state: { waiting: { reason: 'ImagePullBackOff' } } }
+  await deploy('api', { replicas: 3, updatedReplicas: 3, readyReplicas: 2, availableReplicas: 2 }, failing)
+  await deploy('worker', { replicas: 3, updatedReplicas: 3 }, failing)
+  await open('/?problems=all')
+  await see(/down: Deployment shop\/worker/, region('Problems'))
+  assert.match(await region('Problems').innerText(), /down: Deployment shop\/worker.*degraded: Deployment shop\/api/s)
+  assert.equal(await findViolations(page), [])
+})
+
 test.run()
