@@ -1,4 +1,4 @@
-// deadline: 120 s
+// extended, deadline: 120 s
 /** `flotilla ingress dns`, with the controllers, an agent, Knot and the mock of Cloudflare's API. */
 import * as assert from 'uvu/assert'
 import { DNSName } from '../../../crds/dns/dns-name.ts'
