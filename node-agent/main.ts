@@ -188,6 +188,7 @@ function createPodsRunnable(
     dataDir,
     dockerSocket: socketPath,
     servers,
+    connectToServer,
     serverWaitMs,
     allowedUnsafeSysctls,
     log,
@@ -214,7 +215,7 @@ function createPodsRunnable(
     conditions: register.conditions,
     onEngine: reportTo(manager, 'docker', register),
     ...(socketPath !== undefined && { socketPath }),
-    ...(servers && { servers: servers.list }),
+    ...(servers && { servers: servers.list, connectToServer }),
     ...(allowedUnsafeSysctls && { allowedUnsafeSysctls }),
   })
 }

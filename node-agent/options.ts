@@ -5,6 +5,7 @@ import type { ApiClient } from '../lib/client/client.ts'
 import type { KnownServers } from '../lib/client/known-servers.ts'
 import type { LegacySettings } from './etcd-v2-forward/listeners.ts'
 import type { Renewal } from './machine/certificate.ts'
+import type { ConnectToServer } from './pods/api-upstreams.ts'
 import type { ServeSettings } from './server/server.ts'
 import type { UnitDriver } from './units/driver.ts'
 
@@ -22,6 +23,8 @@ export interface AgentOptions {
   readonly renewal?: Renewal
   /** The server list that `client` uses, kept up to date. Without it the agent uses a single server. */
   readonly servers?: KnownServers
+  /** For the health checks of the pods' API relay. */
+  readonly connectToServer?: ConnectToServer | undefined
   /** Local listeners for etcd v2, and for fleetctl, that forward to the API servers. Disabled by default. */
   readonly etcdV2?: LegacySettings
   /** Puts `docker run` containers into the pod network. */

@@ -11,6 +11,7 @@ import { waitFor } from '../../lib/async/wait-for.ts'
 import { type ApiClient, connect } from '../../lib/client/client.ts'
 import { knownServers } from '../../lib/client/known-servers.ts'
 import { serverOf, serversFile } from '../../lib/client/server-addresses.ts'
+import { ServerConnection } from '../../lib/client/server-connection.ts'
 import type { ServerList } from '../../lib/client/server-list.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
 import { CONFIG_DIR, SERVERS_COPY } from '../../lib/os/installation.ts'
@@ -85,6 +86,7 @@ export async function agent(flags: AgentFlags): Promise<void> {
       log,
       signal,
       servers,
+      connectToServer: (server) => new ServerConnection(kubeconfig, server),
       leaseDurationMs: flags.leaseDuration,
       allowedUnsafeSysctls,
       evictionHard: flags.evictionHard,

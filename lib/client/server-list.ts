@@ -90,10 +90,14 @@ export function failOver(dial: Connector, servers: ServerList): Connector {
   }
 }
 
-/** Resolves with the first attempt that succeeds, or rejects with the last failure. */
-export function raceServers<T>(servers: ServerList, call: (server: ServerAddress) => Promise<T>): Promise<T> {
+/** Resolves with the first attempt that succeeds, or rejects with the last failure. `discard` gets later results. */
+export function raceServers<T>(
+  servers: ServerList,
+  call: (server: ServerAddress) => Promise<T>,
+  discard: (result: T) => void = () => {},
+): Promise<T> {
   const attempt: Attempt<T> = (server, onSuccess, onFailure) => void call(server).then(onSuccess, onFailure)
-  return new Promise((resolve, reject) => new ServerRace(servers, attempt, { resolve, reject }).next())
+  return new Promise((resolve, reject) => new ServerRace(servers, attempt, { resolve, reject, discard }).next())
 }
 
 type Attempt<T> = (server: ServerAddress, onSuccess: (result: T) => void, onFailure: (error: Error) => void) => void
@@ -102,7 +106,7 @@ interface RaceHandlers<T> {
   resolve(result: T): void
   reject(error: Error): void
   /** Receives the results that come after the first. */
-  discard?(result: T): void
+  discard(result: T): void
 }
 
 /** Attempts are staggered rather than sequential, because a host that lost power never refuses the connection. */
@@ -147,7 +151,7 @@ class ServerRace<T> {
 
   #onSuccess(server: ServerAddress, result: T, tookMs: number): void {
     if (this.#isSettled) {
-      this.#handlers.discard?.(result)
+      this.#handlers.discard(result)
       return
     }
     this.#isSettled = true

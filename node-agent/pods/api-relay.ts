@@ -4,12 +4,11 @@
  * address.
  */
 
-import { connect, createServer, type Socket } from 'node:net'
+import { createServer, type Socket } from 'node:net'
 import { pipeline } from 'node:stream'
 import type { Logger } from 'pino'
-import type { buildConnector } from 'undici'
 import { CLUSTER_PORT } from '../../crds/subnet/cluster-address.ts'
-import { failOver, type ServerList } from '../../lib/client/server-list.ts'
+import type { ServerList } from '../../lib/client/server-list.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
@@ -17,22 +16,29 @@ import { isExpectedListenError } from '../listen-errors.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import { claimableAddress } from '../network/service-overlap.ts'
 import { createWarnOnce } from '../warn-once.ts'
+import { type ConnectToServer, createUpstreams, type Upstreams } from './api-upstreams.ts'
 
 interface RelayOptions {
   readonly servers: ServerList
+  readonly connectToServer?: ConnectToServer | undefined
   readonly network: Pick<MachineNetwork, 'services' | 'isServiceRangeKnown' | 'subscribe'>
   readonly log: Logger
 }
 
-const CONNECT_MS = 3_000
 const MAX_CONNECTIONS = 4_096
 const RETRY_MS = 10_000
+/** Detects a server that has rebooted between two checks, and a pod that is gone. */
 const KEEP_ALIVE_MS = 30_000
 const DEVICE = ['dev', 'lo']
 
 /** Runs until `signal` fires, then removes the address. */
-export async function relayApi({ servers, network, log }: RelayOptions, signal: AbortSignal): Promise<void> {
+export async function relayApi(
+  { servers, connectToServer, network, log }: RelayOptions,
+  signal: AbortSignal,
+): Promise<void> {
   const wanted = () => (network.isServiceRangeKnown() ? claimableAddress(network.services(), 'apiAddress') : undefined)
+  const upstreams = createUpstreams(servers)
+  const monitoring = connectToServer && upstreams.monitor(connectToServer, signal)
   const loop = createLoop()
   let address: string | undefined
   let serving: AbortController | undefined
@@ -45,7 +51,7 @@ export async function relayApi({ servers, network, log }: RelayOptions, signal: 
   const sync = async (): Promise<Result> => {
     address = wanted()
     serving = new AbortController()
-    if (address !== undefined) await serve(address, servers, serving.signal)
+    if (address !== undefined) await serve(address, upstreams, serving.signal)
     // An agent that crashed may have left it behind.
     else if (network.isServiceRangeKnown())
       await run('ip', ['address', 'delete', `${network.services().apiAddress}/32`, ...DEVICE])
@@ -58,17 +64,17 @@ export async function relayApi({ servers, network, log }: RelayOptions, signal: 
   const health = { name: 'API relay', isLongRunning: true, isHandled: isExpectedListenError }
   await loop.run({ ...health, sync, resyncMs: RETRY_MS, retry: { delayMs: RETRY_MS, onError } }, signal)
   unsubscribe()
+  await monitoring
 }
 
 /** Resolves when `signal` fires; rejects if the address is in use. */
-async function serve(address: string, servers: ServerList, signal: AbortSignal): Promise<void> {
+async function serve(address: string, upstreams: Upstreams, signal: AbortSignal): Promise<void> {
   await runOrThrow('ip', ['address', 'replace', `${address}/32`, ...DEVICE, 'scope', 'host'])
   const open = new Set<Socket>()
-  const dialServer = failOver(dial, servers)
   const server = createServer({ allowHalfOpen: true }, (client) => {
     open.add(client)
     client.on('error', () => client.destroy()).once('close', () => open.delete(client))
-    relayConnection(client, address, dialServer)
+    relayConnection(client, upstreams).catch(() => client.destroy())
   })
   return new Promise((resolve, reject) => {
     const stop = (): void => {
@@ -84,23 +90,9 @@ async function serve(address: string, servers: ServerList, signal: AbortSignal):
   })
 }
 
-/** Each connection fails over independently. */
-function relayConnection(client: Socket, address: string, dialServer: buildConnector.connector): void {
-  dialServer({ hostname: address, protocol: 'https:', port: String(CLUSTER_PORT) }, (error, upstream) => {
-    if (error) return void client.destroy()
-    for (const socket of [client, upstream]) socket.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_MS)
-    pipeline(client, upstream, client, () => upstream.destroy())
-  })
-}
-
-/** Plain TCP: the client performs the TLS handshake with the server. */
-const dial: buildConnector.connector = ({ hostname, port }, callback) => {
-  const socket = connect({ host: hostname, port: Number(port), allowHalfOpen: true })
-  const fail = (error: Error): void => callback(error, null)
-  socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`timed out connecting to ${hostname}`)))
-  socket.once('error', fail).once('connect', () => {
-    socket.setTimeout(0)
-    socket.off('error', fail).on('error', () => socket.destroy())
-    callback(null, socket)
-  })
+async function relayConnection(client: Socket, upstreams: Upstreams): Promise<void> {
+  const upstream = await upstreams.open()
+  if (client.destroyed) return void upstream.destroy()
+  for (const socket of [client, upstream]) socket.setNoDelay(true).setKeepAlive(true, KEEP_ALIVE_MS)
+  pipeline(client, upstream, client, () => upstream.destroy())
 }

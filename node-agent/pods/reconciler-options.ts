@@ -9,6 +9,7 @@ import type { LoadedImages } from '../images/index.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../network-policy/index.ts'
 import type { MachineServices } from '../services/index.ts'
+import type { ConnectToServer } from './api-upstreams.ts'
 import type { EngineState } from './engine.ts'
 import type { PodManager } from './known-pods.ts'
 import type { ObservedPod } from './observed-pod.ts'
@@ -47,6 +48,8 @@ export interface ReconcilerOptions {
   readonly allowedUnsafeSysctls?: readonly string[] | undefined
   /** The API servers to relay pods' requests to. If absent, there is no relay. */
   readonly servers?: ServerList
+  /** For the health checks of the pods' API relay. */
+  readonly connectToServer?: ConnectToServer | undefined
   /** Why the machine cannot write to its disk, while that is so. */
   readonly diskFailure?: () => string | undefined
   /** The Machine's conditions; empty until they have been read. */

@@ -75,10 +75,10 @@ async function whilePodsExist(
   inherited: string | undefined,
   signal: AbortSignal,
 ): Promise<void> {
-  const { pods, servers, network, socketPath, log } = options
+  const { pods, servers, connectToServer, network, socketPath, log } = options
   const leaving = childController(signal)
   setMaxListeners(0, leaving.signal)
-  const relaying = servers && relayApi({ servers, network, log }, leaving.signal)
+  const relaying = servers && relayApi({ servers, connectToServer, network, log }, leaving.signal)
   const health = createRuntimeHealth(options, inherited)
   const rounds: RoundState = { health, observed: new Map(), skipped: new Set() }
   const watching = runWatchdog(rounds, options, leaving.signal)

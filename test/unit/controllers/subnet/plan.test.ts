@@ -44,6 +44,19 @@ test('the network is created on demand, in a range that no machine uses', () => 
   assert.not(planned([ROOT], [], true).some((action) => action.do === 'create'))
 })
 
+test('a lease reports that its machine is lost or isolated, until it recovers', () => {
+  const statusFor = (held: Subnet, type: string, status: 'True' | 'Unknown') => {
+    const conditions = [{ type, status, reason: 'Test', message: '', lastTransitionTime: NOW.toISOString() }]
+    const [action] = planned([ROOT, held], [{ ...machine('m1'), status: { conditions } }])
+    return action?.do === 'report' ? action.status : {}
+  }
+  assert.is(statusFor(lease(1), 'Ready', 'Unknown').machineState, 'Lost')
+  assert.is(statusFor(lease(1), 'NetworkUnavailable', 'True').machineState, 'Isolated')
+  assert.not('machineState' in statusFor(lease(1), 'Ready', 'True'))
+  const recovered = statusFor(lease(1, { ...lease(1).status, machineState: 'Lost' }), 'Ready', 'True')
+  assert.ok('machineState' in recovered && recovered.machineState === undefined)
+})
+
 test('the network avoids the Service range', () => {
   const [action] = plan({
     subnets: [],
