@@ -71,7 +71,8 @@ test('a new member prefers a busy machine to that of another member', async () =
   const set = fleet.get(StatefulSet, 'db') as StatefulSet
   fleet.put(Pod, 'db-2', newPod(set, { ordinal: 2, revision: 'r' }, set.spec.template))
   const actions = schedule({ units: asUnits(fleet.list(Pod)), machines: fleet.list(Machine), assumed: new Map() })
-  assert.is(actions.find((action) => action.do === 'bind')?.machine, 'm3')
+  const chosen = actions.flatMap((action) => (action.do === 'bind' ? action.machine : []))
+  assert.equal(chosen, ['m3'])
 })
 
 test('a move follows the load, unless the pod prefers otherwise or is a declared replica', async () => {
