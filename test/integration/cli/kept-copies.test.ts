@@ -98,7 +98,7 @@ async function assertNamesCopy(command: string): Promise<{ code: number | null; 
 
 test('every command that leads to a restore names it, and --all does not restore the backup', async () => {
   await assertNamesCopy('why pvc/data')
-  assert.match((await assertNamesCopy('machine remove dead --force')).output, 'stores the only current copy')
+  assert.match((await assertNamesCopy('machine remove dead --force')).output, 'default/data; its backup of')
   await setStatus(DataCopy, 'dead', { state: 'MachineRemoved' })
   for (const command of ['why pvc/data', 'volume restore pvc/data --dry-run']) await assertNamesCopy(command)
   await setStatus(PersistentVolume, 'dead', { phase: 'Bound', reason: 'MachineRemoved' })
