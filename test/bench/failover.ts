@@ -9,6 +9,7 @@ import { BUSYBOX } from '../support/pods/dockerd.ts'
 import { startWeb } from '../support/pods/web-deployment.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
+import { measureSiteOutage } from './failover-site.ts'
 import { INSTALLED_FLAGS } from './flotilla/bundle.ts'
 import { activeSince, agentPid } from './flotilla/machines.ts'
 import { dockerOf } from './flotilla/pods.ts'
@@ -29,17 +30,20 @@ const TIMEOUT_MS = 60_000
 
 export const failover: Benchmark = {
   name: 'failover',
-  asks: 'time from a machine failure until its units are active and its pods are Ready elsewhere',
+  asks: 'time from a machine failure until its units and pods run elsewhere, and a site takes orders again',
   lacking: () => requirement('lab') ?? requirement('docker') ?? requirement('nftables'),
-  async run({ quick }) {
+  async run(settings) {
+    const workloads = await rounds(settings.quick ? 1 : 3, 0, round)
+    const site = await measureSiteOutage(settings)
     return {
-      figures: await rounds(quick ? 1 : 3, 0, round),
+      figures: [...workloads, ...site.figures],
       references: [
         { what: 'fleet: 30.6 s', source: 'fleet 1.0 on a cluster of its own' },
         { what: 'Kubernetes: 340 s by default', source: 'its default timeouts' },
       ],
       notes: [
         `${UNITS} units and ${PODS} pods of a Deployment on ${MACHINES.length} machines; PID 1 of one machine is killed, and everything with it`,
+        ...(site.notes ?? []),
       ],
     }
   },

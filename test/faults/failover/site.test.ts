@@ -1,0 +1,109 @@
+// deadline: 3000 s
+/** Hosts fail under a site and its replicated database. No command repairs anything. */
+import * as assert from 'uvu/assert'
+import { suiteOf } from '../../support/requirements.ts'
+import { scenario } from '../../support/scenario.ts'
+import { until } from '../../support/until.ts'
+import { HOSTS } from '../power/fleet.ts'
+import { findPrimary, gatherLeaders, listRoles } from './site/leaders.ts'
+import {
+  type Fault,
+  findLostOrders,
+  hasFailed,
+  loseHost,
+  PARTITION,
+  POWER_CUT,
+  waitUntilRedundant,
+} from './site/outage.ts'
+import { SITE_REQUIREMENTS, type Site, startSite } from './site/setup.ts'
+
+const CONTROL_PLANE_OUTAGE_MS = 300_000
+const REBOOTS_TIMEOUT_MS = 900_000
+const STATUS_TIMEOUT_MS = 120_000
+
+const test = suiteOf('a site that loses its hosts', { needs: SITE_REQUIREMENTS })
+const step = scenario(test)
+let site: Site
+
+/** Checks that a disruption loses no order and never empties the name. Returns the errors of the failed orders. */
+async function expectNoLostOrder(disrupt: () => Promise<void>): Promise<string[]> {
+  const startMs = performance.now()
+  await disrupt()
+  await waitUntilRedundant(site)
+  const orders = site.client.ordersSince(startMs)
+  const failures = orders.filter(hasFailed)
+  const errors = [...new Set(failures.map(({ error }) => String(error)))]
+  console.log(`${new Date().toISOString()} ${failures.length} of ${orders.length} orders failed`, errors)
+  assert.equal(await findLostOrders(site), [])
+  const unresolved = failures.filter(({ address }) => address === undefined)
+  assert.equal(unresolved, [])
+  return errors
+}
+
+async function survive(host: string, fault: Fault): Promise<void> {
+  const roles = await listRoles(site.fleet, host)
+  console.log(`${new Date().toISOString()} ${fault.name} of ${host}, which leads ${roles.join(', ') || 'nothing'}`)
+  await expectNoLostOrder(async () => {
+    console.log(await loseHost(site, host, fault))
+    assert.equal(await findLostOrders(site), [])
+    await fault.end(site.fleet, host)
+  })
+}
+
+test.after(() => site?.[Symbol.asyncDispose]())
+
+step('a tenant serves the site over HTTPS, under a name that has all three hosts', async () => {
+  site = await startSite()
+  await waitUntilRedundant(site)
+})
+
+for (const fault of [POWER_CUT, PARTITION])
+  step(`a ${fault.name} of each host loses no order, and the host rejoins`, async () => {
+    const leader = await gatherLeaders(site.fleet)
+    await waitUntilRedundant(site)
+    assert.equal(await listRoles(site.fleet, leader), ['database', 'etcd', 'controllers'])
+    for (const host of new Set([leader, ...HOSTS])) await survive(host, fault)
+  })
+
+step('a rolling reboot withdraws each host from DNS before it stops', async () => {
+  const { fleet } = site
+  const listBoots = () => HOSTS.map((host) => fleet.hosts.machine(host).bootId())
+  const firstBoots = listBoots()
+  const errors = await expectNoLostOrder(async () => {
+    await fleet.flotilla(`reboot ${HOSTS.join(' ')}`)
+    const haveRebooted = () => listBoots().every((boot) => boot !== undefined && !firstBoots.includes(boot))
+    await until(haveRebooted, { what: 'every host has rebooted', timeoutMs: REBOOTS_TIMEOUT_MS })
+  })
+  // The application fails or waits while the primary changes. Any other error is that of a proxy or its host.
+  const proxyErrors = errors.filter((error) => !/^status 500|no answer$/.test(error))
+  assert.equal(proxyErrors, [])
+})
+
+step('a power cut of all hosts loses no order', async () => {
+  await expectNoLostOrder(async () => {
+    await site.fleet.cut()
+    await site.fleet.boot()
+  })
+})
+
+step('no order fails in five minutes without a control plane', async () => {
+  const { fleet, client } = site
+  const primary = await findPrimary(fleet)
+  const controlPlane = (verb: string) =>
+    Promise.all(HOSTS.map((host) => fleet.on(host, `systemctl ${verb} flotilla-server flotilla-controllers`)))
+  const errors = await expectNoLostOrder(async () => {
+    await controlPlane('stop')
+    const endMs = performance.now() + CONTROL_PLANE_OUTAGE_MS
+    const hasElapsed = () => client.ordersSince(endMs).length > 0
+    await until(hasElapsed, { what: 'five minutes of orders', timeoutMs: 2 * CONTROL_PLANE_OUTAGE_MS })
+    await controlPlane('start')
+  })
+  assert.equal(errors, [])
+  assert.equal(await findPrimary(fleet), primary)
+})
+
+step('status finds no problem afterward', async () => {
+  await until(() => site.fleet.flotilla('status'), { what: 'a healthy fleet', timeoutMs: STATUS_TIMEOUT_MS })
+})
+
+test.run()
