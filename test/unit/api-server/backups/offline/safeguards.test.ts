@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Safeguards } from '../../../../../api-server/backups/offline/safeguards.ts'
 import { storeKey } from '../../../../../api-server/registry/entry.ts'
+import { DNSName } from '../../../../../crds/dns/dns-name.ts'
 import { BackupRepository, Machine, Upgrade, VolumeBackup, VolumeTransfer } from '../../../../../crds/index.ts'
 import type { Kind } from '../../../../../crds/kind/kind.ts'
 
@@ -16,6 +17,11 @@ function restore(kind: Kind, object: object) {
 
 test('the repository becomes read-only', () => {
   assert.equal(restore(BackupRepository, { spec: { url: 'original' } }).spec, { url: 'original', readOnly: true })
+})
+
+test('a DNS name belongs to the original fleet, and an earlier takeover is not repeated', () => {
+  const name = { spec: { takeOverFrom: 'earlier' }, status: { ownerID: 'original', addresses: ['203.0.113.1'] } }
+  assert.equal(restore(DNSName, name), { spec: {}, status: { otherOwnerID: 'original' } })
 })
 
 test('unfinished work is canceled, except a transfer that is already switching', () => {
