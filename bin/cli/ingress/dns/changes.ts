@@ -2,11 +2,12 @@
 
 import { DNSName, MAX_TTL_SECONDS } from '../../../../crds/dns/dns-name.ts'
 import { CREDENTIALS, parseToken, parseTsigKey } from '../../../../lib/acme/credentials.ts'
-import { findZone, isInDomain, parseServer, readZones, type Zone } from '../../../../lib/acme/zones.ts'
+import { findZone, isInDomain, parseServer, readZones } from '../../../../lib/acme/zones.ts'
 import { INGRESS_CLASSES } from '../../../../lib/client/resources.ts'
 import { typedClient } from '../../../../lib/client/typed-client.ts'
 import { DEFAULT_TTL_SECONDS } from '../../../../lib/dns/provider.ts'
 import { CLASS_NAME, type IngressClass } from '../../../../lib/ingress/class.ts'
+import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { readKeyFile } from '../acme.ts'
 import { chooseProvider, type ZoneOptions } from '../acme-zones.ts'
@@ -38,8 +39,6 @@ export async function prepareChanges(
   options: NameOptions,
 ): Promise<Change[]> {
   const { api, signal } = session
-  const ingressClass = await findObject<IngressClass>(session, INGRESS_CLASSES, CLASS_NAME)
-  const zones = readZones(ingressClass?.metadata)
   // The format depends on each name's provider, and standard input can be read only once.
   const key = options.keyFile === undefined ? undefined : await readKeyFile(session, options.keyFile, () => undefined)
   const changes: Change[] = []
@@ -48,7 +47,8 @@ export async function prepareChanges(
     if (previous?.metadata.deletionTimestamp) throw new Error(`${host} is being removed; try again in a minute`)
     const isStored = key === undefined || (previous && (await isKeyStored(session, previous, key)))
     const newKey = isStored ? undefined : key
-    const access = chooseAccess(options, previous?.spec ?? findAcmeAccess(zones, host), newKey)
+    const known = previous?.spec ?? (await findAcmeAccess(session, host, options))
+    const access = chooseAccess(options, known, newKey)
     const spec: Spec = { ttlSeconds: DEFAULT_TTL_SECONDS, ...previous?.spec, ...access, ...parseSettings(options) }
     if (!previous)
       await typedClient(api).create(DNSName, { metadata: { name: host }, spec }, { isDryRun: true, signal })
@@ -57,7 +57,13 @@ export async function prepareChanges(
   return changes
 }
 
-function findAcmeAccess(zones: readonly Zone[], host: string): Access | undefined {
+/** Reads the zones only if the options are incomplete, because that requires another permission. */
+async function findAcmeAccess(session: Session, host: string, options: NameOptions): Promise<Access | undefined> {
+  if (options.keyFile !== undefined && chooseProvider(options, undefined) !== undefined) return undefined
+  const alternative = 'Instead of using an ACME zone, you can specify --key-file with --rfc2136 or --cloudflare.'
+  await requirePermissions(session, [permissionFor('get', INGRESS_CLASSES, { name: CLASS_NAME })], alternative)
+  const ingressClass = await findObject<IngressClass>(session, INGRESS_CLASSES, CLASS_NAME)
+  const zones = readZones(ingressClass?.metadata)
   // A zone may consist of only the host's challenge name.
   const containing = zones.filter(({ name }) => isInDomain(host, name))
   const zone = findZone(containing, host)
