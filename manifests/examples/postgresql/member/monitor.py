@@ -104,9 +104,9 @@ class Monitor:
         state = self.read_state()
         if state is None or (not state.is_primary and state.primary_position is None):
             return self.check_disconnected(state)
-        self.stuck_seconds = 0
         if not state.is_primary:
             return self.check_replay(state)
+        self.stuck_seconds = 0
         if not self.has_roles:
             ensure_roles(self.connection.cursor(), self.passwords, self.application)
             self.has_roles = True
@@ -125,11 +125,13 @@ class Monitor:
 
     def check_replay(self, state: State) -> str | None:
         """Measures how long the standby takes to replay up to an earlier position of the primary."""
-        self.streamed_at = time.monotonic()
-        self.lag_seconds += INTERVAL_SECONDS
         if self.replay_target is None:
+            # One check proves nothing: a standby whose WAL is gone also streams for a moment at each attempt.
             self.replay_target, self.lag_seconds = state.primary_position, 0
             return self.problem
+        self.streamed_at = time.monotonic()
+        self.stuck_seconds = 0
+        self.lag_seconds += INTERVAL_SECONDS
         is_late = self.lag_seconds > MAX_LAG_SECONDS
         has_reached_target = state.replayed >= self.replay_target
         if has_reached_target:
