@@ -63,7 +63,7 @@ async function setUp(hosts: SshHosts, docker: UserDocker): Promise<ReadmeFleet> 
     return output.trim()
   }
   const createTenant = async (namespace: string): Promise<void> => {
-    await run(`kubectl label namespace ${namespace} pod-security.kubernetes.io/enforce=baseline`)
+    await run(`kubectl label --overwrite namespace ${namespace} pod-security.kubernetes.io/enforce=baseline`)
     await run(`flotilla user create ${namespace} --role edit -n ${namespace} >${namespace}.kubeconfig`)
   }
   const address = (host: string): string => hosts.machine(host).address

@@ -1,0 +1,102 @@
+// deadline: 1800 s
+/** Follows the guide for replicated PostgreSQL, and checks that broken members repair themselves. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { type Storage, startS3 } from '../../support/backup-repository.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { scenario } from '../../support/scenario.ts'
+import { removeTempDirs } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+import { GUIDE_REQUIREMENTS, type ReadmeFleet, startReadmeFleet } from './fleet.ts'
+import { type Guide, openGuide } from './guide.ts'
+import { buildPatroniImage } from './images.ts'
+
+const test = suiteOf('replicated PostgreSQL', { needs: [...GUIDE_REQUIREMENTS, 'seaweedfs'] })
+const step = scenario(test)
+const PRIMARY = 'service/pg'
+const DUMP = "CREATE TABLE orders (item text);\nINSERT INTO orders VALUES ('anchor');\n"
+const WAIT_TIMEOUT_MS = 180_000
+
+let fleet: ReadmeFleet
+let storage: Storage
+let guide: Guide
+
+const kubectl = (args: string): Promise<string> => fleet.run(`kubectl -n db ${args}`)
+const query = (member: string, sql: string): Promise<string> =>
+  kubectl(`exec ${member} -- psql -U postgres app -Atc "${sql}"`)
+const queryFromCompose = (sql: string): Promise<string> => fleet.run(`flotilla compose exec -T web psql -Atc "${sql}"`)
+const waitFor = (object: string, condition: string): Promise<string> =>
+  kubectl(`wait ${object} --for=${condition} --timeout=${WAIT_TIMEOUT_MS}ms`)
+const findStandby = (): Promise<string> => kubectl("get pods -l role=replica -o jsonpath='{.items[0].metadata.name}'")
+
+test.after(async () => {
+  for (const fixture of [storage, fleet]) await fixture?.[Symbol.asyncDispose]()
+  removeTempDirs()
+})
+
+step('the README creates the fleet', async () => {
+  fleet = await startReadmeFleet()
+  // This is the guide's build, with a cache and without a network.
+  await buildPatroniImage(fleet.docker)
+  const values = new Map([['docker build -t patroni:1 manifests/examples/postgresql', 'docker images patroni:1']])
+  const runner = await fleet.createTenantRunner('db', values)
+  guide = openGuide('guides/replicated-postgresql.md', fleet.hosts.directory, runner)
+  writeFileSync(join(fleet.hosts.directory, 'dump.sql'), DUMP)
+})
+
+step('a Compose project reads the imported database, and is not a superuser', async () => {
+  await guide.follow('Install')
+  await guide.follow('Import a database')
+  await guide.follow('Connect a Compose project')
+  assert.is(await queryFromCompose('SHOW is_superuser'), 'off')
+})
+
+step('a restore brings the dropped table back, and keeps the password', async () => {
+  storage = await startS3(fleet.gateway)
+  await fleet.run(`flotilla backups enable --repository ${storage.url} --credentials-file ${storage.flags.at(-1)}`)
+  await guide.follow('Back up and restore')
+  await queryFromCompose("INSERT INTO orders VALUES ('buoy')")
+})
+
+step('a backup from before a failover can be restored', async () => {
+  await fleet.run('flotilla volume backup statefulset/pg -n db')
+  await query(PRIMARY, 'DROP TABLE orders')
+  await kubectl('delete pod -l role=master')
+  await until(() => query(PRIMARY, 'SELECT pg_switch_wal()'), { what: 'a new primary', timeoutMs: WAIT_TIMEOUT_MS })
+  await kubectl('scale statefulset/pg --replicas=0')
+  await fleet.run('flotilla volume restore statefulset/pg -n db')
+  await kubectl('scale statefulset/pg --replicas=3')
+  await kubectl('rollout status statefulset/pg')
+  assert.is(await queryFromCompose('SELECT count(*) FROM orders'), '2')
+})
+
+step('the member of a dead host is rebuilt on its replacement', async () => {
+  const member = await kubectl('get pods --field-selector spec.nodeName=host3 -o name')
+  await fleet.hosts.machine('host3').kill()
+  await fleet.createHost('host4')
+  await until(() => waitFor(member, 'condition=Ready=false'), { what: 'the lost member', timeoutMs: WAIT_TIMEOUT_MS })
+  await guide.follow("Replace a member's machine")
+  guide.assertComplete()
+  assert.is(await query(member, 'SELECT item FROM orders ORDER BY item'), 'anchor\nbuoy')
+})
+
+step('a standby is not ready while its replay is stalled', async () => {
+  const standby = await findStandby()
+  await query(standby, 'SELECT pg_wal_replay_pause()')
+  await query(PRIMARY, "INSERT INTO orders VALUES ('chain')")
+  await waitFor(`pod/${standby}`, 'condition=Ready=false')
+  await query(standby, 'SELECT pg_wal_replay_resume()')
+  await waitFor(`pod/${standby}`, 'condition=Ready')
+})
+
+step('a standby that has forked follows the primary again', async () => {
+  const standby = await findStandby()
+  await query(standby, 'SELECT pg_promote()')
+  await query(PRIMARY, "INSERT INTO orders VALUES ('dinghy')")
+  const hasAllOrders = async (): Promise<boolean> => (await query(standby, 'SELECT count(*) FROM orders')) === '4'
+  await until(hasAllOrders, { what: 'the new order on the standby', timeoutMs: WAIT_TIMEOUT_MS })
+  await waitFor(`pod/${standby}`, 'condition=Ready')
+})
+
+test.run()
