@@ -15,6 +15,7 @@ import {
   formatRevertCommand,
   isKept,
   ownerKey,
+  wasReplacedUnreachable,
 } from '../../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../../lib/data-copies/deletion.ts'
 import { findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
@@ -114,6 +115,8 @@ function suggestRevert(copy: Copy, copies: readonly Copy[]): string {
 
 /** Prefers the command without `--copy`, which checks the current copy again when the user runs it. */
 function suggestDiscard(copy: Copy, copies: readonly Copy[]): string | undefined {
+  // Its machine has yet to check it for later writes.
+  if (wasReplacedUnreachable(copy) && copy.status?.state === 'Unreachable') return undefined
   const areAllSafe = copies.filter(isKept).every((kept) => mayDelete(kept, copies, 'IfSafe').isAllowed)
   if (areAllSafe) return `flotilla volume discard ${ownerKey(copy)}`
   return mayDelete(copy, copies, 'Force').isAllowed ? formatDiscardCommand(copy) : undefined
