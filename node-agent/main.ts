@@ -242,13 +242,14 @@ function createServicesRunnable(
 }
 
 function createLostMachinesRunnable(
-  { client, name: machineName, log }: AgentOptions,
+  { client, name: machineName, dataDir, log }: AgentOptions,
   network: MachineNetwork,
   services: MachineServices,
   manager: SubsystemState,
 ): Runnable {
   const isWorkload = (pid: string): boolean => isWorkloadProcess(pid, manager)
-  return lostMachinesRunnable({ client, machineName, network, isWorkload, onUnreachable: services.setUnreachable, log })
+  const onUnreachable = services.setUnreachable
+  return lostMachinesRunnable({ client, machineName, dataDir, network, isWorkload, onUnreachable, log })
 }
 
 function createDiskMonitor(

@@ -38,10 +38,10 @@ export async function runningVersion(): Promise<string | undefined> {
   }
 }
 
-/** Whether HAProxy is running, and a client is connected to its newest worker. */
-export async function hasClients(): Promise<boolean> {
+/** The connections of clients to the newest worker; 0 if HAProxy is not running. */
+export async function countClients(): Promise<number> {
   const info = await sendCommand(ADMIN_SOCKET, 'show info').catch(() => '')
-  return /^CurrConns: [1-9]/m.test(info)
+  return Number(/^CurrConns: (\d+)/m.exec(info)?.[1] ?? 0)
 }
 
 /** Whether each server is enabled, by backend and server name. */

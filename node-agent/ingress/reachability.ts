@@ -3,13 +3,14 @@
  * endpoint with a stalled connection is probed. HAProxy's own health checks would connect to every endpoint from every
  * machine all the time, and would also take the last endpoint of a Service out of use.
  */
-import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Logger } from 'pino'
+import { probeTcp } from '../../lib/os/tcp-probe.ts'
+import { abortSockets, HOST_NAMESPACE } from '../network/sockets.ts'
 import { createWarnOnce } from '../warn-once.ts'
-import { hasClients } from './admin-socket.ts'
+import { countClients } from './admin-socket.ts'
 import type { EndpointUse } from './plan.ts'
-import { abortConnections, countTcpTimeouts, listStalledConnections } from './stalled-connections.ts'
+import { countTcpTimeouts, listStalledConnections } from './stalled-connections.ts'
 
 export interface ReachabilityMonitor {
   /** As `ADDRESS:PORT`. */
@@ -19,6 +20,8 @@ export interface ReachabilityMonitor {
 }
 
 const INTERVAL_MS = 1_000
+/** Listing sockets takes time in proportion to their number, so each this many clients add an interval. */
+const CLIENTS_PER_INTERVAL = 5_000
 /** Allows for one lost SYN. It does not grow with the lease, because it must end before a request's retries do. */
 const PROBE_TIMEOUT_MS = 1_500
 /** About three seconds without an acknowledgment. A connection survives a shorter interruption. */
@@ -31,7 +34,7 @@ export function createReachabilityMonitor(onChange: () => void, log: Logger, sig
   let endpoints: EndpointUse | undefined
   let isPolling = false
   let knownTimeouts = 0
-  const pause = (): Promise<void> => delay(INTERVAL_MS, undefined, { ref: false })
+  const pause = (intervals = 1): Promise<void> => delay(intervals * INTERVAL_MS, undefined, { ref: false })
 
   async function probeUntilReachable(endpoint: string): Promise<void> {
     probing.add(endpoint)
@@ -51,13 +54,16 @@ export function createReachabilityMonitor(onChange: () => void, log: Logger, sig
     const timeouts = countTcpTimeouts()
     if (timeouts === knownTimeouts) return
     knownTimeouts = timeouts
-    if (!(await hasClients())) return
-    const stalled = await listStalledConnections(signal)
-    for (const { endpoint } of stalled) if (!probing.has(endpoint)) void probeUntilReachable(endpoint)
+    const clients = await countClients()
+    if (clients === 0) return
+    const stalled = await listStalledConnections()
+    for (const { remote } of stalled) if (!probing.has(remote)) void probeUntilReachable(remote)
     const abandoned = stalled
-      .filter(({ endpoint }) => unreachable.has(endpoint) && !endpoints?.selected.has(endpoint))
-      .filter(({ isEstablished, retransmissions }) => isEstablished && retransmissions >= ABORT_AFTER_RETRANSMISSIONS)
-    await abortConnections(abandoned, signal)
+      .filter(({ remote }) => unreachable.has(remote) && !endpoints?.selected.has(remote))
+      .filter(({ isConnecting, retransmissions }) => !isConnecting && retransmissions >= ABORT_AFTER_RETRANSMISSIONS)
+    // HAProxy then retries the idempotent requests.
+    await abortSockets(HOST_NAMESPACE, abandoned)
+    await pause(Math.floor(clients / CLIENTS_PER_INTERVAL))
   }
 
   async function poll(): Promise<void> {
@@ -81,17 +87,7 @@ export function createReachabilityMonitor(onChange: () => void, log: Logger, sig
 }
 
 /** A refusal is a response: it costs a request no time, and the application may be back at any moment. */
-function isReachable(endpoint: string): Promise<boolean> {
+async function isReachable(endpoint: string): Promise<boolean> {
   const [host = '', port] = endpoint.split(':')
-  return new Promise((resolve) => {
-    const socket = connect({ host, port: Number(port), timeout: PROBE_TIMEOUT_MS }).unref()
-    const finish = (result: boolean): void => {
-      socket.destroy()
-      resolve(result)
-    }
-    socket.once('connect', () => finish(true))
-    socket.once('error', ({ code }: NodeJS.ErrnoException) => finish(code !== 'EHOSTUNREACH' && code !== 'ENETUNREACH'))
-    // If the agent itself was stalled, the timer fires before a response that has already arrived is read.
-    socket.once('timeout', () => setImmediate(finish, false))
-  })
+  return (await probeTcp(host, Number(port), PROBE_TIMEOUT_MS)) !== 'unreachable'
 }

@@ -1,7 +1,7 @@
 /** The fallback for kernels that cannot abort sockets: new pods get a TCP keepalive that gives up after 40 s. */
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
-import { abortSockets, HOST_NAMESPACE } from './sockets.ts'
+import { abortSockets, HOST_NAMESPACE } from '../network/sockets.ts'
 
 const SHORT_KEEPALIVE = {
   'net.ipv4.tcp_keepalive_time': '20',

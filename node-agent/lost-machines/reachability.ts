@@ -1,11 +1,9 @@
 /** Probes suspected machines. The answer is a TCP reset from the peer's kernel, so it does not depend on the agent. */
-import { once } from 'node:events'
-import { connect } from 'node:net'
 import { addressText } from '../../crds/subnet/ipv4-range.ts'
 import { gatewayOf } from '../../crds/subnet/subnet-network.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
+import { probeTcp } from '../../lib/os/tcp-probe.ts'
 import { systemClock } from '../../lib/time/clock.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { PROBE_PORT, probeAddressOf } from '../network/names.ts'
 import type { Peer } from './peers.ts'
@@ -45,22 +43,12 @@ export function createProber(signal: AbortSignal): (suspects: readonly Peer[]) =
   }
 }
 
-async function isAnyAnswering(addresses: readonly string[], signal: AbortSignal): Promise<boolean> {
-  const sockets = addresses.map((host) => connect({ host, port: PROBE_PORT }))
-  const answers = sockets.map((socket) => once(socket, 'connect').catch(ignoreRefusal))
-  const isAnswered = Promise.any(answers).then(
-    () => true,
-    () => false,
-  )
-  try {
-    return await withDeadline(signal, scaledTimeout(TIMEOUT_MS), () => isAnswered)
-  } catch {
-    return false
-  } finally {
-    for (const socket of sockets) socket.destroy()
-  }
-}
-
-function ignoreRefusal(error: NodeJS.ErrnoException): void {
-  if (error.code !== 'ECONNREFUSED') throw error
+/** Resolves with the first answer. A shutdown counts as one, so that it need not wait. */
+function isAnyAnswering(addresses: readonly string[], signal: AbortSignal): Promise<boolean> {
+  return new Promise((resolve) => {
+    const probes = addresses.map(async (address) => {
+      if ((await probeTcp(address, PROBE_PORT, scaledTimeout(TIMEOUT_MS), signal)) !== 'unreachable') resolve(true)
+    })
+    void Promise.all(probes).then(() => resolve(false))
+  })
 }

@@ -24,7 +24,8 @@ function formatTable(peers: readonly Peer[]): string {
     chain('forw', [
       'type filter hook forward priority -1; policy accept;',
       `ip daddr @ranges ${refuse}`,
-      `iifname "${BRIDGE}" ip daddr @hosts ${refuse}`,
+      // Only a retransmitted SYN: the host may be up without its pod network, behind a firewall that drops the probe.
+      `iifname "${BRIDGE}" ip daddr @hosts ct state new ct status confirmed ${refuse}`,
     ]),
     chain('hostout', ['type filter hook output priority 0; policy accept;', `ip daddr @ranges ${refuse}`]),
   ]

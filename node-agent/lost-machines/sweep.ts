@@ -2,16 +2,18 @@
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
 import { systemClock } from '../../lib/time/clock.ts'
-import type { WarnOnce } from '../warn-once.ts'
-import { hasAddress, isInRange, type Peer } from './peers.ts'
 import {
   abortSockets,
   formatPair,
+  HOST_NAMESPACE,
   LARGE_OUTPUT,
   listSockets,
+  listUnansweredSockets,
   type NetworkNamespace,
   type TcpSocket,
-} from './sockets.ts'
+} from '../network/sockets.ts'
+import type { WarnOnce } from '../warn-once.ts'
+import { hasAddress, isInRange, type Peer } from './peers.ts'
 
 export interface SweepOptions {
   /** Whether the process belongs to a Unit or a pod. */
@@ -38,7 +40,7 @@ export async function sweep<P extends Peer>(
     const dead: TcpSocket[] = []
     for (const socket of sockets) {
       const translated = translations.get(formatPair(socket))
-      const address = translated ?? socket.remote.split(':')[0] ?? ''
+      const address = translated ?? remoteAddressOf(socket)
       const peer = peers.find((each) => hasAddress(each, address) && predatesReset(socket, each, nowMs))
       if (peer === undefined) continue
       // Other connections between the hosts, such as SSH or NFS, are left to survive the outage.
@@ -52,6 +54,19 @@ export async function sweep<P extends Peer>(
   })
   const unreachable = peers.filter(({ resetAtMs }) => resetAtMs === undefined)
   await deleteTranslations(unreachable, translations)
+}
+
+/** Aborts the attempts of Units and `hostNetwork` pods to reach the peers' own addresses, which no rule can select. */
+export async function abortConnectionAttempts(peers: readonly Peer[], { isWorkload }: SweepOptions): Promise<void> {
+  const hosts = new Set(peers.flatMap(({ hostAddresses }) => hostAddresses))
+  if (hosts.size === 0) return
+  const attempts = (await listUnansweredSockets()).filter((socket) => hosts.has(remoteAddressOf(socket)))
+  const ofWorkloads = attempts.filter(({ pid }) => pid !== undefined && isWorkload(pid))
+  await abortSockets(HOST_NAMESPACE, ofWorkloads)
+}
+
+function remoteAddressOf({ remote }: TcpSocket): string {
+  return remote.split(':')[0] ?? ''
 }
 
 function predatesReset({ silentMs }: TcpSocket, { resetAtMs }: Peer, nowMs: number): boolean {

@@ -8,6 +8,7 @@ import type { ServerConnection } from '../../lib/client/server-connection.ts'
 import { createServerList, raceServers, type ServerAddress, type ServerList } from '../../lib/client/server-list.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
+import { probeTcp } from '../../lib/os/tcp-probe.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 
 /** Opens an authenticated client for the health checks of one server. */
@@ -47,12 +48,12 @@ export function createUpstreams(known: Pick<ServerList, 'inOrder'>): Upstreams {
   }
 
   /** It must fail its check and then lose a race. Without a healthy alternative, a slow server is better than none. */
-  async function hasFailed(address: ServerAddress, checker: Checker): Promise<boolean> {
+  async function hasFailed(address: ServerAddress, checker: Checker, signal: AbortSignal): Promise<boolean> {
     if (await checker.requireReady(address).catch(() => undefined)) return false
     const candidates = createServerList([address, ...known.inOrder()])
-    const isListening = acceptsConnections(address)
+    const listener = probeTcp(address.host, address.port, scaledTimeout(CONNECT_MS), signal)
     const winner = await raceServers(candidates, checker.requireReady).catch(() => undefined)
-    if (winner === undefined) return !(await isListening)
+    if (winner === undefined) return ['refused', 'unreachable'].includes(await listener)
     servers.recordSuccess(winner)
     return formatServerUrl(winner) !== formatServerUrl(address)
   }
@@ -60,7 +61,7 @@ export function createUpstreams(known: Pick<ServerList, 'inOrder'>): Upstreams {
   async function monitor(connectToServer: ConnectToServer, signal: AbortSignal): Promise<void> {
     const checker = createChecker(connectToServer, signal)
     const check = async ([url, { address, sockets }]: [string, UsedServer]): Promise<void> => {
-      if (await hasFailed(address, checker)) for (const socket of sockets) socket.destroy()
+      if (await hasFailed(address, checker, signal)) for (const socket of sockets) socket.destroy()
       if (sockets.size === 0) used.delete(url)
     }
     const sync = async (): Promise<Result> => {
@@ -94,12 +95,6 @@ function createChecker(connectToServer: ConnectToServer, signal: AbortSignal): C
     },
     close: () => Promise.all([...clients.values()].map((client) => client.close())),
   }
-}
-
-async function acceptsConnections(address: ServerAddress): Promise<boolean> {
-  const socket = await dial(address).catch(() => undefined)
-  socket?.destroy()
-  return socket !== undefined
 }
 
 function dialFirst(servers: ServerList): Promise<{ readonly address: ServerAddress; readonly socket: Socket }> {

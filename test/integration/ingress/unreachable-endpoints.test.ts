@@ -110,7 +110,7 @@ for (const [name, addresses] of Object.entries({ only: [A], all: [A, B] }))
       sessions.map(({ options }) => outcome(url, { ...options, method: 'PATCH' }).catch(String)),
     )
     const isPastAbortLimit = async () =>
-      (await listStalledConnections(AbortSignal.timeout(10_000))).some(({ retransmissions }) => retransmissions >= 5)
+      (await listStalledConnections()).some(({ retransmissions }) => retransmissions >= 5)
     await until(isPastAbortLimit, { what: 'five retransmissions', timeoutMs: 20_000 })
     assert.equal(await listEnabled(name), addresses)
     await heal()

@@ -1,4 +1,4 @@
-// deadline: 120 s
+// deadline: 180 s
 /** Connections to a machine that is lost, partitioned, rebooted or removed. The test plays the subnet controller. */
 import * as assert from 'uvu/assert'
 import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
@@ -32,6 +32,14 @@ async function wait(from: NetworkNamespace, address: string, port = PORT, role =
   const client = await startProcess(['nsenter', '-t', String(from.pid), '-n', '--', 'bash', '-c', script, role])
   clients.push(client)
   await client.waitForLine(/^open$/, WAIT)
+  return client
+}
+
+/** Starts a connection attempt, which the kernel would continue for two minutes. */
+async function attempt(from: NetworkNamespace, address: string, role = 'client'): Promise<RunningProcess> {
+  const script = `true <>/dev/tcp/${address}/${PORT} || echo cut`
+  const client = await startProcess(['nsenter', '-t', String(from.pid), '-n', '--', 'bash', '-c', script, role])
+  clients.push(client)
   return client
 }
 
@@ -89,20 +97,42 @@ test('a partition ends the connections of workloads on both sides, and no others
   const unrelated = await wait(m1, m2.address)
   const partitioned = await wait(far, near.address)
   await m1.stopAgent()
+  // A failed ARP request would end the connection attempts by itself.
+  const link = `$(ip -o route get ${m2.address} | cut -d' ' -f3)`
+  await m1.run(`ip neighbor change ${m2.address} dev ${link} nud permanent`)
   await runOrThrow('ip', ['link', 'set', 'm2', 'nomaster'])
+  const connecting = await Promise.all([attempt(near, CLUSTER_IP), attempt(m1, m2.address, 'as-unit')])
   await setState('Lost')
   await m1.startAgent()
-  await Promise.all(waiting.map(waitForCut))
+  await Promise.all([...waiting, ...connecting].map(waitForCut))
   await until(async () => (await listSockets(near, far.address)) === '', { what: 'no accepted socket', ...WAIT })
   await waitForService('refused')
   assert.is(await call(near, 'tcp', far.address, PORT), 'refused')
   assert.is(await call(m1, 'tcp', far.address, PORT), 'refused')
+  const later = await Promise.all([attempt(near, m2.address), attempt(m1, m2.address, 'as-unit')])
+  await Promise.all(later.map(waitForCut))
 
   await runOrThrow('ip', ['link', 'set', 'm2', 'master', 'lan'])
   await waitForService(far.address)
   await setState(null)
   await waitForCut(partitioned)
   assert.match(await listSockets(m1, m2.address), `pid=${unrelated.pid},`)
+})
+
+test('a host that drops the probe stays usable, and a restarted agent removes its refusals', async () => {
+  const [m1, m2] = fleet.machines
+  const isRefusing = async () => (await m1.run('nft list tables')).includes('flotilla-lost')
+  await m2.run(`nft 'add table ip strict
+    add chain ip strict pre { type filter hook prerouting priority -400; }; add rule ip strict pre tcp dport 4240 drop'`)
+  await setState('Lost')
+  await until(isRefusing, { what: 'the refusal', ...WAIT })
+  await m1.stopAgent('SIGKILL')
+  await wait(near, m2.address)
+  await m2.run('nft delete table ip strict')
+  await setState(null)
+  await m1.startAgent()
+  await until(async () => !(await isRefusing()), { what: 'no refusal', ...WAIT })
+  await waitForService(far.address)
 })
 
 test('a machine whose agent is dead keeps its connections, even behind a firewall', async () => {

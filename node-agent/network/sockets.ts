@@ -1,6 +1,6 @@
 /** Lists and aborts the IPv4 TCP sockets of the machine and of its containers. */
 import { runOrThrow } from '../../lib/os/command.ts'
-import { BRIDGE, isDockerBridge } from '../network/names.ts'
+import { BRIDGE, isDockerBridge } from './names.ts'
 
 export interface NetworkNamespace {
   /** A process in the namespace. Absent for the machine's own. */
@@ -15,9 +15,12 @@ export interface SocketPair {
 }
 
 export interface TcpSocket extends SocketPair {
-  /** The time since its last packet arrived; 0 while it is connecting. */
+  readonly isConnecting: boolean
+  /** Consecutive ones, of a packet that is still unacknowledged. */
+  readonly retransmissions: number
+  /** The time since its last packet arrived; 0 while it is connecting, or if it was not read. */
   readonly silentMs: number
-  /** A process that holds it. Not read for pods. */
+  /** A process that holds it. Read only where it is needed, which is expensive. */
   readonly pid: string | undefined
 }
 
@@ -55,6 +58,23 @@ export async function listSockets(namespace: NetworkNamespace): Promise<TcpSocke
   return parseSockets(await runSs(namespace, ['--info', ...(namespace.isPod ? [] : ['--processes']), ...STATES]))
 }
 
+/** The machine's own connection attempts that have been unanswered for at least a second. */
+export async function listUnansweredSockets(): Promise<TcpSocket[]> {
+  // With a single state, ss would omit that column.
+  const listing = await runSs(HOST_NAMESPACE, ['--options', '--processes', 'state', 'syn-sent', 'state', 'closing'])
+  return parseSockets(listing).filter(({ isConnecting, retransmissions }) => isConnecting && retransmissions > 0)
+}
+
+/** A user's sockets that are connecting or retransmitting. The kernel of a slow program still acknowledges packets. */
+export async function listStalledSockets(uid: number, filter: string): Promise<TcpSocket[]> {
+  const states = ['state', 'syn-sent', 'state', 'established']
+  const listing = await runSs(HOST_NAMESPACE, ['--ipv4', '--options', '--extended', ...states, filter])
+  const waiting = listing.split('\n').filter((line) => line.includes(' timer:(on,') && line.includes(` uid:${uid} `))
+  return parseSockets(waiting.join('\n')).filter(
+    ({ isConnecting, retransmissions }) => isConnecting || retransmissions > 0,
+  )
+}
+
 /** Their programs get ECONNABORTED. Resolves with false if the kernel lacks CONFIG_INET_DIAG_DESTROY. */
 export async function abortSockets(namespace: NetworkNamespace, sockets: readonly SocketPair[]): Promise<boolean> {
   for (let start = 0; start < sockets.length; start += SOCKETS_PER_FILTER) {
@@ -83,8 +103,10 @@ function parseSockets(listing: string): TcpSocket[] {
     // ss omits a time of 0.
     const sinceDataMs = Number(/ lastrcv:(\d+)/.exec(line)?.[1] ?? 0)
     const sinceAckMs = Number(/ lastack:(\d+)/.exec(line)?.[1] ?? 0)
-    const silentMs = state === 'SYN-SENT' ? 0 : Math.min(sinceDataMs, sinceAckMs)
-    return [{ local, remote, silentMs, pid: /,pid=(\d+),fd=/.exec(line)?.[1] }]
+    const isConnecting = state === 'SYN-SENT'
+    const retransmissions = Number(/ timer:\(on,[^,]{0,20},(\d+)/.exec(line)?.[1] ?? 0)
+    const silentMs = isConnecting ? 0 : Math.min(sinceDataMs, sinceAckMs)
+    return [{ local, remote, isConnecting, retransmissions, silentMs, pid: /,pid=(\d+),fd=/.exec(line)?.[1] }]
   })
 }
 
