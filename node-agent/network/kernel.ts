@@ -6,6 +6,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
 import { type Ipv4Range, parseEnclosingRange, parseRange } from '../../crds/subnet/ipv4-range.ts'
 import { run, runToExit, toolEnv } from '../../lib/os/command.ts'
+import { FLOATING_LABEL } from '../../lib/os/external-address.ts'
 import type { UsedRange } from '../../lib/os/host-networks.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { Route, Uplink } from './mesh.ts'
@@ -96,6 +97,7 @@ interface IpJsonEntry {
   }
   readonly addr_info?: readonly {
     readonly local?: string
+    readonly label?: string
     readonly prefixlen?: number
     readonly temporary?: boolean
     readonly deprecated?: boolean
@@ -148,7 +150,7 @@ function parseRoute({ gateway = '', dev = '', metrics }: IpJsonEntry): Route {
 }
 
 /** The link that has `address`, else the one of the default route, as flannel chooses it, else the first. */
-function findUplink(
+export function findUplink(
   addresses: readonly IpJsonEntry[],
   routes: readonly IpJsonEntry[],
   address?: string,
@@ -160,7 +162,9 @@ function findUplink(
     addresses.find(({ addr_info: all }) => all?.some(({ local }) => local !== undefined && local === address)) ??
     addresses.find(({ ifname }) => ifname === main?.dev) ??
     addresses.find(({ ifname = '', flags }) => !flags?.includes('LOOPBACK') && !isPodNetworkLink(ifname))
-  const own = link?.addr_info?.find(({ local }) => local === address) ?? link?.addr_info?.[0]
+  // A floating address comes first once DHCP has added the machine's own again.
+  const permanent = link?.addr_info?.filter(({ label }) => label !== FLOATING_LABEL) ?? []
+  const own = permanent.find(({ local }) => local === address) ?? permanent[0]
   if (link?.ifname === undefined || own?.local === undefined) return undefined
   return { link: link.ifname, mtu: link.mtu ?? 1_500, address: own.local, ranges: rangesOf(link) }
 }
