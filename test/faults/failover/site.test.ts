@@ -50,7 +50,7 @@ async function survive(host: string, fault: Fault): Promise<void> {
   })
 }
 
-test.after(() => site?.[Symbol.asyncDispose]())
+test.after(async () => await site?.[Symbol.asyncDispose]())
 
 step('a tenant serves the site over HTTPS, under a name that has all three hosts', async () => {
   site = await startSite()
