@@ -9,6 +9,7 @@ import {
   DataCopy,
   PersistentVolume,
   PersistentVolumeClaim,
+  Pod,
   StatefulSet,
   VolumeBackup,
   VolumeTransfer,
@@ -18,12 +19,15 @@ import {
   declaresReplicas,
   findMembership,
   formatDeclareCommand,
+  isPrimary,
   listSiblingClaims,
   type Membership,
   memberClaimName,
+  memberPodName,
 } from '../../crds/kubernetes/replicated-claims.ts'
 import { listSwitchedTogether, transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { copiesOf, findCurrent, isAvailable, isLost } from '../../lib/data-copies/copies.ts'
+import { isPodAvailable } from '../../lib/workloads/pod-state.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import { objectOf } from '../registry/entry.ts'
 import { badRequest } from '../registry/errors.ts'
@@ -51,7 +55,7 @@ export function replicaTransferAdmission(registry: Registry): AdmissionPlugin {
       const claims = listStored<PersistentVolumeClaim>(registry, PersistentVolumeClaim, namespace)
       const replacement = { transfer, member, siblings: listSiblingClaims(member, claims), registry }
       if (replacement.siblings.length === 0) return
-      if (!declaresReplicas(member.set)) return warn(describeUndeclared(replacement))
+      if (!declaresReplicas(member.set) && !isReplicating(replacement)) return warn(describeUndeclared(replacement))
 
       const refusal = checkFirstMember(replacement) ?? checkStopped(replacement)
       if (refusal) throw badRequest(refusal)
@@ -65,6 +69,18 @@ function find<T extends ApiObject>(kind: Kind, name: string | undefined, replace
   const namespace = kind.scope === 'Namespaced' ? replacement.transfer.metadata.namespace : undefined
   const entry = name === undefined ? undefined : replacement.registry.find({ kind, namespace, name })
   return entry && (objectOf(entry) as T)
+}
+
+/** Whether the member runs beside others, and their role labels show a single primary. Shards have none, or several. */
+function isReplicating(replacement: Replacement): boolean {
+  const { member, siblings } = replacement
+  const { set } = member
+  const members = [member, ...siblings.flatMap(({ metadata }) => findMembership(metadata, [set]) ?? [])]
+  const healthy = members
+    .flatMap((each) => find<Pod>(Pod, memberPodName(each), replacement) ?? [])
+    .filter((pod) => isPodAvailable(pod))
+  const isRunning = set.spec.replicas !== 0 && healthy.some(({ metadata }) => metadata.name === memberPodName(member))
+  return isRunning && healthy.length > 1 && healthy.filter((pod) => isPrimary(set, pod)).length === 1
 }
 
 function describeUndeclared({ member: { set }, siblings }: Replacement): string {
@@ -109,12 +125,14 @@ function checkStopped(replacement: Replacement): string | undefined {
   if (set.spec.replicas === 0 || (transfer.spec.backupName && !hasAnyData(replacement))) return undefined
   const deletesClaims = set.spec.persistentVolumeClaimRetentionPolicy?.whenScaled === 'Delete'
   const retain = deletesClaims ? [kubectl('patch', set, `-p '${RETAIN_CLAIMS}'`)] : []
-  const stop = [...retain, kubectl('scale', set, '--replicas=0')].join(' && ')
+  const declare = declaresReplicas(set) ? [] : [formatDeclareCommand(set)]
+  const stop = [...declare, ...retain, kubectl('scale', set, '--replicas=0')].join(' && ')
   const start = listStartSteps(replacement).join(' && ')
   const command = formatCommand(replacement)
   const steps = command ? `run: ${stop} && ${command} && ${start}` : `run "${stop}", repeat this, and run: ${start}`
   const cause = `the other replicas of statefulset/${set.metadata.name} would undo a change to one member`
-  return `${cause}; ${suggestReset(transfer)}; to replace the data of all members, ${steps}`
+  const ifShards = declaresReplicas(set) ? '' : '; if they are not replicas, scale the set to 0 and repeat this'
+  return `${cause}${ifShards}; ${suggestReset(transfer)}; to replace the data of all members, ${steps}`
 }
 
 function hasAnyData(replacement: Replacement): boolean {

@@ -10,10 +10,11 @@
  */
 
 import type { ApiObject, Kind, Metadata } from '../../crds/kind/kind.ts'
+import { type LabelSelector, matchesLabels } from '../../crds/kubernetes/selector-syntax.ts'
 import { cloneJson } from '../../lib/encoding/clone-json.ts'
 import { parseJson, toJson } from '../../lib/encoding/json.ts'
 import { compileJsonPath } from './json-path.ts'
-import { type FieldSelector, type LabelSelector, matchesLabels, selectablePaths } from './selectors.ts'
+import { type FieldSelector, selectablePaths } from './selectors.ts'
 
 /** Identifies an object; `namespace` is undefined exactly for cluster-scoped kinds. */
 export interface ObjectLocation {

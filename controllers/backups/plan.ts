@@ -129,14 +129,15 @@ export function usesPause(policy: Readonly<BackupPolicy> | undefined): boolean {
 
 /**
  * A backup that has reached the pause limit would stall the application again, so the next one waits for 6, 12 and then
- * 24 hours, unless the policy has been corrected. Takes the source's backups, newest first.
+ * 24 hours, unless the `next` one has a higher limit or no pause. Takes the source's backups, newest first.
  */
 export function pauseBackoffEndMs(
   policy: Readonly<BackupPolicy> | undefined,
   backups: readonly Readonly<VolumeBackup>[],
+  next?: BackupStatus,
 ): number {
   const [last] = backups
-  const limit = pauseLimitSeconds(policy?.spec, last?.status)
+  const limit = pauseLimitSeconds(policy?.spec, next)
   const stalls = [...backups, undefined].findIndex((backup) => (backup?.status?.exceededPauseSeconds ?? 0) < limit)
   if (last === undefined || stalls === 0 || !usesPause(policy)) return 0
   return backupTimeMs(last) + Math.min(6 * 2 ** (stalls - 1), 24) * HOUR_MS

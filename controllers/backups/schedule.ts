@@ -8,8 +8,17 @@ import { expectsBackups, nextRunMs } from '../../lib/backups/schedule.ts'
 import { ignoreApiError, isApiError, isNamespaceTerminating } from '../../lib/client/api-error.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { draftBackup, dueAtMs, MAX_FAILED_KEPT, pauseBackoffEndMs } from './plan.ts'
-import { chooseScheduledSubject } from './replicas.ts'
-import { type Context, findCurrentCopy, findHistory, findPolicy, findSet, isActive, type Subject } from './subjects.ts'
+import { chooseScheduledSubject, describeReplica } from './replicas.ts'
+import {
+  type Context,
+  findCurrentCopy,
+  findHistory,
+  findPolicy,
+  findSet,
+  isActive,
+  type SetMember,
+  type Subject,
+} from './subjects.ts'
 
 const STATEFUL = 'stateful'
 const AT_ONCE = 4
@@ -32,9 +41,8 @@ export async function scheduleBackups(context: Context, signal: AbortSignal): Pr
     if (chosen === undefined) continue
     const set = findSet(chosen, context)
     if (typeof set === 'string') continue
-    const members = set.members.map((member) => member.subject)
-    if (members.some((member) => covered.has(member) || mustWait(member, context))) continue
-    for (const member of members) covered.add(member)
+    if (set.members.some((member) => covered.has(member.subject) || mustWait(member, context))) continue
+    for (const member of set.members) covered.add(member.subject)
     drafts.push(draftBackup(chosen.metadata, String(dueMs)))
   }
   await forEachConcurrently(drafts, AT_ONCE, async (draft) => {
@@ -65,9 +73,10 @@ function hasStarted({ status }: Readonly<Unit>): boolean {
   return status?.systemd?.activeState === 'active' || reason === 'Completed' || reason === 'Exited'
 }
 
-function mustWait(subject: Subject, context: Context): boolean {
-  const history = findHistory(subject, context)
-  return history.some(isActive) || pauseBackoffEndMs(findPolicy(subject, context), history) > Date.now()
+function mustWait(member: SetMember, context: Context): boolean {
+  const history = findHistory(member.subject, context)
+  const policy = findPolicy(member.subject, context)
+  return history.some(isActive) || pauseBackoffEndMs(policy, history, describeReplica(member, context)) > Date.now()
 }
 
 async function deleteOldFailures(subject: Subject, context: Context, signal: AbortSignal): Promise<void> {

@@ -3,14 +3,13 @@
  * claims. Without the declaration, the claims may be shards. Pure.
  */
 import type { ApiObject, Metadata, Violation } from '../kind/kind.ts'
-import { selects } from '../kind/label-selector.ts'
 import { recordsAt } from '../kind/record.ts'
-import { checkLabels } from './label-rules.ts'
+import { type LabelSelector, matchesLabels, parseRequirements, SelectorError } from './selector-syntax.ts'
 import { optionalOneOf } from './shared/violations.ts'
 
 export const CLAIMS_ANNOTATION = 'flotilla.dev/claims'
 const REPLICAS = 'replicas'
-/** The labels of the primary's pod, as `KEY=VALUE,...`. */
+/** A label selector for the primary's pod. */
 export const PRIMARY_ANNOTATION = 'flotilla.dev/primary'
 
 /** The values that Patroni, Spilo and common Redis charts give to a label such as `role`. */
@@ -91,14 +90,20 @@ export function listSiblingClaims<Claim extends Named>(member: Membership, claim
 
 /** Without the annotation, a conventional role label identifies the primary. */
 export function isPrimary(set: Named, { metadata: { labels = {} } }: Named): boolean {
-  const matchLabels = parsePrimary(set.metadata.annotations?.[PRIMARY_ANNOTATION] ?? '')
-  if (matchLabels) return selects({ matchLabels }, labels)
+  const selector = parsePrimary(set.metadata.annotations?.[PRIMARY_ANNOTATION] ?? '')
+  if (selector) return matchesLabels(selector, labels)
   return Object.entries(labels).some(([key, value]) => key.endsWith('role') && PRIMARY_ROLES.includes(value))
 }
 
-function parsePrimary(selector: string): Record<string, string> | undefined {
-  const terms = selector.split(',').map((term) => term.split(/==?/).map((word) => word.trim()))
-  return terms.every((term) => term.length === 2) ? Object.fromEntries(terms) : undefined
+/** Undefined if the selector is empty or invalid. Older servers stored the annotation without checking it. */
+function parsePrimary(text: string): LabelSelector | undefined {
+  try {
+    const selector = parseRequirements(text)
+    return selector.length > 0 ? selector : undefined
+  } catch (error) {
+    if (error instanceof SelectorError) return undefined
+    throw error
+  }
 }
 
 export function checkReplicaAnnotations(set: ApiObject): Violation[] {
@@ -112,8 +117,7 @@ export function checkReplicaAnnotations(set: ApiObject): Violation[] {
 
   if (claims === undefined)
     violations.push({ path: primaryPath, message: `requires the annotation ${CLAIMS_ANNOTATION}=${REPLICAS}` })
-  const labels = parsePrimary(primary)
-  if (labels === undefined || checkLabels(primaryPath, labels).length > 0)
-    violations.push({ path: primaryPath, message: 'must be labels in the form KEY=VALUE,..., such as role=master' })
+  if (parsePrimary(primary) === undefined)
+    violations.push({ path: primaryPath, message: 'must be a label selector, such as role=master' })
   return violations
 }

@@ -1,7 +1,7 @@
 /** Chooses the backup of a restore that names none, from the records of the owner's copies. Pure. */
 import { findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
 import { isReplicaBackup, replicaSeries } from '../../crds/backup/replica-backups.ts'
-import type { VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { IMPORTED, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import {
   type Copy,
   findCurrent,
@@ -22,6 +22,8 @@ export interface Choice {
   readonly note?: string
   /** Set if the note explains why the newest backup was not chosen. */
   readonly skipsNewest?: true
+  /** The last backup of an earlier fleet, if the chosen one may be of replicas that started empty in this fleet. */
+  readonly ofEarlierFleet?: Backup
 }
 
 /** Data that its owner has lost, or no longer uses although no user requested that. */
@@ -37,8 +39,10 @@ export interface Loss {
 export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[]): Choice | undefined {
   const [newest] = backups
   if (newest === undefined) return undefined
-  // The other replicas have continued after the loss of this one.
-  const loss = isReplicaBackup(newest) ? undefined : findLoss(backups, copies)
+  const ownLoss = findLoss(backups, copies)
+  // Within one series, the other replicas have continued after the loss of this one.
+  const hasSurvived = isReplicaBackup(newest) && haveSameLineage(ownLoss?.backups[0] ?? newest, newest)
+  const loss = hasSurvived ? undefined : ownLoss
   const skipTo = (backup: Backup, cause: string): Choice => ({
     backup,
     skipsNewest: true,
@@ -56,7 +60,13 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
 
   const earlier = backups.find((other) => !haveSameLineage(other, newest))
   if (earlier === undefined || wasRequested(findCurrent(copies))) return { backup }
-  return { backup, note: `the volume was recreated after an earlier backup: ${describeSnapshot(earlier)}` }
+  const note = `the volume was recreated after an earlier backup: ${describeSnapshot(earlier)}`
+  const isNewFleet = isReplicaBackup(newest) && isImported(earlier) && !isImported(newest)
+  return isNewFleet ? { backup, note, ofEarlierFleet: earlier } : { backup, note }
+}
+
+function isImported({ metadata }: Backup): boolean {
+  return metadata.annotations?.[IMPORTED] !== undefined
 }
 
 /** Takes the same arguments as `chooseDefault`. */
@@ -93,10 +103,11 @@ function listUnresolved(copies: readonly Copy[]): Copy[] {
   return unresolved.sort(newestFirst).reverse()
 }
 
-/** The backups of release 0.4.0 and earlier record no copy. Declaring replicas continues every lineage. */
+/** The backups of release 0.4.0 and earlier record no copy. Declaring replicas continues the fleet's own lineages. */
 function haveSameLineage(one: Backup, other: Backup): boolean {
   const series = [one, other].flatMap((backup) => replicaSeries(backup) ?? [])
-  if (series.length > 0) return new Set(series).size === 1
+  if (series.length === 2) return series[0] === series[1]
+  if (series.length === 1) return isImported(one) === isImported(other)
   const [a, b] = [one.status, other.status]
   return a?.copy && b?.copy ? a.copy.lineage === b.copy.lineage : a?.series === b?.series
 }

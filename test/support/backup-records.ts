@@ -38,7 +38,7 @@ export function takenFrom(name: string): BackupStatus {
 }
 
 /** The part of a backup's status that makes it valid for three replicas. */
-export function ofReplicas(): BackupStatus {
-  const annotations = { [REPLICA_SERIES]: 'replicas', [REPLICA_ORDINALS]: '0,1,2' }
+export function ofReplicas(series = 'replicas'): BackupStatus {
+  const annotations = { [REPLICA_SERIES]: series, [REPLICA_ORDINALS]: '0,1,2' }
   return { machineName: 'm1', claim: { storage: '1Gi', accessModes: ['ReadWriteOnce'], annotations } }
 }

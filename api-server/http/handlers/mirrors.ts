@@ -3,12 +3,12 @@
  */
 
 import type { ApiObject, Kind, Mirror, StoredObjectReader } from '../../../crds/kind/kind.ts'
+import { matchesLabels } from '../../../crds/kubernetes/selector-syntax.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { objectOf, type RenderedObject } from '../../registry/entry.ts'
 import { notFound, StatusError } from '../../registry/errors.ts'
 import { list } from '../../registry/list.ts'
 import type { ObjectLocation, Registry } from '../../registry/registry.ts'
-import { matchesLabels } from '../../registry/selectors.ts'
 import { authorOf, type Call, objectRefOf } from '../call.ts'
 import type { Guard } from '../filters/access.ts'
 import { parseFilter } from '../parameters.ts'

@@ -9,7 +9,7 @@ import {
   sourceOf,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import { type Choice, chooseDefault } from '../../../lib/backups/default-backup.ts'
+import { type Choice, chooseDefault, describeSnapshot } from '../../../lib/backups/default-backup.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
 
 type Backup = Readonly<VolumeBackup>
@@ -33,11 +33,19 @@ export function chooseBackup(all: readonly Backup[], source: BackupSource, query
   if (byDefault === undefined)
     throw new BackupNotFoundError(`${key} has no backup; "flotilla volume list" shows those that have one`)
   if (snapshot !== undefined) return { backup: findBySnapshot(backups, snapshot.toLowerCase(), key) }
-  if (atMs === undefined) return byDefault
+  if (atMs === undefined) return requireUnambiguous(byDefault, key)
   const backup = backups.find((one) => backupTimeMs(one) <= atMs)
   if (backup) return { backup }
   throw new BackupNotFoundError(
     `${key} has no backup that old; the oldest is from ${backups.at(-1)?.status?.snapshotTime}`,
+  )
+}
+
+/** A newly initialized database is too large to be recognized as empty. */
+function requireUnambiguous(choice: Choice, key: string): Choice {
+  if (choice.ofEarlierFleet === undefined) return choice
+  throw new Error(
+    `${key} started empty in this fleet, so choose a backup; the earlier fleet's last: ${describeSnapshot(choice.ofEarlierFleet)}; this fleet's newest: ${describeSnapshot(choice.backup)}`,
   )
 }
 

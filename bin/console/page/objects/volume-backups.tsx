@@ -1,7 +1,6 @@
 /** The backups and restore tests of a claim or Unit. */
-// Only types: the modules of the kinds load zod, which the page's Content-Security-Policy does not allow.
-
 import { isBackupOf } from '../../../../crds/backup/replica-backups.ts'
+// Only types: the modules of the kinds load zod, which the page's Content-Security-Policy does not allow.
 import type { RestoreTest } from '../../../../crds/backup/restore-test.ts'
 import { findUnresolvedFailure, lastTestSuccessTime } from '../../../../crds/backup/restore-test-history.ts'
 import type { BackupSource, VolumeBackup } from '../../../../crds/backup/volume-backup.ts'

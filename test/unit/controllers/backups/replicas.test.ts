@@ -1,9 +1,23 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { chooseBackup } from '../../../../bin/cli/volumes/choose-backup.ts'
 import { planRecovery } from '../../../../bin/cli/volumes/lost-volumes.ts'
-import { type BackupStatus, sourceFor, type VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
+import { describeReplica } from '../../../../controllers/backups/replicas.ts'
+import { scheduleBackups } from '../../../../controllers/backups/schedule.ts'
+import type { Context } from '../../../../controllers/backups/subjects.ts'
+import { planTest } from '../../../../controllers/restore-tests/plan.ts'
+import { pauseLimitSeconds } from '../../../../crds/backup/backup-policy.ts'
+import { testedSources } from '../../../../crds/backup/restore-test-history.ts'
+import {
+  type BackupStatus,
+  completedBackups,
+  IMPORTED,
+  sourceFor,
+  type VolumeBackup,
+} from '../../../../crds/backup/volume-backup.ts'
+import type { Machine, RestoreTest } from '../../../../crds/index.ts'
 import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../../crds/kubernetes/index.ts'
-import { CLAIMS_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
+import { CLAIMS_ANNOTATION, isPrimary, PRIMARY_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
 import type { CopyStatus, DataCopy } from '../../../../crds/machine/data-copy.ts'
 import { listBackupCandidates, type ReplicaFacts } from '../../../../lib/backups/choose-replica.ts'
 import { judgeBackups } from '../../../../lib/backups/health.ts'
@@ -16,7 +30,7 @@ const CREATED = '2026-03-01T00:00:00Z'
 const NOW = '2026-03-10T00:00:00Z'
 const ORDINALS = [0, 1, 2]
 const set = {
-  metadata: { namespace, name: 'pg', annotations: { [CLAIMS_ANNOTATION]: 'replicas' } },
+  metadata: { namespace, name: 'pg', creationTimestamp: CREATED, annotations: { [CLAIMS_ANNOTATION]: 'replicas' } },
   spec: { replicas: 3, volumeClaimTemplates: [{ metadata: { name: 'data' } }] },
 } as unknown as StatefulSet
 
@@ -27,7 +41,7 @@ function claim(ordinal: number, creationTimestamp = CREATED): PersistentVolumeCl
 
 function pod(ordinal: number, role = 'replica', readyTime = CREATED): Pod {
   const conditions = [{ type: 'Ready', status: 'True', lastTransitionTime: readyTime }]
-  return { metadata: { name: `pg-${ordinal}`, labels: { role } }, status: { conditions } } as unknown as Pod
+  return { metadata: { namespace, name: `pg-${ordinal}`, labels: { role } }, status: { conditions } } as unknown as Pod
 }
 
 function copy(ordinal: number, status: CopyStatus = {}): DataCopy {
@@ -67,6 +81,67 @@ for (const [behavior, change, expected] of CHOICES)
     assert.is(best && `${best.claim.metadata.name} ${best.role}`, expected)
   })
 
+test('any label selector can name the primary', () => {
+  for (const selector of ['role=boss', 'role in (boss, chief)', 'role,role!=replica']) {
+    const annotated = { metadata: { name: 'pg', annotations: { [PRIMARY_ANNOTATION]: selector } } }
+    assert.equal([isPrimary(annotated, pod(0, 'boss')), isPrimary(annotated, pod(1))], [true, false])
+  }
+})
+
+function cacheOf<T extends { metadata: { name: string } }>(objects: readonly T[]): object {
+  return {
+    list: () => objects,
+    get: (key: string) => objects.find(({ metadata }) => metadata.name === key.split('/').at(-1)),
+    inGroup: (groupOf: (object: T) => unknown, group: string) => objects.filter((object) => groupOf(object) === group),
+  }
+}
+
+function buildContext(pods: Pod[], backups: VolumeBackup[], client: object = {}): Context {
+  const unused = ['units', 'machines', 'deployments', 'sets', 'controllers', 'daemons', 'jobs', 'cronJobs']
+  return {
+    ...Object.fromEntries(unused.map((name) => [name, cacheOf([])])),
+    client,
+    pods: cacheOf(pods.map((each) => ({ ...each, spec: {} }))),
+    backups: cacheOf(backups),
+    claims: cacheOf(FACTS.claims),
+    copies: cacheOf(FACTS.copies),
+    volumes: cacheOf(ORDINALS.map((ordinal) => ({ metadata: { name: `v${ordinal}` }, spec: {} }))),
+    statefulSets: cacheOf([{ ...set, spec: { ...set.spec, template: { spec: {} } } }]),
+    policies: cacheOf([{ metadata: { name: 'default' }, spec: { claims: {}, schedule: '0 3 * * *' } }]),
+  } as unknown as Context
+}
+
+/** The claims that the schedule backs up now. */
+async function schedule(pods: Pod[], ...backups: VolumeBackup[]): Promise<string[]> {
+  const names: string[] = []
+  const create = async (_: unknown, { spec }: VolumeBackup): Promise<number> => names.push(spec.source.name)
+  await scheduleBackups(buildContext(pods, backups, { create }), new AbortController().signal)
+  return names
+}
+
+function failedAgo(minutes: number, status: BackupStatus = {}): VolumeBackup {
+  const snapshotTime = new Date(Date.now() - minutes * 60_000).toISOString()
+  return backup(0, '09T12', { phase: 'Failed', snapshotTime, ...status })
+}
+
+test('the schedule backs up one standby, and the primary only after waiting for one', async () => {
+  assert.equal(await schedule(FACTS.pods), ['data-pg-2'])
+  assert.equal(await schedule(FACTS.pods, backup(1)), ['data-pg-1'])
+  assert.equal(await schedule(FACTS.pods, backup(1, '09T12', { phase: 'Running' })), [])
+  assert.equal(await schedule([pod(0, 'master')], failedAgo(2)), [])
+  assert.equal(await schedule([pod(0, 'master')], failedAgo(20)), ['data-pg-0'])
+})
+
+test('the short pause limit and its backoff apply only to a member that may be the primary', async () => {
+  const member = { subject: claim(1), location: ofReplicas() }
+  const limit = (...pods: Pod[]): number =>
+    pauseLimitSeconds({ maxPauseSeconds: 60 }, describeReplica(member, buildContext(pods, [])))
+  assert.equal([limit(...FACTS.pods), limit(pod(1, 'master')), limit(pod(0), pod(1))], [60, 8, 8])
+  const stalled = failedAgo(20, { maxPauseSeconds: 8, exceededPauseSeconds: 8 })
+  assert.equal(await schedule([pod(0, 'master')], stalled), [])
+  assert.equal(await schedule(FACTS.pods, stalled), ['data-pg-2'])
+})
+
 test("a member's backup covers a rebuilt replica, but not imported data or a shard", () => {
   const isCovered = (backups: VolumeBackup[], copies: DataCopy[]): boolean =>
     judgeBackups(sourceFor(claim(1).metadata), { backups, copies, now: new Date(NOW) }).latestOfCurrent !== undefined
@@ -89,6 +164,51 @@ test('restore --all uses a backup only if no member has the data', () => {
   assert.equal(plan({ claims: [claim(0), claim(1), claim(2, NOW)] }), ['skip', 'skip', 'skip'])
   assert.equal(plan({ copies: [copy(0), ...lost.slice(1)] }), ['skip', 'skip', 'skip'])
   assert.equal(plan({ copies: lost }), ['restore', 'restore', 'restore'])
+})
+
+test("a new series does not expire the earlier one's backups", () => {
+  const backups = [backup(2, '09T12', ofReplicas('new')), backup(1, '08T12'), backup(2, '07T12')]
+  const reasons = explainRetention(backups, { copies: [], findRetention: () => ({ keepLast: 1 }) })
+  assert.equal(selectExpired(reasons), backups.slice(2))
+})
+
+test('a set that started empty in a new fleet is not restored from its own backup by default', () => {
+  for (const earlier of [backup(1, '07T12'), completedBackup('07T12', {}, 'data-pg-0')]) {
+    earlier.metadata.annotations = { [IMPORTED]: 'true' }
+    const choose = (totalBytes: number, snapshot?: string): VolumeBackup => {
+      const newest = backup(2, '09T12', { ...ofReplicas('new'), totalBytes, snapshotID: 'ab' })
+      return chooseBackup([newest, earlier], sourceFor(claim(0).metadata), { copies: [copy(0)], snapshot }).backup
+    }
+    assert.is(choose(1), earlier)
+    assert.throws(() => choose(900), /started empty.*--snapshot 07T12.*--snapshot ab/)
+    assert.is.not(choose(900, 'ab'), earlier)
+  }
+})
+
+test('a restore goes back to before a deletion only if the claims of all members were deleted', () => {
+  const deleted = copy(0, { role: 'Kept', reason: 'DeletedInUse', generation: 1, lastUsedTime: '2026-03-08T00:00:00Z' })
+  const { owner } = deleted.spec
+  const copies = [recordedCopy('recreated', { generation: 2 }, { owner }), deleted]
+  const choose = (series?: string): string | undefined =>
+    chooseBackup([backup(2, '09T12', ofReplicas(series)), backup(1, '07T12')], owner, { copies }).backup.status
+      ?.snapshotID
+  assert.equal([choose(), choose('new')], ['09T12', '07T12'])
+})
+
+test("one restore test covers all members, and runs on a member's machine that is ready", () => {
+  const { metadata } = claim(0)
+  const request = { metadata, spec: { source: sourceFor(metadata) } } as unknown as RestoreTest
+  const ready = { metadata: { name: 'm1' }, status: { conditions: [{ type: 'Ready', status: 'True' }] } } as Machine
+  const backups = [backup(2, '09T12', { machineName: 'm2', setID: 'set' })]
+  const { status } = planTest(request, {
+    nowMs: FACTS.nowMs,
+    machines: [{ ...ready, metadata: { name: 'another' } }, ready],
+    backups: (source) => completedBackups(backups, source),
+    policySettings: () => undefined,
+    locate: ({ name }) => `m${name.at(-1)}`,
+  })
+  assert.equal([status.machineName, status.backups?.length], ['m1', 1])
+  assert.is(testedSources({ ...request, status }).length, 3)
 })
 
 test.run()

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Machine, StatefulSet, VolumeTransfer } from '../../../../crds/index.ts'
+import { Machine, Pod, StatefulSet, VolumeTransfer } from '../../../../crds/index.ts'
 import { CLAIMS_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
 import { ofReplicas } from '../../../support/backup-records.ts'
 import { buildPodSpec, Simulation } from './simulation.ts'
@@ -67,6 +67,37 @@ test('the member of a lost machine is restored elsewhere, and emptied by a rever
   fleet.delete(Machine, 'm3')
   await succeed(fleet, 'back', { claimName: 'data-pg-0', revertTransferName: 't' })
   assert.equal([listVolumes(fleet).slice(0, 4), listEmptied(fleet)], [ORIGINALS.slice(0, 4), SAVED])
+})
+
+function startPod(fleet: Simulation, ordinal: number): void {
+  fleet.put(Pod, `pg-${ordinal}`, {
+    metadata: { ownerReferences: [{ kind: 'StatefulSet', name: 'pg', controller: true }] },
+    spec: buildPodSpec([`data-pg-${ordinal}`, `wal-pg-${ordinal}`], { nodeName: `m${ordinal + 1}` }),
+    status: { phase: 'Running' },
+  })
+}
+
+test('a pod that remains on a lost machine does not block the restore of its own claim', async () => {
+  const fleet = createFleet()
+  startPod(fleet, 0)
+  fleet.setReady('m1', false)
+  await succeed(fleet, 't', RESTORE)
+  assert.not.ok(listMachines(fleet).includes('m1'))
+  assert.equal([listMachines(fleet).slice(2), fleet.stoppedPods], [HOMES.slice(2), ['pg-0']])
+})
+
+test('members that start during a restore are stopped before any gets the restored data', async () => {
+  const fleet = createFleet()
+  await fleet.transfer('t', RESTORE)
+  fleet.nowMs += 6_000
+  await fleet.run(() => {
+    if (fleet.status('t').machineName && fleet.get(StatefulSet, 'pg')?.spec.replicas === 0) {
+      fleet.put(StatefulSet, 'pg', { spec: { replicas: 3 } })
+      for (const ordinal of [0, 1, 2]) startPod(fleet, ordinal)
+    }
+    if (listVolumes(fleet).some((name) => name && !ORIGINALS.includes(name))) assert.is(fleet.stoppedPods.length, 3)
+  })
+  assert.equal([fleet.status('t').phase, listMachines(fleet)], ['Succeeded', HOMES])
 })
 
 test('a new fleet gets the claims of all members, on different machines', async () => {
