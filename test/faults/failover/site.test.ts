@@ -15,7 +15,7 @@ import {
   POWER_CUT,
   waitUntilRedundant,
 } from './site/outage.ts'
-import { SITE_REQUIREMENTS, type Site, startSite } from './site/setup.ts'
+import { NAMESPACE, SITE_REQUIREMENTS, type Site, startSite } from './site/setup.ts'
 
 const CONTROL_PLANE_OUTAGE_MS = 300_000
 const REBOOTS_TIMEOUT_MS = 900_000
@@ -55,6 +55,14 @@ test.after(async () => await site?.[Symbol.asyncDispose]())
 step('a tenant serves the site over HTTPS, under a name that has all three hosts', async () => {
   site = await startSite()
   await waitUntilRedundant(site)
+})
+
+step('a client that has reached a standby is disconnected, so that it can find the primary', async () => {
+  const { pod } = await findPrimary(site.fleet)
+  const standby = pod === 'pg-0' ? 'pg-1' : 'pg-0'
+  const query = `psql -h ${standby}.pg-members -c 'SELECT pg_sleep(60)'`
+  const { output } = await site.fleet.shell(`flotilla exec deployment/web -n ${NAMESPACE} -- ${query}`)
+  assert.match(output, 'terminating connection')
 })
 
 for (const fault of [POWER_CUT, PARTITION])

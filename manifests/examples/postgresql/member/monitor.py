@@ -3,7 +3,7 @@ import json
 import logging
 import os
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 from typing import NamedTuple
@@ -33,6 +33,10 @@ STATE_QUERY = """
     SELECT NOT pg_is_in_recovery(), pg_last_wal_replay_lsn() - '0/0', (
         SELECT latest_end_lsn - '0/0' FROM pg_stat_wal_receiver
         WHERE status = 'streaming' AND last_msg_receipt_time > now() - %s * interval '1 second')"""
+# A primary that is demoted while the API is down stays in the Service. Its clients would remain read-only forever.
+DISCONNECT_STANDBY_CLIENTS = """
+    SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+    WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND client_addr IS NOT NULL"""
 
 log = logging.getLogger(__name__)
 
@@ -102,6 +106,8 @@ class Monitor:
     def check(self) -> str | None:
         """Returns the reason why the member is not ready, if there is one."""
         state = self.read_state()
+        if state and not state.is_primary:
+            self.disconnect_clients()
         if state is None or (not state.is_primary and state.primary_position is None):
             return self.check_disconnected(state)
         if not state.is_primary:
@@ -122,6 +128,10 @@ class Monitor:
                 return State(*cursor.fetchone())
         except psycopg2.Error:
             return None
+
+    def disconnect_clients(self) -> None:
+        with suppress(psycopg2.OperationalError), self.connection.cursor() as cursor:
+            cursor.execute(DISCONNECT_STANDBY_CLIENTS)
 
     def check_replay(self, state: State) -> str | None:
         """Measures how long the standby takes to replay up to an earlier position of the primary."""
