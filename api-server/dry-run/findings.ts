@@ -11,7 +11,7 @@ import { findSoleDataCopies } from '../../lib/data-copies/on-machine.ts'
 import type { Finding } from '../../lib/workloads/simulation.ts'
 import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
 import { isPerMachine, type Outage } from './outage.ts'
-import { createSurvivalCheck, followsLeader } from './survival.ts'
+import { createSurvivalCheck, followsLeader, listSurvivingReplicas } from './survival.ts'
 
 /** Best first. */
 const ENDPOINT_STATES = ['up', 'interrupted', 'noEndpoint'] as const
@@ -94,7 +94,7 @@ function findEndpointLoss(
 }
 
 /** The claims, pods and Units that store their data on the machine. Call it before anything has moved. */
-export function findData(fleet: SimulatedFleet, from: string): Finding[] {
+export function findData(fleet: SimulatedFleet, from: string, lost: readonly string[]): Finding[] {
   const hostPaths = fleet.on(from).flatMap((each): Finding[] => {
     const paths = each.pod && !isPerMachine(each) ? writableVolumes(each.pod).flatMap((it) => it.hostPath ?? []) : []
     const stored = paths.filter(({ type = '' }) => !/Socket|Device/.test(type))
@@ -106,6 +106,9 @@ export function findData(fleet: SimulatedFleet, from: string): Finding[] {
     const { owner } = copy.spec
     const object = owner.kind === 'Unit' ? refOf(owner.kind, owner.name) : owner
     if (!isCurrent) return { effect: 'onlyCopy', object, from, message: `its kept copy ${copy.metadata.name}` }
+    const replicas = owner.kind === 'Unit' ? [] : listSurvivingReplicas(fleet, owner, lost)
+    if (replicas.length > 0)
+      return { effect: 'replicated', object, from, message: `replicated to ${replicas.join(', ')}` }
     const time = completedBackups(backups, owner)[0]?.status?.snapshotTime
     const notes = [object.kind === 'Unit' && 'its state stays behind', time && `last backed up at ${time}`]
     const message = notes.filter(Boolean).join('; ') || undefined

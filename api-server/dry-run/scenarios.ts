@@ -39,7 +39,7 @@ export async function simulate(query: SimulationQuery, store: StoreView, etcd: E
   await fleet.forEach<Step>(steps, async ({ names, policy, blocker }) => {
     if (blocker)
       return results.push({ machines: names, ok: false, findings: [{ effect: 'blocked', message: blocker }] })
-    const data = policy ? [] : names.flatMap((name) => findData(fleet, name))
+    const data = policy ? [] : names.flatMap((name) => findData(fleet, name, names))
     if (policy ? strategyOf(policy) === 'coordinated' : scenario === 'drain') await outage.drain(names)
     const goesDown = scenario !== 'drain' && (outage.blocked.size === 0 || policy?.spec.drain?.onTimeout === 'force')
     const servers = goesDown ? [checkServers(names)] : []

@@ -1,8 +1,10 @@
 /** Predicts whether an application keeps serving without a replica that cannot be replaced. */
 import { isWorkloadAvailable, type SimulatedFleet, type Workload } from '../../controllers/simulated-fleet.ts'
-import { Endpoints, Job, Service, Unit } from '../../crds/index.ts'
+import { Endpoints, Job, Machine, Pod, Service, StatefulSet, Unit } from '../../crds/index.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
+import { type ClaimName, findReplicaMembership } from '../../crds/kubernetes/replicated-claims.ts'
 import { judgeReplicas } from '../../lib/workloads/availability.ts'
+import { listOtherMembers } from '../../lib/workloads/other-members.ts'
 
 export interface Survival {
   /** False if the application would be down, or might lack a shard. */
@@ -41,9 +43,22 @@ function judgeSurvival(fleet: SimulatedFleet, lost: Workload, isUp: (each: Workl
   return isDegraded ? { survives: true, note: left } : { survives: false }
 }
 
+/** The healthy members outside the `lost` machines that are declared to have the claim's data. */
+export function listSurvivingReplicas(fleet: SimulatedFleet, claim: ClaimName, lost: readonly string[]): string[] {
+  const membership = findReplicaMembership(claim, fleet.list(StatefulSet))
+  if (membership === undefined) return []
+  const members = listOtherMembers(membership, {
+    findPod: (namespace, name) => fleet.get(Pod, `${namespace}/${name}`),
+    findMachine: (name) => fleet.get(Machine, name),
+  })
+  return members
+    .filter(({ isHealthy, pod }) => isHealthy && !lost.includes(pod?.spec.nodeName ?? ''))
+    .map(({ name }) => name)
+}
+
 /**
  * Whether the application itself has pointed the Service at this pod, and so would point it at a successor. It either
- * records its leader in an annotation of the Endpoints, as Patroni does, or labels the pod with its role.
+ * records its leader in an annotation of the Endpoints, or labels the pod with its role. Patroni can do both.
  */
 export function followsLeader(fleet: SimulatedFleet, serviceKey: string, leader: Workload): boolean {
   const selectorKeys = Object.keys(fleet.get(Service, serviceKey)?.spec.selector ?? {})

@@ -21,6 +21,7 @@ const HEADINGS = {
   budget: 'Budgets that would block evictions',
   onlyCopy: 'Data with no other copy',
   backedUp: 'Data with a backup',
+  replicated: 'Data with a replica',
   moves: 'Would move',
   stays: 'Would keep running there',
   stops: 'Would stop with the machine',

@@ -96,7 +96,7 @@ const members = (...machines: string[]) =>
     'db',
     machines,
     {},
-    { volumeClaimTemplates: [{}], template: { metadata: { labels: { app: 'db' } } } },
+    { volumeClaimTemplates: [{ metadata: { name: 'data' } }], template: { metadata: { labels: { app: 'db' } } } },
   )
 const withMetadata = (objects: ReturnType<typeof members>, name: string, more: object) =>
   objects.map((each) => (each.metadata.name === name ? { ...each, metadata: { ...each.metadata, ...more } } : each))
@@ -346,6 +346,21 @@ test('an update follows the limits of its policy', async () => {
   assert.equal(await sizes(policy({ strategy: 'immediate' }), web(['m1'])), ['3 false'])
   assert.equal(await sizes(policy({}), servers(1, 2)), ['1 true', '2 false'])
   assert.equal(await sizes(policy({}), host('m4', {}, { ready: 'Unknown' })), ['3 false'])
+})
+
+test('a claim counts as replicated only if that is declared and a member is left', async () => {
+  const claims = ['m1', 'm2'].flatMap((machine, ordinal) => [
+    copyOn(machine, `pvc/default/data-db-${ordinal}`),
+    inDefault('v1', 'PersistentVolumeClaim', `data-db-${ordinal}`, { spec: { volumeName: `pv${ordinal}` } }),
+  ])
+  const effectOf = async (query: SimulationQuery, set: object[]) => {
+    const [impact] = await run(query, [THREE, set, claims])
+    return impact?.findings.find(({ object }) => object?.name === 'data-db-0')?.effect
+  }
+  assert.is(await effectOf(LOSE_M1, declared), 'replicated')
+  assert.is(await effectOf(DRAIN_M1, declared), 'replicated')
+  assert.is(await effectOf(LOSE_M1, members('m1', 'm2')), 'onlyCopy')
+  assert.is(await effectOf({ scenario: 'failure', machines: ['m1', 'm2'] }, declared), 'onlyCopy')
 })
 
 test.run()
