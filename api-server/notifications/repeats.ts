@@ -31,8 +31,8 @@ export interface Repeat {
 export const REMINDER_INTERVAL_MS = 24 * 3_600_000
 /** The replicas of a workload do not fail at the same instant. */
 const MIN_DELAY_MS = 30_000
-/** How long an improvement must last to lower the baseline. Each escalation multiplies that. */
-const IMPROVEMENT = { firstMs: 30_000, factor: 4, maxMs: 6 * 3_600_000 }
+/** How long an improvement must last, and the gap between messages about further outages. Grows with each escalation. */
+const BACKOFF = { firstMs: 30_000, factor: 4, maxMs: 6 * 3_600_000 }
 const OUTAGE_LEVEL = 100
 /** An operator can give its custom resource any number of reasons. */
 const MAX_REASONS = 8
@@ -64,7 +64,10 @@ export function planRepeat(
   const excess = trackExcess(before, exceeds, nowMs, delayMs)
   // The clock may have been set back.
   const baseline = { ...trackImprovement(before, level, nowMs), excess, sentMs: Math.min(before.sentMs, nowMs) }
-  if (exceeds && excess && nowMs - excess.sinceMs >= delayMs) {
+  // The workloads of a lost machine go down one by one. Only the first outage and a new cause cannot wait.
+  const isKnownOutage = before.level > OUTAGE_LEVEL && newCauses.length === 0
+  const isDeferred = isKnownOutage && nowMs - baseline.sentMs < backoffMs(before)
+  if (exceeds && excess && !isDeferred && nowMs - excess.sinceMs >= delayMs) {
     const raised: Baseline = {
       sentMs: nowMs,
       reasons: [...before.reasons, ...newCauses.map(normalizeReason).toReversed()].slice(0, MAX_REASONS),
@@ -115,10 +118,13 @@ function trackExcess({ excess }: Baseline, exceeds: boolean, nowMs: number, dela
   return nowMs - absentSinceMs < delayMs ? { sinceMs, absentSinceMs } : undefined
 }
 
+function backoffMs({ escalations }: Baseline): number {
+  return Math.min(BACKOFF.firstMs * BACKOFF.factor ** escalations, BACKOFF.maxMs)
+}
+
 function trackImprovement(baseline: Baseline, level: number, nowMs: number): Baseline {
   if (level >= baseline.level) return { ...baseline, improvedSinceMs: undefined }
   const improvedSinceMs = Math.min(baseline.improvedSinceMs ?? nowMs, nowMs)
-  const requiredMs = Math.min(IMPROVEMENT.firstMs * IMPROVEMENT.factor ** baseline.escalations, IMPROVEMENT.maxMs)
-  if (nowMs - improvedSinceMs < requiredMs) return { ...baseline, improvedSinceMs }
+  if (nowMs - improvedSinceMs < backoffMs(baseline)) return { ...baseline, improvedSinceMs }
   return { ...baseline, level, improvedSinceMs: undefined }
 }

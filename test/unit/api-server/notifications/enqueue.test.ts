@@ -104,6 +104,17 @@ test('each workload of a lost machine that goes from degraded to down is sent, a
   assert.match(messages[1]?.affected ?? '', /^unit\/u19, /)
 })
 
+test('outages that follow each other on a lost machine are collected', async () => {
+  const lost = { ...cause('MachineNotReady'), object: { kind: 'Machine', name: 'm1' } }
+  const outage = (n: number) => shop({ object: { kind: 'Unit', name: `u${n}` }, cause: lost, isDown: true })
+  const { sent, messages } = await play(120, (minute) => {
+    const outages = Array.from({ length: Math.min(minute, 30) }, (_, n) => outage(n))
+    return [...shop({ object: lost.object, cause: lost }), ...outages.flat()]
+  })
+  assert.is(sent.length, 5, sent.join())
+  assert.match(messages.at(-1)?.down ?? '', 'and 22 more')
+})
+
 test('a degraded workload is a warning, its outage is critical, and both alerts are resolved', async () => {
   const phases = [shop({ isDegraded: true }), shop({ isDown: true })]
   const { messages } = await play(30, (minute) => phases[Math.floor(minute / 10)] ?? [])
