@@ -177,10 +177,10 @@ export const byWarningTarget: Indexer = (handle, source) =>
     ? [(source.read(handle) as unknown as Event).involvedObject.uid ?? '']
     : []
 
-/** EndpointSlices, by `NAMESPACE/SERVICE`, and by `NAMESPACE/SERVICE:PORT` for each port that has a ready endpoint. */
+/** EndpointSlices, by `NAMESPACE/SERVICE`, and by `NAMESPACE/SERVICE:PORT` for each port that has a ready backend. */
 export const byService: Indexer = (handle, source) => {
   const { metadata, endpoints, ports } = source.read(handle) as unknown as EndpointSlice
   const service = `${metadata.namespace}/${metadata.labels?.[SERVICE_NAME_LABEL]}`
-  const isServing = endpoints?.some(({ conditions }) => conditions?.ready !== false)
+  const isServing = endpoints?.some(({ conditions }) => conditions?.ready !== false && conditions?.serving !== false)
   return [service, ...(isServing ? (ports ?? []).map(({ name = '' }) => `${service}:${name}`) : [])]
 }

@@ -11,6 +11,7 @@ import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
 import { formatRef, type ObjectRef } from '../../lib/diagnosis/report.ts'
 import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
+import { selectsPrimary } from '../../lib/workloads/primary-service.ts'
 import { isPinnedToMachine, mayLeaveState } from '../../lib/workloads/unit-failover.ts'
 import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
 import type { Facts } from './facts.ts'
@@ -70,14 +71,18 @@ function isLongRunning(unit: Readonly<Unit>): boolean {
 
 function describeWorkload(
   kind: string,
-  { metadata, spec }: Deployment | StatefulSet | DaemonSet,
+  workload: Deployment | StatefulSet | DaemonSet,
   facts: ApplicationFacts,
 ): Application {
+  const { metadata, spec } = workload
   const { name, namespace = '' } = metadata
   const template = spec.template as Pod
   const labels = template.metadata.labels ?? {}
   const pods = facts.pods.filter(
     (pod) => pod.metadata.namespace === namespace && isActive(pod) && selects(spec.selector, pod.metadata.labels),
+  )
+  const primaryServices = facts.services.filter(
+    (service) => kind === 'StatefulSet' && selectsPrimary(service, workload as StatefulSet),
   )
   // A LimitRange adds requests to the pods, but not to the template.
   const isRequested = (resource: string): boolean =>
@@ -89,7 +94,7 @@ function describeWorkload(
     replicas: 'replicas' in spec ? spec.replicas : undefined,
     isScalable: kind !== 'DaemonSet',
     members: pods.map((pod) => ({ ref: formatRef({ kind: 'Pod', ...pod.metadata }), machine: pod.spec.nodeName })),
-    services: findServices(namespace, labels, facts),
+    services: [...findServices(namespace, labels, facts), ...primaryServices],
     images: template.spec.containers.flatMap(({ image }) => image ?? []),
     missingRequests: RESOURCES.filter((resource) => !isRequested(resource)),
     hasProbe: template.spec.containers.some(({ readinessProbe }) => readinessProbe),

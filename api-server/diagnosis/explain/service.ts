@@ -21,7 +21,7 @@ import {
   type ProbeResult,
   type ReadyEndpoint,
 } from '../../../lib/diagnosis/report.ts'
-import { isPodAvailable, isTerminal, servingPorts } from '../../../lib/workloads/pod-state.ts'
+import { isOnLostMachine, isPodAvailable, isTerminal, servingPorts } from '../../../lib/workloads/pod-state.ts'
 import { isActive } from '../../../lib/workloads/unit-state.ts'
 import { explainManualEndpoints, type ManualEndpoints, NO_ENDPOINTS } from './manual-endpoints.ts'
 import { explainPod } from './pod.ts'
@@ -159,9 +159,19 @@ function findClosestMatch(
 
 /** A Compose service publishes an unready pod only at times, so its endpoints decide. */
 function ignoresReadiness({ service, slices }: ServiceSnapshot, pod: Readonly<Pod>): boolean {
-  if (!isComposeObject(service)) return service.spec.publishNotReadyAddresses === true
+  if (!isComposeObject(service)) {
+    const { publishNotReadyAddresses = false, clusterIP } = service.spec
+    // Members use a headless Service to find each other before they run.
+    return publishNotReadyAddresses && (clusterIP === 'None' || mayAcceptConnections(pod))
+  }
   const endpoints = slices.flatMap((slice) => slice.endpoints ?? [])
   return endpoints.some(({ targetRef, conditions }) => targetRef?.name === pod.metadata.name && conditions?.ready)
+}
+
+function mayAcceptConnections(pod: Readonly<Pod>): boolean {
+  const containers = pod.status?.containerStatuses ?? []
+  const isStopped = containers.length > 0 && !containers.some(({ state }) => state?.running)
+  return !isStopped && !isOnLostMachine(pod)
 }
 
 function listMembers(snapshot: ServiceSnapshot): Member[] {

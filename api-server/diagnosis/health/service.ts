@@ -29,6 +29,7 @@ import {
 import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isTerminal, servingPorts } from '../../../lib/workloads/pod-state.ts'
+import { selectsPrimary } from '../../../lib/workloads/primary-service.ts'
 import { ENDPOINTS_PENDING, explainService, type ServiceSnapshot, selectEndpointsToProbe } from '../explain/service.ts'
 import { byLabel, byService, byTemplateLabel } from '../indexers.ts'
 import { listOwners } from '../owners.ts'
@@ -165,7 +166,8 @@ function noEndpoints(service: Readonly<Service>, [message = '']: readonly string
 }
 
 /** Assesses the top-level workloads whose pods the Service would select. */
-async function assessIntendedBackends({ metadata, spec }: Readonly<Service>, view: View): Promise<Assessment[]> {
+async function assessIntendedBackends(service: Readonly<Service>, view: View): Promise<Assessment[]> {
+  const { metadata, spec } = service
   const found: Assessment[] = []
   for (const kind of [Deployment, StatefulSet, DaemonSet, ReplicaSet, ReplicationController, Job, CronJob])
     for (const workload of await view.select<PartialObject>(
@@ -181,7 +183,20 @@ async function assessIntendedBackends({ metadata, spec }: Readonly<Service>, vie
         found.push(toBriefAssessment(workload, 'matches no machine', noMatchingMachine(workload)))
       else found.push(await assessWorkload(workload as Deployment, view))
     }
+  for (const set of view.list<StatefulSet>(StatefulSet, metadata.namespace))
+    if (selectsPrimary(service, set)) found.push(await assessWithoutPrimary(set, service, view))
   return found
+}
+
+async function assessWithoutPrimary(
+  set: Readonly<StatefulSet>,
+  service: Readonly<Service>,
+  view: View,
+): Promise<Assessment> {
+  const assessment = await assessWorkload(set, view)
+  if (assessment.health !== 'healthy' || set.spec.replicas === 0) return assessment
+  const message = `no member of statefulset/${set.metadata.name} is labeled as the primary`
+  return toBriefAssessment(set, 'has no primary', noEndpoints(service, [message], view))
 }
 
 /** EndpointSlices can contain arbitrary addresses, so only those inside the fleet's network are offered. */

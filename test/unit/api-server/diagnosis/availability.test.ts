@@ -43,6 +43,20 @@ const EXTERNAL = { addresses: ['192.0.2.1'] }
 const SITE = stored(ingress('site', 'db'), { loadBalancer: { ingress: [{ ip: '192.0.2.2' }] } })
 const CONFIG = stored(manifest('v1', 'Service', 'db-config', { spec: { clusterIP: 'None' } }), {})
 
+/** The Service of manifests/examples/postgresql, and its EndpointSlice. */
+function byRole(...endpoints: object[]): ApiObject[] {
+  const [service, slice] = manual(...endpoints) as [ApiObject, ApiObject]
+  return [{ ...service, spec: { ...(service.spec as object), selector: ROLE, publishNotReadyAddresses: true } }, slice]
+}
+const ROLE = { ...labels, role: 'master' }
+const PUBLISHED = byRole({ ...PRIMARY, conditions: { ready: true, serving: false } })
+
+function labeled(container: object, reason = 'ContainersNotReady'): ApiObject {
+  const member = pod(container, { metadata: { labels: ROLE } })
+  const conditions = [condition('Ready', 'False', 600, reason)]
+  return { ...member, status: { ...(member.status as object), podIP: '10.0.0.1', conditions } }
+}
+
 const CASES: readonly [title: string, expected: string, objects: ApiObject[], text?: RegExp][] = [
   ['no replica', 'down', workload('ReplicaSet', 0)],
   ['stateless replicas below their budget', 'degraded', [...workload('ReplicaSet', 1), budget(1)]],
@@ -59,6 +73,12 @@ const CASES: readonly [title: string, expected: string, objects: ApiObject[], te
   ['one of two manual endpoints', 'healthy', manual(PRIMARY, EXTERNAL), /1 of 2 endpoints/],
   ['no primary', 'down', [...manual(), ...workload('StatefulSet', 2)]],
   ['no primary, because the set is scaled to zero', 'healthy', [...manual(PRIMARY), ...workload('StatefulSet', 0, 0)]],
+  ['a published primary that is only unready', 'healthy', [...PUBLISHED, labeled(running(600))]],
+  ['a published primary that crashes', 'down', [...PUBLISHED, labeled(CRASHING)]],
+  ['a published primary that is lost', 'down', [...PUBLISHED, labeled(running(600), 'NodeLost'), machine(LOST)]],
+  ['no role label in a failing set', 'down', [...byRole(), ...workload('StatefulSet', 2)], /exited with code 1/],
+  ['no role label in a healthy set', 'down', [...byRole(), ...workload('StatefulSet', 3).slice(0, 1)], /no primary/],
+  ['no role label in a stopped set', 'healthy', [...byRole(), ...workload('StatefulSet', 0, 0)]],
   ["Patroni's configuration Service", 'healthy', [CONFIG], /reserves its name/],
   ['an Ingress whose only Service is down', 'down', [SITE, ...manual(PRIMARY)], /cannot serve/],
 ]

@@ -265,6 +265,12 @@ test('a single database gets advice for its kind, and a replicated one passes', 
   assert.equal(judge('replicas', database('patroni:1', ['m1', 'm2', 'm3'], DECLARED)).findings, [])
 })
 
+test('a set whose only Service selects its primary needs a budget', () => {
+  const services = [named('db', { spec: { selector: { ...LABELS, role: 'master' } } })]
+  const facts = { ...database('patroni:1', ['m1', 'm2', 'm3'], DECLARED), services }
+  assert.match(JSON.stringify(judge('budgets', facts)), 'no budget')
+})
+
 test('what could not be observed never passes', () => {
   for (const { id, state } of judgeChecklist({}, new Set())) assert.is(state, 'unknown', id)
   assert.is(judge('hardware', { hosts: new Map([['m1', { error: 'the machine is not ready' }]]) }).state, 'unknown')
