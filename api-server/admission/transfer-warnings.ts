@@ -2,7 +2,7 @@
 
 import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
 import { type BackupSource, completedBackups, sourceKey, sourceOf } from '../../crds/backup/volume-backup.ts'
-import { DataCopy, Pod, Unit, VolumeBackup, VolumeTransfer } from '../../crds/index.ts'
+import { DataCopy, Pod, StatefulSet, Unit, VolumeBackup, VolumeTransfer } from '../../crds/index.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { describeMissingData, listCaptureRisks } from '../../lib/backups/restore-risks.ts'
 import { type Copy, copiesOf, findNewerCopy, formatRevertCommand, ownerKey } from '../../lib/data-copies/copies.ts'
@@ -31,7 +31,8 @@ export function transferWarnings(context: PluginContext): AdmissionPlugin {
 function describeUnfenced(transfer: VolumeTransfer, listVisible: ListVisible, registry: Registry): string[] {
   const { namespace } = transfer.metadata
   const visible = listVisible<DataCopy>(DataCopy, namespace)
-  const copy = findUnfencedCopy(transfer, visible ?? listStored<DataCopy>(registry, DataCopy, namespace))
+  const sets = listStored<StatefulSet>(registry, StatefulSet, namespace)
+  const copy = findUnfencedCopy(transfer, visible ?? listStored<DataCopy>(registry, DataCopy, namespace), sets)
   if (copy === undefined) return []
   return [`${ownerKey(copy)}: ${describeSecondWriter(copy, visible ? copy.spec.machineName : 'its machine')}`]
 }

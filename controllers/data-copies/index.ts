@@ -3,7 +3,14 @@
 import { stateDirectories } from '../../crds/backup/state-directories.ts'
 import { type BackupSource, parseSourceKey, sourceKey, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { MACHINE_LEASES } from '../../crds/group.ts'
-import { type Lease, Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import {
+  type Lease,
+  Namespace,
+  PersistentVolume,
+  PersistentVolumeClaim,
+  Pod,
+  type StatefulSet,
+} from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { affects, transferTarget, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -34,6 +41,7 @@ export interface DataCopiesOptions extends ControllerDeps {
   readonly units: Informer<Unit>
   readonly machines: Informer<Machine>
   readonly leases: Informer<Lease>
+  readonly statefulSets: Informer<StatefulSet>
 }
 
 interface Sources extends DataCopiesOptions {
@@ -134,6 +142,7 @@ function observeCaches(owner: BackupSource, sources: Sources): Observed {
   const key = `${owner.namespace}/${owner.name}`
   return {
     ...common,
+    listSets: () => sources.statefulSets.list(),
     claim: claims.get(key),
     volumes: volumes.inGroup(claimGroupOf, key),
     pods: pods.inGroup(claimKeysOf, key),

@@ -1,6 +1,6 @@
 /** The state from which the copies of one claim or Unit are planned, and queries on it. Pure. */
 import type { BackupSource } from '../../crds/backup/volume-backup.ts'
-import type { Lease, PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/kubernetes/index.ts'
+import type { Lease, PersistentVolume, PersistentVolumeClaim, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isFinished, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -20,6 +20,7 @@ export interface Observed {
   readonly transfers: readonly Transfer[]
   readonly machines: readonly Readonly<Machine>[]
   readonly findLease?: (machineName: string) => Readonly<Lease> | undefined
+  readonly listSets?: () => readonly Readonly<StatefulSet>[]
   readonly unit?: Readonly<Unit> | undefined
   readonly claim?: Readonly<PersistentVolumeClaim> | undefined
   /** The volumes whose claimRef names the claim. */

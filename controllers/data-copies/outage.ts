@@ -1,7 +1,8 @@
 /** Records when a current copy became unreachable, so that its agent can later check it for writes since then. Pure. */
 import type { Copy } from '../../lib/data-copies/copies.ts'
+import { isReplicaReset } from '../../lib/data-copies/second-writer.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { findMachine, isBeingTransferred, type Observed } from './observed.ts'
+import { findMachine, findReplacingTransfer, isBeingTransferred, type Observed } from './observed.ts'
 import { record, type Step } from './steps.ts'
 
 /** An agent renews four times per lease, so a machine that lost power was off well before this share had passed. */
@@ -18,7 +19,10 @@ export function findUnreachableTime({ spec, status }: Copy, observed: Observed):
 
 /** Requires up-to-date roles. A restore that began during the outage may still replace the copy. */
 export function endOutage(copy: Copy, observed: Observed): Step | undefined {
+  if (copy.status?.unreachableTime === undefined) return undefined
   const isStillUsed = copy.status?.role === 'Current' && !isBeingTransferred(observed)
   const hasReturned = isStillUsed && isMachineReady(findMachine(copy.spec.machineName, observed))
-  return hasReturned ? record(copy, { unreachableTime: undefined }) : undefined
+  const transfer = findReplacingTransfer(copy, observed)
+  const isRebuilt = transfer !== undefined && isReplicaReset(transfer, observed.listSets?.() ?? [])
+  return hasReturned || isRebuilt ? record(copy, { unreachableTime: undefined, hasSurvivor: undefined }) : undefined
 }

@@ -74,6 +74,7 @@ export function buildCurrentStatus(copy: Copy, cause: Transfer | Operation, obse
     replacedBy: undefined,
     lastUsedTime: undefined,
     unreachableTime: undefined,
+    hasSurvivor: undefined,
     keepUntil: undefined,
     newerThanBackup: undefined,
     precedesLoss: undefined,

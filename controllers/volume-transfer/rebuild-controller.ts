@@ -14,7 +14,7 @@ import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import type { Copy } from '../../lib/data-copies/copies.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
 import { apply, type Context } from './apply.ts'
-import { planRebuild } from './rebuild.ts'
+import { hasSurvivor, planRebuild } from './rebuild.ts'
 
 export interface RebuildOptions extends ControllerDeps {
   readonly copies: Informer<DataCopy>
@@ -23,7 +23,7 @@ export interface RebuildOptions extends ControllerDeps {
 
 type Observe = (namespace: string, signal: AbortSignal) => Context
 
-/** Only the claims that have lost their machine are polled. */
+/** Only the claims that have lost their data or machine are polled. */
 const POLL_MS = 5_000
 /** After an outage of the control plane, pods and machines look healthy until they report or their leases expire. */
 const SETTLING_LEASES = 3
@@ -31,11 +31,17 @@ const MAX_MESSAGE_LENGTH = 1_000
 
 export function createRebuilds(options: RebuildOptions, observe: Observe): Runnable {
   const { copies, leaseDurationMs = DEFAULT_LEASE_DURATION_MS, events, log } = options
-  const settledAtMs = performance.now() + SETTLING_LEASES * leaseDurationMs
+  const settlingMs = SETTLING_LEASES * leaseDurationMs
+  const settledAtMs = performance.now() + settlingMs
   const reconcile: Reconcile = async ({ name: key }, { signal }) => {
     const copy = copies.get(key)
     if (copy === undefined || byOpenRebuild(copy).length === 0) return DONE
-    if (performance.now() >= settledAtMs) await advanceRebuild(copy, observe(copy.metadata.namespace ?? '', signal))
+    if (performance.now() >= settledAtMs) {
+      const context = observe(copy.metadata.namespace ?? '', signal)
+      const outageMs = Date.now() - Date.parse(copy.status?.unreachableTime ?? '')
+      if (outageMs >= settlingMs) await recordSurvivor(copy, context)
+      await advanceRebuild(copy, context)
+    }
     return { requeueAfterMs: POLL_MS }
   }
   const warnings = { events, objectOf: copies.get }
@@ -47,8 +53,16 @@ export function createRebuilds(options: RebuildOptions, observe: Observe): Runna
 }
 
 function byOpenRebuild({ spec, status }: Copy): string[] {
-  const hasLostMachine = spec.volumeName && status?.role === 'Current' && status.state === 'MachineRemoved'
-  return hasLostMachine || status?.rebuildMessage ? ['open'] : []
+  const isUnavailable = spec.volumeName && status?.role === 'Current' && status.state !== 'Present'
+  return isUnavailable || status?.rebuildMessage ? ['open'] : []
+}
+
+/** The evidence would be lost when the other members restart, as in a rolling reboot. */
+async function recordSurvivor(copy: Copy, { client, observed, call }: Context): Promise<void> {
+  if (copy.status?.hasSurvivor || !hasSurvivor(copy, observed)) return
+  const { name, resourceVersion } = copy.metadata
+  const body = { metadata: { resourceVersion }, status: { hasSurvivor: true } }
+  await client.patch(DataCopy, name, { ...call, type: 'merge', subresource: 'status', body }).catch(ignoreApiError(409))
 }
 
 async function advanceRebuild(copy: Copy, context: Context): Promise<void> {

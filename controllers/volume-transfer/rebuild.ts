@@ -15,13 +15,14 @@ import {
 } from '../../crds/kubernetes/replicated-claims.ts'
 import { directoryMachine, restoredRevision } from '../../crds/machine/volume-directories.ts'
 import { isFinished, SOLE_REQUEST, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, isRolledBack } from '../../lib/data-copies/copies.ts'
+import { type Copy, isDiskAbsent, isRolledBack } from '../../lib/data-copies/copies.ts'
 import { listOtherMembers, type OtherMember } from '../../lib/workloads/other-members.ts'
 import { findApplication } from './application.ts'
 import {
   boundVolume,
   findVolumeCopy,
   hasMachine,
+  isGone,
   isLost,
   type Observed,
   phaseAgeMs,
@@ -59,9 +60,18 @@ export function planRebuild(copy: Copy, observed: Observed): Rebuild | undefined
   const predecessor = removed.find(({ ordinal }) => ordinal < member.ordinal)
   const awaited = findAwaited(member, survivors, observed) ?? (predecessor && `the rebuild of ${predecessor.name}`)
   if (awaited) return waitFor(awaited)
-  if (!survivors.some((other) => hasRunSince(other, copy.status?.unreachableTime)))
+  const mayHaveNewestData = copy.status?.state !== 'Missing' && !hasSurvivor(copy, observed)
+  if (mayHaveNewestData)
     return refuse('all other members have restarted since its machine was lost, and may lack its last writes')
   return requestReset(member, observed)
+}
+
+/** Whether another member has kept running through the loss of the copy's machine, unlike in a site-wide outage. */
+export function hasSurvivor({ spec, status }: Copy, observed: Observed): boolean {
+  if (status?.hasSurvivor) return true
+  const member = findReplicaMembership(spec.owner, observed.getClaimScope().workloads)
+  const others = member ? listOtherMembers(member, createMemberLookups(observed)) : []
+  return others.some((other) => other.isHealthy && hasRunSince(other, status?.unreachableTime))
 }
 
 function waitFor(awaited: string): Rebuild {
@@ -75,7 +85,13 @@ function listClaimNames(member: Membership): string[] {
 function findRemovedCopy(member: Membership, observed: Observed): Copy | undefined {
   const volume = boundVolume(memberClaimName(member), observed)
   const copy = volume && findVolumeCopy(volume, observed)
-  return copy && !hasMachine(copy.spec.machineName, observed) ? copy : undefined
+  if (!volume || !copy) return undefined
+  const machine = observed.machines.find(({ metadata }) => metadata.name === copy.spec.machineName)
+  if (machine === undefined) return copy
+  // The replacement of a removed machine often has the same name.
+  const isReplacement =
+    Date.parse(machine.metadata.creationTimestamp ?? '') > Date.parse(volume.metadata.creationTimestamp ?? '')
+  return isReplacement && copy.status?.state === 'Missing' && !isDiskAbsent(copy) ? copy : undefined
 }
 
 function findVolumeObstacle(member: Membership, observed: Observed): string | undefined {
@@ -87,7 +103,7 @@ function findVolumeObstacle(member: Membership, observed: Observed): string | un
     const machine = volume && directoryMachine(volume)
     if (!volume || !machine) return `pvc/${name} has no volume that Flotilla has provisioned`
     if (observed.getClaim(name)?.metadata.deletionTimestamp) return `pvc/${name} is being deleted`
-    if (hasMachine(machine, observed)) return `pvc/${name} of the same member has data on ${machine}`
+    if (!isGone(volume, observed)) return `pvc/${name} of the same member has data on ${machine}`
     if (restoredRevision(volume) !== undefined) return "its volume's record comes from a restored backup of the server"
   }
   return undefined
@@ -103,7 +119,9 @@ function findAwaited(member: Membership, survivors: readonly OtherMember[], obse
   const unhealthy = survivors.find(({ isHealthy, ordinal }) => !isHealthy || !hasData({ ...member, ordinal }, observed))
   if (unhealthy) return `${unhealthy.name} to be healthy`
   // The pod is deleted when the lease expires. By then, a machine that failed at the same time is known to be lost.
-  const oldPod = observed.listClaimPods(memberClaimName(member)).find(({ spec }) => spec.nodeName)
+  const oldPod = observed
+    .listClaimPods(memberClaimName(member))
+    .find(({ spec }) => spec.nodeName && !hasMachine(spec.nodeName, observed))
   return oldPod && `pod ${oldPod.metadata.name} to be deleted from ${oldPod.spec.nodeName}`
 }
 

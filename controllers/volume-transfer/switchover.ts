@@ -101,7 +101,7 @@ export function reportSwitched(transfer: Transfer, observed: Observed): Step {
   else if (kept && isLost(kept, observed))
     parts.push(`it replaces persistentvolume/${sourceVolume}, whose data is unavailable`)
   else if (hasReplacedData) parts.push(`the replaced data is kept in persistentvolume/${sourceVolume}`)
-  const unfenced = findUnfencedCopy(transfer, observed.listCopies())
+  const unfenced = findUnfencedCopy(transfer, observed.listCopies(), observed.getClaimScope().workloads)
   if (unfenced) parts.push(describeSecondWriter(unfenced))
   if (observed.getClaim(transfer.spec.claimName) === undefined) parts.push('the claim was deleted meanwhile')
   return report(transfer, { phase: 'Succeeded', message: parts.join('; '), hasReplacedData })

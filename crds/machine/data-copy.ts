@@ -95,6 +95,7 @@ const Status = z.strictObject({
   replacedBy: text('VolumeTransfer that has replaced the copy.'),
   lastUsedTime: text('When the copy stopped being current.'),
   unreachableTime: text('When its machine stopped reporting, by its own clock. Stays set if the copy is replaced.'),
+  hasSurvivor: flag('Whether another replica kept running after unreachableTime.'),
   rebuildMessage: text('What the rebuild of a replica whose machine was removed is waiting for.'),
   keepUntil: text('When the copy expires. If unset, it is kept until it is discarded.'),
   newerThanBackup: text('Time of a restored backup that lacks the last writes to this copy.'),

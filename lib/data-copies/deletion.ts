@@ -1,14 +1,5 @@
 /** Decides whether a copy of data may be deleted. Admission, the controller and the clients all use it. Pure. */
-import {
-  type Copy,
-  findCurrent,
-  hasLateWrites,
-  isAvailable,
-  isDisowned,
-  isKept,
-  isRolledBack,
-  wasReplacedUnreachable,
-} from './copies.ts'
+import { type Copy, findCurrent, hasLateWrites, isAvailable, isDisowned, isKept, isRolledBack } from './copies.ts'
 
 /**
  * - `Expiry`: the copy's time is up.
@@ -75,9 +66,6 @@ function findUniqueData(copy: Copy, current: Copy, request: DeletionRequest): st
   const { reason, newerThanBackup, precedesLoss, lineage } = copy.status ?? {}
   if (reason !== 'Moved' && reason !== 'Replaced') return 'no other copy has its data'
   if (hasLateWrites(copy)) return 'it was written to while unreachable, and no other copy has those writes'
-  // The request can be as old as the transfer, and so precede the writes.
-  if (request === 'Transfer' && wasReplacedUnreachable(copy) && copy.status?.state === 'Unreachable')
-    return `it may still be written to, because ${copy.spec.machineName} is not ready`
   // The transfer identifies exactly one copy, and the user has requested that transfer to replace it.
   if (reason === 'Replaced' && request === 'Transfer') return undefined
   if (reason === 'Moved' && lineage !== undefined && lineage.id === current.status?.lineage?.id) return undefined

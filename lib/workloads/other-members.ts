@@ -19,11 +19,15 @@ export interface OtherMember {
 }
 
 /** Empty for the claim of a member that was scaled away. */
-export function listOtherMembers({ set, ordinal: own }: Membership, lookups: MemberLookups): OtherMember[] {
+export function listOtherOrdinals({ set, ordinal: own }: Membership): number[] {
   const { replicas = 1, ordinals } = set.spec as StatefulSet['spec']
   const all = Array.from({ length: replicas }, (_, index) => (ordinals?.start ?? 0) + index)
-  const others = all.includes(own) ? all.filter((ordinal) => ordinal !== own) : []
-  return others.map((ordinal) => {
+  return all.includes(own) ? all.filter((ordinal) => ordinal !== own) : []
+}
+
+export function listOtherMembers(member: Membership, lookups: MemberLookups): OtherMember[] {
+  const { set } = member
+  return listOtherOrdinals(member).map((ordinal) => {
     const name = memberPodName({ set, ordinal })
     const pod = lookups.findPod(set.metadata.namespace ?? '', name)
     const machine = lookups.findMachine(pod?.spec.nodeName ?? '')

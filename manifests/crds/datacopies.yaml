@@ -240,6 +240,9 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 4096
+                hasSurvivor:
+                  description: Whether another replica kept running after unreachableTime.
+                  type: boolean
                 rebuildMessage:
                   description: What the rebuild of a replica whose machine was removed is waiting for.
                   type: string

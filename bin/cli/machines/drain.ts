@@ -20,7 +20,7 @@ import { checkDeletedClaims } from './deleted-claims.ts'
 import { trackUnits, warnOfUnavailableUnits } from './drain-progress.ts'
 import { trackReplacements } from './drain-replacements.ts'
 import { followDrain } from './follow-drain.ts'
-import { readMovableData, reportLocalData } from './local-data.ts'
+import { readLocalData, readMovableData, reportLocalData } from './local-data.ts'
 import { changeSpec, requestDrain } from './request-drain.ts'
 import { chooseMember, removeMember, reportMember, retryWhileSettling } from './server-removal.ts'
 
@@ -105,7 +105,7 @@ async function requestAndFollow(session: Session, name: string, options: Options
     out.note(`warning: ${name} is being removed; to cancel that: flotilla uncordon ${name}`)
   await print(`machine/${name} cordoned, ${units.result().left.length} units on it`)
 
-  const { outcome, message } = await followDrain(session, {
+  const { outcome, message, leavesReplicas } = await followDrain(session, {
     machine,
     units,
     awaitReplacements,
@@ -116,8 +116,10 @@ async function requestAndFollow(session: Session, name: string, options: Options
     throw error
   })
   const drained = outcome === 'done'
-  if (isJson)
-    await out.line(JSON.stringify({ machine: name, drained, message, ...units.result(), ...localData }, null, 4))
+  if (isJson) {
+    const staying = leavesReplicas ? await readLocalData(session, name) : localData
+    await out.line(JSON.stringify({ machine: name, drained, message, ...units.result(), ...staying }, null, 4))
+  }
   if (outcome === 'failed') {
     out.note(printable(`error: ${message}`))
     out.note(`${name} stays cordoned; repeat the command, or run: flotilla uncordon ${name}`)

@@ -30,6 +30,8 @@ interface DrainState {
   readonly line?: string | undefined
   /** Printed after the line, when it changes. */
   readonly detail?: string | undefined
+  /** Set if claims that were to move have stayed. */
+  readonly leavesReplicas?: true
 }
 
 const POLL_INTERVAL_MS = 200
@@ -123,6 +125,7 @@ function readRequestState(machine: Readonly<Machine>, isStopping: boolean): Drai
       return { outcome: 'removing', message, line: drain?.line, detail: canTakeLong ? message : undefined }
     }
     case 'Succeeded':
+      if (status.remaining?.length) return { ...drain, outcome: 'done', message, detail: message, leavesReplicas: true }
       return { message, ...drain, outcome: 'done' }
     case 'Failed':
       return { outcome: 'failed', message }

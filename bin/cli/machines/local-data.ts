@@ -66,7 +66,7 @@ function describeLocalData({ volumes = [], unitState = [], keptCopies = [] }: Lo
   ]
 }
 
-async function readLocalData(session: Session, machine: string, moving?: MovableData): Promise<LocalData> {
+export async function readLocalData(session: Session, machine: string, moving?: MovableData): Promise<LocalData> {
   const omit = warnIfForbidden(session, `not all data on ${machine} is listed`)
   const allCopies = await listCopies(session, undefined).catch(omit)
   const allUnits = await list<Unit>(session, UNITS).catch(omit)

@@ -111,6 +111,8 @@ async function observe(
     getClaim: (namespace, claim) => claims.get(`${namespace}/${claim}`),
     getVolume: (volume) => volumes.get(volume),
     listVolumesOn: (host) => volumes.inGroup(directoryMachine, host),
+    listSets: () => options.statefulSets.list(),
+    listMachines: () => machines.list(),
     now: new Date(),
   }
 }

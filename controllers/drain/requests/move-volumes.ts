@@ -13,11 +13,13 @@ import {
 import { REBOOT_LOCK_ANNOTATION } from '../../update/reboot-lock.ts'
 import { listRemaining } from './applications.ts'
 import { checkFailovers } from './kept-data.ts'
+import { listStayingReplicas } from './staying-replicas.ts'
 import { fail, type Incomplete, type Observed } from './steps.ts'
 
 export function moveVolumes(request: DrainRequest, observed: Observed): Incomplete | undefined {
   if (!request.moveVolumes) return undefined
-  const remaining = listRemaining(request, observed)
+  const staying = listStayingReplicas(request, observed)
+  const remaining = listRemaining(request, observed).filter((volume) => !staying.includes(volume))
   const move = requestStatus(observed.machine)?.move
   const current = move && followMove(move, observed)
   if (current?.phase === 'Failed') return current

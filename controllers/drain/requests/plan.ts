@@ -14,6 +14,7 @@ import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { checkQuorum, isLostServer, removeMember, removeUnreachableMember } from './etcd-member.ts'
 import { checkKeptData } from './kept-data.ts'
 import { moveVolumes } from './move-volumes.ts'
+import { listStayingReplicas } from './staying-replicas.ts'
 import { type Action, fail, type Incomplete, type Observed, type Step } from './steps.ts'
 
 const STEPS: readonly Step[] = [
@@ -52,7 +53,10 @@ function evaluateSteps(request: DrainRequest, observed: Observed): Incomplete {
     const incomplete = step(request, observed)
     if (incomplete) return incomplete
   }
-  return { phase: 'Succeeded', message: 'its volumes have moved, and it is drained' }
+  const remaining = listStayingReplicas(request, observed)
+  if (remaining.length === 0) return { phase: 'Succeeded', message: 'its volumes have moved, and it is drained' }
+  const message = `the data of ${remaining.join(', ')} stays on ${observed.machine.metadata.name}, because every other available machine has a replica of it`
+  return { phase: 'Succeeded', message, remaining }
 }
 
 /** A removal must neither interrupt a move from the machine, nor strand data that the user was not warned about. */

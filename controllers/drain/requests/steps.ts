@@ -1,6 +1,7 @@
 /** The input and output of the steps of a drain request. */
 import type { LoadedImage } from '../../../crds/image/loaded-image.ts'
 import type { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
+import type { ClaimOwner } from '../../../crds/kubernetes/replicated-claims.ts'
 import type { DrainRequest, DrainStatus } from '../../../crds/machine/drain-fields.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
@@ -38,6 +39,8 @@ export interface Observed {
   readonly getClaim: (namespace: string, name: string) => Readonly<PersistentVolumeClaim> | undefined
   readonly getVolume: (name: string) => Readonly<PersistentVolume> | undefined
   readonly listVolumesOn: (machine: string) => readonly Readonly<PersistentVolume>[]
+  readonly listSets: () => readonly ClaimOwner[]
+  readonly listMachines: () => readonly Readonly<Machine>[]
   readonly now: Date
 }
 

@@ -4,6 +4,7 @@ import type { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/kube
 import { declaresReplicas } from '../../../crds/kubernetes/replicated-claims.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Draft } from '../../../lib/client/client.ts'
+import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
 import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
 
@@ -54,7 +55,13 @@ export function newPod(set: Set, { ordinal, revision }: Replica, template: PodTe
 function withMembersApart({ spec }: Set, affinity: Pod['spec']['affinity']): Pod['spec']['affinity'] {
   const podAffinityTerm = { topologyKey: 'kubernetes.io/hostname', labelSelector: spec.selector }
   const own = affinity?.podAntiAffinity
-  const preferred = [...(own?.preferredDuringSchedulingIgnoredDuringExecution ?? []), { weight: 100, podAffinityTerm }]
+  const ownPreferred = own?.preferredDuringSchedulingIgnoredDuringExecution ?? []
+  const ownTerms = [
+    ...(own?.requiredDuringSchedulingIgnoredDuringExecution ?? []),
+    ...ownPreferred.map((each) => each.podAffinityTerm),
+  ]
+  if (ownTerms.some((term) => sameJson(term, podAffinityTerm))) return affinity
+  const preferred = [...ownPreferred, { weight: 100, podAffinityTerm }]
   return { ...affinity, podAntiAffinity: { ...own, preferredDuringSchedulingIgnoredDuringExecution: preferred } }
 }
 

@@ -7,6 +7,7 @@ import {
   Machine,
   PersistentVolume,
   PersistentVolumeClaim,
+  StatefulSet,
   Unit,
   VolumeTransfer,
 } from '../../../../crds/index.ts'
@@ -46,6 +47,7 @@ function planOwner(fleet: Simulation, owner: BackupSource) {
     unit: fleet.get(Unit, owner.name),
     claim: fleet.get(PersistentVolumeClaim, owner.name),
     volumes: fleet.list(PersistentVolume).filter(({ spec }) => spec.claimRef?.name === owner.name),
+    listSets: () => fleet.list(StatefulSet),
     pods: [],
     now: new Date(fleet.nowMs),
   })

@@ -78,6 +78,8 @@ function describePlan(state: State): string {
     getClaim: () => undefined,
     getVolume: () => undefined,
     listVolumesOn: () => [],
+    listSets: () => [],
+    listMachines: () => [],
     now: new Date(3_600_000),
   })
   return action?.do === 'report' ? `${action.progress.phase}: ${action.progress.message}` : (action?.do ?? 'nothing')

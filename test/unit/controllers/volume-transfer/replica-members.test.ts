@@ -1,12 +1,14 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { plan as planDrain } from '../../../../controllers/drain/requests/plan.ts'
 import { plan as schedule } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { planRebuild, type Rebuild } from '../../../../controllers/volume-transfer/rebuild.ts'
 import { newPod } from '../../../../controllers/workloads/stateful-set/pod.ts'
 import { DataCopy, Machine, PersistentVolume, Pod, StatefulSet } from '../../../../crds/index.ts'
 import { CLAIMS_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
-import { RESTORED_FROM } from '../../../../crds/machine/volume-directories.ts'
+import { withDrain } from '../../../../crds/machine/drain.ts'
+import { directoryMachine, RESTORED_FROM } from '../../../../crds/machine/volume-directories.ts'
 import { isDiverged } from '../../../../lib/data-copies/copies.ts'
 import { describeMachineData } from '../../../../lib/data-copies/on-machine.ts'
 import { buildPodSpec, DAY_MS, Simulation } from './simulation.ts'
@@ -111,6 +113,75 @@ test('the members of removed machines are rebuilt one at a time, apart, and keep
   assert.is(fleet.get(PersistentVolume, 'old-data-db-0')?.spec.persistentVolumeReclaimPolicy, 'Retain')
 })
 
+test('a member with a recorded survivor is rebuilt after a rolling reboot', async () => {
+  const fleet = await start(3)
+  await removeMachineOf(fleet, 0)
+  fleet.put(DataCopy, 'old-data-db-0', { status: { hasSurvivor: true } })
+  await fleet.advance(DAY_MS)
+  for (const ordinal of [1, 2]) startPod(fleet, ordinal, `m${ordinal + 1}`)
+  fleet.setReady('m4', true)
+  assert.ok(planFor(fleet, 0)?.create)
+})
+
+test('a member is rebuilt on an empty machine that has the name of the removed one', async () => {
+  const fleet = await start(3)
+  const report = async (state: string): Promise<void> => {
+    fleet.put(DataCopy, 'old-data-db-0', { status: { report: { state } } })
+    await fleet.run()
+  }
+  await report('Missing')
+  assert.is(planFor(fleet, 0), undefined)
+  await removeMachineOf(fleet, 0)
+  fleet.setReady('m1', true)
+  startPod(fleet, 0, 'm1')
+  await report('Present')
+  assert.is(planFor(fleet, 0), undefined)
+  await report('Missing')
+  const { phase, machineName } = await fleet.transfer('rebuild', planFor(fleet, 0)?.create?.spec ?? {})
+  assert.equal([phase, machineName], ['Succeeded', 'm1'])
+})
+
+test('the reset of an unreachable member has a second writer only without the annotation', async () => {
+  for (const isShard of [true, false]) {
+    const fleet = await start(2)
+    if (isShard) fleet.put(StatefulSet, 'db', UNDECLARED)
+    fleet.setReady('m1', false)
+    await fleet.run()
+    const { message = '' } = await fleet.transfer('reset', { claimName: 'data-db-0', empty: true })
+    fleet.put(DataCopy, 'old-data-db-0', { status: { report: { lateWriteTime: new Date(fleet.nowMs).toISOString() } } })
+    assert.equal([message.includes('may still be written'), isDiverged(firstCopy(fleet))], [isShard, isShard])
+  }
+})
+
+test('a drain leaves and names a member that has no free machine, and a removal does not', async () => {
+  const fleet = await start(3)
+  const describeDrain = (remove = false): string => {
+    const machine = fleet.put(Machine, 'm1', {
+      spec: { unschedulable: true, taints: withDrain({}), drain: { id: 'a', moveVolumes: true, remove } },
+      status: { conditions: ['Ready', 'Drained'].map((type) => ({ type, status: 'True' })) },
+    }) as Machine
+    const observed = fleet.observe()
+    const action = planDrain({
+      ...observed,
+      machine,
+      others: [],
+      copies: [],
+      residentUnits: [],
+      getClaim: (_, name) => observed.getClaim(name),
+      listVolumesOn: (name) => fleet.list(PersistentVolume).filter((volume) => directoryMachine(volume) === name),
+      listSets: () => fleet.list(StatefulSet),
+      listMachines: () => observed.machines,
+    })
+    return action?.do === 'report' ? action.progress.message : ''
+  }
+  assert.match(describeDrain(), 'pvc/shop/data-db-0 stays on m1')
+  assert.is(describeDrain(true), 'moving pvc/shop/data-db-0')
+  fleet.addClaim('files')
+  assert.is(describeDrain(), 'moving pvc/shop/files')
+  fleet.setReady('m4', true)
+  assert.is(describeDrain(), 'moving pvc/shop/data-db-0')
+})
+
 const RESTORED = { metadata: { annotations: { [RESTORED_FROM]: '1@then' } } }
 const OBSTACLES: Record<string, [(fleet: Simulation) => unknown, RegExp]> = {
   'without the annotation': [(fleet) => fleet.put(StatefulSet, 'db', UNDECLARED), /^$/],
@@ -154,7 +225,7 @@ test('a restore names the second writer, and keeps its late writes until they ar
   fleet.setReady('m1', false)
   await fleet.run()
   const claimName = 'data-db-0'
-  const { message = '' } = await fleet.transfer('restore', { claimName, backupName: claimName, discardReplaced: true })
+  const { message = '' } = await fleet.transfer('restore', { claimName, backupName: claimName })
   assert.match(message, /may still be written to .* m1/)
   fleet.setReady('m1', true)
   await fleet.advance(60_000)
