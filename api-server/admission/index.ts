@@ -8,6 +8,7 @@ import { retentionWarnings } from './backup-retention.ts'
 import { scheduleWarnings } from './backup-schedule.ts'
 import { caRotationAdmission } from './ca-rotation.ts'
 import { discardAdmission } from './discards.ts'
+import { dnsKeyProtection } from './dns-keys.ts'
 import { configurationChecks } from './dynamic/check-configuration.ts'
 import type { PluginContext } from './dynamic/context.ts'
 import { INACTIVE_INGRESSES_MIGRATION, ingressAdmission } from './ingress-class.ts'
@@ -70,6 +71,7 @@ export async function startAdmission(
     unitRestartAdmission(registry),
     ingressClassWarnings(registry),
     ingressExclusionWarnings(registry),
+    dnsKeyProtection(registry),
     SINGLE_WRITER_ADMISSION,
     wireguardAdmission(registry),
     retentionWarnings(context),

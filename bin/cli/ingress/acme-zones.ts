@@ -1,18 +1,16 @@
 /** `flotilla acme zone`: edits the zones for DNS-01. */
 import { domainToASCII } from 'node:url'
-import type { DNSName } from '../../../crds/dns/dns-name.ts'
 import { checkSubdomain } from '../../../crds/kubernetes/shared/names.ts'
-import { CREDENTIALS, parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
+import { parseToken, parseTsigKey } from '../../../lib/acme/credentials.ts'
 import { parseServer, readZones, type Zone } from '../../../lib/acme/zones.ts'
-import { DNS_NAMES, INGRESS_CLASSES } from '../../../lib/client/resources.ts'
+import { INGRESS_CLASSES } from '../../../lib/client/resources.ts'
 import { ACME_DIRECTORY, ACME_ZONES } from '../../../lib/ingress/acme.ts'
 import { CLASS_NAME, type IngressClass } from '../../../lib/ingress/class.ts'
-import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
 import { tablePrinter } from '../terminal/table.ts'
 import { annotate, readKeyFile, requireCredentialPermissions, storeCredential } from './acme.ts'
-import { findObject, listAll } from './objects.ts'
+import { findObject } from './objects.ts'
 
 export interface ZoneOptions {
   readonly namespaces?: string[]
@@ -42,7 +40,6 @@ export async function setZone(session: Session, written: string, options: ZoneOp
   const key = keyFile && (await readKeyFile(session, keyFile, provider === 'rfc2136' ? parseTsigKey : parseToken))
   const changesKey = Boolean(key) || provider === 'delegated'
   if (changesKey) await requireCredentialPermissions(session)
-  if (provider !== old?.provider && old !== undefined) await requireUnusedKey(session, name)
   const version = changesKey ? await storeCredential(session, name, key) : {}
   const zones = [...others, { name, namespaces, provider, server, ...(nameservers.length > 0 && { nameservers }) }]
   await annotate(session, { ...version, [ACME_ZONES]: JSON.stringify(zones) }, metadata.resourceVersion)
@@ -55,9 +52,9 @@ export async function removeZone(session: Session, written: string): Promise<voi
   if (old === undefined)
     throw new Error(`the zone ${name} is not configured; run "flotilla acme zone list" to list them`)
   await requireCredentialPermissions(session)
-  await requireUnusedKey(session, name)
-  await annotate(session, { [ACME_ZONES]: others.length > 0 ? JSON.stringify(others) : null }, metadata.resourceVersion)
+  // First, because the server refuses this while a DNSName uses the key.
   await storeCredential(session, name, undefined)
+  await annotate(session, { [ACME_ZONES]: others.length > 0 ? JSON.stringify(others) : null }, metadata.resourceVersion)
   await session.out.line(`Removed the zone ${name}. Its hosts are validated with HTTP-01, which excludes wildcards.`)
 }
 
@@ -72,16 +69,6 @@ export async function listZones(session: Session, { output }: OutputOptions): Pr
     cells: [name, provider, server, namespaces.join(',')],
   }))
   await out.write(tablePrinter(columns, { paint: out.paint }).print(rows))
-}
-
-/** The A records of a name may be maintained with the zone's key. */
-async function requireUnusedKey(session: Session, zone: string): Promise<void> {
-  if (!(await hasFeature(session, 'DNSNames'))) return
-  const names = await listAll<DNSName>(session, DNS_NAMES)
-  const user = names.find(({ spec: { secretRef } }) => secretRef.name === CREDENTIALS.name && secretRef.key === zone)
-  if (user === undefined) return
-  const remedy = `first give it a key of its own with "flotilla ingress dns add '${user.metadata.name}' --key-file FILE"`
-  throw new Error(`dnsname/${user.metadata.name} uses the key of the zone ${zone}; ${remedy}`)
 }
 
 async function findZoneEntry(session: Session, written: string) {
