@@ -35,6 +35,8 @@ export interface RestoreResult {
   readonly access: RestoredAccess | undefined
   /** The backup repository, which the restored fleet only reads. */
   readonly repositoryUrl: string | undefined
+  /** The names whose records the restored fleet does not change until it takes them over. */
+  readonly dnsNames: readonly string[]
 }
 
 export async function restoreBackup(request: RestoreRequest, options: RestoreOptions): Promise<RestoreResult> {
@@ -60,7 +62,8 @@ export async function restoreBackup(request: RestoreRequest, options: RestoreOpt
       target.run(file, { ...options, transform, verified, onFiles }),
     )
     const access = collector?.summarize(dataDir ? storedFiles : [])
-    return { revision, keys, hadPki, isCaReplaced, access, repositoryUrl: safeguards?.repositoryUrl }
+    const dnsNames = [...(safeguards?.dnsNames ?? [])]
+    return { revision, keys, hadPki, isCaReplaced, access, dnsNames, repositoryUrl: safeguards?.repositoryUrl }
   } catch (error) {
     // A new CA would conflict with the keys of the next backup.
     if (dataDir && !hadPki && storedFiles.length === 0) rmSync(join(dataDir, 'pki'), { recursive: true, force: true })

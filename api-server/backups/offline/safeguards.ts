@@ -34,6 +34,8 @@ const INTERRUPTED = 'the server was restored from a backup in which this was unf
 export class Safeguards {
   /** The repository that the fleet only reads, once it has passed `apply`. */
   repositoryUrl: string | undefined
+  /** The DNSNames that have passed `apply`, and must be taken over. */
+  readonly dnsNames = new Set<string>()
   readonly #backup: Backup
   readonly #download: DownloadedBackup | undefined
   readonly #time: string
@@ -73,6 +75,7 @@ export class Safeguards {
 
   /** The original fleet may still serve the name, so this one has to take it over explicitly. */
   readonly #disownName = (name: DNSName): void => {
+    this.dnsNames.add(name.metadata.name)
     name.spec.takeOverFrom = undefined
     name.status = { otherOwnerID: name.status?.ownerID ?? 'unknown' }
   }

@@ -74,7 +74,7 @@ async function restoreFile(
   const request = { file, verified, download, target, dataDir, onNotice: note }
   const onProgress = createProgressReporter(note)
   const result = await restoreBackup(request, { ...options, onProgress })
-  const { revision, keys, access, repositoryUrl } = result
+  const { revision, keys, access, repositoryUrl, dnsNames } = result
   const pki = storedFiles.length > 0 && dataDir !== undefined
   const summary = { into: target.into, revision: String(revision), keys, encrypted: isEncrypted, pki, access }
   await print(flags.output === 'json' ? JSON.stringify(summary) : formatRestoreSummary(summary, flags, result))
@@ -82,6 +82,12 @@ async function restoreFile(
     note(
       `backups are read-only: this fleet can restore from ${repositoryUrl}, but writes nothing there\n` +
         'once it has replaced the original fleet and has its volumes, run "flotilla backups enable"',
+    )
+  const quotedNames = dnsNames.map((name) => `'${name}'`).join(' ')
+  if (dnsNames.length > 0)
+    note(
+      'DNS records are not maintained: they keep the addresses of the original fleet\n' +
+        `once this fleet has replaced it, run "flotilla ingress dns add ${quotedNames} --take-over"`,
     )
 }
 

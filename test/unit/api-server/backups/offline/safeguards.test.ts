@@ -8,8 +8,9 @@ import type { Kind } from '../../../../../crds/kind/kind.ts'
 
 const test = suite('safeguards of a restore')
 
-function restore(kind: Kind, object: object) {
-  const safeguards = new Safeguards({ revision: 7n, storedFiles: [] }, undefined, new Date(0))
+const createSafeguards = () => new Safeguards({ revision: 7n, storedFiles: [] }, undefined, new Date(0))
+
+function restore(kind: Kind, object: object, safeguards = createSafeguards()) {
   const value = Buffer.from(JSON.stringify(object))
   const item = safeguards.apply({ key: storeKey(kind, undefined, 'default'), value, created: 1n, modified: 1n })
   return JSON.parse(item.value.toString())
@@ -20,8 +21,15 @@ test('the repository becomes read-only', () => {
 })
 
 test('a DNS name belongs to the original fleet, and an earlier takeover is not repeated', () => {
-  const name = { spec: { takeOverFrom: 'earlier' }, status: { ownerID: 'original', addresses: ['203.0.113.1'] } }
-  assert.equal(restore(DNSName, name), { spec: {}, status: { otherOwnerID: 'original' } })
+  const metadata = { name: 'shop.test' }
+  const name = {
+    metadata,
+    spec: { takeOverFrom: 'earlier' },
+    status: { ownerID: 'original', addresses: ['203.0.113.1'] },
+  }
+  const safeguards = createSafeguards()
+  assert.equal(restore(DNSName, name, safeguards), { metadata, spec: {}, status: { otherOwnerID: 'original' } })
+  assert.equal([...safeguards.dnsNames], ['shop.test'])
 })
 
 test('unfinished work is canceled, except a transfer that is already switching', () => {
