@@ -80,9 +80,9 @@ export function createDnsNames(options: DnsNamesOptions): Runnable {
   return group('dns-names', [stabilityTracker, controller, trigger])
 }
 
-type Deps = SyncDeps & Pick<DnsNamesOptions, 'dnsNames'>
+type Deps = SyncDeps & { readonly dnsNames: Pick<Informer<DNSName>, 'get' | 'list'> }
 
-function createReconcile(deps: Deps): Reconcile {
+export function createReconcile(deps: Deps): Reconcile {
   const { client, dnsNames, clock, observeFleet } = deps
   const attempts = new Map<string, Attempt>()
   return async ({ name: host }, { signal }) => {

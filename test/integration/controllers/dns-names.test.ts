@@ -59,6 +59,10 @@ test('foreign records refuse a name; later ones stay, while drift is repaired an
     await fleet.awaitStatus(`${label}.${ZONE}`, 'ForeignRecords', [])
   }
   assert.is(await knot.serial(ZONE), serial)
+  await wait('the problem in status', async () => {
+    const { stdout } = await runCommand(['status'], { kubeconfig: fleet.kubeconfig })
+    return stdout.includes(FOREIGN)
+  })
 
   await fleet.add(WWW)
   await fleet.awaitStatus(WWW, 'Published', [1, 2])
