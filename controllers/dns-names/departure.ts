@@ -1,6 +1,7 @@
 /** Decides whether a reboot or a removal must wait, because clients may still resolve a name to the machine. Pure. */
 import { type DNSName, MAX_TTL_SECONDS } from '../../crds/dns/dns-name.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { formatTime } from '../../lib/time/format.ts'
 import { listUsableProxies, readProxyState } from './addresses.ts'
@@ -8,6 +9,8 @@ import { listUsableProxies, readProxyState } from './addresses.ts'
 /** A provider that has been failing for this long no longer delays anything. */
 const PROVIDER_GRACE_MS = 120_000
 const RECHECK_MS = 5_000
+/** The end of a maintenance window that is reserved for starting the reboot. */
+const REBOOT_MARGIN_MS = 60_000
 
 export interface DnsState {
   readonly names: readonly Readonly<DNSName>[]
@@ -28,9 +31,17 @@ export function findDnsWait(machine: Readonly<Machine>, state: DnsState): DnsWai
   // The list may come from a cache in which the machine is not leaving yet.
   const machines = state.machines.map((each) => (each.metadata.name === machine.metadata.name ? machine : each))
   return state.names
-    .filter(({ metadata }) => !metadata.deletionTimestamp)
+    .filter(({ metadata, spec }) => !metadata.deletionTimestamp && !spec.dryRun)
     .map((name) => awaitWithdrawal(name, address, { ...state, machines }) ?? awaitExpiry(name, address, state.now))
     .find((wait) => wait !== undefined)
+}
+
+/** When a reboot stops waiting, if the maintenance window is too short for the TTL. Otherwise it would never start. */
+export function findDnsCutoff(window: WindowState, names: DnsState['names']): Date | undefined {
+  if (names.length === 0 || !window.isOpen || !window.openedAt || !window.closesAt) return undefined
+  const lengthMs = window.closesAt.getTime() - window.openedAt.getTime()
+  const isLongEnough = names.every(({ spec }) => spec.ttlSeconds * 1_000 + REBOOT_MARGIN_MS < lengthMs)
+  return isLongEnough ? undefined : new Date(window.closesAt.getTime() - Math.min(REBOOT_MARGIN_MS, lengthMs / 2))
 }
 
 function awaitWithdrawal(name: Readonly<DNSName>, address: string, { machines, now }: DnsState): DnsWait | undefined {

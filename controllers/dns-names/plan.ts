@@ -29,6 +29,17 @@ export interface Plan extends Outcome {
 const MAX_NAMED = 5
 
 export function plan(observed: Observed): Plan {
+  const { metadata, spec, status } = observed.name
+  const planned = planRecords(observed)
+  if (!spec.dryRun) return planned
+  // A takeover that is only checked leaves the name with its owner.
+  const unchanged = { ...planned, update: undefined, otherOwnerID: planned.otherOwnerID ?? status?.otherOwnerID }
+  if (planned.reason !== 'Published') return unchanged
+  const message = `the name was only checked; to maintain it, run "flotilla ingress dns add '${metadata.name}'"`
+  return { ...unchanged, reason: 'DryRun', message }
+}
+
+function planRecords(observed: Observed): Plan {
   const { name, ownerID, records, fleet } = observed
   const otherOwnerID = findOtherOwner(observed)
   if (otherOwnerID !== undefined) {

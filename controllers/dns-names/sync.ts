@@ -48,7 +48,7 @@ export async function syncName(deps: SyncDeps, stored: DNSName, signal: AbortSig
   const status = buildStatus(name, outcome, observeFleet(), clock.now())
   if (!sameJson(status, name.status)) {
     await client.update(DNSName, { ...name, status }, { subresource: 'status', signal })
-    const type = outcome.reason === 'Published' ? 'Normal' : 'Warning'
+    const type = outcome.reason === 'Published' || outcome.reason === 'DryRun' ? 'Normal' : 'Warning'
     deps.events.record(name, { type, reason: outcome.reason, message: outcome.message })
   }
   return failure
@@ -69,7 +69,7 @@ async function converge(provider: Provider, name: DNSName, ownerID: string, obse
   const { metadata, status } = name
   const hasFailed = findCondition(status?.conditions, 'Ready')?.reason === 'ProviderFailed'
   // A key that cannot write must be noticed before a machine fails.
-  if (hasFailed || status?.observedGeneration !== metadata.generation) await provider.checkAccess(metadata.name)
+  if (hasFailed || status?.observedGeneration !== metadata.generation) await checkAccess(provider, metadata.name)
   let records = await readRecords(provider, metadata.name)
   const fleet = observe()
   for (let updates = 0; ; updates++) {
@@ -80,6 +80,12 @@ async function converge(provider: Provider, name: DNSName, ownerID: string, obse
     await provider.update(update)
     records = await readRecords(provider, metadata.name)
   }
+}
+
+async function checkAccess(provider: Provider, host: string): Promise<void> {
+  await provider.checkAccess(host)
+  // A TSIG key may be limited to some names and types. Removing a marker that does not exist changes nothing.
+  await provider.update({ remove: markerRecords(host, [randomUUID()], []) })
 }
 
 /** Removes the fleet's TXT records and keeps the A records. A failing provider does not block the deletion. */

@@ -4,10 +4,11 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { DNSName } from '../../crds/dns/dns-name.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import type { WindowState } from '../../crds/update-policy/reboot-windows.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { serversOf } from '../../lib/update/reboot-limiter.ts'
 import { assignMachines } from '../../lib/update/reboot-membership.ts'
-import { findDnsWait } from '../dns-names/departure.ts'
+import { findDnsCutoff, findDnsWait } from '../dns-names/departure.ts'
 import type { ListPods } from './drained-pods.ts'
 import { buildCleanupChange, type Change } from './machine-change.ts'
 import { CLOCK_SKEW_MS, POSTPONED_ANNOTATION, REBOOT_LOCK_ANNOTATION } from './reboot-lock.ts'
@@ -60,13 +61,19 @@ export function plan({
   const shares = assignMachines(policies, machines)
   const servers = serversOf(policies, machines, addresses)
   const dns = { names: dnsNames, machines, now }
-  const awaitsDns = (machine: Readonly<Machine>): boolean => findDnsWait(machine, dns) !== undefined
-  const dnsRechecks = machines.flatMap((machine) => findDnsWait(machine, dns)?.recheckAt ?? [])
+  const awaitsDns = (machine: Readonly<Machine>, window: WindowState): boolean => {
+    const cutoff = findDnsCutoff(window, dnsNames)
+    return (cutoff === undefined || now < cutoff) && findDnsWait(machine, dns) !== undefined
+  }
   const fleet = { machines, servers, listPods, awaitsDns, isUpgrading, now }
   const rollouts = policies.flatMap((policy) => {
     const membership = shares.get(policy.metadata.name)
     return membership ? planRollout(policy, membership, fleet) : []
   })
+  const dnsRechecks = [
+    ...machines.flatMap((machine) => findDnsWait(machine, dns)?.recheckAt ?? []),
+    ...rollouts.flatMap(({ limits }) => findDnsCutoff(limits.windowState, dnsNames) ?? []),
+  ]
   const owned = new Set([...shares.values()].flatMap((share) => share.machines))
   return {
     reports: rollouts.flatMap((rollout) => {

@@ -41,8 +41,8 @@ export interface RebootLockRules {
   readonly forceOnDrainTimeout: boolean
   /** Empty if the health gates ignore workloads. */
   readonly listPods: ListPods
-  /** Whether clients may still resolve a DNSName to the machine. */
-  readonly awaitsDns: (machine: Readonly<Machine>) => boolean
+  /** Whether the reboot must wait, because clients may still resolve a DNSName to the machine. */
+  readonly awaitsDns: (machine: Readonly<Machine>, window: WindowState) => boolean
 }
 
 export type Verdict =
@@ -114,7 +114,7 @@ function evaluateDrain(machine: Readonly<Machine>, rules: RebootLockRules): Verd
     const why = `the drain timed out${drained ? `: ${drained.message}` : ''}`
     return isLate ? { is: 'withdrawn', why, isRetryFutile: true } : { is: 'leaving' }
   }
-  if (rules.awaitsDns(machine)) return { is: 'leaving' }
+  if (rules.awaitsDns(machine, windowState)) return { is: 'leaving' }
   const closesMs = (windowState.isOpen ? windowState.closesAt?.getTime() : undefined) ?? Number.POSITIVE_INFINITY
   return { is: 'allowed', until: new Date(Math.min(now.getTime() + REBOOT_DEADLINE_MS, closesMs)) }
 }

@@ -15,6 +15,7 @@ export const MAX_TTL_SECONDS = 600
 /** The reasons of the Ready condition, which is True only with Published. */
 export type DNSNameReason =
   | 'Published'
+  | 'DryRun'
   | 'ProviderFailed'
   | 'ForeignRecords'
   | 'OwnedByAnotherFleet'
@@ -39,6 +40,7 @@ const Spec = z.strictObject({
     .describe('TTL of the records. A planned reboot waits this long.'),
   private: z.boolean().optional().describe('If true, private addresses are published too.'),
   takeOverFrom: z.string().optional().describe('Set it to status.otherOwnerID to take the name from that fleet.'),
+  dryRun: z.boolean().optional().describe('If true, the key and the records are checked, but no record is changed.'),
   syncRequest: z.string().optional().describe('Set it to a new value to have the key and the records checked at once.'),
 })
 

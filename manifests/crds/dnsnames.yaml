@@ -98,6 +98,9 @@ spec:
                 takeOverFrom:
                   description: Set it to status.otherOwnerID to take the name from that fleet.
                   type: string
+                dryRun:
+                  description: If true, the key and the records are checked, but no record is changed.
+                  type: boolean
                 syncRequest:
                   description: Set it to a new value to have the key and the records checked at once.
                   type: string

@@ -1,9 +1,9 @@
 /**
- * `flotilla ingress dns add`: stores each DNSName, waits for the controller's result, and undoes a change that fails.
+ * `flotilla ingress dns add`: stores each DNSName, waits for the controller's result, and undoes the changes on failure.
  * Only the controller contacts the provider, which the user's workstation may be unable to reach.
  */
 import { randomUUID } from 'node:crypto'
-import { DNSName } from '../../../../crds/dns/dns-name.ts'
+import { DNSName, type DNSNameReason } from '../../../../crds/dns/dns-name.ts'
 import { parseTimeoutMs } from '../../../../crds/kind/duration.ts'
 import { waitFor } from '../../../../lib/async/wait-for.ts'
 import { retryOnConflict } from '../../../../lib/client/conflicts.ts'
@@ -18,7 +18,7 @@ import { permissionFor, requirePermissions } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import { CommandFailure } from '../../terminal/failure.ts'
 import { printable } from '../../terminal/output.ts'
-import { type Change, type NameOptions, prepareChanges } from './changes.ts'
+import { type Change, type NameOptions, prepareChanges, type Spec } from './changes.ts'
 import { deleteKey, deleteOwnedKey, listKeyPermissions, setKeyOwner, storeKey } from './keys.ts'
 import { findName, POLL_MS, parseHostName } from './names.ts'
 import { deleteName } from './remove.ts'
@@ -38,7 +38,7 @@ interface Attempt {
 const CONFLICT_ATTEMPTS = 10
 const UNDO_TIMEOUT_MS = 120_000
 
-/** Stops at the first name that fails. */
+/** No name is claimed until all of them have passed the controller's checks. */
 export async function addNames(session: Session, written: readonly string[], options: AddOptions): Promise<void> {
   const hosts = [...new Set(written.map(parseHostName))]
   const { takeOver = false, timeout, keyFile } = options
@@ -49,52 +49,75 @@ export async function addNames(session: Session, written: readonly string[], opt
     ...(keyFile === undefined ? [] : listKeyPermissions(['get', 'create', 'patch', 'delete'])),
   ])
   const changes = await prepareChanges(session, hosts, options)
-  for (const [index, change] of changes.entries()) {
-    const { host, previous, newKey } = change
-    const result = await publish(session, change, attempt).catch(async (error: unknown) => {
-      const outcome = await undoAndDescribe(session, change, attempt)
-      const skipped = hosts.slice(index + 1).map((other) => `${other} was skipped.`)
-      throw new CommandFailure([printable(`error: ${host}: ${errorMessage(error)}`), outcome, ...skipped])
-    })
-    if (previous && newKey !== undefined) await deleteOwnedKey(session, previous)
-    await session.out.line(printable(`dnsname/${host} ${describeChange(change)}; ${result}`))
+  const unfinished = new Set(changes)
+  const fail = async ({ host }: Change, error: unknown): Promise<never> => {
+    const outcomes = await Promise.all([...unfinished].map((change) => undoAndDescribe(session, change, attempt)))
+    throw new CommandFailure([printable(`error: ${host}: ${errorMessage(error)}`), ...outcomes])
   }
+  const unclaimed = changes.filter((change) => !isClaimed(change))
+  for (const change of [...unclaimed, ...changes.filter(isClaimed)])
+    await check(session, change, attempt).catch((error: unknown) => fail(change, error))
+  for (const change of changes) {
+    const result = await publish(session, change, attempt).catch((error: unknown) => fail(change, error))
+    unfinished.delete(change)
+    await session.out.line(printable(`dnsname/${change.host} ${describeChange(change)}; ${result}`))
+  }
+  for (const { previous, newKey } of changes)
+    if (previous && newKey !== undefined) await deleteOwnedKey(session, previous)
+}
+
+function isClaimed({ previous }: Change): boolean {
+  return (previous?.status?.addresses ?? []).length > 0
 }
 
 function describeChange({ previous, spec }: Change): string {
   if (previous === undefined) return 'created'
   if (previous.status?.otherOwnerID !== undefined) return 'taken over'
-  return sameJson(previous.spec, spec) ? 'unchanged' : 'configured'
+  return !previous.spec.dryRun && sameJson(previous.spec, spec) ? 'unchanged' : 'configured'
+}
+
+/** A claimed name gets its new settings at once, because a dry run would suspend its failover. */
+async function check(session: Session, change: Change, attempt: Attempt): Promise<void> {
+  const { api, signal } = session
+  const { host, previous, newKey } = change
+  const spec = { ...change.spec, syncRequest: attempt.syncRequest, dryRun: isClaimed(change) ? undefined : true }
+  if (newKey !== undefined) await storeKey(session, spec.secretRef, newKey)
+  const stored = previous
+    ? await updateSpec(session, host, () => spec)
+    : await typedClient(api).create(DNSName, { metadata: { name: host }, spec }, { signal })
+  if (newKey !== undefined) await setKeyOwner(session, stored)
+  const { otherOwnerID } = await awaitStatus(session, host, attempt)
+  if (attempt.takeOver && otherOwnerID !== undefined)
+    await updateSpec(session, host, (current) => ({ ...current, takeOverFrom: otherOwnerID }))
+  await awaitSuccess(session, change, attempt, spec.dryRun ? 'DryRun' : 'Published')
 }
 
 /** Resolves with the description of the records that were read back. */
 async function publish(session: Session, change: Change, attempt: Attempt): Promise<string> {
-  const { api, signal } = session
-  const { host, previous, newKey } = change
-  const spec = { ...change.spec, syncRequest: attempt.syncRequest }
-  if (newKey !== undefined) await storeKey(session, spec.secretRef, newKey)
-  const stored = previous
-    ? await replaceSpec(session, host, spec)
-    : await typedClient(api).create(DNSName, { metadata: { name: host }, spec }, { signal })
-  if (newKey !== undefined) await setKeyOwner(session, stored)
-  let status = await awaitStatus(session, host, attempt)
-  if (attempt.takeOver && status.otherOwnerID !== undefined) {
-    await replaceSpec(session, host, { ...spec, takeOverFrom: status.otherOwnerID })
-    status = await awaitStatus(session, host, attempt)
-  }
-  const ready = findCondition(status.conditions, 'Ready')
-  if (ready?.status === 'True') return ready.message
+  if (!isClaimed(change)) await updateSpec(session, change.host, (current) => ({ ...current, dryRun: undefined }))
+  return await awaitSuccess(session, change, attempt, 'Published')
+}
+
+async function awaitSuccess(
+  session: Session,
+  { host, previous }: Change,
+  attempt: Attempt,
+  expected: DNSNameReason,
+): Promise<string> {
+  const { conditions } = await awaitStatus(session, host, attempt)
+  const ready = findCondition(conditions, 'Ready')
+  if (ready?.reason === expected) return ready.message
   // The controller's message suggests a command without the provider, which a new name needs.
   if (ready?.reason === 'OwnedByAnotherFleet' && !previous)
     throw new Error('the name belongs to another fleet; if that fleet no longer runs, repeat this with --take-over')
   throw new Error(ready?.message)
 }
 
-function replaceSpec({ api, signal }: Session, host: string, spec: DNSName['spec']): Promise<DNSName> {
+function updateSpec({ api, signal }: Session, host: string, edit: (current: Spec) => Spec): Promise<DNSName> {
   const client = typedClient(api)
   return retryOnConflict(CONFLICT_ATTEMPTS, async () => {
     const current = await client.get(DNSName, host, { signal })
-    return await client.update(DNSName, { ...current, spec }, { signal })
+    return await client.update(DNSName, { ...current, spec: edit(current.spec) }, { signal })
   })
 }
 
@@ -122,7 +145,7 @@ async function undoAndDescribe(session: Session, change: Change, attempt: Attemp
 async function undo(session: Session, { host, previous, spec, newKey }: Change, attempt: Attempt): Promise<void> {
   const current = await findName(session, host)
   const isOwnWrite = current?.spec.syncRequest === attempt.syncRequest
-  if (isOwnWrite && previous) await replaceSpec(session, host, previous.spec)
+  if (isOwnWrite && previous) await updateSpec(session, host, () => previous.spec)
   else if (isOwnWrite) await deleteName(session, current)
   const isKeyInUse = !isOwnWrite && current?.spec.secretRef.name === spec.secretRef.name
   if (newKey !== undefined && !isKeyInUse) await deleteKey(session, spec.secretRef)

@@ -21,7 +21,7 @@ export interface NameOptions extends Pick<ZoneOptions, 'rfc2136' | 'cloudflare' 
   readonly private?: boolean
 }
 
-type Spec = DNSName['spec']
+export type Spec = DNSName['spec']
 type Access = Pick<Spec, 'provider' | 'server' | 'secretRef'>
 
 export interface Change {

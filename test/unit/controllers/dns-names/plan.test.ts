@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chooseAddresses, type Fleet } from '../../../../controllers/dns-names/addresses.ts'
-import { findDnsWait } from '../../../../controllers/dns-names/departure.ts'
+import { findDnsCutoff, findDnsWait } from '../../../../controllers/dns-names/departure.ts'
 import { plan } from '../../../../controllers/dns-names/plan.ts'
 import type { Records } from '../../../../controllers/dns-names/records.ts'
 import { buildStatus } from '../../../../controllers/dns-names/status.ts'
@@ -117,6 +117,18 @@ test('a failing provider delays a reboot by at most two minutes', () => {
   const names = [nameWith({ addresses: [A1, A2], conditions: [condition('Ready', 'False', 'ProviderFailed')] })]
   assert.ok(findDnsWait(LEAVING, { names, machines: [M1, LEAVING], now: at(119) }))
   assert.not(findDnsWait(LEAVING, { names, machines: [M1, LEAVING], now: at(120) }))
+})
+
+test('only a maintenance window that is too short for the TTL cuts the wait short', () => {
+  const names = [nameWith(), nameWith({}, { ttlSeconds: 600 })]
+  const cutoffIn = (seconds: number) => findDnsCutoff({ isOpen: true, openedAt: at(0), closesAt: at(seconds) }, names)
+  assert.equal([60, 300, 600, 3_600].map(cutoffIn), [at(30), at(240), at(540), undefined])
+})
+
+test('a dry run of a takeover changes no record, and remembers the owner', () => {
+  const name = nameWith({ otherOwnerID: 'original' }, { dryRun: true, takeOverFrom: 'original' })
+  const { reason, update, otherOwnerID } = planFor([M1], [A2], { owners: ['original'] }, name)
+  assert.equal([reason, update, otherOwnerID], ['DryRun', undefined, 'original'])
 })
 
 test.run()
