@@ -65,14 +65,6 @@ step('a client that has reached a standby is disconnected, so that it can find t
   assert.match(output, 'terminating connection')
 })
 
-for (const fault of [POWER_CUT, PARTITION])
-  step(`a ${fault.name} of each host loses no order, and the host rejoins`, async () => {
-    const leader = await gatherLeaders(site.fleet)
-    await waitUntilRedundant(site)
-    assert.equal(await listRoles(site.fleet, leader), ['database', 'etcd', 'controllers'])
-    for (const host of new Set([leader, ...HOSTS])) await survive(host, fault)
-  })
-
 step('a rolling reboot withdraws each host from DNS before it stops', async () => {
   const { fleet } = site
   const listBoots = () => HOSTS.map((host) => fleet.hosts.machine(host).bootId())
@@ -109,6 +101,14 @@ step('no order fails in five minutes without a control plane', async () => {
   assert.equal(errors, [])
   assert.equal(await findPrimary(fleet), primary)
 })
+
+for (const fault of [PARTITION, POWER_CUT])
+  step(`a ${fault.name} of each host loses no order, and the host rejoins`, async () => {
+    const leader = await gatherLeaders(site.fleet)
+    await waitUntilRedundant(site)
+    assert.equal(await listRoles(site.fleet, leader), ['database', 'etcd', 'controllers'])
+    for (const host of new Set([leader, ...HOSTS])) await survive(host, fault)
+  })
 
 step('status finds no problem afterward', async () => {
   await until(() => site.fleet.flotilla('status'), { what: 'a healthy fleet', timeoutMs: STATUS_TIMEOUT_MS })
