@@ -1,6 +1,6 @@
 /** Finds the hosts that lead the database, etcd and the controllers, and brings the three roles together. */
-import { ConfigMap, Lease, Pod } from '../../../../crds/kubernetes/index.ts'
 import { CONTROLLERS_LEASE } from '../../../../crds/group.ts'
+import { ConfigMap, Lease, Pod } from '../../../../crds/kubernetes/index.ts'
 import { hostOfMemberName } from '../../../../lib/diagnosis/report.ts'
 import { MEMBERS_PATH, type MemberReport } from '../../../../lib/server-api/control-plane.ts'
 import { until } from '../../../support/until.ts'
