@@ -69,6 +69,7 @@ step('a rolling reboot withdraws each host from DNS before it stops', async () =
   const { fleet } = site
   const listBoots = () => HOSTS.map((host) => fleet.hosts.machine(host).bootId())
   const firstBoots = listBoots()
+  await fleet.apply({ apiVersion: 'flotilla.dev/v1', kind: 'UpdatePolicy', metadata: { name: 'all' }, spec: {} })
   const errors = await expectNoLostOrder(async () => {
     await fleet.flotilla(`reboot ${HOSTS.join(' ')}`)
     const haveRebooted = () => listBoots().every((boot) => boot !== undefined && !firstBoots.includes(boot))
