@@ -65,7 +65,7 @@ export function explainFailedStart({ state, pod }: ServiceContainer): string | u
 
 /** The exit code of `docker run` if the runtime's error is about the program: 127 if it is missing, otherwise 126. */
 export function toProgramExitCode(startError: string): number | undefined {
-  if (!startError.includes(' exec: ')) return undefined
+  if (!/\bexec: /.test(startError)) return undefined
   return /executable file not found|no such file or directory/.test(startError) ? 127 : 126
 }
 
