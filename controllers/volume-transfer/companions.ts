@@ -6,15 +6,16 @@ import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { findApplication } from './application.ts'
 import { findContemporaries, findRevertedVolume } from './kept-volumes.ts'
-import { boundVolume, findTransfer, isGone, type Observed, type Transfer, type Volume } from './observed.ts'
+import {
+  boundVolume,
+  type Companion,
+  findTransfer,
+  isGone,
+  type Observed,
+  type Transfer,
+  type Volume,
+} from './observed.ts'
 import { addReplicas, replacesReplicas } from './replicas.ts'
-
-export interface Companion {
-  /** The transfer that the other claim needs. */
-  readonly spec: Transfer['spec'] & { readonly claimName: string }
-  /** Why the controller cannot add that transfer. */
-  readonly obstacle?: string | undefined
-}
 
 export function listCompanions(transfer: Transfer, observed: Observed): Companion[] {
   const planners = { Move: planMoves, Restore: planRestores, Revert: planReverts, Reset: planResets, Import: () => [] }

@@ -9,9 +9,9 @@ import { REQUESTED_BY } from '../../crds/machine/drain-request.ts'
 import { transferOperation, transferTarget, wasUnnecessary } from '../../crds/machine/volume-transfer.ts'
 import { findApplication } from './application.ts'
 import type { Refusal } from './choose-machine.ts'
-import { type Companion, listCompanions } from './companions.ts'
+import { listCompanions } from './companions.ts'
 import { findRevertedVolume } from './kept-volumes.ts'
-import { findMemberUids, findTransfer, type Members, type Observed, type Transfer } from './observed.ts'
+import { type Companion, findMemberUids, findTransfer, type Members, type Observed, type Transfer } from './observed.ts'
 
 /** The transfer for which the controller has added this one. */
 export function findRequest({ spec }: Transfer, observed: Observed): Transfer | undefined {

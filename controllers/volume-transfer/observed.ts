@@ -18,6 +18,14 @@ export type Volume = Readonly<PersistentVolume>
 /** Transfers that switch together. The first is the leader, whose phase the others follow. */
 export type Members = readonly [Transfer, ...Transfer[]]
 
+/** Another claim that a transfer must include. */
+export interface Companion {
+  /** The transfer that the other claim needs. */
+  readonly spec: Transfer['spec'] & { readonly claimName: string }
+  /** Why the controller cannot add that transfer. */
+  readonly obstacle?: string | undefined
+}
+
 /** Namespaced objects are those in the namespace of the transfer that is planned. */
 export interface Observed {
   readonly transfers: readonly Transfer[]

@@ -15,9 +15,8 @@ import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 import type { Refusal } from './choose-machine.ts'
-import type { Companion } from './companions.ts'
 import { findRevertedVolume } from './kept-volumes.ts'
-import { boundVolume, isLost, type Members, type Observed, type Transfer } from './observed.ts'
+import { boundVolume, type Companion, isLost, type Members, type Observed, type Transfer } from './observed.ts'
 import { placeClaims } from './place-claims.ts'
 
 export interface GroupPlacement {

@@ -3,9 +3,18 @@
  * claim, which the agents of every release store in the repository. Imports no schemas, so that the console can use it.
  */
 import { type BackupSource, sourceKey } from './source-key.ts'
-import type { VolumeBackup } from './volume-backup.ts'
 
-type Backup = Readonly<VolumeBackup>
+/** The fields of a VolumeBackup that identify the sources it covers. */
+interface Backup {
+  readonly metadata: { readonly namespace?: string | undefined }
+  readonly spec: { readonly source: Omit<BackupSource, 'namespace'> & { readonly namespace?: string | undefined } }
+  readonly status?: BackupStatus | undefined
+}
+
+interface BackupStatus {
+  readonly claim?: { readonly annotations?: Readonly<Record<string, string>> | undefined } | undefined
+  readonly setMembers?: readonly string[] | undefined
+}
 
 /** Identifies the members' common data, as `status.series` does for one claim. */
 export const REPLICA_SERIES = 'flotilla.dev/replica-series'

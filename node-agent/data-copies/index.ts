@@ -53,7 +53,7 @@ export function createDataCopies(options: DataCopiesOptions): DataCopies {
   const fieldSelector = fieldEquals('spec.machineName', machineName)
   const informer = createInformer({ client, kind: DataCopy, fieldSelector, log })
   informer.subscribe(onChange)
-  const lateWrites = createLateWriteChecks(informer, options)
+  const lateWrites = createLateWriteChecks(informer, client, log)
 
   const exclusively = keyedLimiter()
   // Each operation on a hung disk would block another thread.

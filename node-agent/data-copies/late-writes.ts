@@ -1,10 +1,11 @@
 /** Checks a copy that was replaced while this machine was unreachable for writes that its successor lacks. */
+import type { Logger } from 'pino'
 import type { DataCopy } from '../../crds/machine/data-copy.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import { type Controller, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { type Copy, hasLateWrites, wasReplacedUnreachable } from '../../lib/data-copies/copies.ts'
 import { run } from '../../lib/os/command.ts'
-import type { DataCopiesOptions } from './index.ts'
 import { patchReport } from './report.ts'
 
 /** The old workload keeps running until the agent has stopped it, so the check is repeated at doubling intervals. */
@@ -12,7 +13,7 @@ const FIRST_RECHECK_MS = 5_000
 const RECHECK_FOR_MS = 3_600_000
 const SEARCH_TIMEOUT_MS = 1_800_000
 
-export function createLateWriteChecks(copies: Informer<DataCopy>, { client, log }: DataCopiesOptions): Controller {
+export function createLateWriteChecks(copies: Informer<DataCopy>, client: ApiClient, log: Logger): Controller {
   const firstCheckMs = new Map<string, number>()
   const reconcile: Reconcile = async ({ name: key }, { signal }) => {
     const copy = copies.get(key)

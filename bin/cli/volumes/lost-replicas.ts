@@ -8,7 +8,7 @@ import {
   listSiblingClaims,
 } from '../../../crds/kubernetes/replicated-claims.ts'
 import { copiesOf, findCopyProblems } from '../../../lib/data-copies/copies.ts'
-import type { Decision, Inventory } from './lost-volumes.ts'
+import type { Decision, Inventory } from './recovery-types.ts'
 
 const keyOf = ({ metadata }: PersistentVolumeClaim): string => sourceKey(sourceFor(metadata))
 

@@ -11,7 +11,7 @@ import {
   sourceOf,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import type { PersistentVolumeClaim, StatefulSet } from '../../../crds/kubernetes/index.ts'
+import type { PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { instanceName } from '../../../crds/unit/unit-name.ts'
@@ -30,18 +30,10 @@ import {
 } from '../../../lib/data-copies/copies.ts'
 import { describeNewerCopy, describeProblem, describeUnreadyMachine } from '../../../lib/data-copies/messages.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import type { CheckedCopies } from './check-copies.ts'
 import { spareReplicas } from './lost-replicas.ts'
+import type { Decision, Inventory } from './recovery-types.ts'
 
 type Backup = Readonly<VolumeBackup>
-
-export interface Inventory extends CheckedCopies {
-  readonly backups: readonly Backup[]
-  readonly claims: readonly PersistentVolumeClaim[]
-  readonly statefulSets?: readonly StatefulSet[]
-  readonly units: readonly Unit[]
-  readonly machines: readonly Machine[]
-}
 
 /** What is known about one claim or Unit. */
 interface Volume {
@@ -53,11 +45,6 @@ interface Volume {
   /** The one that a restore uses by default. */
   readonly backup: Backup | undefined
 }
-
-export type Decision =
-  | { readonly do: 'restore'; readonly backup: Backup; readonly target: BackupSource }
-  /** `ask` is for data that is or may be lost, and that only the user can deal with. */
-  | { readonly do: 'skip' | 'ask'; readonly reason: string }
 
 const skip = (reason: string): Decision => ({ do: 'skip', reason })
 const ask = (reason: string): Decision => ({ do: 'ask', reason })

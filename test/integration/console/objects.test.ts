@@ -25,7 +25,7 @@ let page: Page
 
 const RBAC = '/apis/rbac.authorization.k8s.io/v1/namespaces/shop'
 
-const { read, patch, create, deploy, addMachine } = shopObjects(() => api)
+const { read, patch, create, deploy, addMachine, defineCacheKind } = shopObjects(() => api)
 
 /** With a token, the console acts as that user instead of the administrator. */
 function serve(token?: string): Promise<Console> {
@@ -206,27 +206,7 @@ test("a Secret's values appear only on request", async () => {
 })
 
 test('a custom kind has a list with its own columns, YAML and undo', async () => {
-  const version = {
-    name: 'v1',
-    served: true,
-    storage: true,
-    schema: { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } },
-    additionalPrinterColumns: [{ name: 'Size', type: 'integer', jsonPath: '.spec.size' }],
-  }
-  const spec = {
-    group: 'example.com',
-    scope: 'Namespaced',
-    names: { kind: 'Cache', plural: 'caches' },
-    versions: [version],
-  }
-  await create(
-    '/apis/apiextensions.k8s.io/v1/customresourcedefinitions',
-    'CustomResourceDefinition',
-    'caches.example.com',
-    { spec },
-  )
-  const path = '/apis/example.com/v1/namespaces/shop/caches'
-  await until(() => read(path).catch(() => undefined), { what: 'the kind is served' })
+  const path = await defineCacheKind()
   await create(path, 'Cache', 'sessions', { spec: { size: 111 }, status: { conditions: [null, { type: {} }] } })
   await patch(`${path}/sessions`, { spec: { size: 222 } })
   await follow('All kinds')

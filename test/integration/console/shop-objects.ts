@@ -1,5 +1,6 @@
 /** Writes objects of the namespace `shop` to a server that has neither controllers nor agents. */
 import type { Api } from '../../../bin/cli/client/api.ts'
+import { until } from '../../support/until.ts'
 
 export const CORE = '/api/v1/namespaces/shop'
 export const APPS = '/apis/apps/v1/namespaces/shop'
@@ -58,5 +59,31 @@ export function shopObjects(getApi: () => Api) {
     await patch(`/apis/flotilla.dev/v1/machines/${name}/status`, { status: { osImage: 'Flotilla OS 2.1', conditions } })
   }
 
-  return { read, patch, create, deploy, addMachine }
+  /** Defines a custom kind with a column of its own, and returns the path of its objects. */
+  async function defineCacheKind(): Promise<string> {
+    const version = {
+      name: 'v1',
+      served: true,
+      storage: true,
+      schema: { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } },
+      additionalPrinterColumns: [{ name: 'Size', type: 'integer', jsonPath: '.spec.size' }],
+    }
+    const spec = {
+      group: 'example.com',
+      scope: 'Namespaced',
+      names: { kind: 'Cache', plural: 'caches' },
+      versions: [version],
+    }
+    await create(
+      '/apis/apiextensions.k8s.io/v1/customresourcedefinitions',
+      'CustomResourceDefinition',
+      'caches.example.com',
+      { spec },
+    )
+    const path = '/apis/example.com/v1/namespaces/shop/caches'
+    await until(() => read(path).catch(() => undefined), { what: 'the kind is served' })
+    return path
+  }
+
+  return { read, patch, create, deploy, addMachine, defineCacheKind }
 }

@@ -5,12 +5,11 @@ import { type AddressInfo, createConnection, createServer, type Socket } from 'n
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { createControllers } from '../../../controllers/main.ts'
-import { MACHINE_LEASES } from '../../../crds/group.ts'
-import { Lease } from '../../../crds/kubernetes/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { knownServers } from '../../../lib/client/known-servers.ts'
 import { createServerList } from '../../../lib/client/server-list.ts'
-import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
+import { heartbeat } from '../../../node-agent/machine/heartbeat.ts'
 import { log } from '../../support/log.ts'
 import { addressOf } from '../../support/proxy-machines.ts'
 import { suiteOf } from '../../support/requirements.ts'
@@ -58,12 +57,8 @@ test("the dead leader's address is withdrawn by the standby", async () => {
     running.push(controllers.start(stop.signal).finally(() => client.close()))
     await controllers.ready
   }
-  const renew = async (machine: string, signal: AbortSignal): Promise<void> => {
-    do {
-      const spec = { leaseDurationSeconds: 8, renewTime: new Date().toISOString().replace('Z', '000Z') }
-      await fleet.admin.patch(Lease, machine, { namespace: MACHINE_LEASES, type: 'merge', body: { spec } })
-    } while (await sleep(systemClock, 2_000, signal))
-  }
+  const renew = (machineName: string, signal: AbortSignal): Promise<void> =>
+    heartbeat({ client: fleet.admin, machineName, leaseDurationMs: DEFAULT_LEASE_DURATION_MS, log }).start(signal)
   try {
     running.push(renew('m1', firstAgent.signal), renew('m2', stop.signal))
     await startControllers('leader', [relay.port])
