@@ -14,6 +14,8 @@ import { REBOOT_LOCK_ANNOTATION } from '../update/reboot-lock.ts'
 
 /** How long the proxy of a withdrawn address must be healthy before the address is published again. */
 const STABLE_MS = { afterFailure: 120_000, afterPlannedAbsence: 10_000 }
+/** How long after the first proxy the others may start without losing their records. */
+const START_GRACE_MS = 60_000
 
 export interface Fleet {
   readonly machines: readonly Readonly<Machine>[]
@@ -89,8 +91,20 @@ export function chooseAddresses(name: Readonly<DNSName>, published: readonly str
   const stable = staying.filter((proxy) => isPublished(proxy) || isStable(name, proxy, fleet))
   const chosen = firstNonEmpty(stable, staying, usable.filter(isPublished), usable)
   const wanted = new Set(chosen.flatMap(({ address }) => address ?? []))
-  const kept = published.filter((address) => !wanted.has(address) && isInDoubt(address, fleet))
+  const starting = listStartingProxies(name, usable, fleet).map(({ address }) => address)
+  const kept = published
+    .filter((address) => !wanted.has(address))
+    .filter((address) => starting.includes(address) || isInDoubt(address, fleet))
   return { addresses: [...wanted, ...kept].sort(), isProvisional: kept.length > 0 || stable.length < staying.length }
+}
+
+/** The first Ingress starts a proxy on every machine, and an agent reports nothing until its own runs or has failed. */
+function listStartingProxies(name: Readonly<DNSName>, usable: readonly ProxyState[], fleet: Fleet): ProxyState[] {
+  const isOverdue = usable.some(({ machine }) => fleet.stableForMs(machine) >= START_GRACE_MS)
+  if (isOverdue) return []
+  return fleet.machines
+    .map(readProxyState)
+    .filter((proxy) => proxy.health === 'not running' && !proxy.isLeaving && isPublishable(name, proxy))
 }
 
 function isStable({ status }: Readonly<DNSName>, proxy: ProxyState, { stableForMs }: Fleet): boolean {

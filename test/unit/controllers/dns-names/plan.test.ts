@@ -53,6 +53,18 @@ test('lost, failing, isolated, firewalled, excluded, leaving and deleted machine
   assert.equal(choose([M1]), [A1])
 })
 
+test('a starting proxy keeps its record for a minute after the first one, but gets no new record', () => {
+  const unreported = [condition('Ready', 'True')]
+  const chooseAfter = (ms: number, published: string[]) => {
+    const stableForMs = (machine: string): number => (machine === 'm1' ? ms : 3_600_000)
+    return chooseAddresses(nameWith(), published, fleetOf([M1, proxyMachine(2, unreported)], { stableForMs }))
+  }
+  assert.equal(chooseAfter(59_000, [A1, A2]), { addresses: [A1, A2], isProvisional: true })
+  assert.equal(chooseAfter(60_000, [A1, A2]), { addresses: [A1], isProvisional: false })
+  assert.equal(chooseAfter(0, [A1]).addresses, [A1])
+  assert.equal(choose([M1, proxyMachine(2, unreported, LEAVING.metadata)]), [A1])
+})
+
 test('a shared address stays while one of its machines serves', () => {
   assert.equal(choose([M1, M2, SHARING]), [A1, A2])
   assert.equal(choose([M1, proxyMachine(2, LOST), SHARING]), [A1, A2])
