@@ -4,7 +4,13 @@
  */
 
 import { hasDurableState } from '../../../crds/backup/state-directories.ts'
-import { completedBackups, parseSourceKey, sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
+import {
+  type BackupSource,
+  completedBackups,
+  parseSourceKey,
+  sourceFor,
+  sourceKey,
+} from '../../../crds/backup/volume-backup.ts'
 import { DataCopy, Machine, PersistentVolumeClaim, Pod, StatefulSet, Unit, VolumeBackup } from '../../../crds/index.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { podSources } from '../../../crds/kubernetes/pod/sources.ts'
@@ -56,10 +62,14 @@ export function listSuspectOwners(view: View): Promise<PartialObject[]> {
   })
 }
 
+export function readCopies(source: BackupSource, view: View): Promise<readonly Copy[]> {
+  return view.listGroup<Copy>(DataCopy, byOwner, sourceKey(source))
+}
+
 /** Takes a claim or Unit. */
 export async function findDataFindings(owner: PartialObject, view: View): Promise<DataFinding[]> {
   const source = sourceFor(owner.metadata)
-  const copies = await view.listGroup<Copy>(DataCopy, byOwner, sourceKey(source))
+  const copies = await readCopies(source, view)
   const problems = findProblems(copies).filter((problem) => affects(problem, owner))
   if (problems.length === 0) return []
   const history = await readBackups(source, view)

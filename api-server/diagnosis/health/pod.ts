@@ -43,8 +43,9 @@ import {
   toAssessment,
   toObjectRef,
 } from './result.ts'
-import { checkUnscheduled, diagnoseScheduling } from './scheduling.ts'
+import { checkUnscheduled, diagnoseScheduling, UNSCHEDULABLE } from './scheduling.ts'
 import { findServiceRange } from './service-range.ts'
+import { findSharedMachine } from './shared-machine.ts'
 import { checkClaim } from './volume.ts'
 
 type Exit = NonNullable<NonNullable<ContainerStatus['state']>['terminated']>
@@ -82,7 +83,8 @@ export async function assessPod(pod: Readonly<Pod>, view: View): Promise<Assessm
   // A cause with this reason already quotes the probe.
   const probe = view.query && result.cause?.reason !== 'NotReady' ? await describeProbeFailure(pod, view) : []
   const because = [...explanation.because, ...probe, ...(egress ? [egress.description] : [])]
-  const next = [...explanation.next, ...(egress ? [egress.next] : [])]
+  const shared = result.cause?.reason === UNSCHEDULABLE ? await findSharedMachine(pod, view) : undefined
+  const next = shared ? [shared.next] : [...explanation.next, ...(egress ? [egress.next] : [])]
   return toAssessment(pod, { ...explanation, because, next }, result)
 }
 
@@ -151,7 +153,10 @@ async function checkPodState(pod: Readonly<Pod>, view: View): Promise<HealthResu
   if (storage) return storage
   if (!spec.nodeName) {
     if (spec.schedulingGates?.length || status.nominatedNodeName) return PROGRESSING
-    return checkUnscheduled(pod, schedulingRefusal(pod), view)
+    const refusal = schedulingRefusal(pod)
+    const shared = await findSharedMachine(pod, view)
+    const details = shared ? { ...refusal, message: `${shared.description}; ${shared.next}` } : refusal
+    return checkUnscheduled(pod, details, view)
   }
   for (const container of listContainerStatuses(pod)) {
     const result = (await checkCrashLoop(pod, container, view)) ?? checkWaitingContainer(pod, container, view)

@@ -28,6 +28,7 @@ import { BackupNotFoundError, chooseBackup, findSet } from './choose-backup.ts'
 import { readCopiesIfAllowed } from './copies.ts'
 import { findGlobalInstances } from './lost-volumes.ts'
 import { finishReplacement } from './replaced-data.ts'
+import { describeSharedMachines } from './shared-machines.ts'
 import { createTransfer, haveSucceeded, runTransfers, type TransferRequest } from './transfers.ts'
 
 export interface RestoreOptions {
@@ -111,6 +112,7 @@ export async function restoreSet(
     throw new Error(
       `an older controller has restored only ${sourceKey(target)}; finish "flotilla upgrade", then restore it again`,
     )
+  describeSharedMachines(transfers).forEach(out.warn)
   return transfers
 }
 

@@ -5,8 +5,8 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { CopyStatus } from '../../../../crds/machine/data-copy.ts'
 import { CONTROL_PLANE, type Problem } from '../../../../lib/diagnosis/report.ts'
 import { completedBackup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
-import { manifest } from '../../../support/workload-objects.ts'
-import { assessFirst, condition, machine, ownedBy, READY, stored } from './fixtures.ts'
+import { manifest, podSpec } from '../../../support/workload-objects.ts'
+import { assessFirst, condition, machine, ownedBy, pod, READY, running, stored } from './fixtures.ts'
 
 const test = suite('diagnosis of data copies')
 const OWNER = { kind: 'Unit', namespace: 'kube-system', name: 'db.service' } as const
@@ -186,6 +186,43 @@ test('a rolled-back disk is offered before an older backup', async () => {
   const rollback = { dataTime: '2026-03-02T00:00:00Z', detectionTime: '2026-03-03T00:00:00Z' }
   const objects = [CLAIM, recordedCopy('new', { report: { rollback } }), completedBackup('01T00', takenFrom('new'))]
   await assertOneProblem(objects, 'DiskRolledBack', /volume accept .*--snapshot 01T00$/)
+})
+
+test('a replica whose volume is beside another member gets the command that moves it', async () => {
+  const spec = { replicas: 2, template: {}, volumeClaimTemplates: [{ metadata: { name: 'data' } }] }
+  const status = { replicas: 2, updatedReplicas: 2, availableReplicas: 1 }
+  const set = stored(manifest('apps/v1', 'StatefulSet', 'pg', { spec }), status, {
+    annotations: { 'flotilla.dev/claims': 'replicas' },
+  })
+  const term = { topologyKey: 'kubernetes.io/hostname' }
+  const pendingSpec = podSpec(
+    undefined,
+    {},
+    {
+      affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [term] } },
+      volumes: [{ name: 'data', persistentVolumeClaim: { claimName: 'data-pg-1' } }],
+    },
+  )
+  const conditions = [condition('PodScheduled', 'False', 600, 'Unschedulable')]
+  const pending = stored(
+    manifest('v1', 'Pod', 'pg-1', { spec: pendingSpec }),
+    { phase: 'Pending', conditions },
+    ownedBy(set),
+  )
+  const neighbor = pod(running(600), { isReady: true, metadata: { name: 'pg-0', ...ownedBy(set) } })
+  const owner = { kind: 'PersistentVolumeClaim', namespace: 'default', name: 'data-pg-1' } as const
+  const withVolumeOn = (machineName: string) => [
+    set,
+    pending,
+    neighbor,
+    recordedCopy('new', {}, { owner, machineName }),
+  ]
+  const command = /flotilla volume move pvc\/default\/data-pg-1$/
+  for (const hidden of [[], HIDDEN_FROM_TENANTS]) {
+    await assertOneProblem(withVolumeOn('m1'), 'Unschedulable', command, hidden)
+    assert.match((await assessFirst(withVolumeOn('m1'), hidden)).assessment.next[0] ?? '', command)
+  }
+  assert.not.match((await assessFirst(withVolumeOn('m2'))).text, 'volume move')
 })
 
 test.run()

@@ -77,6 +77,20 @@ test('a new member prefers a busy machine to that of another member', async () =
   assert.equal(chosen, ['m3'])
 })
 
+test('a member that is Pending beside another moves to the free machine', async () => {
+  const fleet = await start(2)
+  const term = { topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: LABELS } }
+  const affinity = { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [term] } }
+  fleet.put(StatefulSet, 'db', { spec: { replicas: 3, template: { spec: { affinity } } } })
+  fleet.addClaim('data-db-2', 'm1')
+  startPod(fleet, 2, undefined)
+  const conditions = [{ type: 'PodScheduled', status: 'False', reason: 'Unschedulable' }]
+  fleet.put(Pod, 'db-2', { spec: { affinity }, status: { phase: 'Pending', conditions, containerStatuses: [] } })
+  await fleet.transfer('t', { claimName: 'data-db-2' })
+  await fleet.advance(6_000)
+  assert.equal([fleet.status('t').phase, fleet.locate('data-db-2')], ['Succeeded', 'm3'])
+})
+
 test('a move follows the load, unless the pod prefers otherwise or is a declared replica', async () => {
   const podAffinityTerm = { topologyKey: 'name', labelSelector: { matchLabels: LABELS } }
   const podAntiAffinity = { preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 1, podAffinityTerm }] }

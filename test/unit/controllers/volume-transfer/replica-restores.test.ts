@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { describeSharedMachines } from '../../../../bin/cli/volumes/shared-machines.ts'
 import { Machine, Pod, StatefulSet, VolumeTransfer } from '../../../../crds/index.ts'
 import { CLAIMS_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
 import { ofReplicas } from '../../../support/backup-records.ts'
@@ -44,6 +45,7 @@ test('all members get the same backup on their own machines, and are reverted to
   const backups = fleet.list(VolumeTransfer).map(({ spec }) => spec.backupName)
   assert.equal(backups, [...SAVED, ...SAVED, ...SAVED])
   assert.equal(listMachines(fleet), HOMES)
+  assert.equal(describeSharedMachines(fleet.list(VolumeTransfer)), [])
   await succeed(fleet, 'back', { claimName: 'data-pg-1', copyName: 'old-data-pg-1' })
   assert.equal(listVolumes(fleet), ORIGINALS)
 })
@@ -67,6 +69,18 @@ test('the member of a lost machine is restored elsewhere, and emptied by a rever
   fleet.delete(Machine, 'm3')
   await succeed(fleet, 'back', { claimName: 'data-pg-0', revertTransferName: 't' })
   assert.equal([listVolumes(fleet).slice(0, 4), listEmptied(fleet)], [ORIGINALS.slice(0, 4), SAVED])
+})
+
+test('a restore that puts two members on one machine names the move that separates them', async () => {
+  const fleet = createFleet()
+  fleet.setReady('m3', false)
+  await succeed(fleet, 't', RESTORE)
+  const [warning = '', ...others] = describeSharedMachines(fleet.list(VolumeTransfer))
+  assert.match(warning, '"flotilla volume move pvc/shop/data-pg-2"')
+  assert.equal(others, [])
+  fleet.setReady('m3', true)
+  await succeed(fleet, 'move', { claimName: 'data-pg-2' })
+  assert.equal(listMachines(fleet), HOMES)
 })
 
 function startPod(fleet: Simulation, ordinal: number): void {
