@@ -5,7 +5,7 @@ import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
 import { HOSTS } from '../power/fleet.ts'
-import { findPrimary, gatherLeaders, listRoles } from './site/leaders.ts'
+import { findPrimary, findSynchronousStandby, gatherLeaders, listRoles } from './site/leaders.ts'
 import {
   type Fault,
   findLostOrders,
@@ -110,6 +110,11 @@ for (const fault of [PARTITION, POWER_CUT])
     assert.equal(await listRoles(site.fleet, leader), ['database', 'etcd', 'controllers'])
     for (const host of new Set([leader, ...HOSTS])) await survive(host, fault)
   })
+
+step("commits resume after a power cut of the synchronous standby's host", async () => {
+  const { host } = await findSynchronousStandby(site.fleet)
+  await survive(host, POWER_CUT)
+})
 
 step('status finds no problem afterward', async () => {
   await until(() => site.fleet.flotilla('status'), { what: 'a healthy fleet', timeoutMs: STATUS_TIMEOUT_MS })

@@ -9,12 +9,26 @@ import { NAMESPACE } from './setup.ts'
 
 const ELECTION = { timeoutMs: 120_000 }
 
-export async function findPrimary({ admin }: PowerFleet): Promise<{ readonly pod: string; readonly host: string }> {
-  const lock = await admin.get(ConfigMap, 'pg-leader', { namespace: NAMESPACE })
-  const pod = lock.metadata.annotations?.leader
-  if (!pod) throw new Error('the database has no primary')
+interface Member {
+  readonly pod: string
+  readonly host: string
+}
+
+/** Patroni names its members in the annotations of ConfigMaps. */
+async function findMember({ admin }: PowerFleet, configMap: string, annotation: string): Promise<Member> {
+  const { metadata } = await admin.get(ConfigMap, configMap, { namespace: NAMESPACE })
+  const pod = metadata.annotations?.[annotation]
+  if (!pod) throw new Error(`the database has no ${annotation}`)
   const { spec } = await admin.get(Pod, pod, { namespace: NAMESPACE })
   return { pod, host: spec.nodeName ?? '' }
+}
+
+export function findPrimary(fleet: PowerFleet): Promise<Member> {
+  return findMember(fleet, 'pg-leader', 'leader')
+}
+
+export function findSynchronousStandby(fleet: PowerFleet): Promise<Member> {
+  return findMember(fleet, 'pg-sync', 'sync_standby')
 }
 
 /** Waits until all members are healthy. */
