@@ -198,6 +198,7 @@ function createWaiter(session: Session, targets: readonly WaitTarget[], options:
   const names = new Set(targets.map(formatReference))
   const running = targets.filter(({ type }) => hasPods(type) || isSameType(type, UNITS) || isSameType(type, PODS))
   const report = createProgress(session)
+  const reportCrashLoops = createCrashLoopReporter(session)
   const findOverdue = trackProgressDeadlines(session, targets)
   let period: StablePeriod | undefined
   let hasRelapsed = false
@@ -215,6 +216,7 @@ function createWaiter(session: Session, targets: readonly WaitTarget[], options:
     const unhealthy = checked.filter(({ assessment }) => assessment.health !== 'healthy')
     const final = await describeFinalFailure(unhealthy, findOverdue)
     if (final !== undefined) return { ...relapse(final, unhealthy), isFinal: true }
+    await reportCrashLoops(unhealthy)
     if (unhealthy.length > 0 || isRepairing) return relapse('timed out before everything was healthy', unhealthy)
     if (stableMs === 0) return 'done'
     if (period !== undefined && performance.now() < period.endMs) return 'settling'
@@ -263,6 +265,19 @@ function createProgress(session: Session): (checked: readonly Checked[]) => void
       if (shown.get(name) !== line) session.out.note(`  ${line}`)
       shown.set(name, line)
     }
+  }
+}
+
+/** A unit's crash loop may pass, so the wait continues. Prints its cause and last log lines once for each target. */
+function createCrashLoopReporter(session: Session): (unhealthy: readonly Checked[]) => Promise<void> {
+  const explained = new Set<string>()
+  return async (unhealthy) => {
+    const looping = unhealthy.filter(({ assessment }) => assessment.cause?.reason === 'CrashLoop')
+    const unexplained = looping.filter(({ target }) => !explained.has(formatReference(target)))
+    const selected = unexplained.slice(0, MAX_EXPLAINED - explained.size)
+    for (const { target } of selected) explained.add(formatReference(target))
+    const details = await Promise.all(selected.map((each) => explain(session, each)))
+    for (const line of details.flat()) session.out.note(`    ${line}`)
   }
 }
 

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Deployment, Machine, Pod } from '../../../crds/index.ts'
+import { Deployment, Machine, Pod, Unit } from '../../../crds/index.ts'
 import { type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
@@ -67,6 +67,28 @@ test('a deadline that had passed before the apply does not end the wait', async 
   await reportCrash('stalled', 'CrashLoopBackOff')
   assert.match((await first.ended).stderr, 'exceeded its progress deadline')
   assert.match((await deploy('stalled', '--wait --timeout 1s').ended).stderr, 'timed out before everything was healthy')
+})
+
+test('the wait for a Global unit prints the cause of a crash loop, and continues', async () => {
+  const content = '[Service]\nExecStart=/bin/false\nRestart=always\n[X-Fleet]\nGlobal=true\n'
+  const unit = { apiVersion: Unit.apiVersion, kind: Unit.kind, metadata: { name: 'loop.service' }, spec: { content } }
+  const options = { kubeconfig: fleet.kubeconfig, stdin: JSON.stringify(unit) }
+  const command = startCommand('apply --wait --timeout 10m -f -'.split(' '), options)
+  const findInstance = async () => (await fleet.admin.list(Unit)).items.find(({ spec }) => spec.machineName)
+  const { metadata } = await until(findInstance, { what: 'the instance', timeoutMs: 30_000 })
+  const active = {
+    type: 'Active',
+    status: 'False',
+    reason: 'Starting',
+    message: 'exited with code 7',
+    lastTransitionTime: metadata.creationTimestamp,
+  }
+  const systemd = { activeState: 'activating', subState: 'auto-restart', result: 'exit-code', restarts: 5 }
+  const body = { status: { machineName: 'm1', conditions: [active], systemd: { loadState: 'loaded', ...systemd } } }
+  await fleet.admin.patch(Unit, metadata.name, { type: 'merge', subresource: 'status', body })
+
+  await command.waitForOutput(/ {4}unit\/loop\S+ on m1: exited with code 7/)
+  assert.not.match((await command.interrupt()).stderr, 'timed out')
 })
 
 test.run()
