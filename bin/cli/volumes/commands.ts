@@ -25,6 +25,7 @@ export function addVolumeCommands(program: Command, io: Io = processIo): void {
   ])
     .argument('[volume]', 'pvc/NAME or unit/NAME')
     .option('-n, --namespace <name>', 'namespace of the claims (default: all, unless a claim is named)')
+    .option('-A, --all-namespaces', 'list the volumes of all namespaces, even with --namespace')
     .addOption(jsonOutputOption())
     .action((word, options) =>
       runClient(io, options, async (session) => (await import('./list.ts')).listVolumes(session, word, options)),

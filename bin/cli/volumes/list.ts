@@ -39,10 +39,16 @@ const BACKUP_FIELDS = ['time', 'status', 'snapshot', 'method', 'size', 'keptBeca
 const COPY_FIELDS = ['copy', 'volume', 'machine', 'role', 'state', 'message']
 
 /** Lists the backups of one volume, or all volumes, and then their copies. */
-export async function listVolumes(session: Session, word: string | undefined, options: ListOptions): Promise<void> {
+export async function listVolumes(
+  session: Session,
+  word: string | undefined,
+  options: ListOptions & { readonly allNamespaces?: boolean },
+): Promise<void> {
   const { out } = session
+  if (word !== undefined && options.allNamespaces)
+    throw new Error('--all-namespaces cannot be used with the name of a volume; use --namespace')
   if (word !== undefined) return await listOne(session, await resolveSource(session, word, options.namespace), options)
-  const facts = await loadFacts(session, options.namespace)
+  const facts = await loadFacts(session, options.allNamespaces ? undefined : options.namespace)
   const rows = summarizeVolumes(facts)
   if (options.output) return await out.line(JSON.stringify(rows))
   if (rows.length === 0) return out.note('there are no volumes')

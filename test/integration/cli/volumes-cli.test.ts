@@ -54,6 +54,12 @@ test.before(async () => {
 })
 test.after(() => fleet[Symbol.asyncDispose]())
 
+test('volume list -A lists all namespaces, and takes no name', async () => {
+  for (const flags of ['-A', '-A -n kube-system'])
+    assert.match((await flotilla(`volume list ${flags}`)).stdout, 'pvc/default/a-disk')
+  assert.match((await flotilla('volume list -A pvc/a-disk')).stderr, 'cannot be used with the name of a volume')
+})
+
 for (const [command, machine] of [
   ['drain a', 'a'],
   ['machine remove b', 'b'],
