@@ -50,6 +50,7 @@ step('a Compose project reads the imported database, and is not a superuser', as
   await guide.follow('Import a database')
   await guide.follow('Connect a Compose project')
   assert.is(await queryFromCompose('SHOW is_superuser'), 'off')
+  assert.not.match(await fleet.run('flotilla image list'), '/shop/patroni', 'the loaded image was sent again')
 })
 
 step('a restore brings the dropped table back, and keeps the password', async () => {
