@@ -44,6 +44,12 @@ async function withBootstrapUrl(example: string): Promise<string> {
   return example.replace('DISCOVERY_URL', url.trim())
 }
 
+/** Creates the env files that the page's commands write, because a Compose example cannot be loaded without them. */
+function writeEnvFiles(pageText: string, directory: string): void {
+  for (const [, name = ''] of pageText.matchAll(/> ?([\w-]+\.env)\b/g))
+    writeFileSync(join(directory, name), 'EXAMPLE=1\n')
+}
+
 const pages = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).filter((name) =>
   name.endsWith('.md'),
 )
@@ -52,7 +58,9 @@ for (const page of ['README.md', ...pages.map((name) => `docs/${name}`)]) {
   const text = readFileSync(join(ROOT, page), 'utf8')
   for (const { 1: example = '', index } of text.matchAll(YAML_BLOCK))
     test(`${page}:${text.slice(0, index).split('\n').length}`, async () => {
-      const file = join(tempDir(), 'example.yaml')
+      const directory = tempDir()
+      writeEnvFiles(text, directory)
+      const file = join(directory, 'example.yaml')
       writeFileSync(file, await withBootstrapUrl(example))
       if (/^(#cloud-config|variant:)/.test(example)) await expectValidCloudConfig(file)
       else if (example.startsWith('# image.yaml')) await loadConfig(file)
