@@ -48,8 +48,10 @@ export async function syncName(deps: SyncDeps, stored: DNSName, signal: AbortSig
   const status = buildStatus(name, outcome, observeFleet(), clock.now())
   if (!sameJson(status, name.status)) {
     await client.update(DNSName, { ...name, status }, { subresource: 'status', signal })
-    const type = outcome.reason === 'Published' || outcome.reason === 'DryRun' ? 'Normal' : 'Warning'
-    deps.events.record(name, { type, reason: outcome.reason, message: outcome.message })
+    const type = outcome.reason === 'Published' ? 'Normal' : 'Warning'
+    // Every "ingress dns add" begins with a dry run, whose advice would be outdated a moment later.
+    if (outcome.reason !== 'DryRun')
+      deps.events.record(name, { type, reason: outcome.reason, message: outcome.message })
   }
   return failure
 }

@@ -68,9 +68,11 @@ async function dispatchHandler(
 
 function describeHandler({ exec, httpGet, tcpSocket, grpc }: Handler, target: HandlerTarget): string {
   if (exec) return `command ${JSON.stringify((exec.command ?? []).join(' '))}`
+  const declared = (httpGet ?? tcpSocket ?? grpc)?.port
+  const port = target.container.ports?.find(({ name }) => name === declared)?.containerPort ?? declared
   if (httpGet)
-    return `Get "${httpGet.scheme === 'HTTPS' ? 'https' : 'http'}://${httpGet.host || target.address}:${httpGet.port}${httpGet.path ?? '/'}"`
-  return `dial tcp ${tcpSocket?.host || target.address}:${tcpSocket?.port ?? grpc?.port}`
+    return `Get "${httpGet.scheme === 'HTTPS' ? 'https' : 'http'}://${httpGet.host || target.address}:${port}${httpGet.path ?? '/'}"`
+  return `dial tcp ${tcpSocket?.host || target.address}:${port}`
 }
 
 function urlOf({ scheme, host, port, path = '/' }: NonNullable<Handler['httpGet']>, target: HandlerTarget): URL {

@@ -87,6 +87,7 @@ test('add discovers the zone, a second run changes no record or key, and remove 
   await succeed('ingress dns add shop.test --ttl 5')
   assert.match(await succeed('ingress dns status'), /^shop.test +Published +203.0.113.1 .* rfc2136 +5$/m)
   assert.match(await succeed('why dnsname/*.eu.shop.test'), 'follows the healthy proxies')
+  assert.not.match(await succeed('why dnsname/shop.test'), 'only checked')
   await fail('ingress dns remove shop.test typo.shop.test', 'does not maintain typo.shop.test')
   await succeed('ingress dns remove shop.test')
   assert.equal([await knot.a(ZONE), await knot.txt('_flotilla.shop.test')], [[ADDRESS], []])

@@ -101,6 +101,7 @@ test('a StatefulSet pod on a lost machine explains how to release it', () => {
   const { because, next } = explainPod({ pod: subject, machine: lost, diagnosis: undefined })
   assert.match(because.join('\n'), /creates no replacement until this pod is deleted/)
   assert.match(next.join('\n'), /flotilla machine remove m1 --force, or kubectl delete pod db-1 -n default --force/)
+  assert.match(next.join('\n'), 'needs a fleet administrator; deleting the pod does not move a local volume')
 })
 
 const WAITING: readonly (readonly [reason: string, next: RegExp])[] = [

@@ -107,6 +107,11 @@ test('an unresponsive server times out', async () => {
   assert.match(outcome?.message ?? '', /^Get "http:\/\/127.0.0.1:\d+\/": timed out after 0.05s$/)
 })
 
+test('a failure shows the number of a named port', async () => {
+  const outcome = await outcomeOf(get('/', { port: 'web', scheme: 'HTTPS' }))
+  assert.match(outcome?.message ?? '', `Get "https://127.0.0.1:${web}/"`)
+})
+
 test('the result of an exec handler is unknown without Docker', async () => {
   assert.is(await outcomeOf({ exec: { command: ['away'] } }), undefined)
 })
