@@ -19,6 +19,7 @@ import { readTextOrEmpty } from '../os/files.ts'
 import { installAdvice } from '../os/install-advice.ts'
 import { tryKill } from '../os/signals.ts'
 import { prepareInvocation, READ_ONLY, type Repository, redact } from './repository.ts'
+import { scheduleUnlock } from './stale-locks.ts'
 
 export interface ResticOptions {
   readonly signal: AbortSignal
@@ -52,6 +53,7 @@ export class ResticError extends Error {
 /** Another client deleted a file that restic had just listed. restic 0.14 keeps requesting it instead of listing again. */
 const STALE_LISTING =
   /Load\(<(?:lock|snapshot)\/.{0,40} returned error, retrying.{0,300}(?:does not exist|no such file)/
+const UNLOCK_FAILED = /error while unlocking|Remove\(<lock\//
 const CHECK_ACCESS = 'check the URL, the credentials and the network'
 const FAILURES: readonly (readonly [reason: string, pattern: RegExp, advice: string])[] = [
   ['NotInstalled', /failed to execute restic/, `restic is not installed; ${installAdvice('restic')}`],
@@ -164,9 +166,17 @@ async function runOnce(repository: Repository, args: readonly string[], director
   clearTimeout(killTimer)
   signal.removeEventListener('abort', cancel)
   await driving
+  if (mayHaveLeftLock(args, child, output.errors))
+    scheduleUnlock(repository.url, (limit) => restic(repository, ['unlock'], { signal: limit }))
   if (aborted) throw reason
   if (code !== 0) throw explain(repository, output.errors)
   return output.text
+}
+
+function mayHaveLeftLock(args: readonly string[], child: ChildProcessWithoutNullStreams, errors: string[]): boolean {
+  if (args[0] === 'unlock' || args.includes('--no-lock')) return false
+  const wasKilled = child.exitCode === null && child.signalCode !== 'SIGINT'
+  return wasKilled || errors.some((line) => UNLOCK_FAILED.test(line))
 }
 
 /** Collects the output. Calls `giveUp` if it is too long, if one request keeps failing, or if no data moves. */
