@@ -5,7 +5,7 @@ import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { childController } from '../../../../lib/async/abort.ts'
 import { PODS } from '../../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
-import { isTerminal } from '../../../../lib/workloads/pod-state.ts'
+import { isOnLostMachine, isTerminal } from '../../../../lib/workloads/pod-state.ts'
 import type { Session } from '../../client/session.ts'
 import { type Print, parseLineCount, printStoredLines } from '../../journal/journal.ts'
 import { type FollowRequest, followLogs } from '../../journal/journal-follow.ts'
@@ -60,8 +60,11 @@ export async function logs(session: Session, names: readonly string[], options: 
     if (shown.length > 0) await report.line(shown.map(format.render).join('\n'))
   }
   const listing = await listMembers(session, selection)
+  const replaced = listReplacedOnLostMachines(listing.items as readonly Pod[])
+  for (const { metadata, spec } of replaced)
+    report.note(`the log of the replaced pod ${metadata.name} is omitted, because ${spec.nodeName} is not ready`)
   const sources = listing.items
-    .filter(hasLog)
+    .filter((pod) => hasLog(pod) && !replaced.includes(pod as Pod))
     .flatMap((pod) => sourcesOf(pod, subjects))
     .map((source) => ({ ...source, notBeforeUs }))
   const onNotice = (text: string): void => report.note(`-- ${text} --`)
@@ -82,6 +85,14 @@ export async function logs(session: Session, names: readonly string[], options: 
 /** A deleted pod outlasts its container for a moment. */
 function hasLog(pod: ApiObject): boolean {
   return !pod.metadata.deletionTimestamp || !isTerminal(pod as Pod)
+}
+
+/** The deleted pods that remain until their machine returns, and whose service has another pod. */
+export function listReplacedOnLostMachines(pods: readonly Pod[]): Pod[] {
+  const continuing = new Set(pods.filter((pod) => !isOnLostMachine(pod)).map((pod) => serviceName(pod)))
+  return pods.filter(
+    (pod) => pod.metadata.deletionTimestamp && isOnLostMachine(pod) && continuing.has(serviceName(pod)),
+  )
 }
 
 function parseTimeUs(text: string | undefined): number | undefined {
