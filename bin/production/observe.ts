@@ -7,7 +7,7 @@ import type { Kind, ObjectOf } from '../../crds/kind/kind.ts'
 import { Ingress } from '../../crds/kubernetes/network.ts'
 import { RECEIVER_SECRET_TYPE } from '../../crds/notification/receiver.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
-import { ignoreApiError } from '../../lib/client/api-error.ts'
+import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ListOptions } from '../../lib/client/client.ts'
 import { typedClient } from '../../lib/client/typed-client.ts'
 import { CONTROL_PLANE } from '../../lib/diagnosis/report.ts'
@@ -127,9 +127,20 @@ async function inspectMachines<T>(
   if (machines.size === 0) throw new Error('the fleet has no machines')
   const read = async (name: string): Promise<T> => {
     if (!isMachineReady(machines.get(name))) throw new Error('the machine is not ready')
-    return await inspect(createRunner(session, name, scaledTimeout(INSPECTION_TIMEOUT_MS)))
+    return await inspect(createRunner(session, name, scaledTimeout(INSPECTION_TIMEOUT_MS))).catch(shortenUnreachable)
   }
   return observeEach([...machines.keys()], read, session.signal)
+}
+
+/** Every item about hosts repeats the message. */
+function shortenUnreachable(error: unknown): never {
+  const isUnreachable = isApiError(error, 503) && error.message.startsWith('the agent cannot be reached')
+  throw isUnreachable ? new Error('its agent is unreachable', { cause: error }) : error
+}
+
+function explainLookupFailure(cause: NodeJS.ErrnoException, isMaintained: boolean): never {
+  const advice = isMaintained ? "; the fleet maintains it, so check the zone's delegation and your resolver" : ''
+  throw new Error(`this workstation cannot resolve it (${cause.code})${advice}`, { cause })
 }
 
 /** The system's resolver applies its own timeout. */
@@ -138,9 +149,10 @@ async function resolveSites(session: Session): Promise<Facts['sites']> {
   const names = rules.flatMap(({ host }) => (host && !host.startsWith('*') ? host : []))
   // A server that does not have the kind maintains no names.
   const maintained = (await list(session, DNSName).catch(ignoreApiError(404))) ?? []
-  const resolve = async (name: string): Promise<Site> => ({
-    addresses: (await lookup(name, { all: true })).map(({ address }) => address),
-    maintainedBy: await findMaintainedName(name, maintained),
-  })
+  const resolve = async (name: string): Promise<Site> => {
+    const isMaintained = maintained.some(({ metadata, status }) => metadata.name === name && status?.addresses?.length)
+    const found = await lookup(name, { all: true }).catch((error) => explainLookupFailure(error, isMaintained))
+    return { addresses: found.map(({ address }) => address), maintainedBy: await findMaintainedName(name, maintained) }
+  }
   return observeEach(names, resolve, session.signal)
 }

@@ -16,6 +16,7 @@ import {
 import { directoryMachine, restoredRevision } from '../../crds/machine/volume-directories.ts'
 import { isFinished, SOLE_REQUEST, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, isDiskAbsent, isRolledBack } from '../../lib/data-copies/copies.ts'
+import { AWAITED_MACHINE } from '../../lib/data-copies/redundancy.ts'
 import { listOtherMembers, type OtherMember } from '../../lib/workloads/other-members.ts'
 import { findApplication } from './application.ts'
 import {
@@ -153,7 +154,7 @@ function requestReset(member: Membership, observed: Observed): Rebuild {
     }
   }
   const placement = placeClaims([reset], observed)
-  if ('refusal' in placement) return waitFor(`a suitable machine: ${placement.refusal}`)
+  if ('refusal' in placement) return waitFor(`${AWAITED_MACHINE}: ${placement.refusal}`)
   return { ...waitFor(`volumetransfer/${name}`), create: reset }
 }
 

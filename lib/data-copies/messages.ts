@@ -5,15 +5,21 @@ import {
   type CopyProblem,
   formatDiscardCommand,
   formatRevertCommand,
+  hasLateWrites,
   isDiskAbsent,
   isLost,
   ownerKey,
 } from './copies.ts'
 
+/** What happened at the copy's `lastUsedTime`. On an unreachable machine, its application may have continued. */
+export function nameLastEvent(copy: Copy): string {
+  return hasLateWrites(copy) ? 'replaced' : 'last used'
+}
+
 /** Offers a copy that `findNewerCopy` has found. */
 export function describeNewerCopy(copy: Copy, backup: Readonly<VolumeBackup> | undefined): string {
   const { reason, lastUsedTime } = copy.status ?? {}
-  const event = reason === 'Moved' ? 'from the move' : 'that was last used'
+  const event = reason === 'Moved' ? 'from the move' : `that was ${nameLastEvent(copy)}`
   const age = lastUsedTime ? `${event} at ${lastUsedTime}` : 'of unknown age'
   const verb = lastUsedTime ? 'is' : 'may be'
   const comparison = backup ? `, which ${verb} newer than the backup of ${backup.status?.snapshotTime}` : ''

@@ -93,7 +93,7 @@ export function describeSoleCopies(machine: string, sole: readonly SoleCopy[], s
     sentences.push(`${machine} also stores ${listOwners(redundant.slice(MAX_EXPLAINED))}`)
   if (kept.length > 0)
     sentences.push(
-      `${machine} keeps data of ${listOwners(kept)} that may exist nowhere else; see "flotilla volume list"`,
+      `${machine} keeps earlier data of ${listOwners(kept)} that may exist nowhere else; see "flotilla volume list"`,
     )
   return sentences
 }

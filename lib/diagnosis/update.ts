@@ -76,11 +76,15 @@ function describeWait(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy>
   return `it is waiting for a reboot lock of UpdatePolicy ${name}`
 }
 
+export function describeManualReboot(name: string): string {
+  return `flotilla drain ${name}, then flotilla exec ${name} -- systemctl reboot, then flotilla uncordon ${name}`
+}
+
 export function suggestUpdateSteps(machine: Readonly<Machine>, policy: Readonly<UpdatePolicy> | undefined): string[] {
   const phase = machine.status?.update?.phase ?? 'Idle'
   if (!WAITING.has(phase) && !wantsReboot(machine)) return []
   const { name } = machine.metadata
-  if (policy === undefined) return [`flotilla drain ${name}, then flotilla exec ${name} -- systemctl reboot`]
+  if (policy === undefined) return [describeManualReboot(name)]
   if (policy.spec.paused) return [`flotilla update resume ${policy.metadata.name}`]
   return policy.status?.awaiting ? [`flotilla update approve ${policy.metadata.name}`] : []
 }

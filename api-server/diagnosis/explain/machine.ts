@@ -100,7 +100,11 @@ function explainIsolation(machine: Pick<Machine, 'metadata' | 'status'>): Omit<E
 
 function nextFor(name: string, { status, reason }: Condition): string[] {
   if (reason === CERTIFICATE_EXPIRED) return [`on ${name}, ${REJOIN_HINT}`]
-  if (status === 'Unknown') return [`check that ${name} is up and that its agent is running and can reach this server`]
+  if (status === 'Unknown')
+    return [
+      `check that ${name} is up and that its agent is running and can reach this server`,
+      `if ${name} is permanently down: flotilla machine remove ${name} --force`,
+    ]
   return [`flotilla exec ${name} -- systemctl --failed`, `flotilla get machine ${name} -o yaml`]
 }
 

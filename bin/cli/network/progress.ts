@@ -60,5 +60,5 @@ function findSessionProblem(
   const unreachable = peers.filter((peer) => !isDirect(own, peer) && !findRelay(own, peer, peers))
   if (unreachable.length === 0) return undefined
   const names = unreachable.map(({ subnet }) => holderOf(subnet)).join(', ')
-  return `it has no session with ${names}; allow UDP port ${tunnelPort(backend)} between the machines`
+  return `it has no session with ${names}; check that the machines are up, and allow UDP port ${tunnelPort(backend)} between them`
 }

@@ -3,7 +3,7 @@
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { REBOOT_REQUEST, wantsReboot } from '../../../crds/update-policy/reboot-locks.ts'
 import { MACHINES, UPDATE_POLICIES } from '../../../lib/client/resources.ts'
-import { findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
+import { describeManualReboot, findUpdatePolicy } from '../../../lib/diagnosis/update.ts'
 import { type PlannedPatch, ROLLOUT_ACTIONS, type Step } from '../../../lib/update/rollout-actions.ts'
 import { patchWithRetry, readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
@@ -43,9 +43,11 @@ export async function reboot(session: Session, words: readonly string[]): Promis
 function createRebootPatch(machine: Readonly<Machine>, policies: readonly Policy[]): PlannedPatch {
   const { name } = machine.metadata
   const policy = findUpdatePolicy(machine, policies)
+  const remedy =
+    policies.length === 0 ? 'create one with "flotilla update window 02:00"' : "extend a policy's machineSelector"
   if (policy === undefined)
     throw new Error(
-      `no UpdatePolicy selects ${name}, so it cannot get a reboot lock: flotilla drain ${name}, then flotilla exec ${name} -- systemctl reboot`,
+      `no UpdatePolicy selects ${name}, so it cannot get a reboot lock; ${remedy}, or reboot it now: ${describeManualReboot(name)}`,
     )
   const { bootID } = machine.status ?? {}
   if (bootID === undefined) throw new Error(`the agent on ${name} has not reported its boot ID yet`)

@@ -11,6 +11,7 @@ import {
   isDisowned,
   isKept,
 } from '../../../lib/data-copies/copies.ts'
+import { nameLastEvent } from '../../../lib/data-copies/messages.ts'
 import { buildRevertSpec, findRevertObstacle, isReportedLoss } from '../../../lib/data-copies/revert.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -48,7 +49,7 @@ export async function revert(session: Session, word: string, options: Options): 
     throw new Error(`the copy ${name} ${obstacle}; "flotilla volume list ${key}" shows the copies and backups`)
   }
 
-  const lastUse = copy.status?.lastUsedTime ? `, last used at ${copy.status.lastUsedTime}` : ''
+  const lastUse = copy.status?.lastUsedTime ? `, ${nameLastEvent(copy)} at ${copy.status.lastUsedTime}` : ''
   await out.line(printable(`${key}: switching back to the copy ${name} on ${copy.spec.machineName}${lastUse}`))
   return await replaceData(session, [{ target, spec: buildRevertSpec(copy) }], timeoutMs)
 }

@@ -1,10 +1,12 @@
 /** The items about surviving the loss of a host. */
 import { CONTROL_PLANE, formatRef } from '../../../lib/diagnosis/report.ts'
-import { countTolerableFailures, displayName, isVoter } from '../../../lib/server-api/membership.ts'
+import type { MemberReport } from '../../../lib/server-api/control-plane.ts'
+import { countTolerableFailures, displayName, findHostMachines, isVoter } from '../../../lib/server-api/membership.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { Impact } from '../../../lib/workloads/simulation.ts'
 import { APPLICATION_FACTS, type Application, listApplications } from '../applications.ts'
+import type { Facts } from '../facts.ts'
 import { ADD_MACHINE, about, defineItem, type Finding, failed, type Item, unknown } from '../item.ts'
 import { dns } from './dns.ts'
 
@@ -14,8 +16,8 @@ const MAX_NAMED = 3
 const servers = defineItem({
   id: 'servers',
   title: 'The control plane tolerates the loss of a server',
-  needs: ['etcdMembers', 'announcedServers'],
-  judge({ etcdMembers, announcedServers }) {
+  needs: ['etcdMembers', 'announcedServers', 'machines'],
+  judge({ etcdMembers, announcedServers, machines }) {
     if (etcdMembers === undefined) {
       if (announcedServers > 1) return [unknown('the servers use an external etcd, whose members they do not report')]
       const message =
@@ -27,15 +29,21 @@ const servers = defineItem({
     // During an election, healthy members look like dead ones. Without a quorum, none can be removed anyway.
     if (tolerableFailures < 0) return [failed('etcd has no quorum or is electing a leader', 'flotilla etcd status')]
     const healthy = etcdMembers.filter((member) => isVoter(member) && member.answers).length
-    const dead = etcdMembers.filter(({ answers }) => !answers).map(displayName)
+    const dead = etcdMembers.filter(({ answers }) => !answers)
     if (dead.length === 0)
       return [failed(`the fleet has ${healthy} of ${WANTED_SERVERS} servers`, addServersCommand(healthy))]
-    const removals = dead.map((name) => `flotilla etcd remove ${name}`)
-    return [
-      failed(`no response from ${dead.join(', ')}; if that is permanent, run`, ...removals, addServersCommand(healthy)),
-    ]
+    const removals = dead.map((member) => removalCommand(member, machines))
+    const names = dead.map(displayName).join(', ')
+    return [failed(`no response from ${names}; if that is permanent, run`, ...removals, addServersCommand(healthy))]
   },
 })
+
+/** Removing a machine includes its member. One that is still ready may have lost only its server, and must be drained. */
+function removalCommand(member: MemberReport, machines: Facts['machines']): string {
+  const [machine, ...others] = findHostMachines(member, machines)
+  if (machine === undefined || others.length > 0) return `flotilla etcd remove ${displayName(member)}`
+  return `flotilla machine remove ${machine.metadata.name}${isMachineReady(machine) ? '' : ' --force'}`
+}
 
 function addServersCommand(existing: number): string {
   return `flotilla machine add --server ${existing > 1 ? 'root@HOST' : 'root@HOST1 root@HOST2'}`

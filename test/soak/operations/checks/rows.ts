@@ -12,7 +12,8 @@ interface Restore extends Span {
 }
 
 /** A revert restores the data of the time at which the copy was last used. */
-const RESTORING = /^(\S+): (?:restoring the backup of|switching back to the copy \S+ on \S+ last used at) ([^\s,]+)/gm
+const RESTORING =
+  /^(\S+): (?:restoring the backup of|switching back to the copy \S+ on \S+ (?:last used|replaced) at) ([^\s,]+)/gm
 
 /** The volumes that a command has begun to restore, with the time of their data. */
 export function parseRestores(output: string): { readonly volume: string; readonly backupMs: number }[] {

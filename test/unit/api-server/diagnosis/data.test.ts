@@ -1,8 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { explainCopyProblem } from '../../../../api-server/diagnosis/explain/data.ts'
 import { observe } from '../../../../api-server/notifications/findings.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { CopyStatus } from '../../../../crds/machine/data-copy.ts'
+import { describeNewerCopy } from '../../../../lib/data-copies/messages.ts'
+import type { Peers } from '../../../../lib/data-copies/redundancy.ts'
 import { CONTROL_PLANE, type Problem } from '../../../../lib/diagnosis/report.ts'
 import { completedBackup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
 import { manifest, podSpec } from '../../../support/workload-objects.ts'
@@ -165,6 +168,8 @@ test('a copy that was replaced while unreachable is a problem only if it was wri
   await assertOneProblem([unit(), ...afterFailover(written)], 'DataDiverged', commands)
   assert.equal(await findProblems([...claim, recordedCopy('old', replaced)]), [])
   assert.equal(await findProblems([...claim, recordedCopy('old', written, { discard: 'Force' })]), [])
+  const diverged = recordedCopy('old', { ...written, lastUsedTime: '2026-03-02T00:00:30Z' })
+  assert.match(describeNewerCopy(diverged, undefined), 'was replaced at 2026-03-02T00:00:30Z')
 })
 
 test('a claim that was deleted in use is a problem once it has a new volume', async () => {
@@ -223,6 +228,17 @@ test('a replica whose volume is beside another member gets the command that move
     assert.match((await assessFirst(withVolumeOn('m1'), hidden)).assessment.next[0] ?? '', command)
   }
   assert.not.match((await assessFirst(withVolumeOn('m2'))).text, 'volume move')
+})
+
+test('a rebuild that lacks a machine gets the command that adds one', () => {
+  const set = { metadata: { name: 'pg', annotations: { 'flotilla.dev/claims': 'replicas' } } }
+  const peers = { set, members: [{ name: 'pg-1', isHealthy: true }] } as unknown as Peers
+  const suggest = (awaited: string): string => {
+    const copy = recordedCopy('new', { state: 'MachineRemoved', rebuildMessage: `it is waiting for ${awaited}` })
+    return explainCopyProblem({ kind: 'Lost', copy }, { copies: [copy], backups: [], peers }).remedies.join()
+  }
+  assert.match(suggest('a suitable machine: each has a member'), /flotilla machine add root@HOST$/)
+  assert.match(suggest('pg-2 to be healthy'), 'flotilla volume reset')
 })
 
 test.run()

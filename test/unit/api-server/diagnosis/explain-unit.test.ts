@@ -143,6 +143,7 @@ test('machines are explained as ready, cordoned, unresponsive or never seen', ()
   const waiting = { ...draining, status: { conditions: [...(draining.status?.conditions ?? []), held] } }
   assert.match(explainMachine({ machine: waiting, units: [] }).next[0] ?? '', /relax its disruption budget/)
   assert.match(explainMachine({ machine: LOST, units: [] }).verdict, /stopped sending heartbeats/)
+  assert.match(explainMachine({ machine: LOST, units: [] }).next[1] ?? '', /machine remove \S+ --force$/)
   assert.match(explainMachine({ machine: machine(undefined), units: [] }).verdict, /never reported/)
 })
 

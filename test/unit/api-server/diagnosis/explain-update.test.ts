@@ -57,7 +57,13 @@ const CASES: readonly (readonly [
   ['an agent that reports no update status', machine(), undefined, /^$/, /^$/],
   ['an unused update engine', machine({ phase: 'Unable', message: 'no RAUC' }), undefined, /^$/, /^$/],
   ['an older reboot', machine(undefined, { [REBOOT_REQUEST]: 'b0' }), policy(), /^$/, /^$/],
-  ['no policy', STAGED, undefined, /^update: Staged 2\.0; no UpdatePolicy selects it/, /systemctl reboot$/],
+  [
+    'no policy',
+    STAGED,
+    undefined,
+    /^update: Staged 2\.0; no UpdatePolicy selects it/,
+    /systemctl reboot, then flotilla uncordon \S+$/,
+  ],
   ['another machine', STAGED, policy({}, { holders: ['id2'], grants: [SECOND] }), /all, held by m2$/, /^$/],
   [
     'a holder without a Machine',

@@ -34,7 +34,16 @@ const host = (fields: Partial<Host>) => ({ hosts: observed({ ...HOST, ...fields 
 const machine = (name: string, status: object = {}) =>
   named(name, { status: { machineID: name, networks: [], ...status } })
 const members = (...states: boolean[]) => ({
-  etcdMembers: states.map((answers, at) => ({ name: `s${at}`, role: 'member', answers })),
+  etcdMembers: states.map((answers, at) => ({
+    name: `s${at}`,
+    role: 'member',
+    answers,
+    peerUrls: [`https://10.0.0.${at}:2380`],
+    clientUrls: [],
+  })),
+})
+const serverMachine = (status: string) => ({
+  machines: [machine('m2', { addresses: [{ address: '10.0.0.2' }], conditions: [{ type: 'Ready', status }] })],
 })
 const pod = (name: string) => named(name, { spec: { ...podSpec(), nodeName: 'm1' } })
 const budget = (name: string) => named(name, { spec: { selector: {} } })
@@ -118,6 +127,8 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
   ['live-restore', 'is off', { dockerDaemons: observed({ isResponding: true }) }],
   ['servers', '2 of 3', members(true, true)],
   ['servers', 'etcd remove s2', members(true, true, false)],
+  ['servers', 'machine remove m2 --force', { ...members(true, true, false), ...serverMachine('Unknown') }],
+  ['servers', 'machine remove m2"', { ...members(true, true, false), ...serverMachine('True') }],
   ['servers', 'etcd status', members(false, false, false)],
   ['servers', 'move its data', { etcdMembers: undefined }],
   ['spare-room', 'fewer than two', {}],
