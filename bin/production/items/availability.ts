@@ -38,7 +38,7 @@ const servers = defineItem({
   },
 })
 
-/** Removing a machine includes its member. One that is still ready may have lost only its server, and must be drained. */
+/** Removing a machine includes its member. A ready machine may have lost only its server, and must be drained. */
 function removalCommand(member: MemberReport, machines: Facts['machines']): string {
   const [machine, ...others] = findHostMachines(member, machines)
   if (machine === undefined || others.length > 0) return `flotilla etcd remove ${displayName(member)}`
