@@ -21,8 +21,10 @@ export interface ServerList {
   replace(servers: readonly ServerAddress[]): void
   /** `tookMs` is how long the connection took to open. */
   recordSuccess(server: ServerAddress, tookMs?: number): void
-  /** How long to wait for one server before also trying the next. */
-  fallbackDelayMs(): number
+  /** How long to wait for `server` before also trying the next. */
+  fallbackDelayMs(server: ServerAddress): number
+  /** Records the outcome of an attempt to connect, even if another server has won the race. */
+  recordReachability(server: ServerAddress, isReachable: boolean): void
   recordFailure(server: ServerAddress): void
 }
 
@@ -31,7 +33,8 @@ const PENALTY_MS = 5_000
 const MAX_SERVERS = 16
 /**
  * The least is longer than a LAN handshake, but much shorter than a heartbeat. The delay grows while handshakes are
- * slow, because dialing every server would multiply the load that makes them slow.
+ * slow, because dialing every server would multiply the load that makes them slow. It does not grow for a server
+ * that was unreachable, which would use up most of a lease renewal's timeout.
  */
 const NEXT_AFTER_MS = { least: 300, most: 2_000 }
 
@@ -44,6 +47,7 @@ export function createServerList(servers: readonly ServerAddress[], clock: Clock
   let preferred: string | undefined
   let handshakeMs = 0
   const failures = new Map<string, number>()
+  const unreachable = new Set<string>()
   const rank = (server: ServerAddress): number => {
     const key = keyOf(server)
     const failedRecently = clock.monotonicMs() - (failures.get(key) ?? Number.NEGATIVE_INFINITY) < PENALTY_MS
@@ -56,8 +60,16 @@ export function createServerList(servers: readonly ServerAddress[], clock: Clock
       known = unique(found)
       const kept = new Set(known.map(keyOf))
       for (const key of failures.keys()) if (!kept.has(key)) failures.delete(key)
+      for (const key of unreachable) if (!kept.has(key)) unreachable.delete(key)
     },
-    fallbackDelayMs: () => Math.min(Math.max(2 * handshakeMs, NEXT_AFTER_MS.least), NEXT_AFTER_MS.most),
+    fallbackDelayMs: (server) => {
+      if (unreachable.has(keyOf(server))) return NEXT_AFTER_MS.least
+      return Math.min(Math.max(2 * handshakeMs, NEXT_AFTER_MS.least), NEXT_AFTER_MS.most)
+    },
+    recordReachability: (server, isReachable) => {
+      if (isReachable) unreachable.delete(keyOf(server))
+      else unreachable.add(keyOf(server))
+    },
     recordSuccess: (server, tookMs = 0) => {
       handshakeMs = tookMs
       preferred = keyOf(server)
@@ -138,18 +150,20 @@ class ServerRace<T> {
       (error) => this.#onFailure(server, error),
     )
     if (this.#isSettled || this.#waiting.length === 0) return
-    this.#timer = setTimeout(() => this.next(), this.#servers.fallbackDelayMs())
+    this.#timer = setTimeout(() => this.next(), this.#servers.fallbackDelayMs(server))
   }
 
   #onFailure(server: ServerAddress, error: Error): void {
     this.#inFlight -= 1
     this.#servers.recordFailure(server)
+    this.#servers.recordReachability(server, false)
     if (this.#isSettled) return
     if (this.#waiting.length > 0) this.next()
     else if (this.#inFlight === 0) this.#handlers.reject(error)
   }
 
   #onSuccess(server: ServerAddress, result: T, tookMs: number): void {
+    this.#servers.recordReachability(server, true)
     if (this.#isSettled) {
       this.#handlers.discard(result)
       return

@@ -115,7 +115,10 @@ export class Endpoints {
     this.#lastFailures.set(endpoint, why)
     if (endpoint !== this.current) return
     const others = [...this.#all.slice(this.#currentIndex + 1), ...this.#all.slice(0, this.#currentIndex)]
-    this.#switchTo(others.find((other) => this.#elections.isResponsive(other)) ?? others[0] ?? endpoint, why)
+    const responsive = others.find((other) => this.#elections.isResponsive(other))
+    // On a busy host, no poll may be recent. The polls still connect to every member that is reachable.
+    const connected = others.find((other) => other.connected)
+    this.#switchTo(responsive ?? connected ?? others[0] ?? endpoint, why)
     this.#isFailing = true
   }
 

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Metadata } from '../../../../crds/kind/kind.ts'
 import { addressesOf } from '../../../../lib/client/known-servers.ts'
-import { createServerList } from '../../../../lib/client/server-list.ts'
+import { createServerList, raceServers } from '../../../../lib/client/server-list.ts'
 import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
 
 const test = suite('order of the API servers')
@@ -30,9 +30,24 @@ test('the next server is dialed later while handshakes are slow', () => {
   const list = createServerList([a, b], createFakeClock())
   const after = (tookMs: number) => {
     list.recordSuccess(a, tookMs)
-    return list.fallbackDelayMs()
+    return list.fallbackDelayMs(a)
   }
   assert.equal([5, 400, 2_900, 5].map(after), [300, 800, 2_000, 300])
+})
+
+test('slow handshakes do not prolong the wait for a server that was unreachable', async () => {
+  const clock = createFakeClock()
+  const list = createServerList([a, b], clock)
+  await raceServers(list, (server) => (server === a ? Promise.reject(new Error('EHOSTUNREACH')) : Promise.resolve()))
+  list.recordSuccess(b, 1_000)
+  await clock.advance(5_000)
+  list.recordFailure(b)
+  assert.is(order(list), 'ab', 'a timeout on the slow server puts the dead one first')
+  assert.equal([a, b].map(list.fallbackDelayMs), [300, 2_000])
+
+  await raceServers(list, () => Promise.resolve())
+  list.recordSuccess(b, 1_000)
+  assert.is(list.fallbackDelayMs(a), 2_000, 'it is reachable again')
 })
 
 test('servers are still tried when all have failed', () => {

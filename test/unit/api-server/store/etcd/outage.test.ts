@@ -19,4 +19,16 @@ test('an outage is logged once, and its end wakes the waiting watches', async ()
   endpoints.close()
 })
 
+test('without a recent poll, a failover skips a member that has no connection', () => {
+  const urls = [1, 2, 3].map((port) => `http://127.0.0.1:${port}`)
+  const endpoints = new Endpoints({ urls: urls.slice(2) })
+  Object.defineProperty(endpoints.current, 'connected', { value: true })
+  endpoints.update(urls)
+  for (const expected of [urls[0], urls[2]]) {
+    endpoints.failOver(endpoints.current, 'Deadline exceeded')
+    assert.is(endpoints.current.url, expected)
+  }
+  endpoints.close()
+})
+
 test.run()
