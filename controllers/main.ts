@@ -34,8 +34,9 @@ import type { ApiClient } from '../lib/client/client.ts'
 import { createInformer, type Informer } from '../lib/client/informer.ts'
 import type { KnownServers } from '../lib/client/known-servers.ts'
 import { createLoadMeter, type ServerLoad } from '../lib/controller/batching.ts'
-import { createRecorder, type EventRecorder } from '../lib/controller/events.ts'
+import type { EventRecorder } from '../lib/controller/events.ts'
 import { createElection, type Election, leaderTiming } from '../lib/controller/leader.ts'
+import { createLeaderRecorder } from '../lib/controller/leader-events.ts'
 import { gatedClient } from '../lib/controller/leader-gate.ts'
 import { group, type Runnable } from '../lib/controller/runnable.ts'
 import { aborted, sleep, systemClock } from '../lib/time/clock.ts'
@@ -120,8 +121,10 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     ingressClasses: informer(IngressClass),
   }
   const load = createLoadMeter(systemClock)
-  const events = createRecorder({
+  const awaitLeadership: Election['awaitLeadership'] = (signal) => election.awaitLeadership(signal)
+  const events = createLeaderRecorder({
     client,
+    awaitLeadership,
     component: 'flotilla-controllers',
     host: identity,
     log,
@@ -145,18 +148,18 @@ export function createControllers(options: ControllersOptions): Runnable & Pick<
     },
   })
   const leaderClient = gatedClient(client, (signal, call) => load.track(election.whileLeading(signal, call)))
-  const shared = { ...options, client: leaderClient, machines, units, leases, dnsNames, events, load }
+  const shared = { ...options, client: leaderClient, machines, units, leases, dnsNames, events, load, awaitLeadership }
   const lifecycle = createMachineLifecycle({ ...shared, ...workloads })
   const all = group('controllers of this process', [
     // Not awaited, because it cannot sync with a server that predates the kind.
     { name: dnsNames.name, start: dnsNames.start },
     ...[...following, machines, units, leases, ...Object.values(workloads)],
-    ...[events, leaderLease, election],
+    ...[leaderLease, election],
   ])
   return { ...all, isLeader: election.isLeader }
 }
 
-interface Shared extends ControllersOptions {
+interface Shared extends ControllersOptions, Pick<Election, 'awaitLeadership'> {
   readonly machines: Informer<Machine>
   readonly units: Informer<Unit>
   readonly leases: Informer<Lease>
@@ -182,6 +185,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
   })
   // Start order follows latency sensitivity: networking, then workloads, then the rest.
   return group('controllers', [
+    shared.events,
     leaseNamespace(client, log),
     lifecycle,
     createDnsNames({ ...shared, leaseVerdict: lifecycle.leaseVerdict }),

@@ -20,7 +20,7 @@ import type { LeaseVerdict } from '../machine-lifecycle/plan.ts'
 import { chooseAddresses, type Fleet, readProxyState } from './addresses.ts'
 import { PROVIDER_TIMEOUT_MS, releaseName, type SyncDeps, syncName } from './sync.ts'
 
-export interface DnsNamesOptions extends ControllerDeps, Pick<SyncDeps, 'client'> {
+export interface DnsNamesOptions extends ControllerDeps, Pick<SyncDeps, 'client' | 'awaitLeadership'> {
   readonly dnsNames: Pick<Informer<DNSName>, 'get' | 'list' | 'subscribe'>
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
   readonly leaseVerdict: () => LeaseVerdict

@@ -6,6 +6,7 @@ import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
+import type { Election } from '../../lib/controller/leader.ts'
 import { openProvider } from '../../lib/dns/open.ts'
 import type { Provider } from '../../lib/dns/provider.ts'
 import { sameJson } from '../../lib/encoding/same-json.ts'
@@ -18,7 +19,7 @@ import { type Outcome, plan } from './plan.ts'
 import { markerRecords, readRecords } from './records.ts'
 import { buildStatus } from './status.ts'
 
-export interface SyncDeps {
+export interface SyncDeps extends Pick<Election, 'awaitLeadership'> {
   readonly client: Pick<ApiClient, 'get' | 'patch' | 'update'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly clock: Clock
@@ -38,7 +39,7 @@ export async function syncName(deps: SyncDeps, stored: DNSName, signal: AbortSig
   const key = await readKey(deps, name, signal)
   let failure: unknown
   const outcome = await withDeadline(signal, scaledTimeout(PROVIDER_TIMEOUT_MS), async (limited) =>
-    converge(await open(name, key, limited), name, ownerID, observeFleet),
+    converge(await open(deps, name, key, limited), name, ownerID, observeFleet),
   ).catch((error: unknown): Outcome => {
     signal.throwIfAborted()
     failure = error
@@ -97,7 +98,7 @@ export async function releaseName(deps: SyncDeps, name: DNSName, signal: AbortSi
   const key = await readKey(deps, name, signal)
   try {
     await withDeadline(signal, RELEASE_TIMEOUT_MS, async (limited) => {
-      const provider = await open(name, key, limited)
+      const provider = await open(deps, name, key, limited)
       const { owners, markedAddresses } = await readRecords(provider, host)
       const isSoleOwner = owners.length === 1 && owners[0] === name.status?.ownerID
       if (isSoleOwner) await provider.update({ remove: markerRecords(host, owners, markedAddresses) })
@@ -123,9 +124,20 @@ async function readKey({ client }: SyncDeps, { spec }: DNSName, signal: AbortSig
   return typeof base64 === 'string' ? Buffer.from(base64, 'base64').toString() : undefined
 }
 
-async function open({ metadata, spec }: DNSName, key: string | undefined, signal: AbortSignal): Promise<Provider> {
+async function open(deps: SyncDeps, name: DNSName, key: string | undefined, signal: AbortSignal): Promise<Provider> {
+  const { metadata, spec } = name
   const { zone = metadata.name, provider, server, secretRef } = spec
-  if (key !== undefined) return await openProvider({ name: zone, provider, server }, key, signal)
-  const problem = `Secret ${DNS_SECRET_NAMESPACE}/${secretRef.name} has no entry ${secretRef.key}`
-  throw new Error(`${problem}; run "flotilla ingress dns add" again with --key-file`)
+  if (key === undefined) {
+    const problem = `Secret ${DNS_SECRET_NAMESPACE}/${secretRef.name} has no entry ${secretRef.key}`
+    throw new Error(`${problem}; run "flotilla ingress dns add" again with --key-file`)
+  }
+  const opened = await openProvider({ name: zone, provider, server }, key, signal)
+  return {
+    ...opened,
+    update: async (update) => {
+      // Reading from a slow provider can outlast the leader lease.
+      await deps.awaitLeadership(signal)
+      await opened.update(update)
+    },
+  }
 }

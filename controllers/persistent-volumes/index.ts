@@ -50,6 +50,7 @@ const OWN_CLASS = {
 
 /** Events expire after an hour, so a claim that waits repeats its reason. */
 const REPEAT_MS = 1_800_000
+const OUTDATED_CACHE_RETRY_MS = 1_000
 
 /** Must be started by the leader. */
 export function createPersistentVolumes(options: PersistentVolumesOptions): Runnable {
@@ -144,7 +145,7 @@ const keepOwnClass =
     return DONE
   }
 
-function claimRounds(
+export function claimRounds(
   { client, claims, volumes, machines, events }: PersistentVolumesOptions,
   classes: Pick<Informer<StorageClass>, 'list'>,
   users: Users,
@@ -175,12 +176,26 @@ function claimRounds(
       consumers,
       now: new Date(),
     })
-    if ((step?.do === 'wait' || step?.do === 'report') && step.event)
-      events.record({ apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: claim.metadata }, step.event)
-    if (step?.do === 'wait') return { requeueAfterMs: REPEAT_MS }
-    if (step) await writeUnlessChanged(() => applyClaimStep(step, claim, client, signal))
-    return DONE
+    if (step === undefined) return DONE
+    const event = 'event' in step ? step.event : undefined
+    // These warnings advise a restore, so they must not result from a lagging informer.
+    if (event && volumeName && (await isVolumeOutdated(client, volumeName, relevant[0], signal)))
+      return { requeueAfterMs: OUTDATED_CACHE_RETRY_MS }
+    const isApplied = await writeUnlessChanged(() => applyClaimStep(step, claim, client, signal))
+    if (event && isApplied)
+      events.record({ apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: claim.metadata }, event)
+    return step.do === 'wait' ? { requeueAfterMs: REPEAT_MS } : DONE
   }
+}
+
+async function isVolumeOutdated(
+  client: ApiReader,
+  name: string,
+  cached: Readonly<PersistentVolume> | undefined,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const stored = await client.get(PersistentVolume, name, { signal }).catch(ignoreApiError(404))
+  return stored?.metadata.resourceVersion !== cached?.metadata.resourceVersion
 }
 
 async function applyClaimStep(

@@ -63,6 +63,8 @@ export interface Election extends Runnable {
   isLeader(): boolean
   /** Every request of the controllers must go through this; see `gatedClient`. */
   readonly whileLeading: LeaderGate['run']
+  /** Waits while paused, and rejects if the term ends. Call it right before a write that bypasses `whileLeading`. */
+  readonly awaitLeadership: (signal: AbortSignal | undefined) => Promise<void>
 }
 
 export function createElection(options: LeaderOptions): Election {
@@ -90,6 +92,7 @@ export function createElection(options: LeaderOptions): Election {
     name: `election ${name}`,
     isLeader: gate.isOpen,
     whileLeading: gate.run,
+    awaitLeadership: (signal) => gate.run(signal, async () => {}),
     start: async (signal) => {
       do {
         if (await lease.acquire(signal)) await serve(signal)

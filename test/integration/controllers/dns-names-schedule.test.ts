@@ -13,7 +13,7 @@ import { rateLimited, startCloudflare, TOKEN } from '../acme/cloudflare.ts'
 const test = suite('the schedule of a DNSName')
 const HOST = 'shop.test'
 
-test('drift is repaired after a minute, and a rate limit delays even a change of the addresses', async () => {
+test('drift is repaired after a minute, a rate limit delays even a change, and a former leader changes nothing', async () => {
   await using plane = await startControlPlane({ controllers: false })
   const { admin } = plane
   const cloudflare = await startCloudflare(HOST)
@@ -24,8 +24,10 @@ test('drift is repaired after a minute, and a rate limit delays even a change of
   let name = await admin.create(DNSName, { metadata: { name: HOST }, spec })
   let machines = [proxyMachine(1)]
   let nowMs = 0
+  let isLeader = true
   const reconcile = createReconcile({
     client: admin,
+    awaitLeadership: () => (isLeader ? Promise.resolve() : Promise.reject(new Error('no longer the leader'))),
     events: { record: () => {} },
     clock: { ...systemClock, monotonicMs: () => nowMs },
     dnsNames: { get: () => name, list: () => [name] },
@@ -55,6 +57,10 @@ test('drift is repaired after a minute, and a rate limit delays even a change of
   machines = [proxyMachine(2)]
   await reconcileAt(300, [1])
   await reconcileAt(421, [2])
+
+  isLeader = false
+  machines = [proxyMachine(1)]
+  await reconcileAt(500, [2])
 })
 
 test.run()

@@ -2,9 +2,11 @@
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Lease } from '../../../../crds/kubernetes/index.ts'
+import type { Event, Lease } from '../../../../crds/kubernetes/index.ts'
 import { ApiError } from '../../../../lib/client/api-error.ts'
+import type { RecorderOptions } from '../../../../lib/controller/events.ts'
 import { createElection, type LeaderOptions, leaderTiming } from '../../../../lib/controller/leader.ts'
+import { createLeaderRecorder } from '../../../../lib/controller/leader-events.ts'
 import { createLeaderGate } from '../../../../lib/controller/leader-gate.ts'
 import { aborted, sleep } from '../../../../lib/time/clock.ts'
 import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
@@ -42,7 +44,22 @@ function createWorld(machineLeaseMs?: number) {
     }
     const write = (_: unknown, lease: Lease) => overLink(() => store(lease))
     const client = { get: () => overLink(() => stored), create: write, update: write } as LeaderOptions['client']
-    const lead = () => ({ name: `term ${++state.terms}`, start: aborted })
+    const sentEvents: unknown[] = []
+    const createEvent = async (_: unknown, event: Event): Promise<Event> => {
+      sentEvents.push(event.reason)
+      return event
+    }
+    const events = createLeaderRecorder({
+      client: { create: createEvent } as unknown as RecorderOptions['client'],
+      awaitLeadership: (signal): Promise<void> => election.awaitLeadership(signal),
+      component: 'test',
+      senders: 1,
+      log,
+      clock,
+    })
+    const subject = { apiVersion: 'v1', kind: 'Pod', metadata: { name: 'web' } }
+    const record = (reason: string): void => events.record(subject, { type: 'Warning', reason, message: '' })
+    const lead = () => ({ name: `term ${++state.terms}`, start: events.start })
     const timing = leaderTiming(machineLeaseMs)
     const election = createElection({
       client,
@@ -56,7 +73,7 @@ function createWorld(machineLeaseMs?: number) {
       namespace: 'default',
     })
     running.push(election.start(stop.signal))
-    return Object.assign(state, election)
+    return Object.assign(state, election, { record, sentEvents })
   }
   const close = async () => {
     stop.abort()
@@ -125,6 +142,27 @@ test('a leader that was replaced while paused never sends its deferred writes', 
   assert.match(await held, /no longer the leader/)
   assert.equal([first.isLeader(), second.isLeader()], [false, true])
 })
+
+for (const isReplaced of [false, true])
+  test(`a paused leader's Events are ${isReplaced ? 'never sent if it was replaced' : 'sent when it resumes'}`, async () => {
+    await using world = createWorld()
+    const first = world.contend('a')
+    await world.clock.advance(0)
+    const second = isReplaced ? world.contend('b') : undefined
+    first.link = 'down'
+    await world.clock.advance(4_000)
+    const deferred = ['One', 'Two', 'Three']
+    deferred.forEach(first.record)
+    await world.clock.advance(1_000)
+    assert.equal(first.sentEvents, [])
+
+    first.link = 'up'
+    if (second) second.link = 'down'
+    await world.clock.advance(10_000)
+    first.record('Current')
+    await world.clock.advance(1_000)
+    assert.equal(first.sentEvents, isReplaced ? ['Current'] : [...deferred, 'Current'])
+  })
 
 test('after an outage of the API, the leader has a whole lease duration to renew', async () => {
   await using world = createWorld()
