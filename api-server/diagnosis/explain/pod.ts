@@ -78,8 +78,8 @@ function forceDeleteHints({ metadata, spec }: Readonly<Pod>, localVolumes: reado
   const pod = `kubectl delete pod ${metadata.name} -n ${metadata.namespace ?? 'default'} --force`
   return [
     `if ${spec.nodeName} is permanently down: flotilla machine remove ${spec.nodeName} --force, or ${pod}`,
-    '  note: removing a machine needs a fleet administrator; deleting the pod does not move a local volume',
     ...localVolumes.map((line) => `  warning: ${line}`),
+    '  note: removing a machine needs a fleet administrator; deleting the pod does not move a local volume',
   ]
 }
 
