@@ -84,10 +84,12 @@ step('the member of a dead host is rebuilt on its replacement', async () => {
 
 step('a standby is not ready while its replay is stalled', async () => {
   const standby = await findStandby()
-  await query(standby, 'SELECT pg_wal_replay_pause()')
+  // Patroni would undo pg_wal_replay_pause().
+  const pid = await query(standby, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")
+  await kubectl(`exec ${standby} -- sh -c 'kill -STOP ${pid}'`)
   await query(PRIMARY, "INSERT INTO orders VALUES ('chain')")
   await waitFor(`pod/${standby}`, 'condition=Ready=false')
-  await query(standby, 'SELECT pg_wal_replay_resume()')
+  await kubectl(`exec ${standby} -- sh -c 'kill -CONT ${pid}'`)
   await waitFor(`pod/${standby}`, 'condition=Ready')
 })
 
