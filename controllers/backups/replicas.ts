@@ -15,8 +15,8 @@ import { type Context, findHistory, findReplica, type SetMember, type Subject } 
 
 type Replica = Membership<Readonly<StatefulSet>>
 
-/** Below Patroni's default `retry_timeout` of 10 s, after which a primary may demote itself. */
-const PRIMARY_PAUSE_SECONDS = 8
+/** Below Sentinel's usual `down-after-milliseconds` and Galera's `evs.suspect_timeout`, both 5 s. */
+const PRIMARY_PAUSE_SECONDS = 3
 /** After this time, a backup of the only healthy member matters more than its pause. */
 const STANDBY_WAIT_MS = 600_000
 const STOPPED = 'its StatefulSet was scaled to 0, so another member may have had later writes'

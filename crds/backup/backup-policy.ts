@@ -43,6 +43,12 @@ const Spec = z.strictObject({
     .max(3_600)
     .default(DEFAULT_MAX_PAUSE_SECONDS)
     .describe('Longest time for which the application is frozen.'),
+  maxPrimaryPauseSeconds: z
+    .number()
+    .min(0.1)
+    .max(3_600)
+    .optional()
+    .describe('Further limits the pause of a replica that may be the primary. Defaults to 3, or 0.7 for etcd.'),
   dump: z
     .strictObject({
       command: z.array(z.string()).min(1).describe('Runs in a pod that uses the claim, or as root beside a Unit.'),
@@ -117,12 +123,14 @@ export function volumeRetention(
 
 interface PauseLimit {
   readonly maxPauseSeconds?: number | undefined
+  readonly maxPrimaryPauseSeconds?: number | undefined
 }
 
 /** Takes the spec of a policy, and the status of a backup. */
 export function pauseLimitSeconds(policy: PauseLimit | undefined, backup: PauseLimit | undefined): number {
   const limit = policy?.maxPauseSeconds ?? DEFAULT_MAX_PAUSE_SECONDS
-  return Math.min(limit, backup?.maxPauseSeconds ?? limit)
+  if (backup?.maxPauseSeconds === undefined) return limit
+  return Math.min(limit, policy?.maxPrimaryPauseSeconds ?? backup.maxPauseSeconds)
 }
 
 export function serverRetention(policies: readonly Readonly<BackupPolicy>[]): Retention {

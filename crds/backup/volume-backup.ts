@@ -68,7 +68,7 @@ const Status = z.strictObject({
     })
     .optional()
     .describe('The backups that the machine is to take in one pause.'),
-  maxPauseSeconds: z.int().optional().describe("Lowers the policy's limit for a replica that may be the primary."),
+  maxPauseSeconds: z.int().optional().describe('Default pause limit, if the replica may be the primary.'),
   exceededPauseSeconds: z
     .number()
     .optional()

@@ -190,6 +190,11 @@ spec:
                   minimum: 1
                   maximum: 3600
                   format: int32
+                maxPrimaryPauseSeconds:
+                  description: Further limits the pause of a replica that may be the primary. Defaults to 3, or 0.7 for etcd.
+                  type: number
+                  minimum: 0.1
+                  maximum: 3600
                 dump:
                   description: Saves the standard output of a command instead of the files. Nothing is frozen.
                   type: object

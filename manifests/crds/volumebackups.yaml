@@ -211,7 +211,7 @@ spec:
                     - id
                     - backupNames
                 maxPauseSeconds:
-                  description: Lowers the policy's limit for a replica that may be the primary.
+                  description: Default pause limit, if the replica may be the primary.
                   type: integer
                   format: int64
                 exceededPauseSeconds:

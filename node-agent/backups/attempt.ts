@@ -1,8 +1,7 @@
 /** Turns the VolumeBackups of a set into a job, and its outcome into their statuses. */
 import { randomUUID } from 'node:crypto'
-import { BackupPolicy, pauseLimitSeconds } from '../../crds/backup/backup-policy.ts'
+import { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import { type BackupStatus, sourceKey, sourceOf, VolumeBackup } from '../../crds/backup/volume-backup.ts'
-import { PRIMARY_ANNOTATION } from '../../crds/kubernetes/replicated-claims.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { loadRepository, READ_ONLY, type Repository } from '../../lib/restic/repository.ts'
 import { restic } from '../../lib/restic/run.ts'
@@ -13,6 +12,7 @@ import { createHangGuard } from '../hang-guard.ts'
 import { withDiskWatch } from './disk-watch.ts'
 import type { Member } from './job.ts'
 import { PauseLimitError } from './pause.ts'
+import { choosePauseLimit, describePrimaryLimit } from './pause-limit.ts'
 import { takeBackups } from './take.ts'
 import { findTarget, type Host } from './target.ts'
 
@@ -87,19 +87,21 @@ export async function attemptSet(
 }
 
 function describeFailure(error: unknown, { status }: Backup): string {
-  const isPrimaryLimit = error instanceof PauseLimitError && error.maxPauseSeconds === status?.maxPauseSeconds
-  if (!isPrimaryLimit) return errorMessage(error)
-  return `copying the changed files took longer than ${error.maxPauseSeconds} s, the limit for a member that may be the primary; make sure that the StatefulSet has a healthy standby and the annotation ${PRIMARY_ANNOTATION}, keep the volume on XFS or btrfs, or use a dump command`
+  const isPrimaryLimit = error instanceof PauseLimitError && status?.maxPauseSeconds !== undefined
+  return isPrimaryLimit ? describePrimaryLimit(error.maxPauseSeconds) : errorMessage(error)
 }
 
 async function loadMember(backup: Backup, host: Host, signal: AbortSignal): Promise<Member> {
   const { policyName, claim, copy, warnings = [] } = backup.status ?? {}
   const source = sourceKey(sourceOf(backup))
   const policy = policyName ? (await host.client.get(BackupPolicy, policyName, { signal })).spec : undefined
+  const label = `the data of ${source}`
+  const target = await guardLookup(label, () => findTarget(backup, host, signal))
+  const maxPauseSeconds = await guardLookup(label, () => choosePauseLimit(policy, backup.status, target.directories))
   return {
     name: backup.spec.source.name,
-    target: await guardLookup(`the data of ${source}`, () => findTarget(backup, host, signal)),
-    policy: { ...policy, maxPauseSeconds: pauseLimitSeconds(policy, backup.status) },
+    target,
+    policy: { ...policy, maxPauseSeconds },
     tags: { source, claim: claim && encodeTag(claim), copy: copy && encodeTag(copy) },
     warnings,
   }

@@ -1,6 +1,7 @@
 /** Fills a staging directory from a backup. */
 import { mkdir, realpath, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { isReplicaBackup } from '../../crds/backup/replica-backups.ts'
 import { STATE_ROOT, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { sourceOf, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { Unit } from '../../crds/unit/unit.ts'
@@ -9,11 +10,12 @@ import { resticCacheDir } from '../../lib/restic/cache.ts'
 import { loadRepository } from '../../lib/restic/repository.ts'
 import { type RestoredDirectory, restoreSnapshot } from '../../lib/restic/restore.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
+import { checkSharedSnapshot } from './shared-snapshot.ts'
 import { retryStep, type Work } from './work.ts'
 
 /**
  * Creates `data`, unless an earlier call has. For a Unit, it gets one directory for each state directory, named after its
- * URL-encoded destination. Resolves with a note if the restore is partial.
+ * URL-encoded destination. Resolves with a note if the restore is partial or needs a manual step.
  */
 export async function restoreBackup(staging: string, data: string, work: Work): Promise<string | undefined> {
   const noteFile = join(staging, 'partial')
@@ -33,8 +35,9 @@ async function download(scratch: string, work: Work): Promise<{ directory: strin
   const repository = await retryStep(work, () => loadRepository(client, signal))
   const notes: string[] = []
   const addNote = (description: string): void => void notes.push(description)
+  const snapshotID = backup.status?.snapshotID ?? ''
   const restored = await restoreSnapshot(repository, {
-    snapshotID: backup.status?.snapshotID ?? '',
+    snapshotID,
     source: sourceOf(backup),
     staging: scratch,
     cacheDir: resticCacheDir(work.dataDir),
@@ -43,7 +46,14 @@ async function download(scratch: string, work: Work): Promise<{ directory: strin
     onProgress,
     signal,
   })
-  if (!unitName) return { directory: restored[0]?.restored ?? '', note: notes.join('; ') }
+  if (!unitName) {
+    const volume = restored[0]?.restored ?? ''
+    // Claims that were saved together each have their own snapshot.
+    const isOwnSnapshot = backup.spec.source.name === transfer.spec.claimName && !isReplicaBackup(backup)
+    const warning = isOwnSnapshot ? undefined : await checkSharedSnapshot(volume, snapshotID, transfer)
+    if (warning) addNote(warning)
+    return { directory: volume, note: notes.join('; ') }
+  }
 
   const unit = await retryStep(work, () => client.get(Unit, unitName, { signal }))
   const directory = join(scratch, 'arranged')

@@ -136,8 +136,8 @@ test('the short pause limit and its backoff apply only to a member that may be t
   const member = { subject: claim(1), location: ofReplicas() }
   const limit = (...pods: Pod[]): number =>
     pauseLimitSeconds({ maxPauseSeconds: 60 }, describeReplica(member, buildContext(pods, [])))
-  assert.equal([limit(...FACTS.pods), limit(pod(1, 'master')), limit(pod(0), pod(1))], [60, 8, 8])
-  const stalled = failedAgo(20, { maxPauseSeconds: 8, exceededPauseSeconds: 8 })
+  assert.equal([limit(...FACTS.pods), limit(pod(1, 'master')), limit(pod(0), pod(1))], [60, 3, 3])
+  const stalled = failedAgo(20, { maxPauseSeconds: 3, exceededPauseSeconds: 3 })
   assert.equal(await schedule([pod(0, 'master')], stalled), [])
   assert.equal(await schedule(FACTS.pods, stalled), ['data-pg-2'])
 })
