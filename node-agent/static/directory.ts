@@ -83,7 +83,9 @@ async function watchDirectory(
   onChange: () => void,
   signal: AbortSignal,
 ): Promise<unknown> {
-  const watcher = watch(place, { depth: 0, ignoreInitial: true, ignorePermissionErrors: true })
+  // chokidar reopens a closed watcher if it is still handling a removed file. Ignoring every path prevents that leak.
+  let isClosed = false
+  const watcher = watch(place, { depth: 0, ignoreInitial: true, ignorePermissionErrors: true, ignored: () => isClosed })
   let end = (): void => {}
   const over = new Promise<unknown>((resolve) => {
     end = () => resolve(undefined)
@@ -99,6 +101,7 @@ async function watchDirectory(
   if (signal.aborted) end()
   const error = await over
   signal.removeEventListener('abort', end)
+  isClosed = true
   await watcher.close()
   return error
 }
