@@ -77,7 +77,7 @@ async function setUp(hosts: SshHosts, docker: UserDocker): Promise<ReadmeFleet> 
   return {
     hosts,
     docker,
-    gateway: address('host1').replace(/\d+$/, '1'),
+    gateway: hosts.gateway('host1'),
     address,
     createHost,
     async createRunner(values = new Map(), shells = {}) {

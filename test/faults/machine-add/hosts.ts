@@ -76,6 +76,8 @@ export async function openSshHosts(repository: readonly string[] = [], product =
     workstation,
     /** Adds the host's key to known_hosts. */
     trust,
+    /** The address of the test's own host on a host's network. */
+    gateway: (name: string): string => hosts.machine(name).address.replace(/\d+$/, '1'),
     async create(name: string) {
       const { address } = await hosts.create(name)
       await hosts.on(name, setUpHost(readFileSync(join(directory, 'key.pub'), 'utf8').trim()))

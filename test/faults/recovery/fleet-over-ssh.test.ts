@@ -46,7 +46,7 @@ test.before(async () => {
   hosts = await openSshHosts(PACKAGES)
   await hosts.create('host1')
   await succeeds('npm run package')
-  storage = await startRestServer(hosts.machine('host1').address.replace(/\d+$/, '1'))
+  storage = await startRestServer(hosts.gateway('host1'))
   const credentials = Object.entries(storage.env).map(([name, value]) => `${name}=${value}\n`)
   writeFileSync(join(hosts.directory, 's3.env'), credentials.join(''))
   writeFileSync(join(hosts.directory, 'unit.yaml'), UNIT)

@@ -1,6 +1,6 @@
 /** The README's three hosts with the default lease, and a tenant's site on replicated PostgreSQL behind one name. */
 import { join } from 'node:path'
-import { startKnot, TSIG_SECRET } from '../../../integration/acme/knot.ts'
+import { startKnot, TSIG_KEY } from '../../../integration/acme/knot.ts'
 import { startPebble } from '../../../integration/acme/pebble.ts'
 import { startUserDocker, USER_DOCKER_REQUIREMENTS } from '../../../support/compose.ts'
 import { until } from '../../../support/until.ts'
@@ -53,10 +53,10 @@ export async function startSite(): Promise<Site> {
     cleanups.push(() => fleet[Symbol.asyncDispose]())
     await createFleet(fleet)
 
-    const gateway = fleet.address('host1').replace(/\d+$/, '1')
+    const gateway = fleet.hosts.gateway('host1')
     const knot = await startKnot({ [SITE]: [] }, { host: gateway })
     cleanups.push(knot.stop)
-    const keyFile = fleet.write('tsig.key', `hmac-sha256:flotilla:${TSIG_SECRET}\n`)
+    const keyFile = fleet.write('tsig.key', `${TSIG_KEY}\n`)
     const provider = `--rfc2136 ${knot.address} --key-file ${keyFile}`
     await fleet.flotilla(`ingress dns add ${SITE} ${provider} --private --ttl ${TTL_SECONDS}`)
 
