@@ -1,12 +1,18 @@
 /** Plans the phases of a group of claim transfers. Pure. */
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
-import { createsMissingClaim, isAwaitingMachine, transferOperation } from '../../crds/machine/volume-transfer.ts'
+import {
+  createsMissingClaim,
+  isAwaitingMachine,
+  transferOperation,
+  VolumeTransfer,
+} from '../../crds/machine/volume-transfer.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { awaitReplicas, DISRUPTION_TIMEOUT_MS } from './availability.ts'
 import { CANCELED, findMachineFailure, findMemberFailure } from './failures.ts'
 import { findKeptVolumeRefusal } from './kept-volumes.ts'
 import { boundVolume, type Members, type Observed, phaseAgeMs, type Transfer } from './observed.ts'
+import { isObsoleteSeparation } from './separation.ts'
 import { fail, hold, report, type Step, WAIT } from './steps.ts'
 import { holdClaims, isOnMachine, stopPods } from './stop-pods.ts'
 import { switchOver } from './switchover.ts'
@@ -18,6 +24,7 @@ export function planClaims(members: Members, observed: Observed): Step {
   if (phase === 'Switching') return switchOver(members, observed)
   const failure = findMemberFailure(members, (member) => findFailure(member, observed))
   if (failure) return fail(leader, failure)
+  if (isObsoleteSeparation(leader, observed)) return { do: 'delete', kind: VolumeTransfer, object: leader }
   if (members.some(isAwaitingMachine)) return WAIT
   if (phase === 'Stopping') return planStopping(members, observed)
   if (phase === 'Finishing') return report(leader, { phase: 'Switching' })

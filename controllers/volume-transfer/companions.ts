@@ -6,6 +6,7 @@ import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { findApplication } from './application.ts'
 import { findContemporaries, findRevertedVolume } from './kept-volumes.ts'
+import { SEPARATION } from './member-transfers.ts'
 import {
   boundVolume,
   type Companion,
@@ -29,9 +30,10 @@ export function listCompanions(transfer: Transfer, observed: Observed): Companio
 
 /** A volume that cannot move refuses the placement, unless its data is gone. */
 function planMoves(move: Transfer, observed: Observed): Companion[] {
+  const inherited = move.metadata.annotations?.[SEPARATION] ? { discardReplaced: move.spec.discardReplaced } : {}
   return listBoundClaims(move, observed)
     .filter(({ volume }) => directoryMachine(volume) !== undefined && !isGone(volume, observed))
-    .map(({ claimName }) => ({ spec: { claimName, machineName: move.spec.machineName } }))
+    .map(({ claimName }) => ({ spec: { claimName, machineName: move.spec.machineName, ...inherited } }))
 }
 
 /** A restore into another claim leaves the application unchanged. */

@@ -2,12 +2,7 @@
 
 import { UNIT_BACKUP_NAMESPACE, VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
-import {
-  PersistentVolume,
-  type PersistentVolumeClaim,
-  type Pod,
-  PodDisruptionBudget,
-} from '../../crds/kubernetes/index.ts'
+import { PersistentVolume, type PersistentVolumeClaim, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { heldBy } from '../../crds/machine/volume-directories.ts'
 import { isFinished, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
@@ -27,7 +22,7 @@ import { apply, type Context } from './apply.ts'
 import { endOrphanedHold } from './clean-up.ts'
 import { findTransfer, type Observed, type Transfer } from './observed.ts'
 import { plan } from './plan.ts'
-import { createRebuilds, type RebuildOptions } from './rebuild-controller.ts'
+import { createRebuilds, createSeparations, type RebuildOptions } from './rebuild-controller.ts'
 import { isRecovering } from './recovery.ts'
 
 const WORKLOAD_INFORMERS = [
@@ -46,7 +41,6 @@ export interface VolumeTransfersOptions extends RebuildOptions, WorkloadInformer
   readonly claims: Informer<PersistentVolumeClaim>
   readonly volumes: Informer<PersistentVolume>
   readonly transfers: Informer<VolumeTransfer>
-  readonly pods: Informer<Pod>
   readonly units: Informer<Unit>
   readonly machines: Informer<Machine>
 }
@@ -97,8 +91,10 @@ export function createVolumeTransfers(options: VolumeTransfersOptions): Runnable
       unsubscribe()
     },
   }
-  const rebuilds = createRebuilds(options, (namespace, signal) => observe(namespace, sources, signal))
-  return group('volume-transfers', [budgets, controller, sweeper, following, trigger, rebuilds])
+  const observeIn = (namespace: string, signal: AbortSignal): Context => observe(namespace, sources, signal)
+  const rebuilds = createRebuilds(options, observeIn)
+  const separations = createSeparations(options, observeIn)
+  return group('volume-transfers', [budgets, controller, sweeper, following, trigger, rebuilds, separations])
 }
 
 function byOpenWork(transfer: Transfer): string {

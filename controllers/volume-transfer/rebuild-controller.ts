@@ -1,4 +1,5 @@
-/** Carries out the plans of `rebuild.ts`, and reports them in the DataCopies, which tenants can read. */
+/** Carries out the plans of `rebuild.ts` and `separation.ts`. Reports rebuilds in the DataCopies, which tenants can read. */
+import type { Pod } from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
 import { VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
@@ -13,17 +14,22 @@ import {
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import type { Copy } from '../../lib/data-copies/copies.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
+import { mayBeRepelled } from '../../lib/workloads/other-members.ts'
+import { claimNames } from '../scheduler/volume-claims.ts'
 import { apply, type Context } from './apply.ts'
+import type { TransferRequest } from './member-transfers.ts'
 import { hasSurvivor, planRebuild } from './rebuild.ts'
+import { planSeparation } from './separation.ts'
 
 export interface RebuildOptions extends ControllerDeps {
   readonly copies: Informer<DataCopy>
+  readonly pods: Informer<Pod>
   readonly leaseDurationMs?: number | undefined
 }
 
 type Observe = (namespace: string, signal: AbortSignal) => Context
 
-/** Only the claims that have lost their data or machine are polled. */
+/** Only the claims that have lost their data or machine, and the pods that may need a separation, are polled. */
 const POLL_MS = 5_000
 /** After an outage of the control plane, pods and machines look healthy until they report or their leases expire. */
 const SETTLING_LEASES = 3
@@ -52,6 +58,38 @@ export function createRebuilds(options: RebuildOptions, observe: Observe): Runna
   return group('replica-rebuilds', [controller, trigger])
 }
 
+export function createSeparations({ pods, log }: RebuildOptions, observe: Observe): Runnable {
+  const reconcile: Reconcile = async ({ name: namespace }, { signal }) => {
+    const pending = pods.inGroup(byRepelledNamespace, namespace)
+    if (pending.length === 0) return DONE
+    const context = observe(namespace, signal)
+    // One request at a time, so that two members do not count on the same free machine.
+    const requests = pending.map((pod) => planSeparation(pod, context.observed))
+    const request = requests.find((each) => each.create ?? each.delete)
+    if (request) await submit(request, context)
+    return { requeueAfterMs: POLL_MS }
+  }
+  const controller = createController({ name: 'replica-separation', reconcile, log })
+  const isRelevant = (key: string): boolean => {
+    const pod = pods.get(key)
+    return pod !== undefined && mayBeRepelled(pod)
+  }
+  const trigger = createTrigger('replica-separation trigger', [{ subscribe: pods.subscribe, isRelevant }], () => {
+    for (const namespace of pods.groups(byRepelledNamespace).keys()) controller.enqueue(namespace)
+  })
+  return group('replica-separations', [controller, trigger])
+}
+
+function byRepelledNamespace(pod: Readonly<Pod>): string | undefined {
+  return mayBeRepelled(pod) && claimNames(pod).length > 0 ? pod.metadata.namespace : undefined
+}
+
+async function submit(request: TransferRequest, context: Context): Promise<void> {
+  const { client, call } = context
+  if (request.create) await client.create(VolumeTransfer, request.create, call).catch(ignoreApiError(409))
+  if (request.delete) await apply({ do: 'delete', kind: VolumeTransfer, object: request.delete }, context)
+}
+
 function byOpenRebuild({ spec, status }: Copy): string[] {
   const isUnavailable = spec.volumeName && status?.role === 'Current' && status.state !== 'Present'
   return isUnavailable || status?.rebuildMessage ? ['open'] : []
@@ -68,10 +106,9 @@ async function recordSurvivor(copy: Copy, { client, observed, call }: Context): 
 async function advanceRebuild(copy: Copy, context: Context): Promise<void> {
   const { client, observed, call } = context
   const rebuild = planRebuild(copy, observed)
-  if (rebuild?.create) await client.create(VolumeTransfer, rebuild.create, call).catch(ignoreApiError(409))
-  if (rebuild?.delete) await apply({ do: 'delete', kind: VolumeTransfer, object: rebuild.delete }, context)
+  if (rebuild) await submit(rebuild, context)
   const message = rebuild?.message.slice(0, MAX_MESSAGE_LENGTH)
-  if (message === copy.status?.rebuildMessage) return
-  const body = { status: { rebuildMessage: message ?? null } }
+  if (message === copy.status?.rebuildMessage && rebuild?.reason === copy.status?.rebuildReason) return
+  const body = { status: { rebuildMessage: message ?? null, rebuildReason: rebuild?.reason ?? null } }
   await client.patch(DataCopy, copy.metadata.name, { ...call, type: 'merge', subresource: 'status', body })
 }

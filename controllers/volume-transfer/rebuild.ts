@@ -4,43 +4,27 @@
  * A rebuild is an ordinary reset, so the old volume is kept. It is requested only if the other members evidently have
  * the data, because an empty member can erase its peers or outvote them.
  */
-import { createHash } from 'node:crypto'
-import { backupNamePrefix } from '../../crds/backup/volume-backup.ts'
-import {
-  findMembership,
-  findReplicaMembership,
-  listClaimTemplates,
-  type Membership,
-  memberClaimName,
-} from '../../crds/kubernetes/replicated-claims.ts'
+import { findReplicaMembership, type Membership, memberClaimName } from '../../crds/kubernetes/replicated-claims.ts'
 import { directoryMachine, restoredRevision } from '../../crds/machine/volume-directories.ts'
-import { isFinished, SOLE_REQUEST, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, isDiskAbsent, isRolledBack } from '../../lib/data-copies/copies.ts'
-import { AWAITED_MACHINE } from '../../lib/data-copies/redundancy.ts'
 import { listOtherMembers, type OtherMember } from '../../lib/workloads/other-members.ts'
 import { findApplication } from './application.ts'
 import {
-  boundVolume,
-  findVolumeCopy,
-  hasMachine,
-  isGone,
-  isLost,
-  type Observed,
-  phaseAgeMs,
-  type Transfer,
-} from './observed.ts'
+  draftTransfer,
+  findRunningTransfer,
+  listClaimNames,
+  planRetry,
+  type TransferRequest,
+} from './member-transfers.ts'
+import { boundVolume, findVolumeCopy, hasMachine, isGone, isLost, type Observed } from './observed.ts'
 import { placeClaims } from './place-claims.ts'
 import { createMemberLookups } from './replica-machines.ts'
 
-export interface Rebuild {
+export interface Rebuild extends TransferRequest {
   /** For the copy's `status.rebuildMessage`. */
   readonly message: string
-  readonly create?: Transfer
-  /** A failed attempt that is due to be repeated. */
-  readonly delete?: Transfer
+  readonly reason: NonNullable<Copy['status']>['rebuildReason']
 }
-
-const RETRY_AFTER_MS = 300_000
 
 /** Returns undefined unless the copy is that of a declared replica on a removed machine. */
 export function planRebuild(copy: Copy, observed: Observed): Rebuild | undefined {
@@ -52,7 +36,10 @@ export function planRebuild(copy: Copy, observed: Observed): Rebuild | undefined
 
   const removed = others.filter(({ ordinal }) => findRemovedCopy({ ...member, ordinal }, observed))
   const survivors = others.filter((other) => !removed.includes(other))
-  const refuse = (reason: string): Rebuild => ({ message: `it is not rebuilt automatically, because ${reason}` })
+  const refuse = (cause: string): Rebuild => ({
+    reason: 'Manual',
+    message: `it is not rebuilt automatically, because ${cause}`,
+  })
   const obstacle = findVolumeObstacle(member, observed)
   if (obstacle) return refuse(obstacle)
   if (removed.length > 0 && survivors.length <= removed.length + 1)
@@ -75,12 +62,8 @@ export function hasSurvivor({ spec, status }: Copy, observed: Observed): boolean
   return others.some((other) => other.isHealthy && hasRunSince(other, status?.unreachableTime))
 }
 
-function waitFor(awaited: string): Rebuild {
-  return { message: `its rebuild on an empty volume is waiting for ${awaited}` }
-}
-
-function listClaimNames(member: Membership): string[] {
-  return listClaimTemplates(member.set).map((template) => memberClaimName({ ...member, template }))
+function waitFor(awaited: string, reason: Rebuild['reason'] = 'Waiting'): Rebuild {
+  return { reason, message: `its rebuild on an empty volume is waiting for ${awaited}` }
 }
 
 function findRemovedCopy(member: Membership, observed: Observed): Copy | undefined {
@@ -111,11 +94,7 @@ function findVolumeObstacle(member: Membership, observed: Observed): string | un
 }
 
 function findAwaited(member: Membership, survivors: readonly OtherMember[], observed: Observed): string | undefined {
-  const running = observed.transfers
-    .filter((transfer) => !isFinished(transfer))
-    .find(({ metadata: { namespace }, spec }) =>
-      findMembership({ namespace, name: spec.claimName ?? '' }, [member.set]),
-    )
+  const running = findRunningTransfer(member.set, observed)
   if (running) return `volumetransfer/${running.metadata.name}`
   const unhealthy = survivors.find(({ isHealthy, ordinal }) => !isHealthy || !hasData({ ...member, ordinal }, observed))
   if (unhealthy) return `${unhealthy.name} to be healthy`
@@ -143,32 +122,17 @@ function hasRunSince({ pod }: OtherMember, time = ''): boolean {
 }
 
 function requestReset(member: Membership, observed: Observed): Rebuild {
-  const reset = draftReset(member, observed)
+  const [claimName = ''] = listClaimNames(member)
+  const reset = draftTransfer('rebuild', { claimName, empty: true }, observed)
   const { name } = reset.metadata
   const earlier = observed.transfers.find(({ metadata }) => metadata.name === name)
   if (earlier) {
-    const isDue = phaseAgeMs(earlier, observed) > RETRY_AFTER_MS
     return {
       ...waitFor(`a retry of volumetransfer/${name}: ${earlier.status?.message}`),
-      ...(isDue && { delete: earlier }),
+      ...planRetry(earlier, observed),
     }
   }
   const placement = placeClaims([reset], observed)
-  if ('refusal' in placement) return waitFor(`${AWAITED_MACHINE}: ${placement.refusal}`)
+  if ('refusal' in placement) return waitFor(`a suitable machine: ${placement.refusal}`, 'NoSuitableMachine')
   return { ...waitFor(`volumetransfer/${name}`), create: reset }
-}
-
-/** The name derives from the lost volume, so that no plan resets a member twice. Admission adds its other claims. */
-function draftReset(member: Membership, observed: Observed): Transfer {
-  const { namespace = '' } = member.set.metadata
-  const [claimName = ''] = listClaimNames(member)
-  const volumeName = boundVolume(claimName, observed)?.metadata.name ?? ''
-  const suffix = createHash('sha256').update(volumeName).digest('hex').slice(0, 10)
-  const prefix = backupNamePrefix({ kind: 'PersistentVolumeClaim', namespace, name: claimName })
-  return {
-    apiVersion: 'flotilla.dev/v1',
-    kind: VolumeTransfer.kind,
-    metadata: { name: `rebuild-${prefix}${suffix}`, namespace, annotations: { [SOLE_REQUEST]: 'true' } },
-    spec: { claimName, empty: true },
-  }
 }

@@ -97,7 +97,8 @@ export function reportSwitched(transfer: Transfer, observed: Observed): Step {
   const hasReplacedData = kept !== undefined
   const parts = [`the data is on ${machineName}`]
   if (progress?.note) parts.push(progress.note)
-  if (hasReplacedData && sourceMachine) parts.push(`the source on ${sourceMachine} is kept for a day`)
+  const retention = transfer.spec.discardReplaced ? 'will be deleted' : 'is kept for a day'
+  if (hasReplacedData && sourceMachine) parts.push(`the source on ${sourceMachine} ${retention}`)
   else if (kept && isLost(kept, observed))
     parts.push(`it replaces persistentvolume/${sourceVolume}, whose data is unavailable`)
   else if (hasReplacedData) parts.push(`the replaced data is kept in persistentvolume/${sourceVolume}`)

@@ -96,6 +96,10 @@ const Status = z.strictObject({
   lastUsedTime: text('When the copy stopped being current.'),
   unreachableTime: text('When its machine stopped reporting, by its own clock. Stays set if the copy is replaced.'),
   hasSurvivor: flag('Whether another replica kept running after unreachableTime.'),
+  rebuildReason: z
+    .enum(['Waiting', 'NoSuitableMachine', 'Manual'])
+    .optional()
+    .describe('Machine-readable form of rebuildMessage.'),
   rebuildMessage: text('What the rebuild of a replica whose machine was removed is waiting for.'),
   keepUntil: text('When the copy expires. If unset, it is kept until it is discarded.'),
   newerThanBackup: text('Time of a restored backup that lacks the last writes to this copy.'),

@@ -12,8 +12,6 @@ import { listOtherMembers, type MemberLookups, type OtherMember } from '../workl
 import type { Copy } from './copies.ts'
 
 const MAX_NAMED_MEMBERS = 5
-/** Part of a copy's `rebuildMessage` while no machine can take the new volume. */
-export const AWAITED_MACHINE = 'a suitable machine'
 
 /** Each lookup omits what the reader may not see. */
 export interface RedundancySources extends MemberLookups {

@@ -3,7 +3,7 @@ import type { Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
 import { type Membership, memberPodName } from '../../crds/kubernetes/replicated-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isMachineWritable } from './machine-state.ts'
-import { isPodAvailable } from './pod-state.ts'
+import { isPodAvailable, isUnschedulable } from './pod-state.ts'
 
 export interface MemberLookups {
   readonly findPod: (namespace: string, name: string) => Readonly<Pod> | undefined
@@ -16,6 +16,12 @@ export interface OtherMember {
   readonly pod: Readonly<Pod> | undefined
   /** Whether its pod is ready on a healthy machine. */
   readonly isHealthy: boolean
+}
+
+/** Whether a required anti-affinity may be what keeps the pod from being scheduled. */
+export function mayBeRepelled(pod: Readonly<Pod>): boolean {
+  const required = pod.spec.affinity?.podAntiAffinity?.requiredDuringSchedulingIgnoredDuringExecution ?? []
+  return required.length > 0 && isUnschedulable(pod)
 }
 
 /** Empty for the claim of a member that was scaled away. */

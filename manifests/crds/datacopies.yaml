@@ -243,6 +243,13 @@ spec:
                 hasSurvivor:
                   description: Whether another replica kept running after unreachableTime.
                   type: boolean
+                rebuildReason:
+                  description: Machine-readable form of rebuildMessage.
+                  type: string
+                  enum:
+                    - Waiting
+                    - NoSuitableMachine
+                    - Manual
                 rebuildMessage:
                   description: What the rebuild of a replica whose machine was removed is waiting for.
                   type: string

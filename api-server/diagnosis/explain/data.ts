@@ -16,7 +16,7 @@ import {
   isLost,
   ownerKey,
 } from '../../../lib/data-copies/copies.ts'
-import { AWAITED_MACHINE, describePeers, hasHealthyReplica, type Peers } from '../../../lib/data-copies/redundancy.ts'
+import { describePeers, hasHealthyReplica, type Peers } from '../../../lib/data-copies/redundancy.ts'
 
 type Backup = Readonly<VolumeBackup>
 
@@ -184,7 +184,7 @@ function withPeers(message: string, { status }: Copy, { peers }: OwnerData): str
 /** Takes a current copy. A healthy replica has newer data than any backup. */
 function suggestRecovery(copy: Copy, data: OwnerData): string[] {
   if (!hasHealthyReplica(data.peers)) return suggestReplacements(copy, data)
-  if (copy.status?.rebuildMessage?.includes(`waiting for ${AWAITED_MACHINE}`))
+  if (copy.status?.rebuildReason === 'NoSuitableMachine')
     return ['to let the rebuild start, add a machine as a fleet administrator: flotilla machine add root@HOST']
   const condition = copy.status?.state === 'Unreachable' ? `if ${copy.spec.machineName} will not recover, ` : ''
   return [`${condition}to rebuild it from its replicas on an empty volume: flotilla volume reset ${ownerKey(copy)}`]

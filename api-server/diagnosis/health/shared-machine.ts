@@ -4,8 +4,7 @@ import { sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { Pod, StatefulSet } from '../../../crds/index.ts'
 import { findReplicaMembership, memberPodName } from '../../../crds/kubernetes/replicated-claims.ts'
 import { findCurrent } from '../../../lib/data-copies/copies.ts'
-import { listOtherOrdinals } from '../../../lib/workloads/other-members.ts'
-import { schedulingRefusal } from '../../../lib/workloads/pod-state.ts'
+import { listOtherOrdinals, mayBeRepelled } from '../../../lib/workloads/other-members.ts'
 import type { View } from '../view.ts'
 import { readCopies } from './data.ts'
 
@@ -16,8 +15,7 @@ export interface SharedMachine {
 
 /** Reads only objects of the pod's namespace, so that it also works for a tenant. */
 export async function findSharedMachine(pod: Readonly<Pod>, view: View): Promise<SharedMachine | undefined> {
-  const required = pod.spec.affinity?.podAntiAffinity?.requiredDuringSchedulingIgnoredDuringExecution
-  if (pod.spec.nodeName || !required?.length || schedulingRefusal(pod) === undefined) return undefined
+  if (!mayBeRepelled(pod)) return undefined
   const { namespace } = pod.metadata
   const sets = view.list<StatefulSet>(StatefulSet, namespace)
   for (const name of claimNames(pod)) {
@@ -32,7 +30,7 @@ export async function findSharedMachine(pod: Readonly<Pod>, view: View): Promise
     if (neighbor === undefined) continue
     return {
       description: `its volume is on ${machineName}, which already runs the member ${neighbor}`,
-      next: `once a machine without a member is ready, run: flotilla volume move ${sourceKey(source)}`,
+      next: `it moves automatically once a machine without a member is ready; if it does not, run: flotilla volume move ${sourceKey(source)}`,
     }
   }
   return undefined

@@ -15,9 +15,8 @@ export function describeSharedMachines(transfers: readonly VolumeTransfer[]): st
     const [staying, ...surplus] = sharing.map(transferTarget).map(sourceKey)
     return surplus.map(
       (key) =>
-        `${staying} and ${key} are both on ${machineName}, so a required anti-affinity leaves one member Pending; ` +
-        `once a machine without a member is ready, run "flotilla volume move ${key}", ` +
-        'unless "flotilla status" names the other claim',
+        `${staying} and ${key} are both on ${machineName}; once a machine without a member is ready, ` +
+        `a Pending member moves there automatically; if both are running, run "flotilla volume move ${key}"`,
     )
   })
 }

@@ -233,12 +233,12 @@ test('a replica whose volume is beside another member gets the command that move
 test('a rebuild that lacks a machine gets the command that adds one', () => {
   const set = { metadata: { name: 'pg', annotations: { 'flotilla.dev/claims': 'replicas' } } }
   const peers = { set, members: [{ name: 'pg-1', isHealthy: true }] } as unknown as Peers
-  const suggest = (awaited: string): string => {
-    const copy = recordedCopy('new', { state: 'MachineRemoved', rebuildMessage: `it is waiting for ${awaited}` })
+  const suggest = (rebuildReason: 'Waiting' | 'NoSuitableMachine'): string => {
+    const copy = recordedCopy('new', { state: 'MachineRemoved', rebuildReason })
     return explainCopyProblem({ kind: 'Lost', copy }, { copies: [copy], backups: [], peers }).remedies.join()
   }
-  assert.match(suggest('a suitable machine: each has a member'), /flotilla machine add root@HOST$/)
-  assert.match(suggest('pg-2 to be healthy'), 'flotilla volume reset')
+  assert.match(suggest('NoSuitableMachine'), /flotilla machine add root@HOST$/)
+  assert.match(suggest('Waiting'), 'flotilla volume reset')
 })
 
 test.run()

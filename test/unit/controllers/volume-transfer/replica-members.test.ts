@@ -4,12 +4,13 @@ import { plan as planDrain } from '../../../../controllers/drain/requests/plan.t
 import { plan as schedule } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { planRebuild, type Rebuild } from '../../../../controllers/volume-transfer/rebuild.ts'
+import { planSeparation } from '../../../../controllers/volume-transfer/separation.ts'
 import { newPod } from '../../../../controllers/workloads/stateful-set/pod.ts'
-import { DataCopy, Machine, PersistentVolume, Pod, StatefulSet } from '../../../../crds/index.ts'
+import { DataCopy, Machine, PersistentVolume, Pod, StatefulSet, VolumeTransfer } from '../../../../crds/index.ts'
 import { CLAIMS_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
 import { withDrain } from '../../../../crds/machine/drain.ts'
 import { directoryMachine, RESTORED_FROM } from '../../../../crds/machine/volume-directories.ts'
-import { isDiverged } from '../../../../lib/data-copies/copies.ts'
+import { isDiverged, isKept } from '../../../../lib/data-copies/copies.ts'
 import { describeMachineData } from '../../../../lib/data-copies/on-machine.ts'
 import { buildPodSpec, DAY_MS, Simulation } from './simulation.ts'
 
@@ -77,19 +78,90 @@ test('a new member prefers a busy machine to that of another member', async () =
   assert.equal(chosen, ['m3'])
 })
 
-test('a member that is Pending beside another moves to the free machine', async () => {
-  const fleet = await start(2)
-  const term = { topologyKey: 'kubernetes.io/hostname', labelSelector: { matchLabels: LABELS } }
+/** db-0 runs on m1, and db-1 and db-2 are Pending with their volumes there. */
+async function startCrowded(templates = ['data']): Promise<Simulation> {
+  const fleet = await start(1)
+  const term = { topologyKey: 'name', labelSelector: { matchLabels: LABELS } }
   const affinity = { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [term] } }
-  fleet.put(StatefulSet, 'db', { spec: { replicas: 3, template: { spec: { affinity } } } })
-  fleet.addClaim('data-db-2', 'm1')
-  startPod(fleet, 2, undefined)
+  const volumeClaimTemplates = templates.map((name) => ({ metadata: { name } }))
+  fleet.put(StatefulSet, 'db', { spec: { replicas: 3, volumeClaimTemplates, template: { spec: { affinity } } } })
   const conditions = [{ type: 'PodScheduled', status: 'False', reason: 'Unschedulable' }]
-  fleet.put(Pod, 'db-2', { spec: { affinity }, status: { phase: 'Pending', conditions, containerStatuses: [] } })
-  await fleet.transfer('t', { claimName: 'data-db-2' })
-  await fleet.advance(6_000)
-  assert.equal([fleet.status('t').phase, fleet.locate('data-db-2')], ['Succeeded', 'm3'])
+  for (const ordinal of [1, 2]) {
+    const claims = templates.map((name) => `${name}-db-${ordinal}`)
+    for (const name of claims) fleet.addClaim(name, 'm1')
+    startPod(fleet, ordinal, undefined)
+    const status = { phase: 'Pending', conditions, containerStatuses: [] }
+    fleet.put(Pod, `db-${ordinal}`, { spec: buildPodSpec(claims, { affinity }), status })
+  }
+  await fleet.run()
+  return fleet
+}
+
+const separationOf = (fleet: Simulation, ordinal: number) =>
+  planSeparation(fleet.get(Pod, `db-${ordinal}`) as Pod, fleet.observe())
+
+function requestSeparation(fleet: Simulation, ordinal: number): string {
+  const move = separationOf(fleet, ordinal).create
+  assert.ok(move)
+  fleet.put(VolumeTransfer, move.metadata.name, move)
+  return move.metadata.name
+}
+
+test('Pending members move away one at a time as machines return, and the running one is left alone', async () => {
+  const fleet = await startCrowded(['data', 'wal'])
+  const running = fleet.get(Pod, 'db-0')
+  for (const name of ['m2', 'm3']) fleet.setReady(name, false)
+  for (const ordinal of [1, 2]) {
+    const machine = `m${ordinal + 1}`
+    assert.equal(separationOf(fleet, ordinal), {})
+    fleet.setReady(machine, true)
+    requestSeparation(fleet, ordinal)
+    assert.equal(separationOf(fleet, 2), {})
+    await fleet.run()
+    assert.equal([fleet.locate(`data-db-${ordinal}`), fleet.locate(`wal-db-${ordinal}`)], [machine, machine])
+  }
+  assert.equal(fleet.get(Pod, 'db-0'), running)
+  await fleet.advance(60_000)
+  assert.equal(fleet.list(DataCopy).filter(isKept), [], 'a revert would choose the source of a move')
 })
+
+test('a separation is canceled if the member starts meanwhile', async () => {
+  const fleet = await startCrowded()
+  const name = requestSeparation(fleet, 1)
+  fleet.delete(Pod, 'db-0')
+  startPod(fleet, 1, 'm1')
+  const running = fleet.get(Pod, 'db-1')
+  await fleet.run()
+  assert.equal([fleet.get(Pod, 'db-1'), fleet.locate('data-db-1')], [running, 'm1'])
+  assert.is(fleet.get(VolumeTransfer, name), undefined)
+})
+
+test('a failed separation is retried after five minutes', async () => {
+  const fleet = await startCrowded()
+  const name = requestSeparation(fleet, 1)
+  fleet.setReady('m1', false)
+  await fleet.run()
+  fleet.setReady('m1', true)
+  assert.equal(separationOf(fleet, 1), {})
+  await fleet.advance(301_000)
+  assert.is(separationOf(fleet, 1).delete?.metadata.name, name)
+})
+
+const STAYING: Record<string, (fleet: Simulation) => unknown> = {
+  'that runs': (fleet) => startPod(fleet, 1, 'm1'),
+  'without the annotation': (fleet) => fleet.put(StatefulSet, 'db', UNDECLARED),
+  'without a neighbor': (fleet) => fleet.delete(Pod, 'db-0'),
+  'on a lost machine': (fleet) => fleet.setReady('m1', false),
+  'whose claim another pod uses': (fleet) =>
+    fleet.put(Pod, 'debug', { spec: buildPodSpec(['data-db-1'], { nodeName: 'm1' }) }),
+}
+for (const [situation, prepare] of Object.entries(STAYING))
+  test(`a member ${situation} is not moved`, async () => {
+    const fleet = await startCrowded()
+    assert.ok(separationOf(fleet, 1).create)
+    prepare(fleet)
+    assert.equal(separationOf(fleet, 1), {})
+  })
 
 test('a move follows the load, unless the pod prefers otherwise or is a declared replica', async () => {
   const podAffinityTerm = { topologyKey: 'name', labelSelector: { matchLabels: LABELS } }
@@ -133,6 +205,7 @@ test('a member with a recorded survivor is rebuilt after a rolling reboot', asyn
   fleet.put(DataCopy, 'old-data-db-0', { status: { hasSurvivor: true } })
   await fleet.advance(DAY_MS)
   for (const ordinal of [1, 2]) startPod(fleet, ordinal, `m${ordinal + 1}`)
+  assert.is(planFor(fleet, 0)?.reason, 'NoSuitableMachine')
   fleet.setReady('m4', true)
   assert.ok(planFor(fleet, 0)?.create)
 })
