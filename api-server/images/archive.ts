@@ -15,6 +15,7 @@ import { type ImageLimits, requireWithin } from './limits.ts'
 export interface CheckedImage {
   /** Differs from the ID in the request, because the configuration has gained the owner's label. */
   readonly id: string
+  readonly originalId: string
   readonly references: readonly string[]
   readonly sizeBytes: number
 }
@@ -65,7 +66,7 @@ export async function checkArchive(
     const sizeBytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, labeled.length)
     requireWithin(limits, 'imageBytes', sizeBytes, `the image ${name}`)
     const configName = uniqueName('json')
-    images.push({ id: computeDigest(labeled), references, sizeBytes })
+    images.push({ id: computeDigest(labeled), originalId, references, sizeBytes })
     configFiles.push(packFile(configName, labeled))
     manifest.push({ Config: configName, RepoTags: references, Layers: layers.map(({ file }) => file) })
   }

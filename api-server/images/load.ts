@@ -1,26 +1,20 @@
 /** Loads an archive for a namespace: checks it on its way to the machines, and then records its images. */
 import { DEFAULT_COPIES, LoadedImage, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
-import { isValidNamespaceReference, toNamespaceReference } from '../../crds/image/reference.ts'
 import { hasAgentFeature, NAMESPACE_IMAGES } from '../../crds/machine/agent-features.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { holdsImage, lacksDocker } from '../../lib/images/holders.ts'
-import { recordName } from '../../lib/images/record-name.ts'
-import { isUsedOutside } from '../../lib/images/usage.ts'
 import type { LoadRequest, LoadResult } from '../../lib/server-api/namespace-images.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
-import { abbreviateList } from '../../lib/util/text.ts'
-import { objectOf } from '../registry/entry.ts'
-import { listImageUsers } from '../registry/image-users.ts'
-import { deleteLoadedImages, listLoadedImages, writeLoadedImage } from '../registry/loaded-images.ts'
-import { namespaceLocation, requireNamespace } from '../registry/namespaces.ts'
+import { deleteLoadedImages, writeLoadedImage } from '../registry/loaded-images.ts'
+import { requireNamespace } from '../registry/namespaces.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
 import { checkArchive } from './archive.ts'
-import { type ImageLimits, parseLimits, planRoom } from './limits.ts'
 import { lockLoads } from './lock.ts'
 import { type OpenAgentSocket, openReceivers, rankMachines } from './receivers.ts'
+import { listMachines, listRemovalWarnings, planRecords, qualifyNames, readLimits } from './records.ts'
 
 export interface Load {
   readonly namespace: string
@@ -28,11 +22,6 @@ export interface Load {
   readonly archive: AsyncIterable<Buffer>
   /** Ignored once the archive is complete, so that no machine keeps an image that is not recorded. */
   readonly disconnected: AbortSignal
-}
-
-interface RecordPlan {
-  readonly removed: readonly LoadedImage[]
-  readonly replaced: readonly string[]
 }
 
 const CONFIRMATION_TIMEOUT_MS = 30_000
@@ -51,7 +40,7 @@ export async function loadForNamespace(
   const names = request.images.flatMap(({ references }) => references)
   await using lock = await lockLoads(registry, namespace, load.disconnected)
   requireNamespace(registry, LoadedImage, namespace, names.join())
-  const limits = parseLimits(namespace, objectOf(registry.get(namespaceLocation(namespace))).metadata.annotations)
+  const limits = readLimits(registry, namespace)
 
   const candidates = rankMachines(listMachines(registry), architecture)
   // A machine that has stopped reading must not keep the lock after the client has given up.
@@ -62,9 +51,10 @@ export async function loadForNamespace(
   const { images, trailer } = await checkArchive(load.archive, request, limits, receivers.write)
   load.disconnected.removeEventListener('abort', cancel)
   const common = { namespace, architecture, loadedAt: new Date().toISOString(), copies: DEFAULT_COPIES }
-  const specs = images.flatMap(({ references, ...image }) =>
-    references.map((reference): LoadedImageSpec => ({ reference, ...image, ...common })),
+  const records = images.flatMap(({ references, originalId, ...image }) =>
+    references.map((reference) => ({ originalId, spec: { reference, ...image, ...common } })),
   )
+  const specs = records.map(({ spec }) => spec)
   await planRecords(registry, specs, limits, keep)
   const machines = await receivers.finish(trailer)
 
@@ -73,7 +63,7 @@ export async function loadForNamespace(
   const { removed, replaced } = await planRecords(registry, specs, limits, keep)
   requireNamespace(registry, LoadedImage, namespace, names.join())
   await deleteLoadedImages(registry, removed)
-  for (const spec of specs) await writeLoadedImage(registry, spec)
+  for (const { spec, originalId } of records) await writeLoadedImage(registry, spec, originalId)
 
   const confirmed = await awaitConfirmation(registry, machines, specs)
   const unconfirmed = machines
@@ -86,49 +76,6 @@ export async function loadForNamespace(
     replaced,
     warnings: listWarnings(removed, listMachines(registry)),
   }
-}
-
-function qualifyNames(request: LoadRequest, namespace: string): LoadRequest {
-  const seen = new Set<string>()
-  const qualify = (name: string): string => {
-    const reference = toNamespaceReference(namespace, name)
-    if (!isValidNamespaceReference(reference)) throw new Error(`"${reference}" is not a valid image name`)
-    if (seen.has(reference)) throw new Error(`the archive has the name ${reference} twice`)
-    seen.add(reference)
-    return reference
-  }
-  return {
-    ...request,
-    images: request.images.map(({ id, references }) => ({ id, references: references.map(qualify) })),
-  }
-}
-
-/** Rejects if the images do not fit, or would change what runs outside the namespace. */
-async function planRecords(
-  registry: Registry,
-  incoming: readonly LoadedImageSpec[],
-  limits: ImageLimits,
-  keep: readonly string[],
-): Promise<RecordPlan> {
-  const { namespace } = limits
-  const users = await listImageUsers(registry)
-  const records = listLoadedImages(registry)
-  const replaced: string[] = []
-  for (const spec of incoming) {
-    const previous = records.find(({ metadata }) => metadata.name === recordName(spec))?.spec
-    // A build for another architecture can also take the place of the current one.
-    const namesakes = records.map((record) => record.spec).filter(({ reference }) => reference === spec.reference)
-    const isShared = [spec, ...namesakes].some((each) => isUsedOutside(namespace, each, users))
-    const hasCollision = previous !== undefined && previous.reference !== spec.reference
-    if (hasCollision || (isShared && previous?.id !== spec.id))
-      throw new Error(`the name ${spec.reference} is in use outside the namespace ${namespace}; choose another tag`)
-    if (previous && previous.id !== spec.id) replaced.push(spec.reference)
-  }
-  const incomingNames = new Set(incoming.map(recordName))
-  const stored = records.filter(
-    ({ metadata, spec }) => spec.namespace === namespace && !incomingNames.has(metadata.name),
-  )
-  return { removed: planRoom({ stored, incoming, users, keep }, limits, new Date()), replaced }
 }
 
 /** Returns those of the machines that report the images in time. */
@@ -148,17 +95,10 @@ async function awaitConfirmation(
 }
 
 function listWarnings(removed: readonly LoadedImage[], machines: readonly Machine[]): string[] {
-  const warnings: string[] = []
-  const names = removed.map(({ spec }) => spec.reference)
-  if (names.length > 0)
-    warnings.push(`old builds were removed to make room, and a rollback cannot use them: ${abbreviateList(names, 5)}`)
+  const warnings = listRemovalWarnings(removed)
   if (machines.some((machine) => !lacksDocker(machine) && !hasAgentFeature(machine, NAMESPACE_IMAGES)))
     warnings.push(
       'some agents are too old to keep other namespaces from running the image by its ID; an administrator must run "flotilla upgrade"',
     )
   return warnings
-}
-
-function listMachines(registry: Registry): Machine[] {
-  return createRelatedLookup(registry, undefined).list(Machine) as Machine[]
 }

@@ -1,10 +1,13 @@
 /** Reads and writes LoadedImages on behalf of a namespace, whose users have no access to that kind. */
 import { LoadedImage, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
-import type { Kind } from '../../crds/kind/kind.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
 import { recordName } from '../../lib/images/record-name.ts'
 import { ignoreStatus } from './errors.ts'
 import type { ObjectLocation, Registry } from './registry.ts'
 import { createRelatedLookup } from './related-objects.ts'
+
+/** `ORIGINAL=STORED`. The stored ID invalidates the annotation if a writer replaces only the spec. */
+const ORIGINAL_ID = 'flotilla.dev/original-id'
 
 function locate(name: string): ObjectLocation {
   return { kind: LoadedImage as Kind, namespace: undefined, name }
@@ -14,11 +17,28 @@ export function listLoadedImages(registry: Registry): LoadedImage[] {
   return createRelatedLookup(registry, undefined).list(LoadedImage) as LoadedImage[]
 }
 
-export async function writeLoadedImage(registry: Registry, spec: LoadedImageSpec): Promise<void> {
+/** Whether the image has this ID, or had it before the server added the owner's label. */
+export function matchesImageId({ metadata, spec }: LoadedImage, id: string): boolean {
+  return spec.id === id || metadata.annotations?.[ORIGINAL_ID] === `${id}=${spec.id}`
+}
+
+/** `originalId` is the image's ID on the client. */
+export async function writeLoadedImage(registry: Registry, spec: LoadedImageSpec, originalId: string): Promise<void> {
   const place = locate(recordName(spec))
   const { apiVersion, kind } = LoadedImage
-  if (registry.find(place)) await registry.update(place, (current) => ({ ...current, spec }), undefined)
-  else await registry.create(place.kind, undefined, { apiVersion, kind, metadata: { name: place.name }, spec })
+  const annotations = { [ORIGINAL_ID]: `${originalId}=${spec.id}` }
+  const replace = (current: ApiObject): ApiObject => {
+    const metadata = { ...current.metadata, annotations: { ...current.metadata.annotations, ...annotations } }
+    return { ...current, metadata, spec }
+  }
+  if (registry.find(place)) await registry.update(place, replace, undefined)
+  else
+    await registry.create(place.kind, undefined, {
+      apiVersion,
+      kind,
+      metadata: { name: place.name, annotations },
+      spec,
+    })
 }
 
 export async function deleteLoadedImages(registry: Registry, images: readonly LoadedImage[]): Promise<void> {

@@ -1,6 +1,7 @@
 /**
  * `namespaces/NAME/images`: the loaded images that only the pods of one namespace may run. GET lists them, DELETE
- * removes those in the parameter `images`, and a WebSocket session loads the uncompressed archive on its stdin.
+ * removes those in the parameter `images`, and a WebSocket session loads the uncompressed archive on its stdin. A
+ * session with the parameter `offer` precedes a load, and finds out what need not be sent.
  */
 import * as z from 'zod'
 import type { FleetImage } from '../images/listing.ts'
@@ -26,6 +27,17 @@ export const LoadRequest = z.object({
   keep: z.array(z.string()).readonly().default([]),
 })
 export type LoadRequest = z.infer<typeof LoadRequest>
+
+/** The parameter `offer`, as JSON: images that the client could send. The server names those that the fleet has. */
+export const ImageOffer = LoadRequest.omit({ architecture: true }).extend({ dryRun: z.boolean().default(false) })
+export type ImageOffer = z.infer<typeof ImageOffer>
+
+/** The stdout of an offer, as JSON. */
+export interface OfferResult {
+  /** The offered names that need no upload, with the namespace's prefix. */
+  readonly reused: readonly string[]
+  readonly warnings: readonly string[]
+}
 
 /** The archive breaks a rule that does not apply to fleet-wide images, such as a size limit. */
 export class ImageRestrictionError extends Error {}

@@ -4,10 +4,16 @@ import type { Duplex } from 'node:stream'
 import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws'
 import { CLOSE, STATUS, STDERR, STDIN, STDOUT } from '../../../lib/client/exec.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
-import { ImageRestrictionError, LoadRequest, RESTRICTION_EXIT_CODE } from '../../../lib/server-api/namespace-images.ts'
+import {
+  ImageOffer,
+  ImageRestrictionError,
+  LoadRequest,
+  RESTRICTION_EXIT_CODE,
+} from '../../../lib/server-api/namespace-images.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { loadForNamespace } from '../../images/load.ts'
+import { type Load, loadForNamespace } from '../../images/load.ts'
+import { answerOffer } from '../../images/offer.ts'
 import type { OpenAgentSocket } from '../../images/receivers.ts'
 import { badRequest } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
@@ -18,6 +24,9 @@ interface Upload {
   readonly namespace: string
   readonly query: URLSearchParams
 }
+
+/** Resolves with the result that the client receives on stdout. */
+type Operation = (input: Pick<Load, 'archive' | 'disconnected'>, signal: AbortSignal) => Promise<object>
 
 const MAX_MESSAGE_BYTES = 1024 * 1024
 const PING_MS = 15_000
@@ -33,22 +42,31 @@ export async function acceptImageUpload(
   socket: Duplex,
   head: Buffer,
 ): Promise<void> {
-  const request = LoadRequest.safeParse(tryParseObject(upload.query.get('request') ?? '')).data
-  if (request === undefined) throw badRequest('the parameter "request" must name the images and their architecture')
+  const operation = parseOperation(upload)
   const server = new WebSocketServer({ noServer: true, clientTracking: false, maxPayload: MAX_MESSAGE_BYTES })
   await new Promise<void>((resolve, reject) => {
     socket.once('close', () => reject(badRequest('the WebSocket handshake was not completed')))
     server.on('wsClientError', (error) => reject(badRequest(`invalid WebSocket handshake: ${error.message}`)))
     server.handleUpgrade(incoming, socket, head, (client) => {
-      void serveUpload(upload, request, client)
+      void serveUpload(operation, client)
       resolve()
     })
   })
 }
 
+function parseOperation({ registry, openSocket, namespace, query }: Upload): Operation {
+  if (query.has('offer')) {
+    const offer = ImageOffer.safeParse(tryParseObject(query.get('offer') ?? '')).data
+    if (offer === undefined) throw badRequest('the parameter "offer" must list the IDs and names of the images')
+    return ({ disconnected }) => answerOffer(registry, namespace, offer, disconnected)
+  }
+  const request = LoadRequest.safeParse(tryParseObject(query.get('request') ?? '')).data
+  if (request === undefined) throw badRequest('the parameter "request" must name the images and their architecture')
+  return (input, signal) => loadForNamespace(registry, openSocket, { namespace, request, ...input }, signal)
+}
+
 /** Never rejects: the client receives the failure. */
-async function serveUpload(upload: Upload, request: LoadRequest, client: WebSocket): Promise<void> {
-  const { registry, openSocket, namespace } = upload
+async function serveUpload(operation: Operation, client: WebSocket): Promise<void> {
   const connection = new AbortController()
   const session = new AbortController()
   client.once('close', () => connection.abort())
@@ -58,8 +76,8 @@ async function serveUpload(upload: Upload, request: LoadRequest, client: WebSock
   const pings = setInterval(() => client.ping(), PING_MS)
   const deadline = setTimeout(() => session.abort(new Error('the load timed out')), LOAD_TIMEOUT_MS)
   try {
-    const load = { namespace, request, archive: readInput(messages), disconnected: connection.signal }
-    send(STDOUT, JSON.stringify(await loadForNamespace(registry, openSocket, load, session.signal)))
+    const input = { archive: readInput(messages), disconnected: connection.signal }
+    send(STDOUT, JSON.stringify(await operation(input, session.signal)))
     send(STATUS, JSON.stringify({ status: 'Success' }))
   } catch (error) {
     const message = errorMessage(error)

@@ -1,3 +1,3 @@
 /** What other commands need of loaded images. */
 export { fleetArchitectures } from './fleet.ts'
-export { openProjectStore } from './project-store.ts'
+export { openProjectStore, type ProjectStore } from './project-store.ts'

@@ -2,14 +2,17 @@
 import type { Readable } from 'node:stream'
 import { shortImageId } from '../../../crds/image/reference.ts'
 import { attachImageSession, RESEND_ARCHIVE } from '../../../lib/agent-api/images.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { captureOutput } from '../../../lib/client/exec.ts'
 import {
   IMAGES_SUBRESOURCE,
+  type ImageOffer,
   ImageRestrictionError,
   type LoadRequest,
   type LoadResult,
   type NamespaceImageList,
   namespaceImagesPath,
+  type OfferResult,
   RESTRICTION_EXIT_CODE,
 } from '../../../lib/server-api/namespace-images.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
@@ -21,6 +24,8 @@ import { fleetArchitectures } from './fleet.ts'
 import { inspectArchive } from './inspect-archive.ts'
 import { requireArchitecture } from './send.ts'
 import { sendUntilIntact, showProgress } from './upload.ts'
+
+export const NOTHING_REUSED: OfferResult = { reused: [], warnings: [] }
 
 /** Also reports which of `sharedNames` are available as fleet-wide images. */
 export async function listNamespaceImages(
@@ -51,6 +56,21 @@ export async function requireNamespaceLoad(session: Session, namespace: string):
   await requireFeature(session, 'NamespaceImages')
   const permission = { verb: 'create', resource: 'namespaces', subresource: IMAGES_SUBRESOURCE }
   await requirePermissions(session, [{ ...permission, namespace, name: namespace }])
+}
+
+/** Has the server assign the offered names to images that the fleet already has. */
+export async function offerToNamespace(
+  { api, signal }: Session,
+  namespace: string,
+  offer: ImageOffer,
+): Promise<OfferResult> {
+  const query = new URLSearchParams({ offer: JSON.stringify(offer) })
+  // A server that predates offers responds with 400.
+  const socket = await api.openSocket(`${namespaceImagesPath(namespace)}?${query}`, signal).catch(ignoreApiError(400))
+  if (socket === undefined) return NOTHING_REUSED
+  const { code, stdout } = await captureOutput((output) => attachImageSession(socket, output, signal))
+  // The upload reports an exceeded limit, or loads an administrator's image for the whole fleet.
+  return code === RESTRICTION_EXIT_CODE ? NOTHING_REUSED : JSON.parse(stdout)
 }
 
 /** Sends the archive once for each architecture. The server does not remove the images in `keep` to make room. */

@@ -1,11 +1,22 @@
 /** Where the builds of a Compose project go: to its namespace, or to the whole fleet if the server is of release 0.4.0. */
 import type { Readable } from 'node:stream'
-import { ImageRestrictionError, type LoadResult } from '../../../lib/server-api/namespace-images.ts'
+import {
+  type ImageOffer,
+  ImageRestrictionError,
+  type LoadResult,
+  type OfferResult,
+} from '../../../lib/server-api/namespace-images.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import { type ArchiveFile, spoolArchive } from './archive-file.ts'
 import { listFleetImages } from './list.ts'
-import { listNamespaceImages, requireNamespaceLoad, sendToNamespace } from './namespace.ts'
+import {
+  listNamespaceImages,
+  NOTHING_REUSED,
+  offerToNamespace,
+  requireNamespaceLoad,
+  sendToNamespace,
+} from './namespace.ts'
 import { requireFleetLoad, sendArchiveFile } from './send.ts'
 
 export interface ProjectStore {
@@ -13,6 +24,8 @@ export interface ProjectStore {
   listAvailable(sharedNames: readonly string[]): Promise<Set<string>>
   /** Rejects if the user may not `send`. */
   requirePermission(): Promise<void>
+  /** Names the offered images that the fleet already has. The others must be sent. */
+  offer(offer: ImageOffer): Promise<OfferResult>
   /** Rejects unless a machine has received the archive. The images in `keep` are not removed to make room. */
   send(archive: Readable, keep: readonly string[]): Promise<LoadResult>
 }
@@ -28,6 +41,7 @@ export async function openProjectStore(session: Session, namespace: string): Pro
       return new Set([...stored.map(({ name }) => name), ...shared])
     },
     requirePermission: () => (isNamespaced ? requireNamespaceLoad(session, namespace) : requireFleetLoad(session)),
+    offer: async (offer) => (isNamespaced ? offerToNamespace(session, namespace, offer) : NOTHING_REUSED),
     send: async (archive, keep) => {
       await using file = await spoolArchive(session, archive)
       const result = isNamespaced

@@ -1,20 +1,24 @@
-// deadline: 120 s
+// deadline: 180 s
 /** Which images `flotilla apply` builds and sends, with real Compose and Docker. test/faults/compose runs them. */
 
 import { basename, join } from 'node:path'
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
-import { Machine, Namespace } from '../../../crds/index.ts'
+import { LoadedImage, Machine, Namespace, Pod } from '../../../crds/index.ts'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { type CommandResult, runCommand } from '../../support/cli.ts'
 import { type ProjectFiles, USER_DOCKER_REQUIREMENTS, writeFiles, writeProject } from '../../support/compose.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
+import { buildImageArchive } from '../../support/pods/image-archive.ts'
 import { type ImageRegistry, startImageRegistry } from '../../support/pods/image-registry.ts'
-import { startPodMachine } from '../../support/pods/pod-machine.ts'
+import { isReady, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { createTenant, createUser, type TestUser } from '../../support/team.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
 import { READY_STATUS } from './deployed-project.ts'
 
 moveToOwnNetwork()
@@ -143,6 +147,42 @@ test("only an administrator's build may exceed the limit, and the tenant then ke
     assert.is(code, 0, stderr)
     assert.not.match(stdout + stderr, /sending|configured/)
   }
+})
+
+test("an image that the fleet has under another name is not sent, unless it is another namespace's", async () => {
+  await using machine = await startPodMachine()
+  const run = async (
+    { kubeconfig }: Pick<TestUser, 'kubeconfig'>,
+    args: string[],
+    input: Buffer[] = [],
+  ): Promise<string> => {
+    const { code, stderr } = await runCommand(args, { kubeconfig, stdin: Readable.from(input) })
+    assert.is(code, 0, stderr)
+    return stderr
+  }
+  const tenant = await createTenant(machine.server, 'reuse')
+  await createTenant(machine.server, 'other')
+  const services: Record<string, object> = {}
+  for (const [name, flags] of Object.entries({ shared: [], own: ['-n', 'reuse'], secret: ['-n', 'other'] })) {
+    await run(machine.server, ['image', 'load', '-', ...flags], [buildImageArchive(`loaded-${name}:1`, name).bytes])
+    await buffer(await dockerd.engine.docker.loadImage(Readable.from([buildImageArchive(`${name}:1`, name).bytes])))
+    services[name] = { image: `${name}:1` }
+  }
+  const apply = ['apply', '-f', join(createProject('reuse', services), 'compose.yaml')]
+  assert.match(await run(tenant, [...apply, '--dry-run']), 'would send secret:1\n')
+  const first = await run(tenant, apply)
+  assert.match(first, 'the fleet already has own:1, shared:1\n', first)
+  assert.match(first, 'sending secret:1\n', first)
+
+  // The project's name keeps the image after the original one is gone.
+  await run(machine.server, ['image', 'remove', 'loaded-shared:1'])
+  assert.not.match(await run(tenant, apply), /sending|already has/)
+  const references = (await machine.admin.list(LoadedImage)).items.map(({ spec }) => spec.reference)
+  const containers = [{ name: 'c', image: references.find((reference) => reference.includes('/shared:')) }]
+  const spec = { nodeName: 'm1', automountServiceAccountToken: false, containers } as Pod['spec']
+  await machine.admin.create(Pod, { metadata: { name: 'reused', namespace: 'reuse' }, spec })
+  const isRunning = async () => isReady(await machine.admin.get(Pod, 'reused', { namespace: 'reuse' }))
+  await until(isRunning, { what: 'a pod of the reused image', timeoutMs: 60_000 })
 })
 
 test('an image that was made by hand is sent, but a pulled one is not, under any name', async () => {

@@ -1,11 +1,8 @@
 /** Chooses the image of each service: a build from the user's Docker, or a registry's image by its digest. */
 
-import type { Readable } from 'node:stream'
 import { toNamespaceReference } from '../../../../crds/image/reference.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
-import type { LoadResult } from '../../../../lib/server-api/namespace-images.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
-import { groupBy } from '../../../../lib/util/group-by.ts'
 import { openProjectStore } from '../../images/index.ts'
 import { isServiceWorkload, type ProjectState } from '../deploy/state.ts'
 import { collectProblems, ProjectError } from '../error.ts'
@@ -13,14 +10,14 @@ import { namespaceName } from '../mapping/names.ts'
 import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject } from '../project.ts'
 import { matchArchitectures } from './architecture.ts'
+import { deliverBuilds } from './deliver.ts'
 import { mainContainer } from './deployed-service.ts'
-import { saveImages, withTags } from './docker.ts'
 import { buildReference, isBuildReference } from './local-image.ts'
 import { savePins, toPinnedReferences } from './pin-record.ts'
 import { choosePins, type ImageContext, omitLoadedImages } from './pins.ts'
 import { listProjectImages, type ProjectImage } from './project-images.ts'
 import { overridePolicy } from './pull-policy.ts'
-import { type FoundImage, resolveImages } from './resolve.ts'
+import { resolveImages } from './resolve.ts'
 
 export interface ImageOptions extends Pick<ComposeOptions, 'pull'> {
   /** The services whose tags may be resolved. The others keep the digests that they have. */
@@ -44,10 +41,6 @@ interface Choice {
   readonly image: ProjectImage
   readonly reference: string
   readonly warning?: string
-}
-
-interface Build extends Choice {
-  readonly image: FoundImage
 }
 
 /** Writes nothing to the fleet. Rejects if an image cannot be built or found, or if no machine can run it. */
@@ -86,7 +79,7 @@ async function prepareBuilds(
   project: ComposeProject,
   { dryRun = false, noBuild = false }: ImageOptions,
 ): Promise<Omit<PreparedImages, 'record'>> {
-  const { session, state, report } = context
+  const { session, state } = context
   const { found, absent, warnings } = await resolveImages(context, project, noBuild)
   const store = await openProjectStore(session, namespaceName(project.name))
   const unbuiltNames = absent.filter(({ settings }) => settings.image === undefined).map(({ name }) => name)
@@ -107,12 +100,7 @@ async function prepareBuilds(
   return {
     references: new Map(choices.flatMap(({ image, reference }) => image.services.map((name) => [name, reference]))),
     warnings: [...warnings, ...runnable.warnings, ...choices.flatMap(({ warning }) => warning ?? [])],
-    send: async () => {
-      for (const [platform, group] of groupBy(unsent, ({ image }) => image.platform)) {
-        if (dryRun) report.note(`would send ${listNames(group)}`)
-        else await sendBuilds(context, group, platform, (archive) => store.send(archive, kept))
-      }
-    },
+    send: () => deliverBuilds(context, store, { builds: unsent, kept, dryRun }),
   }
 }
 
@@ -141,26 +129,4 @@ function chooseExistingImages(
         `or use "flotilla image load -n ${namespace}"`,
     )
   })
-}
-
-function listNames(builds: readonly Build[]): string {
-  return builds.map(({ image }) => image.name).join(', ')
-}
-
-/** One archive holds all images, so that the layers which they share are sent once. */
-async function sendBuilds(
-  { session: { signal }, report }: ImageContext,
-  builds: readonly Build[],
-  platform: string | undefined,
-  sendArchive: (archive: Readable) => Promise<LoadResult>,
-): Promise<void> {
-  const tags = new Map(builds.map(({ image, reference }) => [reference, image.local.Id]))
-  const send = () => sendArchive(saveImages([...tags.keys()], platform, signal))
-  const title = `sending ${listNames(builds)}`
-  const { loaded, skipped, failed, warnings } = await report.step(title, () => withTags(tags, send, signal))
-  report.note(`loaded on ${loaded.map(({ machine }) => machine).join(', ')}`)
-  for (const { machine, reason } of skipped) report.note(`skipped ${machine}: ${reason}`)
-  for (const { machine, reason } of failed)
-    report.warn(`${machine} will copy the image from another machine when it needs it: ${reason}`)
-  for (const warning of warnings) report.warn(warning)
 }

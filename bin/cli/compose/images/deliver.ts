@@ -1,0 +1,74 @@
+/** Gets a project's builds to the fleet: offers them by ID, and uploads those that the server cannot reuse. */
+
+import type { Readable } from 'node:stream'
+import { listArchivedImages } from '../../../../lib/images/archive.ts'
+import type { ImageOffer, LoadResult } from '../../../../lib/server-api/namespace-images.ts'
+import { groupBy } from '../../../../lib/util/group-by.ts'
+import type { ProjectStore } from '../../images/index.ts'
+import { saveImages, withTags } from './docker.ts'
+import type { ImageContext } from './pins.ts'
+import type { FoundImage } from './resolve.ts'
+
+interface Build {
+  readonly image: FoundImage
+  readonly reference: string
+}
+
+interface Delivery {
+  readonly builds: readonly Build[]
+  /** The project's other images, which must not be removed to make room. */
+  readonly kept: readonly string[]
+  readonly dryRun: boolean
+}
+
+export async function deliverBuilds(context: ImageContext, store: ProjectStore, delivery: Delivery): Promise<void> {
+  const { session, report } = context
+  const { builds, kept, dryRun } = delivery
+  if (builds.length === 0) return
+  const images: ImageOffer['images'] = []
+  for (const { image, reference } of builds)
+    images.push({ id: await readOfferedId(image, session.signal), references: [reference] })
+  const { reused, warnings } = await store.offer({ images, keep: kept, dryRun })
+  const present = builds.filter(({ reference }) => reused.includes(reference))
+  if (present.length > 0) report.note(`the fleet already has ${listNames(present)}`)
+  for (const warning of warnings) report.warn(warning)
+
+  const missing = builds.filter((build) => !present.includes(build))
+  for (const [platform, group] of groupBy(missing, ({ image }) => image.platform)) {
+    if (dryRun) report.note(`would send ${listNames(group)}`)
+    else await sendBuilds(context, group, platform, (archive) => store.send(archive, [...kept, ...reused]))
+  }
+}
+
+/**
+ * The fleet identifies an image by its configuration's digest, which the containerd store reveals only in an archive.
+ * A changed build is unlikely to be on the fleet, so it is not worth saving twice.
+ */
+async function readOfferedId({ local, platform, settings }: FoundImage, signal: AbortSignal): Promise<string> {
+  if (!local.Descriptor || settings.build !== undefined) return local.Id
+  const archive = saveImages([local.Id], platform, signal)
+  const images = await listArchivedImages(archive).finally(() => archive.destroy())
+  return images?.[0]?.id ?? local.Id
+}
+
+function listNames(builds: readonly Build[]): string {
+  return builds.map(({ image }) => image.name).join(', ')
+}
+
+/** One archive holds all images, so that the layers which they share are sent once. */
+async function sendBuilds(
+  { session: { signal }, report }: ImageContext,
+  builds: readonly Build[],
+  platform: string | undefined,
+  sendArchive: (archive: Readable) => Promise<LoadResult>,
+): Promise<void> {
+  const tags = new Map(builds.map(({ image, reference }) => [reference, image.local.Id]))
+  const send = () => sendArchive(saveImages([...tags.keys()], platform, signal))
+  const title = `sending ${listNames(builds)}`
+  const { loaded, skipped, failed, warnings } = await report.step(title, () => withTags(tags, send, signal))
+  report.note(`loaded on ${loaded.map(({ machine }) => machine).join(', ')}`)
+  for (const { machine, reason } of skipped) report.note(`skipped ${machine}: ${reason}`)
+  for (const { machine, reason } of failed)
+    report.warn(`${machine} will copy the image from another machine when it needs it: ${reason}`)
+  for (const warning of warnings) report.warn(warning)
+}
