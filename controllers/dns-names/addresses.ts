@@ -1,5 +1,5 @@
 /** Chooses the addresses that a DNSName publishes. Pure. */
-import type { DNSName } from '../../crds/dns/dns-name.ts'
+import type { DNSName, Withdrawal } from '../../crds/dns/dns-name.ts'
 import { activeRequest } from '../../crds/machine/drain-request.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { publicAddressOf } from '../../crds/machine/public-address.ts'
@@ -107,8 +107,13 @@ function listStartingProxies(name: Readonly<DNSName>, usable: readonly ProxyStat
     .filter((proxy) => proxy.health === 'not running' && !proxy.isLeaving && isPublishable(name, proxy))
 }
 
+/** A machine whose link was down may report no address, or that of another interface, when it returns. */
+export function appliesTo({ address, machineName }: Withdrawal, proxy: ProxyState): boolean {
+  return address === proxy.address || machineName === proxy.machine
+}
+
 function isStable({ status }: Readonly<DNSName>, proxy: ProxyState, { stableForMs }: Fleet): boolean {
-  const withdrawal = status?.withdrawn?.find(({ address }) => address === proxy.address)
+  const withdrawal = status?.withdrawn?.find((each) => appliesTo(each, proxy))
   if (withdrawal === undefined) return true
   return stableForMs(proxy.machine) >= (withdrawal.planned ? STABLE_MS.afterPlannedAbsence : STABLE_MS.afterFailure)
 }

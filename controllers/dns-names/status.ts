@@ -1,7 +1,7 @@
 /** Computes the status of a DNSName. Pure. */
 import type { DNSName, Withdrawal } from '../../crds/dns/dns-name.ts'
 import { setCondition } from '../../lib/controller/conditions.ts'
-import { type Fleet, readProxyState } from './addresses.ts'
+import { appliesTo, type Fleet, readProxyState } from './addresses.ts'
 import type { Outcome } from './plan.ts'
 
 type Status = NonNullable<DNSName['status']>
@@ -23,7 +23,7 @@ export function buildStatus(name: Readonly<DNSName>, outcome: Outcome, { machine
   }
 }
 
-/** An entry lasts until its address is published again or belongs to no machine. */
+/** An entry lasts until its machine is published again or is removed. */
 function listWithdrawals(
   { spec, status }: Readonly<DNSName>,
   published: readonly string[],
@@ -33,12 +33,13 @@ function listWithdrawals(
   const proxies = machines.map(readProxyState)
   const cachedUntil = new Date(now.getTime() + spec.ttlSeconds * 1_000).toISOString()
   const candidates = (status?.addresses ?? []).map((address): Withdrawal => {
-    const hasFailed = proxies
+    const failed = proxies
       .filter((proxy) => proxy.address === address && !proxy.isLeaving)
-      .some(({ health }) => health === 'failed' || health === 'impaired')
-    return { address, cachedUntil, planned: !hasFailed }
+      .find(({ health }) => health === 'failed' || health === 'impaired')
+    return { address, cachedUntil, planned: failed === undefined, ...(failed && { machineName: failed.machine }) }
   })
-  return [...(status?.withdrawn ?? []), ...candidates].filter(
-    ({ address }) => !published.includes(address) && proxies.some((proxy) => proxy.address === address),
-  )
+  const unpublished = proxies.filter(({ address = '' }) => !published.includes(address))
+  return [...(status?.withdrawn ?? []), ...candidates]
+    .filter(({ address }) => !published.includes(address))
+    .filter((withdrawal) => unpublished.some((proxy) => appliesTo(withdrawal, proxy)))
 }

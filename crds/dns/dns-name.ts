@@ -46,6 +46,7 @@ const Spec = z.strictObject({
 
 const Withdrawal = z.strictObject({
   address: z.string().describe('Address that was removed from the records.'),
+  machineName: z.string().optional().describe('Machine whose failure caused the removal.'),
   cachedUntil: z.string().describe('Time until which resolvers may still return it.'),
   planned: z.boolean().describe('True if it was removed for a reboot or a removal, and not for a failure.'),
 })

@@ -130,6 +130,9 @@ spec:
                       address:
                         type: string
                         description: Address that was removed from the records.
+                      machineName:
+                        description: Machine whose failure caused the removal.
+                        type: string
                       cachedUntil:
                         type: string
                         description: Time until which resolvers may still return it.

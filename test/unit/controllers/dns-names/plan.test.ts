@@ -85,6 +85,22 @@ test('a returning machine must be stable, briefly after a planned reboot, unless
   assert.equal(chooseAfter(0, lost, proxyMachine(1, PROXY_FAILED)), [A2])
 })
 
+test('a returning machine must be stable even if it first reports no address, or another one', () => {
+  const outcome = { reason: 'Published', message: '', addresses: [A1] } as const
+  const withdrawn = afterWithdrawing(proxyMachine(2, LOST))
+  const withoutAddress = { ...M2, metadata: { name: 'm2' }, status: { ...M2.status, addresses: [] } }
+  const renumbered = proxyMachine(2, SERVING, { annotations: { [PUBLIC_ADDRESS]: addressOf(3) } })
+  for (const returning of [withoutAddress, renumbered]) {
+    const name = nameWith(buildStatus(withdrawn, outcome, fleetOf([M1, returning]), at(180)))
+    for (const machine of [returning, M2])
+      assert.equal(chooseAddresses(name, [A1], fleetOf([M1, machine])).addresses, [A1])
+  }
+
+  const republished = { ...outcome, addresses: [A1, addressOf(3)] }
+  assert.is(buildStatus(withdrawn, republished, fleetOf([M1, renumbered]), at(300)).withdrawn, undefined)
+  assert.is(buildStatus(withdrawn, outcome, fleetOf([M1]), at(300)).withdrawn, undefined)
+})
+
 test('a rebooted machine returns while it still holds its lock, but not during the trial of a release', () => {
   const rebooted = { ...LEAVING, spec: { desiredUpdate: { version: '2', bootID: 'earlier' } } }
   assert.equal(choose([M1, rebooted]), [A1, A2])
