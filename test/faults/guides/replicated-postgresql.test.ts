@@ -3,6 +3,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import type { FleetImage } from '../../../lib/images/listing.ts'
 import { type Storage, startS3 } from '../../support/backup-repository.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
@@ -50,7 +51,10 @@ step('a Compose project reads the imported database, and is not a superuser', as
   await guide.follow('Import a database')
   await guide.follow('Connect a Compose project')
   assert.is(await queryFromCompose('SHOW is_superuser'), 'off')
-  assert.not.match(await fleet.run('flotilla image list'), '/shop/patroni', 'the loaded image was sent again')
+  // An upload would add the owner's label, and so change the ID.
+  const images: FleetImage[] = JSON.parse(await fleet.run('flotilla image list -o json'))
+  const ids = images.filter(({ name }) => name.includes('patroni:')).map(({ id }) => id)
+  assert.is(new Set(ids).size, 1, 'the loaded image was sent again')
 })
 
 step('a restore brings the dropped table back, and keeps the password', async () => {
