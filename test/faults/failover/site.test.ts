@@ -13,11 +13,13 @@ import {
   loseHost,
   PARTITION,
   POWER_CUT,
+  waitForRecords,
   waitUntilRedundant,
 } from './site/outage.ts'
 import { NAMESPACE, SITE_REQUIREMENTS, type Site, startSite } from './site/setup.ts'
 
 const CONTROL_PLANE_OUTAGE_MS = 300_000
+const PROBATION_MS = 120_000
 const REBOOTS_TIMEOUT_MS = 900_000
 const STATUS_TIMEOUT_MS = 120_000
 
@@ -46,7 +48,11 @@ async function survive(host: string, fault: Fault): Promise<void> {
   await expectNoLostOrder(async () => {
     console.log(await loseHost(site, host, fault))
     assert.equal(await findLostOrders(site), [])
+    const returnMs = performance.now()
     await fault.end(site.fleet, host)
+    await site.fleet.waitUntilBack()
+    await waitForRecords(site, HOSTS)
+    assert.ok(performance.now() - returnMs >= PROBATION_MS, `${host} was published before it had proved stable`)
   })
 }
 

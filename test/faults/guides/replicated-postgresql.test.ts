@@ -106,4 +106,24 @@ step('a standby that has forked follows the primary again', async () => {
   await waitFor(`pod/${standby}`, 'condition=Ready')
 })
 
+step('members that were restored beside each other separate when their host returns', async () => {
+  const host = fleet.hosts.machine('host4')
+  await fleet.run('flotilla volume backup statefulset/pg -n db')
+  await kubectl('scale statefulset/pg --replicas=0')
+  const hasStopped = async (): Promise<boolean> => (await kubectl('get pods -l app=pg -o name')) === ''
+  await until(hasStopped, { what: 'the members have stopped', timeoutMs: WAIT_TIMEOUT_MS })
+  await host.kill()
+  await until(() => waitFor('node/host4', 'condition=Ready=Unknown'), {
+    what: 'the lost host',
+    timeoutMs: WAIT_TIMEOUT_MS,
+  })
+  await fleet.run('flotilla volume restore statefulset/pg -n db')
+  await kubectl('scale statefulset/pg --replicas=3')
+  await waitFor('statefulset/pg', 'jsonpath={.status.readyReplicas}=2')
+  await host.start()
+  await kubectl('rollout status statefulset/pg --timeout=5m')
+  const member = await kubectl('get pods -l app=pg --field-selector spec.nodeName=host4 -o name')
+  assert.is(await query(member, 'SELECT count(*) FROM orders'), '4')
+})
+
 test.run()

@@ -56,7 +56,7 @@ export async function waitForSteadyOrders({ client }: Site): Promise<void> {
   await until(isSteady, { what: 'orders succeed', ...RECOVERY })
 }
 
-async function waitForRecords({ fleet, client }: Site, hosts: readonly string[]): Promise<void> {
+export async function waitForRecords({ fleet, client }: Site, hosts: readonly string[]): Promise<void> {
   const expected = hosts.map((host) => fleet.address(host)).sort()
   const hasRecords = async (): Promise<boolean> => {
     const addresses = await client.resolve()
