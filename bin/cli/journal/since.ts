@@ -1,4 +1,4 @@
-/** Parses `--since`. */
+/** Parses `--since` and `--until`. */
 
 /** Time spans and their names as journalctl and systemd.time(7) know them, in milliseconds. */
 const SPANS_MS: readonly (readonly [RegExp, number])[] = [
@@ -20,6 +20,38 @@ const MOMENT = new RegExp(
 )
 /** `Dec 18 01:53:59`, the prefix of journal lines. */
 const LOGGED = new RegExp(`^(${MONTHS.join('|')}) +(\\d{1,2}) ${CLOCK}$`)
+
+const TIME_OF_DAY = /^\s*\d{1,2}:/
+
+export interface PeriodFlags {
+  readonly since?: string | undefined
+  readonly until?: string | undefined
+}
+
+/** A bound is undefined if its flag is absent. */
+export interface Period {
+  readonly sinceMs: number | undefined
+  readonly untilMs: number | undefined
+}
+
+/**
+ * A time of day that is still ahead means yesterday's, so that `--since 22:00 --until 23:00` works in the morning.
+ * Throws on an invalid time or a reversed period.
+ */
+export function parsePeriod({ since, until }: PeriodFlags, nowMs: number): Period {
+  const sinceMs = since === undefined ? undefined : parseBoundMs(since, nowMs, 0)
+  const untilMs = until === undefined ? undefined : parseBoundMs(until, nowMs, sinceMs ?? 0)
+  if (sinceMs !== undefined && untilMs !== undefined && untilMs < sinceMs)
+    throw new Error(`--until ${until} is earlier than --since ${since}`)
+  return { sinceMs, untilMs }
+}
+
+function parseBoundMs(text: string, nowMs: number, afterMs: number): number {
+  const timeMs = Math.max(0, parseSinceMs(text, nowMs))
+  if (timeMs <= nowMs || !TIME_OF_DAY.test(text)) return timeMs
+  const yesterdayMs = parseSinceMs(text, parseSinceMs('yesterday', nowMs))
+  return yesterdayMs > afterMs ? yesterdayMs : timeMs
+}
 
 /**
  * Accepts journalctl's formats: a time span, a date, a time of day, or a journal timestamp. Throws on anything else.
