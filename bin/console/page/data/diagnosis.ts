@@ -1,5 +1,4 @@
 /** Polls the API server's diagnosis, which `flotilla status` and `flotilla why` print too. */
-import { useEffect, useState } from 'preact/hooks'
 import { gatherEvidence } from '../../../../lib/diagnosis/evidence.ts'
 import {
   type Assessment,
@@ -10,28 +9,16 @@ import {
   type ObjectReport,
 } from '../../../../lib/diagnosis/report.ts'
 import { call, readText } from './api.ts'
-import { type Loaded, useLoaded } from './loaded.ts'
+import { type Loaded, useLoaded, usePolled } from './loaded.ts'
 
 const POLL_MS = 2_000
 
-/** Loads again `POLL_MS` after each response while the tab is visible, so that requests to a slow server do not pile up. */
-function usePolled<T>(load: () => Promise<T>, inputs: readonly unknown[]): Loaded<T> {
-  const [round, setRound] = useState(0)
-  const loaded = useLoaded(load, [round, ...inputs])
-  useEffect(() => {
-    if (loaded.value === undefined && loaded.failure === undefined) return
-    const timer = setInterval(() => {
-      if (document.hidden) return
-      clearInterval(timer)
-      setRound((now) => now + 1)
-    }, POLL_MS)
-    return () => clearInterval(timer)
-  }, [loaded])
-  return loaded
-}
-
 export function useFleetReport(limit: number): Loaded<FleetReport> {
-  return usePolled(async () => (await call<FleetReport>('GET', `${DIAGNOSIS_PATH}?limit=${limit}`)).value, [limit])
+  return usePolled(
+    async () => (await call<FleetReport>('GET', `${DIAGNOSIS_PATH}?limit=${limit}`)).value,
+    [limit],
+    POLL_MS,
+  )
 }
 
 async function assess(object: ObjectRef, detailed: boolean): Promise<Assessment | undefined> {
@@ -42,7 +29,7 @@ async function assess(object: ObjectRef, detailed: boolean): Promise<Assessment 
 
 /** Also loads again at once when `version` changes. */
 export function useAssessment(object: ObjectRef, version: string | undefined): Loaded<Assessment | undefined> {
-  return usePolled(() => assess(object, false), [version])
+  return usePolled(() => assess(object, false), [version], POLL_MS)
 }
 
 /** Each machine's reason and the smallest fix, if the cause is a scheduling failure. Too expensive to poll. */

@@ -1,7 +1,7 @@
 /** Resource usage history and its chart definitions. */
 import { formatBytes, formatBytesOfTotal, formatCpu, formatRate } from '../../../../lib/util/quantities.ts'
 
-type Series = readonly (number | null)[]
+export type Series = readonly (number | null)[]
 
 /** As served by `metrics.k8s.io`: oldest first, with null for missing samples. */
 export interface History {
@@ -17,6 +17,11 @@ export interface Mark {
   readonly atMs: number
   /** `restarted` */
   readonly text: string
+  readonly endMs?: number
+  /** A CSS color. */
+  readonly color?: string
+  /** Shades the graph until `endMs`. */
+  readonly isShaded?: boolean
 }
 
 interface Line {

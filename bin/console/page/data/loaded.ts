@@ -1,4 +1,4 @@
-/** A hook for a value that is fetched rather than watched. */
+/** Hooks for values that are fetched rather than watched. */
 import { useEffect, useState } from 'preact/hooks'
 
 export interface Loaded<T> {
@@ -19,4 +19,27 @@ export function useLoaded<T>(load: (signal: AbortSignal) => Promise<T>, inputs: 
     return () => stop.abort()
   }, inputs)
   return state
+}
+
+/**
+ * Loads again `intervalMs` after each response while the tab is visible, so that requests to a slow server do not pile
+ * up. An undefined interval pauses the polling.
+ */
+export function usePolled<T>(
+  load: (signal: AbortSignal) => Promise<T>,
+  inputs: readonly unknown[],
+  intervalMs: number | undefined,
+): Loaded<T> {
+  const [round, setRound] = useState(0)
+  const loaded = useLoaded(load, [round, ...inputs])
+  useEffect(() => {
+    if (intervalMs === undefined || (loaded.value === undefined && loaded.failure === undefined)) return
+    const timer = setInterval(() => {
+      if (document.hidden) return
+      clearInterval(timer)
+      setRound((now) => now + 1)
+    }, intervalMs)
+    return () => clearInterval(timer)
+  }, [loaded, intervalMs])
+  return loaded
 }

@@ -32,8 +32,16 @@ export function formatExactTime(atMs: number): string {
 /** `14:02` for today, `Sat 02:00` for another day. */
 export function formatShortTime(atMs: number, now = Date.now()): string {
   const isToday = new Date(atMs).toDateString() === new Date(now).toDateString()
-  const day = atMs - now < 6 * DAY_MS ? ({ weekday: 'short' } as const) : ({ day: 'numeric', month: 'short' } as const)
+  const day =
+    Math.abs(atMs - now) < 6 * DAY_MS ? ({ weekday: 'short' } as const) : ({ day: 'numeric', month: 'short' } as const)
   return isToday ? clockText(atMs) : `${new Intl.DateTimeFormat('en', day).format(atMs)} ${clockText(atMs)}`
+}
+
+/** `Sat 23:50 to 00:10`, or a single time if both are in the same minute. */
+export function formatTimeRange(startMs: number, endMs: number | undefined): string {
+  const start = formatShortTime(startMs)
+  const end = endMs === undefined ? 'now' : formatShortTime(endMs)
+  return start === end ? start : `${start} to ${end}`
 }
 
 /** Converts the UTC timestamps in a server message to local time. */
