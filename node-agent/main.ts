@@ -37,6 +37,7 @@ import { createLogLinks } from './monitoring/log-links.ts'
 import { createMachineNetwork, type MachineNetwork, type NetworkState } from './network/index.ts'
 import { createPolicies } from './network-policy/index.ts'
 import type { AgentOptions } from './options.ts'
+import { openPodIdentities } from './pods/identities.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer } from './pods/observed-pod.ts'
 import { openPressureMonitor } from './pods/pressure/monitor.ts'
@@ -67,6 +68,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const stopping = new AbortController()
   const manager = initialSubsystemState()
   const events = createRecorder({ client, component: 'flotilla-agent', podSource: 'kubelet', host: name, log })
+  const identities = await openPodIdentities(options)
   const load = createMachineStats({ machineName: name, driver, pods: () => manager.pods, dataDir })
   const traffic = new Traffic(dataDir)
   const uploads = createUploads()
@@ -106,7 +108,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const policies = createPolicies({ ...options, machineName: name, network, events })
   const transfers = createVolumeReceiver({ ...options, machineName: name, uploads, stateCopies, loadedImages })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
-  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, copies })
+  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, copies, identities })
   const lease = { client, machineName: name, leaseDurationMs, log }
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
@@ -131,6 +133,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     createLostMachinesRunnable(options, network, services, manager),
     copies,
     stateCopies,
+    identities,
     restoreTestsRunnable({ ...options, network, services, loadedImages }),
   ]
   const onCondition = reportTo(manager, 'failingLoops', register)

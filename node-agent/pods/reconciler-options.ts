@@ -11,6 +11,7 @@ import type { Policies } from '../network-policy/index.ts'
 import type { MachineServices } from '../services/index.ts'
 import type { ConnectToServer } from './api-upstreams.ts'
 import type { EngineState } from './engine.ts'
+import type { PodIdentities } from './identities.ts'
 import type { PodManager } from './known-pods.ts'
 import type { ObservedPod } from './observed-pod.ts'
 import type { PressureMonitor } from './pressure/monitor.ts'
@@ -36,6 +37,7 @@ export interface ReconcilerOptions {
   /** Without it, pods are evicted only for exceeding their own limits. */
   readonly pressure?: PressureMonitor
   readonly loadedImages?: LoadedImages
+  readonly identities?: Pick<PodIdentities, 'track'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly pods: PodManager
   readonly claimed: ClaimedVolumes

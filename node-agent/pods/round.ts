@@ -87,6 +87,7 @@ export async function round(
   rounds.skipped = skipped
   tools.probes.retainOnly(known)
   const all = new Set([...observed.keys(), ...workers.keys(), ...copied])
+  options.identities?.track(listed, all)
   const isOrphan = (uid: string): boolean => !known.has(uid) && (areSynced || isStaticUid(uid))
   for (const uid of [...all].filter(isOrphan)) {
     const orphan = observed.get(uid) ?? emptyObservedPod(uid)

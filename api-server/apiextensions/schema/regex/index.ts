@@ -4,6 +4,7 @@
  * its worst-case cost is charged before it starts.
  */
 import { RE2JS } from 're2js'
+import { estimateCompileCost, MAX_COMPILE_COST } from '../../../../lib/util/regex-cost.ts'
 import type { Meter } from '../meter.ts'
 
 /** Both methods throw `BudgetExceededError`. */
@@ -16,9 +17,6 @@ export interface Regex {
 
 /** Limit on program size × input length, summed over the `pattern` checks of one object: about 1 s at worst. */
 export const PATTERN_BUDGET = 50_000_000
-const MAX_PATTERN_LENGTH = 10_000
-/** In the units of `estimateCompileCost`. re2js alone accepts 1.4 million instructions, which take seconds to compile. */
-const MAX_COMPILE_COST = 25_000
 
 /** Matching charges one unit per instruction and character. Throws Go's `error parsing regexp: …` for invalid patterns. */
 export function compileRegex(pattern: string, meter: Pick<Meter, 'spend'>): Regex {
@@ -52,44 +50,4 @@ const STEPS_PER_COMPILE_UNIT = 4
 export function compileRuleRegex(pattern: string, meter: Meter): Regex {
   meter.spend(STEPS_PER_COMPILE_UNIT * Math.min(estimateCompileCost(pattern), MAX_COMPILE_COST))
   return compileRegex(pattern, { spend: (cost) => meter.spend(Math.ceil(cost / MATCH_UNITS_PER_STEP)) })
-}
-
-/** Quoted text, an escape, a character class, a flag group, a counted repetition, or any one character. */
-const TOKEN =
-  /\\Q.*?(?:\\E|$)|\\[pPx]\{\^?\w*\}|\\.|\[\^?\]?(?:\[:\^?[a-z]+:\]|\\.?|[^\]\\])*\]?|\(\?[imsU-]*\)|\{(\d+)(?:,(\d*))?\}|./gs
-
-/**
- * Estimates the work of compiling a pattern, in instructions, because re2js reports the size only afterwards. Never less
- * than a small fraction of the real work. Syntax errors are left to re2js.
- */
-export function estimateCompileCost(pattern: string): number {
-  if (pattern.length > MAX_PATTERN_LENGTH) return MAX_COMPILE_COST + 1
-  const groupStarts: number[] = []
-  let size = 0
-  let operand = 0
-  for (const [token, min, max] of pattern.matchAll(TOKEN)) {
-    if (token === '(') groupStarts.push(size++)
-    else if (token === ')') operand = ++size - (groupStarts.pop() ?? 0)
-    else if (min !== undefined) {
-      // re2js rejects larger counts with a more specific message.
-      const count = Math.min(Math.max(Number(min), Number(max || 0), 1), 1_000)
-      size += operand * (count - 1)
-      operand *= count
-    } else if (/^(?:[*+?]|\(\?.*|\\Q\\E)$/.test(token)) size++
-    else {
-      operand = token.startsWith('\\Q') ? token.length : 1
-      size += operand
-    }
-    if (size > MAX_COMPILE_COST) break
-  }
-  return Math.min(size + estimateClassCost(pattern), MAX_COMPILE_COST + 1)
-}
-
-/** Unicode classes copy large tables, and case-insensitive ranges are folded one code point at a time. */
-function estimateClassCost(pattern: string): number {
-  let cost = 50 * (pattern.match(/\\p/gi)?.length ?? 0)
-  if (!/\(\?[msU]*i/.test(pattern)) return cost
-  for (const [, hex, end = ''] of pattern.matchAll(/-(?:\\x\{([\da-fA-F]+)\}|([^\p{ASCII}]))/gu))
-    cost += Math.ceil((hex ? Number.parseInt(hex, 16) : (end.codePointAt(0) ?? 0)) / 50)
-  return cost
 }

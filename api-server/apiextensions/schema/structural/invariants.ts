@@ -4,9 +4,10 @@
  */
 import type { JsonSchema } from '../../../../crds/kind/json-schema.ts'
 import { isSchema } from '../../../../lib/structural-schema/node.ts'
+import { estimateCompileCost } from '../../../../lib/util/regex-cost.ts'
 import { toDottedPath } from '../../../registry/schema-causes.ts'
 import { createMeter } from '../meter.ts'
-import { compileRegex, estimateCompileCost } from '../regex/index.ts'
+import { compileRegex } from '../regex/index.ts'
 import { mapKeyPath, type Path, type Report } from './report.ts'
 
 type Level = 'root' | 'item' | 'field'

@@ -1,0 +1,28 @@
+/** Compiles the patterns of log searches. RE2 matches in linear time, whereas JavaScript's engine backtracks. */
+import { errorMessage } from '../util/errors.ts'
+import { estimateCompileCost } from '../util/regex-cost.ts'
+
+/** Whether the pattern matches anywhere in the line. */
+export type LineMatcher = (line: string) => boolean
+
+export class PatternError extends Error {}
+
+const MAX_LENGTH = 1_000
+/** A match cannot be interrupted, and its worst case is proportional to the number of instructions. */
+const MAX_INSTRUCTIONS = 500
+const METACHARACTER = /[\\.+*?()|[\]{}^$]/
+
+/** An absent or empty pattern matches every line. Rejects with `PatternError` if it is invalid or too large. */
+export async function compilePattern(pattern = ''): Promise<LineMatcher> {
+  if (pattern.length > MAX_LENGTH || estimateCompileCost(pattern) > MAX_INSTRUCTIONS)
+    throw new PatternError('the search pattern is too large; shorten it, or use smaller repetition counts')
+  if (!METACHARACTER.test(pattern)) return (line) => line.includes(pattern)
+  const { RE2JS } = await import('re2js')
+  try {
+    const compiled = RE2JS.compile(pattern)
+    return (line) => compiled.test(line)
+  } catch (cause) {
+    const advice = 'use RE2 syntax, with a backslash before literal punctuation'
+    throw new PatternError(`invalid search pattern: ${errorMessage(cause)}; ${advice}`, { cause })
+  }
+}

@@ -1,0 +1,125 @@
+/**
+ * The namespace UID and the owners of each pod on this machine, under which its logs and usage are filed. They are
+ * stored on disk, because the pod may be gone from the API by the time that the machine is back from an outage.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { Namespace } from '../../crds/index.ts'
+import type { ApiObject } from '../../crds/kind/kind.ts'
+import { Pod } from '../../crds/kubernetes/index.ts'
+import { ignoreApiError } from '../../lib/client/api-error.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
+import { versionOf } from '../../lib/client/informer.ts'
+import { DONE, type Result } from '../../lib/controller/controller.ts'
+import { createLoop } from '../../lib/controller/loop.ts'
+import type { Runnable } from '../../lib/controller/runnable.ts'
+import { ownerChain } from '../../lib/workloads/owner-chain.ts'
+import { isStaticUid, uidOf } from '../bound-objects.ts'
+import { openObjectCache } from '../object-cache.ts'
+import { createWarnOnce } from '../warn-once.ts'
+
+export const PodIdentity = z.object({
+  namespace: z.string(),
+  namespaceUid: z.string(),
+  /** The pod itself comes first, and its top-level owner last. */
+  owners: z.array(z.object({ kind: z.string(), name: z.string() })).min(1),
+  labels: z.record(z.string(), z.string()),
+})
+export type PodIdentity = z.output<typeof PodIdentity>
+
+export interface PodIdentities extends Runnable {
+  /** Undefined until the API server has confirmed the namespace, and after the pod's containers have been removed. */
+  get(podUid: string): PodIdentity | undefined
+  /** Sets the machine's pods. `retainedUids` are the pods that may still have containers. */
+  track(pods: readonly Readonly<Pod>[], retainedUids: ReadonlySet<string>): void
+}
+
+interface Options {
+  readonly client: ApiClient
+  readonly dataDir: string
+  readonly log: Logger
+}
+
+interface IdentityFile extends ApiObject {
+  readonly identity: PodIdentity
+}
+
+const KIND = 'PodIdentity'
+const RETRY_MS = 5_000
+
+export async function openPodIdentities({ client, dataDir, log }: Options): Promise<PodIdentities> {
+  const files = openObjectCache<IdentityFile>(dataDir, KIND)
+  const warn = createWarnOnce(log)
+  const known = new Map<string, PodIdentity>()
+  for (const [uid, { identity }] of await files.load((file, error) => warn(`skipping unreadable ${file}`, error)))
+    if (PodIdentity.safeParse(identity).success) known.set(uid, identity)
+  const saved = new Map(known)
+  const loop = createLoop()
+  let pods: readonly Readonly<Pod>[] = []
+  let retained: ReadonlySet<string> = new Set(known.keys())
+
+  const identify = async (signal: AbortSignal): Promise<void> => {
+    const namespaces = new Map<string, Namespace | undefined>()
+    for (const pod of pods) {
+      const { namespace = '', labels = {} } = pod.metadata
+      let namespaceUid = known.get(uidOf(pod))?.namespaceUid
+      if (namespaceUid === undefined) {
+        if (!namespaces.has(namespace))
+          namespaces.set(namespace, await client.get(Namespace, namespace, { signal }).catch(ignoreApiError(404)))
+        const current = namespaces.get(namespace)
+        if (current && (await isInNamespace(client, pod, current, signal))) namespaceUid = current.metadata.uid
+      }
+      if (namespaceUid) known.set(uidOf(pod), { namespace, namespaceUid, owners: ownerChain(pod), labels })
+    }
+  }
+  const save = async (): Promise<void> => {
+    const current = new Set([...retained, ...pods.map(uidOf)])
+    for (const uid of known.keys()) if (!current.has(uid)) known.delete(uid)
+    const obsolete = [...saved.keys()].filter((uid) => !known.has(uid))
+    await files.remove(obsolete)
+    for (const uid of obsolete) saved.delete(uid)
+    const changed = [...known].filter(([uid, identity]) => !isDeepStrictEqual(saved.get(uid), identity))
+    await files.save(
+      changed.map(([uid, identity]) => ({ apiVersion: 'v1', kind: KIND, metadata: { name: uid, uid }, identity })),
+    )
+    for (const [uid, identity] of changed) saved.set(uid, identity)
+  }
+  /** A failure costs only history, so it does not count against the agent's health. */
+  const sync = async (signal: AbortSignal): Promise<Result> => {
+    try {
+      await identify(signal).finally(save)
+      return DONE
+    } catch (error) {
+      if (!signal.aborted) warn("failed to record the pods' namespaces, will retry", error)
+      return { requeueAfterMs: RETRY_MS }
+    }
+  }
+  return {
+    name: 'pod-identities',
+    start: (signal) => loop.run({ sync: () => sync(signal), isLongRunning: true }, signal),
+    get: (uid) => known.get(uid),
+    track: (listed, retainedUids) => {
+      pods = listed
+      retained = retainedUids
+      loop.wake()
+    },
+  }
+}
+
+/**
+ * Whether `namespace`, which was read after `pod`, is the pod's own and not a successor with the same name. A namespace
+ * outlives its pods, so it is if both existed at the same time.
+ */
+async function isInNamespace(
+  client: ApiClient,
+  pod: Readonly<Pod>,
+  namespace: Readonly<Namespace>,
+  signal: AbortSignal,
+): Promise<boolean> {
+  if (isStaticUid(uidOf(pod)) || versionOf(namespace) < versionOf(pod)) return true
+  const current = await client
+    .get(Pod, pod.metadata.name, { namespace: namespace.metadata.name, signal })
+    .catch(ignoreApiError(404))
+  return current?.metadata.uid === pod.metadata.uid
+}
