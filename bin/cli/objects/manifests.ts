@@ -4,6 +4,7 @@ import { extname, join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { checkUnitName } from '../../../crds/unit/unit-name.ts'
 import { decodeText } from '../../../lib/encoding/text-encoding.ts'
+import { isComposeFile } from '../../../lib/manifests/compose-file.ts'
 import { type Manifest, type ManifestError, parseManifests } from '../../../lib/manifests/manifest-text.ts'
 import { type DropIn, isUnitFile, unitOfFile } from '../../../lib/manifests/unit-file.ts'
 import { describeFileError } from '../terminal/failure.ts'
@@ -73,14 +74,13 @@ async function readOne(path: string, stdin: Readable): Promise<(Manifest | Manif
     const text = decodeText(path === '-' ? await readStream(stdin) : await readBytes(path))
     if (isUnitFile(text))
       return [{ source, object: unitOfFile(path, text, await readDropIns(path)), duplicateFields: [] }]
-    return await parseUnlessCompose(text, source)
+    return parseUnlessCompose(text, source)
   } catch (error) {
     return [toManifestError(source, error)]
   }
 }
 
-/** Loads the Compose code only for a file that has no manifest. */
-async function parseUnlessCompose(text: string, source: string): Promise<(Manifest | ManifestError)[]> {
+function parseUnlessCompose(text: string, source: string): (Manifest | ManifestError)[] {
   let items: (Manifest | ManifestError)[]
   try {
     items = parseManifests(text, source)
@@ -88,7 +88,6 @@ async function parseUnlessCompose(text: string, source: string): Promise<(Manife
     items = [toManifestError(source, error)]
   }
   if (items.length === 0 || items.some((item) => 'object' in item)) return items
-  const { isComposeFile } = await import('../compose/project.ts')
   return isComposeFile(text) ? [{ source, error: new ComposeFileError() }] : items
 }
 

@@ -3,6 +3,9 @@ import { type IncomingMessage, type RequestListener, type Server, ServerResponse
 import type { Socket } from 'node:net'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import { DIAGNOSIS_PATH } from '../../../lib/diagnosis/report.ts'
+import { LOGS_PATH } from '../../../lib/logs/api.ts'
+import { TIMELINE_PATH } from '../../../lib/timeline/api.ts'
+import { USAGE_PATH } from '../../../lib/usage/api.ts'
 import { SIMULATION_PATH } from '../../../lib/workloads/simulation.ts'
 import { addAssetRoutes } from './assets.ts'
 import { requestedSubprotocols } from './link-sessions.ts'
@@ -29,7 +32,18 @@ export interface AppOptions {
   readonly createServer: (listener: RequestListener) => Server
 }
 
-const API_ROOTS = ['/api', '/apis', '/version', '/openapi', '/readyz', DIAGNOSIS_PATH, SIMULATION_PATH]
+const API_ROOTS = [
+  '/api',
+  '/apis',
+  '/version',
+  '/openapi',
+  '/readyz',
+  DIAGNOSIS_PATH,
+  SIMULATION_PATH,
+  LOGS_PATH,
+  TIMELINE_PATH,
+  USAGE_PATH,
+]
 const MAX_BODY_BYTES = 64 * 1024
 const UPGRADABLE = { config: { acceptsUpgrade: true } }
 

@@ -23,14 +23,14 @@ export function Graphs({ path, marks = [] }: GraphsProps) {
   const charts = history ? chartsOf(history) : []
   if (history === undefined || charts.length === 0)
     return (
-      <Panel title="Resource usage">
+      <Panel title="Current usage">
         <p class="muted">{failure ?? (history ? 'No metrics for this period.' : 'Loading')}</p>
       </Panel>
     )
   const atSeconds = place === undefined ? undefined : timesOf(history)[place]
   const note = atSeconds === undefined ? marksText(marks) : `At ${clockText(1_000 * atSeconds)}`
   return (
-    <Panel title="Resource usage" aside={<span class="quiet">{note}</span>}>
+    <Panel title="Current usage" aside={<span class="quiet">{note}</span>}>
       <div class="graphs">
         {charts.map((chart) => (
           <figure key={chart.title}>

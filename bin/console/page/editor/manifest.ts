@@ -2,6 +2,7 @@
 import { type Document, isMap, isScalar, isSeq, type LineCounter } from 'yaml'
 import { documentToJson } from '../../../../lib/encoding/yaml.ts'
 import { type Budget, composeDocuments } from '../../../../lib/encoding/yaml-documents.ts'
+import { isComposeFile } from '../../../../lib/manifests/compose-file.ts'
 import { type Manifest, type ManifestError, parseDocumentObjects } from '../../../../lib/manifests/manifest-text.ts'
 import { isUnitFile, unitOfFile } from '../../../../lib/manifests/unit-file.ts'
 
@@ -27,9 +28,13 @@ export interface ParseResult {
 /** Bounds the parsing cost per keystroke. Valid objects are far smaller. */
 const BUDGET: Budget = { tokens: 200_000, marks: 500, characters: 3 * 1024 * 1024 }
 
+const COMPOSE_ADVICE =
+  'this is a Compose file, and the console cannot read the .env file, bind mounts and images that belong to it; run "flotilla compose up -d" in its directory'
+
 /** `file` supplies the unit name if the text is a systemd unit file. */
 export function readManifest(text: string, file = ''): ParseResult {
   if (text.trim() === '') return { objects: [], marks: [] }
+  if (isComposeFile(text)) return { objects: [], marks: [{ line: 1, message: COMPOSE_ADVICE }] }
   try {
     return isUnitFile(text) ? readUnitFile(text, file) : readYaml(text)
   } catch (error) {

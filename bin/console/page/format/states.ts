@@ -81,6 +81,7 @@ const POD: Readonly<Record<string, Tone>> = {
   PodInitializing: 'working',
   Terminating: 'working',
   Unknown: 'unknown',
+  NodeLost: 'unknown',
 }
 
 export function podState(cell: Cell): State {

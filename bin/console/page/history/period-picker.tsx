@@ -17,13 +17,18 @@ export function currentPeriod(): Period {
   return periodIn(currentRoute.value.query)
 }
 
-/** The current page with another period. */
-export function hrefOfPeriod({ since, until }: Period): string {
-  const query = new URLSearchParams(currentRoute.value.query)
+/** A link to a page, by default the current one, that shows the period. */
+export function hrefOfPeriod({ since, until }: Period, href = `?${currentRoute.value.query}`): string {
+  const { pathname, searchParams: query } = new URL(href, location.href)
   query.set('since', since)
   if (until === undefined) query.delete('until')
   else query.set('until', until)
-  return `${location.pathname}?${query}`
+  return `${pathname}?${query}`
+}
+
+/** Adds the selected period, if there is one, to a link to another page. */
+export function keepPeriod(href: string): string {
+  return currentRoute.value.query.has('since') ? hrefOfPeriod(currentPeriod(), href) : href
 }
 
 export function PeriodPicker({ period }: { readonly period: Period }) {
@@ -32,13 +37,13 @@ export function PeriodPicker({ period }: { readonly period: Period }) {
   return (
     <>
       {isCustom && <span class="chip">{formatTimeRange(startMs, period.until ? endMs : undefined)}</span>}
-      <nav class="periods" aria-label="Period">
+      <fieldset class="periods" aria-label="Period">
         {[...CHOICES].map(([since, title]) => (
           <a key={since} href={hrefOfPeriod({ since })} aria-current={!isCustom && since === period.since}>
             {title}
           </a>
         ))}
-      </nav>
+      </fieldset>
     </>
   )
 }

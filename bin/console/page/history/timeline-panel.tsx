@@ -1,14 +1,14 @@
 /** The problems, deployments, reboots and failovers of a period, newest first. */
 import { useState } from 'preact/hooks'
 import type { TimelineEntry, TimelineReport } from '../../../../lib/timeline/api.ts'
-import { ObjectLink } from '../components/explanation.tsx'
+import { hrefOfRef, ObjectLink } from '../components/explanation.tsx'
 import { formatCount, pluralize, StateMark } from '../components/indicators.tsx'
 import { Panel } from '../components/panels.tsx'
 import { sanitizeLine } from '../format/text.ts'
 import { formatExactTime, formatShortTime, inLocalTimes } from '../format/times.tsx'
 import { durationText, entryBounds, entryState } from './entries.ts'
 import { boundsOf, MINUTE_MS, type Period, periodBetween } from './period.ts'
-import { hrefOfPeriod } from './period-picker.tsx'
+import { hrefOfPeriod, PeriodPicker } from './period-picker.tsx'
 import { type HistoryProps, useTimeline } from './reports.ts'
 
 const FIRST_SHOWN = 10
@@ -17,18 +17,42 @@ const LONGEST_PERIOD: Period = { since: '30d' }
 const BEFORE_MS = 15 * MINUTE_MS
 const AFTER_MS = 2 * MINUTE_MS
 
-export function TimelinePanel({ query, period }: HistoryProps) {
+interface TimelinePanelProps extends HistoryProps {
+  /** For a page without charts: the panel has the period picker, and each entry leads to its object's charts. */
+  readonly isStandalone?: boolean
+}
+
+export function TimelinePanel({ query, period, isStandalone = false }: TimelinePanelProps) {
   const { value: report, failure } = useTimeline(query, period)
   const longest = period.since !== LONGEST_PERIOD.since && <a href={hrefOfPeriod(LONGEST_PERIOD)}>Last 30 days</a>
   return (
-    <Panel title="Timeline" aside={longest}>
+    <Panel
+      title="Timeline"
+      aside={
+        <>
+          {isStandalone && <PeriodPicker period={period} />}
+          {longest}
+        </>
+      }
+    >
       {failure !== undefined && <p class="failure">The timeline could not be loaded: {failure}</p>}
-      {failure === undefined && (report ? <Entries report={report} period={period} /> : <p class="muted">Loading</p>)}
+      {failure === undefined &&
+        (report ? (
+          <Entries report={report} period={period} isStandalone={isStandalone} />
+        ) : (
+          <p class="muted">Loading</p>
+        ))}
     </Panel>
   )
 }
 
-function Entries({ report, period }: { readonly report: TimelineReport; readonly period: Period }) {
+interface EntriesProps {
+  readonly report: TimelineReport
+  readonly period: Period
+  readonly isStandalone: boolean
+}
+
+function Entries({ report, period, isStandalone }: EntriesProps) {
   const [isExpanded, setExpanded] = useState(false)
   const { entries, omitted } = report
   const shown = isExpanded ? entries : entries.slice(-FIRST_SHOWN)
@@ -41,7 +65,7 @@ function Entries({ report, period }: { readonly report: TimelineReport; readonly
       {entries.length === 0 && <p class="muted">Nothing was recorded in this period.</p>}
       <ol class="entries">
         {shown.toReversed().map((entry, index) => (
-          <Entry key={index} entry={entry} />
+          <Entry key={index} entry={entry} chartsHref={isStandalone ? hrefOfRef(entry.object) : undefined} />
         ))}
       </ol>
       {hidden.length > 0 && (
@@ -57,7 +81,7 @@ function Entries({ report, period }: { readonly report: TimelineReport; readonly
   )
 }
 
-function Entry({ entry }: { readonly entry: TimelineEntry }) {
+function Entry({ entry, chartsHref }: { readonly entry: TimelineEntry; readonly chartsHref: string | undefined }) {
   const { object, start, end, summary, cause, machine, user, count = 1 } = entry
   const [startMs, endMs] = entryBounds(entry)
   const duration = durationText(endMs - startMs)
@@ -70,7 +94,7 @@ function Entry({ entry }: { readonly entry: TimelineEntry }) {
   return (
     <li>
       <a
-        href={hrefOfPeriod(periodBetween(startMs - BEFORE_MS, endMs + AFTER_MS))}
+        href={hrefOfPeriod(periodBetween(startMs - BEFORE_MS, endMs + AFTER_MS), chartsHref)}
         title={`Zoom in on ${formatExactTime(startMs)}`}
       >
         <time dateTime={start}>{formatShortTime(startMs)}</time>

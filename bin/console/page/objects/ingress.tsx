@@ -2,6 +2,7 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { Explanation, ObjectLink } from '../components/explanation.tsx'
 import { Grid, Panel } from '../components/panels.tsx'
+import { UsageAndTimeline } from '../history/usage-and-timeline.tsx'
 import { hrefOfObject } from '../hrefs.ts'
 import { KINDS } from '../kinds.ts'
 import { Metadata } from './metadata.tsx'
@@ -55,6 +56,7 @@ export function IngressSummary({ object }: { readonly object: ApiObject }) {
       <Panel title="Routes">
         <Grid columns={['URL', 'Match', 'Service', 'Port']} rows={routes} empty="No routes." />
       </Panel>
+      <UsageAndTimeline object={object} />
       <Panel title="Certificates">
         <Grid columns={['Hosts', 'Stored in']} rows={certificates} empty="None. The Ingress serves only HTTP." />
       </Panel>

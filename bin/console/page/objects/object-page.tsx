@@ -12,6 +12,7 @@ import { isListForbidden } from '../data/namespace.ts'
 import type { WatchedObject } from '../data/objects.ts'
 import { isForbidden } from '../data/permissions.ts'
 import type { State } from '../format/states.ts'
+import { keepPeriod } from '../history/period-picker.tsx'
 import { hrefOfList, hrefOfObject, type ObjectName } from '../hrefs.ts'
 import { pageKind } from '../kinds.ts'
 import { currentRoute } from '../router.ts'
@@ -64,7 +65,7 @@ export function ObjectPage({ type, object, state, actions, sections, children }:
         label={`Sections of ${name}`}
         tabs={[...all].map(([id, { title }]) => ({
           title,
-          href: hrefOfObject(type, object.metadata, id),
+          href: keepPeriod(hrefOfObject(type, object.metadata, id)),
           isCurrent: id === show,
         }))}
       />

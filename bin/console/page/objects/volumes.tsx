@@ -3,6 +3,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { usedBytes } from '../../../../crds/machine/volume-directories.ts'
 import { formatBytes } from '../../../../lib/util/quantities.ts'
 import { Explanation, ObjectLink } from '../components/explanation.tsx'
+import { UsageAndTimeline } from '../history/usage-and-timeline.tsx'
 import { hrefOfObject } from '../hrefs.ts'
 import { KINDS, type PageKind } from '../kinds.ts'
 import { CopiesPanel } from './data-copies.tsx'
@@ -65,6 +66,7 @@ export function ClaimSummary({ object }: { readonly object: ApiObject }) {
     <>
       <Explanation object={object} />
       <Metadata object={object} facts={facts} />
+      <UsageAndTimeline object={object} />
       <UsedBy object={object} />
       <CopiesPanel object={object} />
       <BackupsPanel object={object} />

@@ -14,6 +14,8 @@ import { useObjects } from '../data/objects.ts'
 import { useThrottledVersion } from '../data/throttle.ts'
 import { sanitizeLine } from '../format/text.ts'
 import { inLocalTimes } from '../format/times.tsx'
+import { currentPeriod } from '../history/period-picker.tsx'
+import { TimelinePanel } from '../history/timeline-panel.tsx'
 import { currentRoute, hrefOf } from '../router.ts'
 import { policyState, rebootLocksIn } from '../updates/rollout-summary.ts'
 import { haltOrResume, POLICIES } from '../updates/update-actions.ts'
@@ -53,6 +55,7 @@ export function Overview() {
       {lists.machines.rows.size > MAX_CARDS ? <MachineMap lists={lists} /> : <MachineCards lists={lists} />}
       {report && <Notices title="In progress" tone="working" notices={report.progressing} />}
       {report && <Notices title="Notices" tone="quiet" notices={report.notices} />}
+      <TimelinePanel query={{ namespace }} period={currentPeriod()} isStandalone />
       <RecentActivity />
       {report && report.notChecked.length > 0 && (
         <p class="quiet">Checked only as far as your permissions allow: {report.notChecked.join(', ')}.</p>

@@ -14,6 +14,7 @@ import { Log } from '../components/log.tsx'
 import { TerminalLink } from '../components/terminal-link.tsx'
 import { useObject, useObjects } from '../data/objects.ts'
 import { isPermitted } from '../data/permissions.ts'
+import { UsageAndTimeline } from '../history/usage-and-timeline.tsx'
 import { KINDS } from '../kinds.ts'
 import { MACHINES, machineActions } from '../machines/machine-actions.ts'
 import { MissingObject, ObjectPage } from '../objects/object-page.tsx'
@@ -73,6 +74,7 @@ function MachineView({ machine, units, pods }: MachineViewProps) {
         marks={marksOf(machine)}
       />
       <MachineWorkloads name={name} units={units} pods={pods} />
+      <UsageAndTimeline object={machine} />
       <FailurePanel name={name} inputs={[machine.metadata.generation, units.length, pods.length]} />
     </ObjectPage>
   )

@@ -20,6 +20,7 @@ import {
   containersOf,
   describeLastExit,
   logsOf,
+  lostState,
   stateOfPod,
 } from '../workloads/containers.ts'
 
@@ -73,13 +74,15 @@ function PodView({ pod }: { readonly pod: Readonly<PodObject> }) {
   )
 }
 
-function cellsOf({ metadata: { name, namespace = 'default' } }: Readonly<PodObject>, container: ContainerStatus) {
+function cellsOf(pod: Readonly<PodObject>, container: ContainerStatus) {
+  const { name, namespace = 'default' } = pod.metadata
+  const lost = lostState(pod)
   const { restartCount, image, state } = container
   return [
     container.name,
-    <StateMark key="state" state={containerState(container)} />,
+    <StateMark key="state" state={lost ?? containerState(container)} />,
     [String(restartCount), describeLastExit(container)].filter(Boolean).join(', '),
     image,
-    state?.running && <TerminalLink of="pod" container={container.name} name={name} namespace={namespace} />,
+    !lost && state?.running && <TerminalLink of="pod" container={container.name} name={name} namespace={namespace} />,
   ]
 }

@@ -16,6 +16,7 @@ import { useObject } from '../data/objects.ts'
 import { compareNames } from '../data/rows.ts'
 import { useThrottledVersion } from '../data/throttle.ts'
 import { unitState, urgencyOf } from '../format/states.ts'
+import { UsageAndTimeline } from '../history/usage-and-timeline.tsx'
 import { KINDS } from '../kinds.ts'
 import type { LogSource } from '../log/source.ts'
 import { CopiesPanel } from '../objects/data-copies.tsx'
@@ -73,6 +74,7 @@ function UnitView({ unit }: { readonly unit: Readonly<UnitObject> }) {
       {!isParent(unit) && unit.status?.machineName && (
         <Graphs path={`/apis/metrics.k8s.io/v1beta1/units/${encodeURIComponent(name)}/history`} marks={marks} />
       )}
+      <UsageAndTimeline object={unit} />
       {stateDirectories(unit).length > 0 && <CopiesPanel object={unit} />}
       {stateDirectories(unit).length > 0 && <BackupsPanel object={unit} />}
       <div class="columns">

@@ -1,5 +1,6 @@
 /** State and log sources of a pod's containers. */
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import { isOnLostMachine, isTerminal } from '../../../../lib/workloads/pod-state.ts'
 import { type State, urgencyOf } from '../format/states.ts'
 import type { LogSource } from '../log/source.ts'
 
@@ -25,8 +26,15 @@ export function containerState({ state = {}, ready }: ContainerStatus): State {
   return { label, tone: waiting?.reason && !STARTING_REASONS.has(label) ? 'broken' : 'working' }
 }
 
+/** Overrides the container states, which are only what the machine reported last. */
+export function lostState(pod: Readonly<Pod>): State | undefined {
+  return isOnLostMachine(pod) && !isTerminal(pod) ? { label: 'NodeLost', tone: 'unknown' } : undefined
+}
+
 /** The state of the least healthy container. */
 export function stateOfPod(pod: Readonly<Pod>): State {
+  const lost = lostState(pod)
+  if (lost) return lost
   if (pod.metadata.deletionTimestamp) return { label: 'terminating', tone: 'working' }
   if (pod.status?.phase === 'Succeeded') return { label: 'done', tone: 'quiet' }
   const [worst] = containersOf(pod)

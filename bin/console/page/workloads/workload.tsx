@@ -1,4 +1,7 @@
 /** The list of workloads, and the page of one with its rollout, its pods and their merged logs. */
+
+import type { ComponentChildren } from 'preact'
+import { controllerOf } from '../../../../crds/kind/owners.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { collectionPath, objectPath } from '../../../../lib/client/resources.ts'
 import { type Action, Actions } from '../components/actions.tsx'
@@ -9,7 +12,11 @@ import { Grid, Meter, Panel } from '../components/panels.tsx'
 import { ReplicaInput } from '../components/replica-input.tsx'
 import { patch } from '../data/api.ts'
 import { useObject, useObjects } from '../data/objects.ts'
+import { isForbidden } from '../data/permissions.ts'
 import { Ago, formatExactTime } from '../format/times.tsx'
+import { LogSearch } from '../history/log-search.tsx'
+import { currentPeriod, PeriodPicker } from '../history/period-picker.tsx'
+import { UsageAndTimeline } from '../history/usage-and-timeline.tsx'
 import { hrefOfObject, type ObjectName } from '../hrefs.ts'
 import { KINDS, kindForPath, type PageKind } from '../kinds.ts'
 import { Metadata } from '../objects/metadata.tsx'
@@ -34,14 +41,30 @@ function WorkloadView({ type, name, namespace }: ObjectName & { readonly type: P
   const watched = useObject<Workload>(collectionPath(type, namespace), name)
   const { object } = watched
   if (object === undefined) return <MissingObject type={type} name={name} namespace={namespace} watched={watched} />
+  const period = currentPeriod()
+  const logSearch = (
+    <LogSearch namespace={namespace ?? 'default'} kind={type.kind} name={name} period={period}>
+      <PeriodPicker period={period} />
+    </LogSearch>
+  )
+  const mayReadLogs = !isForbidden({ verb: 'get', group: '', resource: 'pods/log', namespace })
+  // The history of a ReplicaSet or Job is recorded under its Deployment or CronJob.
+  const ownerKind = controllerOf(object.metadata)?.kind
+  const history = ownerKind !== 'Deployment' && ownerKind !== 'CronJob' && <UsageAndTimeline object={object} />
   return (
-    <ObjectPage type={type} object={object} actions={<Actions actions={workloadActions(type, object)} />}>
+    <ObjectPage
+      type={type}
+      object={object}
+      sections={mayReadLogs ? { logs: { title: 'Log search', content: logSearch } } : {}}
+      actions={<Actions actions={workloadActions(type, object)} />}
+    >
       <Explanation object={object} />
       <div class="columns">
         {type !== KINDS.cronJob && <Rollout workload={object} />}
         <Metadata object={object} facts={factsOf(object)} />
       </div>
-      {type === KINDS.cronJob ? <Jobs cronJob={object} /> : <Pods workload={object} />}
+      {type === KINDS.cronJob ? <Jobs cronJob={object} /> : <Pods workload={object}>{history}</Pods>}
+      {type === KINDS.cronJob && history}
     </ObjectPage>
   )
 }
@@ -86,7 +109,13 @@ function Rollout({ workload }: { readonly workload: Workload }) {
   )
 }
 
-function Pods({ workload: { metadata, spec } }: { readonly workload: Workload }) {
+interface PodsProps {
+  readonly workload: Workload
+  /** Shown between the pods and their log. */
+  readonly children: ComponentChildren
+}
+
+function Pods({ workload: { metadata, spec }, children }: PodsProps) {
   const selector = encodeURIComponent(selectorText(spec.selector ?? {}))
   const { items: pods, error } = useObjects<Pod>(
     `${collectionPath(KINDS.pod, metadata.namespace)}?labelSelector=${selector}`,
@@ -96,6 +125,7 @@ function Pods({ workload: { metadata, spec } }: { readonly workload: Workload })
       <Panel title="Pods">
         <PodGrid pods={pods ?? []} empty={error?.message ?? (pods ? 'No pods.' : 'Loading')} />
       </Panel>
+      {children}
       {!error && <Log subject={metadata.name} sources={pods?.flatMap((pod) => logsOf(pod, false))} />}
     </>
   )
