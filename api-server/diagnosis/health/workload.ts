@@ -10,6 +10,7 @@ import type { PartialObject, View } from '../view.ts'
 import { withReplicaAvailability } from './availability.ts'
 import { assessUnmatchedDaemonSet, matchesNoMachine } from './daemon-set.ts'
 import { checkExits } from './exits.ts'
+import { explainData } from './data.ts'
 import { assessPod, checkPod, findLastExit } from './pod.ts'
 import {
   APPLY_GRACE_MS,
@@ -234,7 +235,8 @@ export async function assessWithPods(
     const explanation = await assessPod(pod, view)
     because.push(`pod/${pod.metadata.name} ${explanation.verdict}`)
     if (first === undefined) because.push(...explanation.because.map((line) => `  ${line}`))
-    first ??= explanation
+    // If the cause is a lost machine, only the pod leads to the claims that can be restored elsewhere.
+    first ??= await explainData(pod, explanation, view)
   }
   if (unhealthy.length > MAX_SHOWN_PODS) because.push(`and ${unhealthy.length - MAX_SHOWN_PODS} more pods`)
   const { name, namespace } = owner.metadata

@@ -59,4 +59,10 @@ test('server errors are marked at the fields that they name', () => {
   assert.equal(marks({ message: 'no such namespace' }), [])
 })
 
+test('a Compose file is answered with the command that deploys it', () => {
+  const { objects, marks } = readManifest('services:\n  web:\n    build: .\n')
+  assert.equal(objects, [])
+  assert.match(marks[0]?.message ?? '', 'flotilla compose up')
+})
+
 test.run()

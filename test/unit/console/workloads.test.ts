@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type ContainerStatus, containerState } from '../../../bin/console/page/workloads/containers.ts'
+import { type ContainerStatus, containerState, stateOfPod } from '../../../bin/console/page/workloads/containers.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { progressOf, selectorText, type Workload } from '../../../bin/console/page/workloads/workloads.ts'
 
 const test = suite('workloads')
@@ -66,6 +67,14 @@ test("a container's state comes from its status", () => {
     const container = { name: 'app', state, ready, restartCount: 0, image: '', imageID: '' }
     assert.equal(containerState(container as ContainerStatus), { label, tone })
   }
+})
+
+test('a pod on a lost machine is not shown as running', () => {
+  const status = {
+    conditions: [{ type: 'Ready', status: 'False', reason: 'NodeLost' }],
+    containerStatuses: [{ ready: true, state: { running: {} } }],
+  }
+  assert.equal(stateOfPod({ metadata: {}, spec: {}, status } as Pod), { label: 'NodeLost', tone: 'unknown' })
 })
 
 test.run()

@@ -9,7 +9,7 @@ import type { Peers } from '../../../../lib/data-copies/redundancy.ts'
 import { CONTROL_PLANE, type Problem } from '../../../../lib/diagnosis/report.ts'
 import { completedBackup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
 import { manifest, podSpec } from '../../../support/workload-objects.ts'
-import { assessFirst, condition, machine, ownedBy, pod, READY, running, stored } from './fixtures.ts'
+import { assessFirst, condition, LOST, machine, ownedBy, pod, READY, running, stored } from './fixtures.ts'
 
 const test = suite('diagnosis of data copies')
 const OWNER = { kind: 'Unit', namespace: 'kube-system', name: 'db.service' } as const
@@ -239,6 +239,25 @@ test('a rebuild that lacks a machine gets the command that adds one', () => {
   }
   assert.match(suggest('NoSuitableMachine'), /flotilla machine add root@HOST$/)
   assert.match(suggest('Waiting'), 'flotilla volume reset')
+})
+
+test('tenants and administrators are offered the backup of a database on a lost machine', async () => {
+  const spec = { replicas: 1, template: {} }
+  const set = stored(manifest('apps/v1', 'StatefulSet', 'db', { spec }), { replicas: 1, updatedReplicas: 1 })
+  const volumes = [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }]
+  const member = stored(
+    manifest('v1', 'Pod', 'db-0', { spec: podSpec(undefined, {}, { nodeName: 'm1', volumes }) }),
+    { phase: 'Unknown', reason: 'NodeLost', conditions: [condition('Ready', 'False', 60, 'NodeLost')] },
+    ownedBy(set),
+  )
+  const others = [machine(LOST), CLAIM, recordedCopy('new', { state: 'Unreachable' }), completedBackup('01T00')]
+  for (const hidden of [HIDDEN_FROM_TENANTS, []]) {
+    for (const objects of [[member, set], [set, member]]) {
+      const { next } = (await assessFirst([...objects, ...others], hidden)).assessment
+      const restores = next.filter((step) => step.endsWith('flotilla volume restore pvc/data -n default'))
+      assert.is(restores.length, 1, next.join('\n'))
+    }
+  }
 })
 
 test.run()
