@@ -53,6 +53,7 @@ import { type Backends, startBackends } from './running-backends.ts'
 import { type Cleanup, type NewFleetOptions, type RunningRegistry, startRegistry } from './running-registry.ts'
 import { type EncryptedStore, withEncryption } from './store/encryption/sealed.ts'
 import { type OpenOptions, openStore } from './store/open.ts'
+import { startUsageHistory } from './usage/index.ts'
 import { startUserRevocation } from './users/revocation.ts'
 
 export interface ApiServerOptions extends LegacyApiOptions, NewFleetOptions {
@@ -148,6 +149,7 @@ async function startComponents(
   const services = {
     ...createServices(options, running, audit, metrics, issuers),
     secretKeys: store.secretKeys,
+    usage: startUsageHistory({ ...running, ...backends, dataDir, log }, cleanups),
     repository,
     upgradeBackups: createUpgradeBackups(backupDeps, options.backups),
     clientConfig,
@@ -303,7 +305,7 @@ function createServices(
   audit: AuditLog | undefined,
   metrics: Metrics,
   { idTokens }: TokenIssuers,
-): Omit<Services, 'secretKeys' | 'repository' | 'upgradeBackups' | 'clientConfig' | 'certificates'> {
+): Omit<Services, 'secretKeys' | 'usage' | 'repository' | 'upgradeBackups' | 'clientConfig' | 'certificates'> {
   const { controlPlane } = options
   const priority = createPriority(registry)
   metrics.addSources(registry, priority)

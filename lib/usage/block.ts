@@ -1,6 +1,6 @@
 /**
  * A block holds one machine's usage for one hour, in the same form in memory, in files and on the wire: a header, an
- * index, and the series. The index is the machine's name, followed by `\nKEY START END` for each series.
+ * index, and the series. The index is the machine's name, and a line `KEY START END` for each series.
  */
 import { crc32 } from 'node:zlib'
 import { isValidKey, MINUTES_PER_HOUR, subjectOf } from './points.ts'
@@ -100,7 +100,7 @@ export function findSeries({ bytes }: Block, text = '/'): SeriesMap {
     const [key = '', from, to] = index.toString('latin1', index.lastIndexOf(NEWLINE, match) + 1, lineEnd).split(' ')
     const [start, end] = [Number(from), Number(to)]
     // Overlapping series would multiply the work of decoding.
-    if (!(start >= previousEnd && end > start)) break
+    if (lineEnd < 0 || !(start >= previousEnd && end > start)) break
     previousEnd = end
     found.set(key, bytes.subarray(seriesStart + start, seriesStart + end))
     match = index.indexOf(text, lineEnd, 'latin1')

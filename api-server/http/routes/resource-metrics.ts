@@ -25,13 +25,14 @@ import { type Entry, objectOf, type RenderedObject } from '../../registry/entry.
 import { StatusError, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { selectablePaths } from '../../registry/selectors.ts'
+import type { UsageHistory } from '../../usage/history.ts'
 import type { AgentProxy } from '../subresources/agent-proxy.ts'
 import { type Amounts, sumRequestsByMachine } from './machine-requests.ts'
 
 export interface ResourceMetrics {
   /** Returns the usage of `sources` as objects of `kind`, omitting those without data. */
   measure(kind: Kind, sources: readonly Entry[]): Promise<readonly RenderedObject[]>
-  /** Returns the usage history of `source`. Rejects if it is unscheduled or its machine is unreachable. */
+  /** Returns the usage history of `source`. Rejects if it is unscheduled, or neither agent nor server has it. */
   history(kind: Kind, source: Entry, since: string | undefined): Promise<LoadSeries>
 }
 
@@ -39,6 +40,7 @@ export function createResourceMetrics(
   registry: Pick<Registry, 'feed' | 'find'>,
   proxy: Pick<AgentProxy, 'getJson'>,
   reverseTunnels: Pick<ReverseTunnels, 'has' | 'direct'>,
+  usageHistory: Pick<UsageHistory, 'lastLoad'>,
 ): ResourceMetrics {
   const getSummary = cacheSummaries((machine) => proxy.getJson(machine, STATS_SUMMARY, scaledTimeout(TIMEOUT_MS)))
   /** Uses the Machine's conditions to avoid waiting for an agent that is known to be down. */
@@ -53,17 +55,21 @@ export function createResourceMetrics(
   }
   return {
     history: async (kind, source, since) => {
-      const { subjectOf, machineOf } = measurementOf(kind)
+      const { subjectOf, machineOf, collectedKind } = measurementOf(kind)
       const machine = machineOf(source)
       if (machine === '') throw notMeasured(`${qualifiedResource(kind)} "${source.name}" is not assigned to a machine`)
+      const readCollected = async (failure: string): Promise<LoadSeries> => {
+        const subject = collectedKind && { kind: collectedKind, name: source.name }
+        const collected = subject && (await usageHistory.lastLoad(machine, subject, since))
+        if (collected === undefined) throw unavailable(failure)
+        return collected
+      }
       if (!answers(machine))
-        throw unavailable(`machine "${machine}" is not ready or not reachable; check its conditions`)
+        return readCollected(`machine "${machine}" is not ready or not reachable; check its conditions`)
       const query = new URLSearchParams({ ...subjectOf(objectOf(source)), ...(since && { since }) })
       const response = proxy
         .getJson(machine, `${STATS_HISTORY}?${query}`, scaledTimeout(TIMEOUT_MS))
-        .catch((error: Error) => {
-          throw unavailable(`failed to get metrics from machine "${machine}": ${error.message}`)
-        })
+        .catch((error: Error) => readCollected(`failed to get metrics from machine "${machine}": ${error.message}`))
       return (await response) as LoadSeries
     },
     measure: async (kind, sources) => {
@@ -165,6 +171,8 @@ function indexSummary({ node, pods, units, windowMs }: StatsSummary): MachineSta
 interface Measurement {
   /** The selectable field of the source that names its machine. */
   readonly machineField: string
+  /** The source's kind in the servers' usage history, which has workloads instead of pods. */
+  readonly collectedKind?: 'Machine' | 'Unit'
   /** Returns undefined if the machine has no stats for the source. */
   usageOf(source: ApiObject, machine: MachineStats): Readonly<Record<string, unknown>> | undefined
   /** The query parameters that select the source's history on the agent. */
@@ -178,6 +186,7 @@ function unitNameOf({ metadata, spec }: ApiObject): string {
 const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
   [NodeMetrics.kind]: {
     machineField: 'metadata.name',
+    collectedKind: 'Machine',
     usageOf: (_, { node }) => ({ usage: amounts(node) }),
     subjectOf: () => ({}),
   },
@@ -191,6 +200,7 @@ const MEASUREMENTS: Readonly<Record<string, Measurement>> = {
   },
   [UnitMetrics.kind]: {
     machineField: 'status.machineName',
+    collectedKind: 'Unit',
     usageOf: (unit, { node, units }) => {
       const found = units.get(unitNameOf(unit))
       return found && { machineName: node.nodeName, usage: amounts(found), tasks: found.tasks }

@@ -14,6 +14,7 @@ import type { Predictor } from '../../dry-run/predictor.ts'
 import type { UserCertificates } from '../../pki/user-certificates.ts'
 import type { Registry } from '../../registry/registry.ts'
 import type { Backends } from '../../running-backends.ts'
+import type { UsageHistory } from '../../usage/history.ts'
 import type { UserEventRecorder } from '../../user-events/index.ts'
 import { PROTOBUF, readBody } from '../body.ts'
 import { DEFAULT_LIMITS } from '../body-limits.ts'
@@ -50,6 +51,7 @@ import { rolloutReviewRoutes } from '../routes/rollout-review.ts'
 import { type SecretKeyManager, secretKeysRoutes } from '../routes/secret-keys.ts'
 import { addSimulation } from '../routes/simulation.ts'
 import { upgradeBackupRoutes } from '../routes/upgrade-backup.ts'
+import { usageRoutes } from '../routes/usage.ts'
 import { addHooks } from './hooks.ts'
 import type { Metrics } from './metrics.ts'
 import { handleNotFound } from './not-found.ts'
@@ -73,6 +75,7 @@ export interface Services {
   readonly priority: Priority
   /** Records user actions that do not write an object. */
   readonly userEvents: Pick<UserEventRecorder, 'recordUnitAction'>
+  readonly usage: UsageHistory
   readonly predict: Predictor
   readonly diagnosis: DiagnosisService
   readonly metrics: Metrics
@@ -106,7 +109,7 @@ export function createApp(options: AppOptions): FastifyInstance {
     access,
     streams,
     accountTokens: issuers.accountTokens,
-    resourceMetrics: createResourceMetrics(registry, proxy, reverseTunnels),
+    resourceMetrics: createResourceMetrics(registry, proxy, reverseTunnels, services.usage),
     predictEffects: createEffectPredictor(registry, services.predict, log),
   }
   services.metrics.addStreams(streams)
@@ -142,6 +145,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   const findNotices = addSimulation(app, registry, access, services.controlPlane)
   app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access, findNotices })
   app.register(reviewRoutes, { access })
+  app.register(usageRoutes, { usage: services.usage, access })
   app.register(rolloutReviewRoutes, { registry, access })
   app.register(resourceRoutes, { resources, proxy, userEvents: services.userEvents })
   // biome-ignore-end lint/nursery/noMisusedPromises: end of the plugins

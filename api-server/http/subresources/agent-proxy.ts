@@ -70,7 +70,7 @@ export interface AgentProxy extends Tunnels {
     reply: FastifyReply,
   ): Promise<void>
   /** GETs JSON from an agent. Rejects on a timeout or a status other than 200. */
-  getJson(machine: string, path: string, timeoutMs: number): Promise<unknown>
+  getJson(machine: string, path: string, timeoutMs: number, stop?: AbortSignal): Promise<unknown>
   /** Reads the log of a unit or pod. Rejects on a status other than 200. */
   readLog(target: ResourceRequest, query: URLSearchParams, signal: AbortSignal): Promise<string>
   /** Starts a GET request to an agent. The caller ends it and limits its time. */
@@ -152,8 +152,8 @@ export function createAgentProxy(
       const headersWithUser = { ...headers, 'flotilla-user': encodeURIComponent(user) }
       return forward(dial({ ...reach, method, headers: headersWithUser }, query), reply)
     },
-    getJson: (machine, path, timeoutMs) =>
-      withDeadline(undefined, timeoutMs, async (signal) =>
+    getJson: (machine, path, timeoutMs, stop) =>
+      withDeadline(stop, timeoutMs, async (signal) =>
         JSON.parse(await readTextResponse(dial({ machine, path, method: 'GET', headers: {} }, NO_QUERY), signal)),
       ),
     readLog: (target, query, signal) =>

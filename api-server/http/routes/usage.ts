@@ -1,0 +1,54 @@
+/** `/flotilla.dev/usage`. A query is authorized by the resources whose usage it selects, not by its path. */
+import type { FastifyInstance } from 'fastify'
+import * as z from 'zod'
+import { ANONYMOUS } from '../../../crds/access/identity.ts'
+import { keyedLimiter } from '../../../lib/async/limiter.ts'
+import { USAGE_PATH, type UsageQuery } from '../../../lib/usage/api.ts'
+import { badRequest, tooManyRequests, unauthorized } from '../../registry/errors.ts'
+import type { UsageHistory } from '../../usage/history.ts'
+import type { Access } from '../filters/access.ts'
+import { sendBytes } from '../reply.ts'
+import { addRoute } from '../server/route.ts'
+import { permissionsOf } from './diagnosis.ts'
+
+const Name = z.string().max(256).optional()
+const Time = z.iso.datetime({ offset: true, error: 'must be an RFC 3339 time such as 2026-01-01T10:00:00Z' })
+const Query = z.object({
+  kind: Name,
+  namespace: Name,
+  name: Name,
+  since: Time,
+  until: Time.optional(),
+  points: z.coerce.number().int().min(1).optional(),
+})
+
+interface UsageOptions {
+  readonly access: Access
+  readonly usage: UsageHistory
+}
+
+export async function usageRoutes(app: FastifyInstance, { access, usage }: UsageOptions) {
+  // One query at a time for each user bounds the memory and CPU time that a user can take.
+  const queue = keyedLimiter(1, { maxWaiting: 32, overflowError: tooManyRequests })
+  addRoute(app, {
+    url: USAGE_PATH,
+    authorize: ({ raw }) => {
+      const { identity } = access.caller(raw)
+      if (identity.user === ANONYMOUS.user) throw unauthorized()
+      return identity
+    },
+    serve: async (request, reply, identity) => {
+      const query = parseQuery(request.record.query)
+      const report = await queue(identity.user, () => usage.query(query, permissionsOf(identity, access).canRead))
+      sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
+    },
+  })
+}
+
+function parseQuery(parameters: URLSearchParams): UsageQuery {
+  const { data, error } = Query.safeParse(Object.fromEntries([...parameters].filter(([, value]) => value !== '')))
+  if (error) throw badRequest(`invalid usage query: ${error.issues[0]?.path.join('.')}: ${error.issues[0]?.message}`)
+  if (data.until !== undefined && Date.parse(data.until) < Date.parse(data.since))
+    throw badRequest('invalid usage query: until is before since')
+  return data
+}

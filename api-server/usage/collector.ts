@@ -1,0 +1,115 @@
+/** Copies the agents' usage to this server, so that it stays visible when a machine is lost or removed. */
+import type { Logger } from 'pino'
+import * as z from 'zod'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { isIntact, MAX_BLOCK_BYTES, splitBlocks } from '../../lib/usage/block.ts'
+import { MINUTE_MS, RETENTION_HOURS } from '../../lib/usage/points.ts'
+import type { UsageStore } from '../../lib/usage/store.ts'
+
+/** The agents have recorded a minute this long after its end. */
+const OFFSET_MS = 3_000
+/** During its first minute, a server is still connecting to the agents. */
+const STARTUP_INTERVAL_MS = 5_000
+/** What a crash loses is copied again, so saves can be rare. */
+const SAVE_INTERVAL_MS = 15 * MINUTE_MS
+/** Catching up continues in the next round, so that it does not delay the newest points. */
+const CATCH_UP_MS = 40_000
+/** Each past hour that an agent changes costs a rewrite of its file. */
+const MAX_CHANGED_HOURS = 2
+const CONCURRENCY = 8
+
+const Revision = z.int().min(0).max(8e15)
+const Export = z.object({
+  revisions: z.array(z.tuple([z.int(), Revision])).max(RETENTION_HOURS + 1),
+  block: z
+    .string()
+    .max(2 * MAX_BLOCK_BYTES)
+    .optional(),
+})
+
+export interface CollectorDeps {
+  readonly store: UsageStore
+  /** The machines that this server can reach. */
+  readonly listMachines: () => readonly string[]
+  /** Requests STATS_USAGE, with a timeout. */
+  readonly fetchHour: (machine: string, hour: number, signal: AbortSignal) => Promise<unknown>
+  readonly log: Pick<Logger, 'debug'>
+}
+
+export async function runCollector(deps: CollectorDeps, signal: AbortSignal): Promise<void> {
+  const startedMs = performance.now()
+  const delayMs = (): number =>
+    performance.now() - startedMs < MINUTE_MS ? STARTUP_INTERVAL_MS : MINUTE_MS - ((Date.now() - OFFSET_MS) % MINUTE_MS)
+  let savedMs = startedMs
+  let previous: readonly string[] = []
+  while (await sleep(systemClock, delayMs(), signal)) {
+    const answered = await collect(deps, signal)
+    const isMachineLost = previous.some((machine) => !answered.has(machine))
+    previous = [...answered]
+    if (!isMachineLost && performance.now() - savedMs < SAVE_INTERVAL_MS) continue
+    await deps.store.save()
+    savedMs = performance.now()
+  }
+  await deps.store.save()
+}
+
+/** Copies the current hour, and then the past hours that differ, newest first. Returns the machines that answered. */
+export async function collect(deps: CollectorDeps, signal: AbortSignal): Promise<ReadonlySet<string>> {
+  const { store } = deps
+  const [currentHour = 0, ...pastHours] = store.hours()
+  const wanted = new Map<string, ReadonlySet<number>>()
+  await forEachConcurrently(deps.listMachines(), CONCURRENCY, async (machine) => {
+    const offered = await copyHour(deps, machine, currentHour, signal)
+    if (offered) wanted.set(machine, await findOutdatedHours(store, machine, pastHours, offered))
+  })
+  const deadlineMs = performance.now() + CATCH_UP_MS
+  for (const hour of pastHours) {
+    const machines = [...wanted.keys()].filter((machine) => wanted.get(machine)?.has(hour))
+    if (machines.length === 0) continue
+    await forEachConcurrently(machines, CONCURRENCY, async (machine) => {
+      if (!(await copyHour(deps, machine, hour, signal))) wanted.delete(machine)
+    })
+    if (!(await store.save()) || performance.now() > deadlineMs) break
+  }
+  return new Set(wanted.keys())
+}
+
+async function findOutdatedHours(
+  store: UsageStore,
+  machine: string,
+  hours: readonly number[],
+  offered: ReadonlyMap<number, number>,
+): Promise<Set<number>> {
+  const missing: number[] = []
+  const changed: number[] = []
+  for (const hour of hours.filter((each) => offered.has(each))) {
+    const revision = (await store.revisions(hour)).get(machine)
+    if (revision === undefined) missing.push(hour)
+    else if (revision !== offered.get(hour)) changed.push(hour)
+  }
+  return new Set([...missing, ...changed.slice(0, MAX_CHANGED_HOURS)])
+}
+
+/** Returns the agent's revisions by hour, or undefined on failure. Reports name the machines that lack data. */
+async function copyHour(
+  { store, fetchHour, log }: CollectorDeps,
+  machine: string,
+  hour: number,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<number, number> | undefined> {
+  try {
+    const response = Export.parse(await fetchHour(machine, hour, signal))
+    if (response.block !== undefined) {
+      const [block] = splitBlocks(Buffer.from(response.block, 'base64'))
+      if (block?.machine !== machine || block.hour !== hour || !isIntact(block))
+        throw new Error('the block is damaged, or belongs to another machine or hour')
+      Revision.parse(block.revision)
+      await store.merge(block)
+    }
+    return new Map(response.revisions)
+  } catch (err) {
+    log.debug({ err, machine }, 'failed to collect the usage history')
+    return undefined
+  }
+}

@@ -1,0 +1,40 @@
+/** Starts this server's usage history. See docs/design/usage-history.md. */
+import { join } from 'node:path'
+import type { Logger } from 'pino'
+import { Machine } from '../../crds/index.ts'
+import { STATS_USAGE } from '../../lib/agent-api/stats-usage.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { UsageStore } from '../../lib/usage/store.ts'
+import { startInBackground } from '../registry/reconciler.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { Backends } from '../running-backends.ts'
+import type { Cleanup } from '../running-registry.ts'
+import { type CollectorDeps, runCollector } from './collector.ts'
+import { UsageHistory } from './history.ts'
+
+/** Within the data directory, which an agent may share. */
+export const USAGE_DIRECTORY = 'fleet-usage'
+const TIMEOUT_MS = 5_000
+
+interface UsageDeps extends Pick<Backends, 'proxy' | 'reverseTunnels'> {
+  readonly registry: Registry
+  readonly dataDir: string
+  readonly log: Logger
+}
+
+export function startUsageHistory(deps: UsageDeps, cleanups: Cleanup[]): UsageHistory {
+  const { registry, proxy, reverseTunnels, dataDir, log } = deps
+  const store = new UsageStore(join(dataDir, USAGE_DIRECTORY), log)
+  const collector: CollectorDeps = {
+    store,
+    log,
+    listMachines: () =>
+      [...registry.feed.cache(Machine).entries.from('', '')]
+        .map(({ name }) => name)
+        .filter((name) => reverseTunnels.has(name) || reverseTunnels.direct.has(name)),
+    fetchHour: (machine, hour, signal) =>
+      proxy.getJson(machine, `${STATS_USAGE}?hour=${hour}`, scaledTimeout(TIMEOUT_MS), signal),
+  }
+  cleanups.push(startInBackground((signal) => runCollector(collector, signal)))
+  return new UsageHistory(registry, store)
+}

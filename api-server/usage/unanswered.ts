@@ -1,0 +1,60 @@
+/** Finds the machines whose figures a report lacks, so that missing data is not mistaken for low usage. */
+import { Machine, Pod } from '../../crds/index.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import { INGRESS_READY } from '../../lib/ingress/class.ts'
+import type { UsageQuery, UsageReport } from '../../lib/usage/api.ts'
+import { HOUR_MS, MINUTE_MS } from '../../lib/usage/points.ts'
+import type { UsageStore } from '../../lib/usage/store.ts'
+import type { Registry } from '../registry/registry.ts'
+import { createRelatedLookup } from '../registry/related-objects.ts'
+import { selectablePaths } from '../registry/selectors.ts'
+
+/** A point takes up to a minute to be recorded, and another to be collected. */
+const MAX_LAG_MS = 2.25 * MINUTE_MS
+
+interface ReportScope {
+  readonly query: UsageQuery
+  readonly sinceMs: number
+  readonly untilMs: number
+  readonly contributors: ReadonlySet<string>
+  readonly canReadMachines: boolean
+}
+
+export async function findUnanswered(
+  registry: Registry,
+  store: UsageStore,
+  scope: ReportScope,
+): Promise<UsageReport['unanswered']> {
+  const expectedMs = Math.min(scope.untilMs, Date.now() - MAX_LAG_MS)
+  const unanswered: { machine: string; since: string | undefined }[] = []
+  for (const machine of createRelatedLookup(registry, undefined).list(Machine) as Machine[]) {
+    const { name, creationTimestamp } = machine.metadata
+    if (machine.status?.agent === undefined || Date.parse(creationTimestamp ?? '') > expectedMs) continue
+    const lastMs = await lastRecordedMs(store, name)
+    if (lastMs >= expectedMs) continue
+    const isRelevant =
+      scope.contributors.has(name) || (lastMs <= scope.sinceMs && mayHaveData(registry, machine, scope))
+    if (isRelevant) unanswered.push({ machine: name, since: lastMs > 0 ? new Date(lastMs).toISOString() : undefined })
+  }
+  return unanswered
+}
+
+/** Zero if the store has nothing from the machine. */
+export async function lastRecordedMs(store: UsageStore, machine: string): Promise<number> {
+  for (const hour of store.hours()) {
+    const revision = (await store.revisions(hour)).get(machine)
+    if (revision !== undefined) return Math.min(revision, (hour + 1) * HOUR_MS)
+  }
+  return 0
+}
+
+/** A namespace's report names only the machines that its pods and Ingress logs name as well. */
+function mayHaveData(registry: Registry, { metadata, status }: Machine, scope: ReportScope): boolean {
+  const { kind, namespace, name = metadata.name } = scope.query
+  if (kind === Machine.kind) return name === metadata.name
+  if (namespace === undefined) return scope.canReadMachines
+  if (kind === 'Ingress') return findCondition(status?.conditions, INGRESS_READY)?.status === 'True'
+  const nodeName = selectablePaths(Pod).indexOf('spec.nodeName')
+  const pods = [...registry.feed.cache(Pod).entries.from('', `${namespace}/`)]
+  return pods.some(({ fields }) => fields[nodeName] === metadata.name)
+}
