@@ -2,6 +2,7 @@
 
 /** GET takes a `LogQuery` as URL parameters, and streams one `LogRecord` per line as JSON. */
 export const LOGS_PATH = '/flotilla.dev/logs'
+export const MAX_TAIL = 10_000
 
 export interface LogQuery {
   readonly namespace: string
@@ -33,6 +34,8 @@ export interface ContainerLine {
 export interface LogWarning {
   /** `Unanswered`: the machine could not be searched. `Incomplete`: lines in the period were discarded or are damaged. */
   readonly type: 'Unanswered' | 'Incomplete'
+  /** The agent cannot search, but `pods/log` reads its current pods. Such a warning precedes all lines. */
+  readonly reason?: 'AgentTooOld' | undefined
   readonly machine: string
   readonly message: string
 }

@@ -25,6 +25,8 @@ export const SERVER_FEATURES = [
   'NamespaceImages',
   // The sessions of lib/agent-api/image-pulls.ts.
   'ImagePulls',
+  // `/flotilla.dev/logs`.
+  'LogSearch',
   // Deleting a user's token ends their bindings and requested tokens; admission checks users and CA rotations.
   'AccessRevocation',
   // Every user with the role cluster-admin may take a backup.

@@ -37,6 +37,7 @@ import { diagnosisRoutes } from '../routes/diagnosis.ts'
 import { fleetInfoRoutes } from '../routes/fleet-info.ts'
 import { issuerRoutes } from '../routes/issuer.ts'
 import { type LegacyApi, legacyRoutes } from '../routes/legacy-routes.ts'
+import { logRoutes } from '../routes/logs.ts'
 import {
   discoveryRoutes,
   type HealthCheck,
@@ -144,6 +145,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(controlPlaneRoutes, { controlPlane: services.controlPlane, access, log })
   const findNotices = addSimulation(app, registry, access, services.controlPlane)
   app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access, findNotices })
+  app.register(logRoutes, { registry, access, proxy })
   app.register(reviewRoutes, { access })
   app.register(usageRoutes, { usage: services.usage, access })
   app.register(rolloutReviewRoutes, { registry, access })

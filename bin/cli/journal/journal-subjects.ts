@@ -1,13 +1,16 @@
 /** Resolves the arguments of `flotilla journal` to logs, and watches the units and pods behind them. */
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
 import { INGRESSES, MACHINES, objectPath, PODS } from '../../../lib/client/resources.ts'
+import type { LogQuery } from '../../../lib/logs/api.ts'
 import { formatReference, type Reference, resolveReference } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
 import { followChanges } from '../client/watch.ts'
 import { asUnit, holderOf } from '../units/units.ts'
 import {
   type Client,
+  hasPods,
   isSameType,
   listMembers,
   type Members,
@@ -26,30 +29,61 @@ export interface Subjects {
   readonly container: string | undefined
 }
 
+export interface ResolvedSubjects extends Subjects {
+  /** The searches for the current and deleted pods of the arguments. */
+  readonly queries: readonly LogQuery[]
+  /** The errors for pods and workloads that do not exist. They may have left logs. */
+  readonly notFound: ReadonlyMap<LogQuery, unknown>
+}
+
 interface SubjectOptions {
   /** Selects units only. */
   readonly selector?: string
   readonly container?: string
 }
 
-/** Rejects if an argument is invalid or a named object does not exist. */
+/** Rejects if an argument is invalid or names a missing object that cannot have left logs. */
 export async function resolveLogSubjects(
   client: Client,
   words: readonly string[],
   { selector, container }: SubjectOptions,
-): Promise<Subjects> {
+): Promise<ResolvedSubjects> {
   if (words.length === 0 && selector === undefined)
     throw new Error('specify a unit, KIND/NAME or -l, for example: flotilla journal web deployment/shop -f')
   const references = await Promise.all(words.map((word) => resolveReference(client, word)))
   const machines = references.filter(({ type }) => isSameType(type, MACHINES) || type.kind === 'Node')
   const ingresses = references.filter(({ type }) => isSameType(type, INGRESSES))
   const others = references.filter((reference) => !machines.includes(reference) && !ingresses.includes(reference))
-  const selections = (await Promise.all(others.map((reference) => selectMembers(client, reference)))).flat()
+  const { selections, queries, notFound } = await resolveOwners(client, others, container)
   if (selector !== undefined) selections.push(selectUnitsByLabel(selector))
-  if (container !== undefined && !selections.some(({ type }) => type === PODS))
+  if (container !== undefined && queries.length === 0)
     throw new Error('--container requires a pod or a workload, such as deployment/shop')
   const accessLogs = (await Promise.all(ingresses.map((ingress) => listAccessLogs(client, ingress)))).flat()
-  return { machines: [...new Set(machines.map(({ name }) => name))], ingresses: accessLogs, selections, container }
+  const machineNames = [...new Set(machines.map(({ name }) => name))]
+  return { machines: machineNames, ingresses: accessLogs, selections, container, queries, notFound }
+}
+
+async function resolveOwners(client: Client, references: readonly Reference[], container: string | undefined) {
+  const queries: LogQuery[] = []
+  const notFound = new Map<LogQuery, unknown>()
+  const resolve = async (reference: Reference): Promise<Members[]> => {
+    const { type, namespace = '', name } = reference
+    if (hasPods(type) || isSameType(type, PODS)) {
+      const query: LogQuery = { namespace, kind: type.kind, name, container }
+      queries.push(query)
+      return selectMembers(client, reference).catch((error: unknown) => {
+        if (!isApiError(error, 404)) throw error
+        notFound.set(query, error)
+        return []
+      })
+    }
+    const members = await selectMembers(client, reference)
+    const pods = members.find((selection) => selection.type === PODS)?.query
+    if (pods) queries.push({ namespace: pods.namespace ?? '', labelSelector: pods.labelSelector, container })
+    return members
+  }
+  const selections = (await Promise.all(references.map(resolve))).flat()
+  return { selections, queries, notFound }
 }
 
 async function listAccessLogs({ api, signal }: Client, reference: Reference): Promise<Source[]> {

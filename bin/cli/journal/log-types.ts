@@ -11,6 +11,9 @@ export interface JournalLine extends JournalEntry {
   readonly ingress?: string
 }
 
+export type Log = AsyncIterable<readonly JournalLine[]>
+export type Print = (lines: readonly JournalLine[]) => Promise<void>
+
 export interface Source {
   /** Without `unit`, `container` and `ingress`, the source is a machine's whole journal. */
   readonly unit?: string

@@ -3,12 +3,12 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { objectPath, PODS } from '../../../lib/client/resources.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
+import type { ContainerLine } from '../../../lib/logs/api.ts'
+import { parseTimestampUs, TIMESTAMP } from '../../../lib/logs/timestamp.ts'
 import type { Api } from '../client/api.ts'
 import type { Container, JournalLine, ReadOptions, Source } from './log-types.ts'
 
 const CURSOR_PREFIX = 'time='
-/** Docker's timestamps have a fixed width, so they sort as text. */
-const TIMESTAMP = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z$/
 const TIMESTAMP_LENGTH = 30
 /** Docker stores longer lines in parts, and repeats the timestamp before each part. */
 const PART_BYTES = 16_384
@@ -44,10 +44,6 @@ export function toContainerCursor(cursor: string): string {
 export function containerCursorUs(cursor: string): number | undefined {
   const timestamp = cursor.slice(CURSOR_PREFIX.length)
   return cursor.startsWith(CURSOR_PREFIX) && TIMESTAMP.test(timestamp) ? parseTimestampUs(timestamp) : undefined
-}
-
-function parseTimestampUs(timestamp: string): number {
-  return Date.parse(`${timestamp.slice(0, 19)}Z`) * 1_000 + Number(timestamp.slice(20, 26))
 }
 
 function formatTimestamp(us: number, nanoseconds: string): string {
@@ -112,7 +108,6 @@ export function decodeContainerLines(
   after = '',
 ): JournalLine[] {
   const lines: JournalLine[] = []
-  const origin = { identifier: name, priority: PRIORITY, machine: source.machine, namespace, pod, container: name }
   for (const text of texts) {
     const timestamp = text.slice(0, TIMESTAMP_LENGTH)
     if (!TIMESTAMP.test(timestamp) || timestamp <= after) continue
@@ -121,7 +116,14 @@ export function decodeContainerLines(
     if (cursor > (source.cursor ?? '')) source.cursor = cursor
     const rest = text.slice(TIMESTAMP_LENGTH + 1, text.endsWith('\r') ? -1 : undefined)
     const message = rest.length > PART_BYTES / 4 ? rest.replaceAll(`${timestamp} `, '') : rest
-    lines.push({ cursor, timestampUs: parseTimestampUs(timestamp), message, ...origin })
+    lines.push(toJournalLine(namespace, { time: timestamp, machine: source.machine, pod, container: name, message }))
   }
   return lines
+}
+
+export function toJournalLine(namespace: string, line: Omit<ContainerLine, 'type'>): JournalLine {
+  const { time, machine, pod, container, message } = line
+  const cursor = `${CURSOR_PREFIX}${time}`
+  const timestampUs = parseTimestampUs(time)
+  return { cursor, timestampUs, message, identifier: container, priority: PRIORITY, machine, namespace, pod, container }
 }

@@ -54,7 +54,9 @@ function addJournal(program: Command, io: Io): void {
     .option('-f, --follow', 'stream new lines, following units that move and pods that are replaced')
     .option('-l, --selector <labels>', 'label selector for units, such as app=web')
     .option('-c, --container <name>', 'show only this container of each pod (default: all)')
-    .option('--since <when>', 'show entries since a time in journalctl syntax: 10m, "2026-12-18 13:00", yesterday')
+    .option('--since <when>', 'show entries since a time, also of deleted pods: 12h, 03:00, "2026-12-18 13:00"')
+    .option('--until <when>', 'show entries before a time')
+    .option('--grep <pattern>', 'show entries that match an RE2 regular expression; (?i) ignores case')
     .option('--after-cursor <cursor>', 'show entries after this cursor (see -o json)')
     .option('-o, --output <format>', 'output format: short, json or cat (messages only)', 'short')
     .action((words, options) =>
@@ -68,7 +70,8 @@ function addJournal(program: Command, io: Io): void {
     'flotilla journal web.service -n 20',
     'flotilla journal -f web',
     'flotilla journal web@.service -f              all current and future instances',
-    'flotilla journal web --since 10m -o cat | grep error',
+    'flotilla logs deployment/shop --since 12h --grep error',
+    'flotilla logs namespace/shop --since 03:00 --until 03:15',
     'flotilla journal machine/m1 -f',
     'flotilla logs ingress/shop -f                 its requests, from all machines',
     'flotilla logs deployment/shop db.service -f   pods and a unit in one stream',

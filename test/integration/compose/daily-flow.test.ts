@@ -55,7 +55,7 @@ step('completion offers the services, also after the flags of a subcommand', asy
 step('stop and restart skip an inactive profile, and logs explains its empty output', async () => {
   const task = (await compose('ps -aq seed')).stdout
   assert.match((await compose('stop')).stderr, 'service seed skipped; it needs --profile tools')
-  assert.match((await compose('logs web')).stderr, 'delete the containers with their logs')
+  assert.match((await compose('logs web')).stderr, 'add --since 7d to include removed containers')
   await compose('restart', ['-p', 'shop'])
   assert.match((await compose('logs web')).stderr, 'the current containers have no matching output')
   assert.is((await compose('ps -aq seed')).stdout, task)

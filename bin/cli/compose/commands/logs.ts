@@ -1,17 +1,20 @@
 /** `flotilla compose logs`: reads the logs as `flotilla logs` does, and prints them as Compose does. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import { ONE_OFF_LABEL, SERVICE_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { childController } from '../../../../lib/async/abort.ts'
 import { PODS } from '../../../../lib/client/resources.ts'
+import type { LogQuery } from '../../../../lib/logs/api.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
 import { isOnLostMachine, isTerminal } from '../../../../lib/workloads/pod-state.ts'
 import type { Session } from '../../client/session.ts'
-import { type Print, parseLineCount, printStoredLines } from '../../journal/journal.ts'
+import { type HistoryRequest, type PrintedHistory, printHistory } from '../../journal/history.ts'
+import { parseLineCount } from '../../journal/journal.ts'
 import { type FollowRequest, followLogs } from '../../journal/journal-follow.ts'
 import { type Subjects, sourcesOf } from '../../journal/journal-subjects.ts'
-import type { Source } from '../../journal/log-types.ts'
-import { parseSinceMs } from '../../journal/since.ts'
+import { type FilterFlags, hasFilter, parseLineFilter } from '../../journal/line-filter.ts'
+import type { JournalLine, Print, Source } from '../../journal/log-types.ts'
+import { printStoredLines } from '../../journal/stored-lines.ts'
 import { listMembers, type Members } from '../../workloads/members.ts'
 import { serviceName } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
@@ -28,34 +31,32 @@ import {
 import { createLogFormat, type LogFormatOptions } from './log-format.ts'
 import { findProjectName, type ProjectFlags } from './project-name.ts'
 
-export interface LogsOptions extends ProjectFlags, LogFormatOptions {
+export interface LogsOptions extends ProjectFlags, FilterFlags, LogFormatOptions {
   readonly follow?: boolean
   readonly tail?: string
-  readonly since?: string
-  readonly until?: string
   readonly index?: number
 }
 
 const END_POLL_MS = 2_000
-const LOG_LIFETIME = '"stop", "restart" and updates delete the containers with their logs'
+const HISTORY_HINT = 'add --since 7d to include removed containers'
 
 export async function logs(session: Session, names: readonly string[], options: LogsOptions): Promise<void> {
   const { api, out, signal } = session
   const report = createReporter(session)
   const lines = parseLineCount(options.tail ?? 'all')
-  const notBeforeUs = parseTimeUs(options.since) ?? 0
-  const untilUs = parseTimeUs(options.until) ?? Number.POSITIVE_INFINITY
+  const filter = await parseLineFilter(options)
   const project = await readDeployed(session, await findProjectName(options, signal))
   const services = selectServices(project, names)
+  const queries = hasFilter(options) ? selectQueries(project, names, options.index) : []
   for (const { name } of services.filter(({ containers }) => !containers.some(({ pod }) => pod)))
-    report.note(`service ${name} has no container; ${LOG_LIFETIME}`)
+    if (queries.length === 0) report.note(`service ${name} has no container; ${HISTORY_HINT}`)
 
   const format = createLogFormat(out, services, options)
   const selection = selectLogs(project, names, options.index, format.addPod)
   const subjects: Subjects = { machines: [], ingresses: [], selections: [selection], container: undefined }
   let isEmpty = true
   const print: Print = async (batch) => {
-    const shown = batch.filter(({ timestampUs }) => timestampUs < untilUs)
+    const shown = batch.filter(filter.matches)
     isEmpty &&= shown.length === 0
     if (shown.length > 0) await report.line(shown.map(format.render).join('\n'))
   }
@@ -66,20 +67,20 @@ export async function logs(session: Session, names: readonly string[], options: 
   const sources = listing.items
     .filter((pod) => hasLog(pod) && !replaced.includes(pod as Pod))
     .flatMap((pod) => sourcesOf(pod, subjects))
-    .map((source) => ({ ...source, notBeforeUs }))
+    .map((source) => ({ ...source, notBeforeUs: filter.notBeforeUs }))
   const onNotice = (text: string): void => report.note(`-- ${text} --`)
-  // Whole logs are merged by time, but --tail applies to each container.
-  const groups = lines === undefined ? [sources] : sources.map((source) => [source])
-  const results: boolean[] = []
-  for (const group of groups)
-    results.push(await printStoredLines({ api, sources: group, lines, signal, onNotice, isStrict: false }, print))
-  if (isEmpty && sources.length > 0 && lines !== 0 && !results.includes(false))
-    report.note(`the current containers have no matching output; ${LOG_LIFETIME}`)
+  const reading = { api, sources, lines, filter, signal, onNotice, isStrict: false }
+  const { isWhole, isNew } = await printContainerLogs({ ...reading, queries, follow: options.follow === true }, print)
+  if (isEmpty && isWhole && lines !== 0) {
+    if (queries.length > 0) onNotice('no matching lines')
+    else if (sources.length > 0) report.note(`the current containers have no matching output; ${HISTORY_HINT}`)
+  }
 
   if (options.follow && !haveAllEnded(project, names)) {
     const isOver = async (): Promise<boolean> => haveAllEnded(await readDeployed(session, project.name), names)
-    await followUntil(session, { subjects, listings: [listing], sources, signal, onNotice }, print, isOver)
-  } else if (results.includes(false)) throw new ProjectError('some logs are missing from this output')
+    const printNew: Print = (batch) => print(batch.filter(isNew))
+    await followUntil(session, { subjects, listings: [listing], sources, signal, onNotice }, printNew, isOver)
+  } else if (!isWhole) throw new ProjectError('some logs are missing from this output')
 }
 
 /** A deleted pod outlasts its container for a moment. */
@@ -95,8 +96,36 @@ export function listReplacedOnLostMachines(pods: readonly Pod[]): Pod[] {
   )
 }
 
-function parseTimeUs(text: string | undefined): number | undefined {
-  return text === undefined ? undefined : parseSinceMs(text, Date.now()) * 1_000
+function selectQueries(project: DeployedProject, names: readonly string[], index: number | undefined): LogQuery[] {
+  const { namespace, labelSelector } = selectProject(project.name)
+  if (index) {
+    const replicas = filterByName(project.services, names).flatMap((service) => selectContainers(service, index))
+    return replicas.map(({ name }) => ({ namespace, kind: PODS.kind, name }))
+  }
+  const requirements = [labelSelector, `!${ONE_OFF_LABEL}`]
+  if (names.length > 0) requirements.push(`${SERVICE_LABEL} in (${names.join(',')})`)
+  return [{ namespace, labelSelector: requirements.join(',') }]
+}
+
+/** Whole logs are merged by time, but --tail applies to each container. */
+async function printContainerLogs(request: HistoryRequest, print: Print): Promise<PrintedHistory> {
+  const { lines, queries, sources } = request
+  if (!lines) return printHistory(request, print)
+  if (queries.length === 0) {
+    const results: boolean[] = []
+    for (const source of sources) results.push(await printStoredLines({ ...request, sources: [source] }, print))
+    return { isWhole: !results.includes(false), isNew: () => true }
+  }
+  const tails = new Map<string | undefined, JournalLine[]>()
+  const history = await printHistory({ ...request, lines: undefined }, async (batch) => {
+    for (const line of batch) {
+      const tail = tails.get(line.pod) ?? []
+      tail.push(line)
+      tails.set(line.pod, tail.length > 2 * lines ? tail.slice(-lines) : tail)
+    }
+  })
+  for (const tail of tails.values()) await print(tail.slice(-lines))
+  return history
 }
 
 function selectLogs(

@@ -1,11 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { createLiveMerge, mergeByTime, newestLines } from '../../../../../bin/cli/journal/journal-merge.ts'
+import { createLiveMerge, newestLines } from '../../../../../bin/cli/journal/journal-merge.ts'
 import { lineRenderer } from '../../../../../bin/cli/journal/journal-source.ts'
 import type { JournalLine } from '../../../../../bin/cli/journal/log-types.ts'
 import { fileTexts } from '../../../../../bin/cli/units/cat.ts'
 import { formatJournalEntry, parseEntry } from '../../../../../lib/agent-api/journal-entry.ts'
 import { lineBatches } from '../../../../../lib/encoding/lines.ts'
+import { mergeByTime } from '../../../../../lib/logs/merge.ts'
 import { unit } from '../../../../support/objects.ts'
 
 const test = suite('merging journals')
