@@ -1,9 +1,13 @@
 /** The files of the usage store: a ring with one file for each hour, and the journal. Calls must not overlap. */
+import { closeSync, fstatSync, openSync, read } from 'node:fs'
 import { mkdir, open, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { syncDirectory } from '../os/durable-file.ts'
 import { type Block, splitBlocks } from './block.ts'
 import { RETENTION_HOURS } from './points.ts'
+
+const readInto = promisify(read)
 
 export const JOURNAL = 'journal'
 /** Bounds the memory that a file of garbage can take. */
@@ -24,17 +28,18 @@ export class BlockFiles {
 
   /** The blocks are unverified, and are overwritten by the next read. An unreadable file has none. */
   async read(name: string): Promise<Block[]> {
+    let descriptor: number | undefined
     try {
-      await using file = await open(join(this.#directory, name))
-      for (;;) {
-        const { length } = this.#buffer
-        const { bytesRead } = await file.read(this.#buffer, 0, length, 0)
-        if (bytesRead < length || length >= MAX_FILE_BYTES) return splitBlocks(this.#buffer.subarray(0, bytesRead))
-        const { size } = await file.stat()
-        this.#buffer = Buffer.allocUnsafeSlow(Math.min(MAX_FILE_BYTES, 2 * Math.max(size, length, 4_096)))
-      }
+      // A query reads up to 169 files, and a trip through the thread pool takes longer than these calls.
+      descriptor = openSync(join(this.#directory, name), 'r')
+      const size = Math.min(fstatSync(descriptor).size, MAX_FILE_BYTES)
+      if (size > this.#buffer.length) this.#buffer = Buffer.allocUnsafeSlow(2 * size)
+      const { bytesRead } = await readInto(descriptor, this.#buffer, 0, size, 0)
+      return splitBlocks(this.#buffer.subarray(0, bytesRead))
     } catch {
       return []
+    } finally {
+      if (descriptor !== undefined) closeSync(descriptor)
     }
   }
 
