@@ -1,0 +1,86 @@
+/** The usage history API of a server whose only machine is lost. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { USAGE_DIRECTORY } from '../../../api-server/usage/index.ts'
+import { type Api, openApi } from '../../../bin/cli/client/api.ts'
+import { Machine, Namespace, RoleBinding } from '../../../crds/index.ts'
+import type { LoadSeries } from '../../../lib/agent-api/stats-history.ts'
+import type { ApiError } from '../../../lib/client/api-error.ts'
+import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { USAGE_PATH, type UsageReport } from '../../../lib/usage/api.ts'
+import { HOUR_MS } from '../../../lib/usage/points.ts'
+import { UsageStore } from '../../../lib/usage/store.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { log } from '../../support/log.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
+
+const test = suite('usage history API')
+let server: TestServer
+let admin: Api
+let tenant: Api
+
+test.before(async () => {
+  server = await startTestServer()
+  const shop = await server.admin.create(Namespace, { metadata: { name: 'shop' } })
+  const other = await server.admin.create(Namespace, { metadata: { name: 'other' } })
+  await server.admin.create(Machine, { metadata: { name: 'm1' } })
+  const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'view' }
+  const subjects = [{ apiGroup: roleRef.apiGroup, kind: 'User', name: 'vera' }]
+  await server.admin.create(RoleBinding, { metadata: { name: 'vera', namespace: 'shop' }, roleRef, subjects })
+  const store = new UsageStore(join(server.dataDir, USAGE_DIRECTORY), log)
+  const lastMs = Math.floor(Date.now() / HOUR_MS) * HOUR_MS - 1
+  await store.record('m1', lastMs, [
+    { subject: { kind: 'Machine', name: 'm1' }, cpu: 2 },
+    { subject: { kind: 'Deployment', name: 'web', namespaceUid: shop.metadata.uid }, cpu: 1 },
+    { subject: { kind: 'Deployment', name: 'old', namespaceUid: 'an-earlier-shop' }, cpu: 1 },
+    { subject: { kind: 'Deployment', name: 'hidden', namespaceUid: other.metadata.uid }, cpu: 1 },
+  ])
+  await store.save()
+  admin = openApi({ kubeconfig: server.kubeconfig }, {})
+  const { url, pki } = server
+  const kubeconfig = join(tempDir(), 'kubeconfig')
+  const pair = await pki.issueClient({ commonName: 'vera' })
+  writeFileSync(kubeconfig, renderKubeconfig({ server: url, user: 'vera', caCertificate: pki.caCertificate, ...pair }))
+  tenant = openApi({ kubeconfig }, {})
+})
+test.after(async () => {
+  await Promise.all([admin.close(), tenant.close()])
+  await server[Symbol.asyncDispose]()
+})
+
+/** The names of the subjects, or the status code of the refusal. */
+function namesOf(api: Api, query: string): Promise<string[] | number> {
+  return api.request('GET', `${USAGE_PATH}?since=2020-01-01T00:00:00Z&${query}`).then(
+    ({ value }) => (value as UsageReport).subjects.map(({ object }) => object.name),
+    (error: ApiError) => error.code,
+  )
+}
+
+test('a tenant sees neither another namespace nor an earlier one with the same name', async () => {
+  await until(async () => (await namesOf(tenant, 'namespace=shop')) !== 403, { what: 'the role' })
+  assert.equal(await namesOf(tenant, 'namespace=shop'), ['web'])
+  for (const query of ['', 'namespace=other', 'kind=Deployment', 'kind=Machine', 'kind=Machine&namespace=shop'])
+    assert.is(await namesOf(tenant, query), 403, query)
+})
+
+test('a query selects by namespace, kind and whole name', async () => {
+  assert.equal(await namesOf(admin, ''), ['m1', 'hidden', 'web'])
+  assert.equal(await namesOf(admin, 'kind=Deployment'), ['hidden', 'web'])
+  assert.equal(await namesOf(admin, 'kind=Deployment&namespace=shop&name=we'), [])
+  assert.equal(await namesOf(admin, 'namespace=none'), [])
+})
+
+test('an invalid query is rejected', async () => {
+  for (const query of ['points=0', 'until=yesterday', 'until=2019-01-01T00:00:00Z'])
+    assert.is(await namesOf(admin, query), 400, query)
+})
+
+test("the history subresource has a lost machine's last minutes", async () => {
+  const { value } = await admin.request('GET', '/apis/metrics.k8s.io/v1beta1/nodes/m1/history')
+  assert.is((value as LoadSeries).series.cpu?.at(-1), 2)
+})
+
+test.run()
