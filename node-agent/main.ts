@@ -18,6 +18,8 @@ import { type LoadedImages, openLoadedImages } from './images/index.ts'
 import { createImageSessions } from './images/sessions.ts'
 import { ingressRunnable } from './ingress/index.ts'
 import { Traffic } from './ingress/traffic.ts'
+import { openLogArchive } from './logs/archive.ts'
+import { createLogSearch } from './logs/endpoint.ts'
 import { lostMachinesRunnable } from './lost-machines/index.ts'
 import { isWorkloadProcess } from './lost-machines/workloads.ts'
 import type { Renewal } from './machine/certificate.ts'
@@ -71,6 +73,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const identities = await openPodIdentities(options)
   const load = createMachineStats({ machineName: name, driver, pods: () => manager.pods, dataDir })
   const traffic = new Traffic(dataDir)
+  const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
   const uploads = createUploads()
   const loadedImages = openLoadedImages({ ...options, machineName: name, events })
   const copies = createDataCopies({ ...options, machineName: name })
@@ -81,6 +84,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     load,
     traffic,
     pods: () => manager.pods,
+    searchLogs: createLogSearch({ machineName: name, archive: logArchive, identities, runtime: () => manager }),
     access: createDelegatedAccess(client, name),
     dockerSocket: options.dockerSocket,
     dataDir,
@@ -108,7 +112,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const policies = createPolicies({ ...options, machineName: name, network, events })
   const transfers = createVolumeReceiver({ ...options, machineName: name, uploads, stateCopies, loadedImages })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
-  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, copies, identities })
+  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, copies, identities, logArchive })
   const lease = { client, machineName: name, leaseDurationMs, log }
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
@@ -118,6 +122,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const onState = reportTo(manager, 'ingress', register)
   const ingress = ingressRunnable({ ...options, machineName: name, network, events, traffic, onState })
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers, loadedImages]
+  const stores = [copies, stateCopies, identities, logArchive]
   const { dockerDirectories } = pressure
   const parts = [
     createDiskMonitor(options, manager, register, { dockerDirectories, listCopies: records.list }),
@@ -131,9 +136,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     ...(endpoint ? [load.recorder] : []),
     ...work,
     createLostMachinesRunnable(options, network, services, manager),
-    copies,
-    stateCopies,
-    identities,
+    ...stores,
     restoreTestsRunnable({ ...options, network, services, loadedImages }),
   ]
   const onCondition = reportTo(manager, 'failingLoops', register)

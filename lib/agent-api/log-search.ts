@@ -3,7 +3,7 @@ import type { LogQuery } from '../logs/api.ts'
 
 /**
  * GET takes an `AgentLogQuery` as URL parameters, and streams one `LogRecord` per line as JSON. Lines are ordered by
- * time, and warnings may come anywhere. The headers are sent at once, and an empty line every `KEEPALIVE_MS` while the
+ * time, and warnings may come anywhere. An empty line is sent every `KEEPALIVE_MS` while the
  * search is in progress. Returns 400 for an invalid query, and 429 if the namespace has too many searches waiting. A
  * 0.4.0 agent returns 404.
  */

@@ -68,6 +68,7 @@ const MAX_ARGUMENT_LENGTH = 128 * 1_024
 const MAX_EXEC_LENGTH = 6 * 2 ** 20
 /** The kubelet's log rotation defaults. */
 const LOG_FILES = { 'max-size': String(10 * 2 ** 20), 'max-file': '5' }
+export const MAX_LOG_FILES = Number(LOG_FILES['max-file'])
 /** runc passes these to systemd, which then sets `memory.oom.group`. Docker before 24 ignores annotations. */
 const OOM_POLICY_ANNOTATIONS = {
   'org.systemd.property.OOMPolicy': "'kill'",

@@ -9,6 +9,7 @@ import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { LoadedImages } from '../images/index.ts'
+import type { LogArchive } from '../logs/archive.ts'
 import { findDockerDirectories } from './docker-directories.ts'
 import type { Engine } from './engine.ts'
 import { faultDelay } from './fault-delay.ts'
@@ -40,6 +41,7 @@ interface EvictionOptions {
   readonly dataDir: string
   readonly pressure?: PressureMonitor
   readonly images: Pick<ImageCleaner, 'clean'>
+  readonly logArchive?: Pick<LogArchive, 'prune'>
   readonly loadedImages?: Pick<LoadedImages, 'reclaim'>
   readonly pods: () => readonly Readonly<Pod>[]
   readonly observed: () => ReadonlyMap<string, ObservedPod>
@@ -183,6 +185,10 @@ async function relievePressure(
   if (performance.now() < awaitedUntilMs && isUp(observedOf(previous, options))) return
   const isOfDisk = (shortage: Shortage) => SIGNALS[shortage.signal].pressure === 'DiskPressure'
   let [shortage] = await pressure.measure()
+  if (shortage && isOfDisk(shortage) && options.logArchive) {
+    await options.logArchive.prune()
+    shortage = (await pressure.measure())[0]
+  }
   if (shortage && isOfDisk(shortage)) {
     await withDeadline(signal, scaledTimeout(RECLAIM_MS), () => reclaimDisk(state, options)).catch((error: unknown) => {
       signal.throwIfAborted()

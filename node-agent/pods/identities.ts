@@ -31,6 +31,7 @@ export type PodIdentity = z.output<typeof PodIdentity>
 export interface PodIdentities extends Runnable {
   /** Undefined until the API server has confirmed the namespace, and after the pod's containers have been removed. */
   get(podUid: string): PodIdentity | undefined
+  count(): number
   /** Sets the machine's pods. `retainedUids` are the pods that may still have containers. */
   track(pods: readonly Readonly<Pod>[], retainedUids: ReadonlySet<string>): void
 }
@@ -87,18 +88,20 @@ export async function openPodIdentities({ client, dataDir, log }: Options): Prom
   }
   /** A failure costs only history, so it does not count against the agent's health. */
   const sync = async (signal: AbortSignal): Promise<Result> => {
-    try {
-      await identify(signal).finally(save)
-      return DONE
-    } catch (error) {
-      if (!signal.aborted) warn("failed to record the pods' namespaces, will retry", error)
-      return { requeueAfterMs: RETRY_MS }
+    let result = DONE
+    const retryAfter = (message: string) => (error: unknown) => {
+      if (!signal.aborted) warn(message, error)
+      result = { requeueAfterMs: RETRY_MS }
     }
+    await identify(signal).catch(retryAfter("failed to read the pods' namespaces, will retry"))
+    await save().catch(retryAfter("failed to save the pods' identities, will retry"))
+    return result
   }
   return {
     name: 'pod-identities',
     start: (signal) => loop.run({ sync: () => sync(signal), isLongRunning: true }, signal),
     get: (uid) => known.get(uid),
+    count: () => known.size,
     track: (listed, retainedUids) => {
       pods = listed
       retained = retainedUids

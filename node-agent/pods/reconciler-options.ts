@@ -6,6 +6,7 @@ import type { ServerList } from '../../lib/client/server-list.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import type { Loop } from '../../lib/controller/loop.ts'
 import type { LoadedImages } from '../images/index.ts'
+import type { LogArchive } from '../logs/archive.ts'
 import type { MachineNetwork } from '../network/index.ts'
 import type { Policies } from '../network-policy/index.ts'
 import type { MachineServices } from '../services/index.ts'
@@ -36,6 +37,7 @@ export interface ReconcilerOptions {
   readonly policies?: Pick<Policies, 'enforce'>
   /** Without it, pods are evicted only for exceeding their own limits. */
   readonly pressure?: PressureMonitor
+  readonly logArchive?: Pick<LogArchive, 'keep' | 'prune'>
   readonly loadedImages?: LoadedImages
   readonly identities?: Pick<PodIdentities, 'track'>
   readonly events: Pick<EventRecorder, 'record'>

@@ -64,6 +64,7 @@ export async function reconcile(options: ReconcilerOptions, signal: AbortSignal)
     monitor ??= startIdleMonitor((stop) => checkIdleDocker(stop, socketPath), loop.wake, signal)
     onEngine?.(idle)
     onPods?.([])
+    options.identities?.track([], new Set())
     return conditions?.length === 0 ? { requeueAfterMs: CONDITIONS_POLL_MS } : DONE
   }
   await loop.run({ sync, resyncMs: RESYNC_MS, isLongRunning: true }, signal)
@@ -85,7 +86,8 @@ async function whilePodsExist(
   const sync = async (): Promise<Result> => {
     // Uninstalling a broken Docker ends its problem, even if the socket file remains.
     if (!pods.hasPods() && !isDockerInstalled()) await checkIdleDocker(signal, socketPath)
-    await withEngine(await openEngine(socketPath), rounds, options, signal)
+    const engine = withLogArchive(await openEngine(socketPath), rounds, options)
+    await withEngine(engine, rounds, options, signal)
     return AGAIN
   }
   // A machine whose Docker is broken must not look healthy because its pods have left.
@@ -95,6 +97,17 @@ async function whilePodsExist(
   await runLoop({ sync, isLongRunning: true, retry, until: () => !pods.hasPods() && !isBroken() }, signal)
   leaving.abort()
   await Promise.all([relaying, watching])
+}
+
+/** Docker deletes a container's log with the container, so every removal archives it first. */
+function withLogArchive(engine: Engine, rounds: RoundState, { logArchive }: ReconcilerOptions): Engine {
+  const remove = async (id: string): Promise<void> => {
+    const runs = [...rounds.observed.values()].flatMap(({ containers }) => [...containers.values()].flat())
+    const container = runs.find((run) => run.id === id)
+    if (container) await logArchive?.keep(container)
+    await engine.remove(id)
+  }
+  return { ...engine, remove }
 }
 
 /** Runs until shortly after the last pod is gone, or until Docker becomes unavailable. */

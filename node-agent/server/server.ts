@@ -13,6 +13,7 @@ import type { Duplex } from 'node:stream'
 import type { TLSSocket } from 'node:tls'
 import type { Logger } from 'pino'
 import { checkUnitName } from '../../crds/unit/unit-name.ts'
+import { LOG_SEARCH_PATH } from '../../lib/agent-api/log-search.ts'
 import { MOVE_SOURCE_PATH } from '../../lib/agent-api/move-source.ts'
 import { type LoadSeries, STATS_HISTORY } from '../../lib/agent-api/stats-history.ts'
 import { MONITORING_PATHS, STATS_SUMMARY } from '../../lib/agent-api/stats-summary.ts'
@@ -22,6 +23,7 @@ import { closeOnCertificateExpiry, isPeerCertificateExpired, listenError } from 
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { Traffic } from '../ingress/traffic.ts'
+import type { LogSearchHandler } from '../logs/endpoint.ts'
 import type { MachineTls, Renewal } from '../machine/certificate.ts'
 import { EXPOSITION_TYPE } from '../monitoring/exposition.ts'
 import { renderMetrics } from '../monitoring/index.ts'
@@ -57,6 +59,7 @@ interface ServeOptions extends ServeSettings {
   readonly driver: UnitDriver
   readonly load: MachineStats
   readonly traffic?: Traffic
+  readonly searchLogs?: LogSearchHandler
   /** The pods as of the last Docker query. Default: none. */
   readonly pods?: () => readonly ObservedPod[]
   /** Without it, only the API server is admitted. */
@@ -164,7 +167,18 @@ async function handleRequest(request: IncomingMessage, response: ServerResponse,
 async function route(
   request: IncomingMessage,
   response: ServerResponse,
-  { driver, load, traffic, pods, access, containers, sessions, checkRestart, onAction = () => {} }: Endpoint,
+  {
+    driver,
+    load,
+    traffic,
+    pods,
+    searchLogs,
+    access,
+    containers,
+    sessions,
+    checkRestart,
+    onAction = () => {},
+  }: Endpoint,
   signal: AbortSignal,
 ): Promise<void> {
   const denial = isApiServer(request) ? undefined : await checkOtherClient(request, access)
@@ -175,6 +189,7 @@ async function route(
   if (url.pathname === '/healthz') return void response.end('ok')
   if (url.pathname === STATS_SUMMARY) return sendJson(response, await load.summary())
   if (url.pathname === STATS_HISTORY) return sendJson(response, historyFor(load, url.searchParams))
+  if (url.pathname === LOG_SEARCH_PATH && searchLogs) return searchLogs(url.searchParams, response, signal)
   const log = containers.logHandler(url) ?? (traffic && ingressLogHandler(traffic, url))
   const handle: Handler | Refusal = log
     ? ({ response, signal }) => log(response, signal)

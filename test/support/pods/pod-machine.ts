@@ -13,8 +13,11 @@ import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { type LoadedImages, openLoadedImages } from '../../../node-agent/images/index.ts'
 import { createImageSessions } from '../../../node-agent/images/sessions.ts'
+import { openLogArchive } from '../../../node-agent/logs/archive.ts'
+import { createLogSearch } from '../../../node-agent/logs/endpoint.ts'
 import { machineArchitecture } from '../../../node-agent/machine/facts.ts'
 import type { EngineState } from '../../../node-agent/pods/engine.ts'
+import { openPodIdentities } from '../../../node-agent/pods/identities.ts'
 import { podsRunnable } from '../../../node-agent/pods/index.ts'
 import type { ObservedPod } from '../../../node-agent/pods/observed-pod.ts'
 import type { PressureMonitor } from '../../../node-agent/pods/pressure/monitor.ts'
@@ -145,16 +148,21 @@ async function startPodAgent(
   let stopping: AbortController
   let running: Promise<void>
   const loadedImages = openLoadedImages({ client, machineName, dataDir, dockerSocket: dockerd.socket, log })
+  const identities = await openPodIdentities({ client, dataDir, log })
+  const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
+  const runtime = () => ({ pods: observed, docker: engineStates.at(-1) })
   const startAgent = (): void => {
     stopping = new AbortController()
     const events = createRecorder({ client, component: 'flotilla-agent', host: machineName, log })
-    const runtime = podsRunnable({
+    const pods = podsRunnable({
       client,
       machineName,
       dataDir,
       socketPath,
       events,
       loadedImages,
+      identities,
+      logArchive,
       log,
       ...(pressure && { pressure }),
       address: () => '127.0.0.1',
@@ -165,7 +173,7 @@ async function startPodAgent(
       ...POD_DEPENDENCIES,
       network: { ...POD_DEPENDENCIES.network, isDockerSettled },
     })
-    running = group('agent', [events, runtime]).start(stopping.signal)
+    running = group('agent', [events, pods, identities, logArchive]).start(stopping.signal)
   }
   const stopAgent = (): Promise<void> => {
     stopping.abort()
@@ -180,6 +188,7 @@ async function startPodAgent(
     tls,
     dockerSocket: dockerd.socket,
     upgrades: createImageSessions(loadedImages),
+    searchLogs: createLogSearch({ machineName, archive: logArchive, identities, runtime }),
     driver,
     load: createMachineStats({ machineName, driver, pods: () => observed, dataDir }),
     pods: () => observed,
