@@ -106,6 +106,7 @@ function seriesOf(box: HTMLElement, { color, isFilled, isDashed }: LineStyle): U
   return {
     stroke,
     width: 1.5,
+    pxAlign: false,
     points: { show: false, size: 4, fill: stroke, filter: isolatedPoints },
     ...(isFilled && { fill: () => stroke().replace(')', ', 0.12)') }),
     ...(isDashed && { dash: [4, 3] }),

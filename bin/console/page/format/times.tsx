@@ -37,11 +37,13 @@ export function formatShortTime(atMs: number, now = Date.now()): string {
   return isToday ? clockText(atMs) : `${new Intl.DateTimeFormat('en', day).format(atMs)} ${clockText(atMs)}`
 }
 
-/** `Sat 23:50 to 00:10`, or a single time if both are in the same minute. */
+/** `Sat 23:50 to today 00:10`, or a single time if both are in the same minute. */
 export function formatTimeRange(startMs: number, endMs: number | undefined): string {
   const start = formatShortTime(startMs)
-  const end = endMs === undefined ? 'now' : formatShortTime(endMs)
-  return start === end ? start : `${start} to ${end}`
+  if (endMs === undefined) return `${start} to now`
+  const end = formatShortTime(endMs)
+  const hasOnlyStartDay = start !== clockText(startMs) && end === clockText(endMs)
+  return start === end ? start : `${start} to ${hasOnlyStartDay ? 'today ' : ''}${end}`
 }
 
 /** Converts the UTC timestamps in a server message to local time. */

@@ -18,7 +18,7 @@ const POLL_MS = 20_000
 const POINTS = 360
 const MAX_ENTRIES = 500
 /** The empty steps that are kept before the first measurement, to show the deployment that preceded it. */
-const LEAD_STEPS = 2
+const LEAD_STEPS = 1
 
 export function useTimeline(query: HistoryQuery, period: Period): Loaded<TimelineReport> {
   const read = async (): Promise<TimelineReport> => {
@@ -28,7 +28,7 @@ export function useTimeline(query: HistoryQuery, period: Period): Loaded<Timelin
   return usePolled(read, [JSON.stringify([query, period])], POLL_MS)
 }
 
-/** Skips the time before the first measurement if that is most of the period, so that new workloads are legible. */
+/** Skips the time before the first measurement if that is most of an open period, so that new workloads are legible. */
 export function useUsage(query: HistoryQuery, period: Period): Loaded<UsageReport> {
   const readSince = async (since: string): Promise<UsageReport> => {
     const url = historyUrl(USAGE_PATH, { ...query, points: POINTS }, { ...period, since })
@@ -36,6 +36,7 @@ export function useUsage(query: HistoryQuery, period: Period): Loaded<UsageRepor
   }
   const read = async (): Promise<UsageReport> => {
     const report = await readSince(period.since)
+    if (period.until !== undefined) return report
     const times = stepTimes(report)
     const firstStep = firstMeasuredStep(report) - LEAD_STEPS
     const firstSeconds = times[firstStep]

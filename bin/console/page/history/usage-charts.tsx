@@ -58,6 +58,7 @@ function Charts({ report, entries }: ChartsProps) {
     marks.filter((mark) => mark.atMs < toMs && mark.endMs >= fromMs)
   const cursorMs = startMs + (step ?? 0) * stepMs
   const reachMs = CURSOR_REACH * widthMs
+  const nearbyMarks = step === undefined ? [] : marksWithin(cursorMs - reachMs, cursorMs + stepMs + reachMs)
   return (
     <div class="usage">
       <div class="usage-figures">
@@ -68,13 +69,16 @@ function Charts({ report, entries }: ChartsProps) {
             times={times}
             endMs={endMs}
             marks={marks}
+            nearbyMarks={nearbyMarks}
             step={step}
             onCursor={setStep}
           />
         ))}
       </div>
-      <MarkKey marks={marksWithin(startMs, endMs)} range={formatTimeRange(startMs, Math.min(endMs, Date.now()))} />
-      {step !== undefined && <MarkNotes marks={marksWithin(cursorMs - reachMs, cursorMs + stepMs + reachMs)} />}
+      <MarkKey
+        marks={marksWithin(startMs, endMs)}
+        range={formatTimeRange(startMs, endMs < Date.now() ? endMs : undefined)}
+      />
     </div>
   )
 }
@@ -84,12 +88,13 @@ interface ChartProps {
   readonly times: number[]
   readonly endMs: number
   readonly marks: readonly EntryMark[]
+  readonly nearbyMarks: readonly EntryMark[]
   /** The step under the cursor. */
   readonly step: number | undefined
   onCursor(step: number | undefined): void
 }
 
-function Chart({ figure, times, endMs, marks, step, onCursor }: ChartProps) {
+function Chart({ figure, times, endMs, marks, nearbyMarks, step, onCursor }: ChartProps) {
   const { title, lines, summary, omitted = 0, format } = figure
   const plotted = useMemo(
     (): PlotData => ({ data: [times, ...lines.map(({ values }) => [...values])], endMs, marks }),
@@ -121,6 +126,7 @@ function Chart({ figure, times, endMs, marks, step, onCursor }: ChartProps) {
         ))}
         {omitted > 0 && <li>and {omitted} with lower peaks</li>}
       </ul>
+      <MarkNotes marks={nearbyMarks} />
     </figure>
   )
 }
@@ -140,14 +146,14 @@ function MarkKey({ marks, range }: { readonly marks: readonly EntryMark[]; reado
         </span>
       ))}
       <span>
-        {range}
+        Data from {range}
         <span class="usage-hint"> · Drag to zoom in</span>
       </span>
     </p>
   )
 }
 
-/** Explains the marks under the cursor. */
+/** Explains the marks near the cursor. Visible only below the chart that the pointer is in. */
 function MarkNotes({ marks }: { readonly marks: readonly EntryMark[] }) {
   if (marks.length === 0) return null
   return (

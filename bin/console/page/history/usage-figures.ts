@@ -80,7 +80,7 @@ function latencyFigure(subjects: readonly SubjectUsage[]): Figure {
   const [first, second] = subjects.filter(({ series }) => isMeasured(series.latencyP95))
   if (second) return { title: 'Latency, 95th percentile', ...compare(subjects, 'latencyP95'), format: formatLatency }
   const lines: FigureLine[] = [
-    { name: '95th percentile', values: first?.series.latencyP95 ?? [], color: colorAt(0) },
+    { name: 'p95', values: first?.series.latencyP95 ?? [], color: colorAt(0) },
     { name: 'median', values: first?.series.latencyP50 ?? [], color: colorAt(1) },
   ]
   return { title: 'Latency', lines, summary: 'peak', format: formatLatency }

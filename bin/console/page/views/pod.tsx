@@ -9,6 +9,8 @@ import { Log } from '../components/log.tsx'
 import { Grid, Panel } from '../components/panels.tsx'
 import { TerminalLink } from '../components/terminal-link.tsx'
 import { useObject } from '../data/objects.ts'
+import { LogSearch } from '../history/log-search.tsx'
+import { currentPeriod, PeriodPicker } from '../history/period-picker.tsx'
 import { KINDS } from '../kinds.ts'
 import { Metadata } from '../objects/metadata.tsx'
 import { MissingObject, ObjectPage } from '../objects/object-page.tsx'
@@ -28,7 +30,17 @@ export function Pod() {
   const [, namespace = '', name = ''] = currentRoute.value.path
   const watched = useObject<PodObject>(collectionPath(KINDS.pod, namespace), name)
   if (watched.object) return <PodView pod={watched.object} />
-  return <MissingObject type={KINDS.pod} name={name} namespace={namespace} watched={watched} />
+  const period = currentPeriod()
+  return (
+    <>
+      <MissingObject type={KINDS.pod} name={name} namespace={namespace} watched={watched} />
+      {watched.isGone && (
+        <LogSearch namespace={namespace} kind="Pod" name={name} period={period}>
+          <PeriodPicker period={period} />
+        </LogSearch>
+      )}
+    </>
+  )
 }
 
 function PodView({ pod }: { readonly pod: Readonly<PodObject> }) {
