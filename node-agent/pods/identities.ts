@@ -88,7 +88,7 @@ export async function openPodIdentities({ client, dataDir, log }: Options): Prom
   }
   /** A failure costs only history, so it does not count against the agent's health. */
   const sync = async (signal: AbortSignal): Promise<Result> => {
-    let result = DONE
+    let result: Result = DONE
     const retryAfter = (message: string) => (error: unknown) => {
       if (!signal.aborted) warn(message, error)
       result = { requeueAfterMs: RETRY_MS }
