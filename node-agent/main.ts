@@ -31,6 +31,7 @@ import { heartbeat } from './machine/heartbeat.ts'
 import { localServerRunnable } from './machine/local-server.ts'
 import { runMonitored } from './machine/loop-health.ts'
 import { createMembership } from './machine/membership.ts'
+import { openRebootReporter, type RebootReporter } from './machine/reboots.ts'
 import { type Registration, registration, waitUntilNameIsFree } from './machine/registration.ts'
 import { type MachineFacts, statusChange } from './machine/status.ts'
 import { initialSubsystemState, reportTo, type SubsystemState } from './machine/subsystem-state.ts'
@@ -97,7 +98,9 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   }
   const endpoint = options.serve && (await serveAgent({ ...options.serve, ...serving }))
   const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure, loadedImages)
-  const { register, updates } = await createRegistrationAndUpdates(options, manager, readMachineFacts, loadedImages)
+  const reboots = await openRebootReporter({ client, machineName: name, dataDir, events })
+  const reporters = { readMachineFacts, reboots }
+  const { register, updates } = await createRegistrationAndUpdates(options, manager, reporters, loadedImages)
   renewal?.onCheck(register.wake)
   pressure.subscribe(register.wake)
   const network = await createNetwork(options, manager, register)
@@ -118,7 +121,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     register.onLeaseRenewed()
     return exclusive.renewed(sentAtUs)
   }
-  const beat = heartbeat({ ...lease, onRenewed, onOutcome: membership.observe })
+  const beat = heartbeat({ ...lease, reboots, onRenewed, onOutcome: membership.observe })
   const onState = reportTo(manager, 'ingress', register)
   const ingress = ingressRunnable({ ...options, machineName: name, network, events, traffic, onState })
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers, loadedImages]
@@ -297,7 +300,7 @@ function requestTrustedCAs(renewal: Renewal | undefined, { metadata }: Readonly<
 async function createRegistrationAndUpdates(
   options: AgentOptions,
   manager: SubsystemState,
-  readMachineFacts: () => Promise<MachineFacts>,
+  reporters: { readonly readMachineFacts: () => Promise<MachineFacts>; readonly reboots: RebootReporter },
   loadedImages: LoadedImages,
 ): Promise<{ readonly register: Registration; readonly updates: MachineUpdates }> {
   const { client, name, driver, dataDir, dockerSocket, renewal, serve, log } = options
@@ -309,14 +312,14 @@ async function createRegistrationAndUpdates(
     loadedImages.onMachineChange(machine)
     serve?.reverseTunnels?.onMachineChange(machine)
   }
-  const register = registration({ client, machineName: name, leaseDurationMs, log, readMachineFacts, onMachine })
+  const register = registration({ client, machineName: name, leaseDurationMs, log, ...reporters, onMachine })
   loadedImages.subscribe(register.wake)
   const onState = (state: UpdateState): void => {
     manager.update = state
     register.wake()
   }
   const conditions = async () =>
-    statusChange({ metadata: { name } }, await readMachineFacts(), new Date())?.conditions ?? []
+    statusChange({ metadata: { name } }, await reporters.readMachineFacts(), new Date())?.conditions ?? []
   const pods = () => manager.pods
   const updates = machineUpdates({ client, driver, dataDir, dockerSocket, bootID, pods, conditions, onState, log })
   return { register, updates }

@@ -4,6 +4,7 @@ import { defineKind, type ObjectOf } from '../kind/kind.ts'
 import { Conditions, Quantity, Taint } from '../kind/metadata.ts'
 import { AgentFeatures } from './agent-features.ts'
 import { checkDrainRequest, DrainRequest, DrainStatus, dropCanceledRequest } from './drain-fields.ts'
+import { LastReboot } from './last-reboot.ts'
 import { ClosedSockets, MachineSockets } from './listening-sockets.ts'
 import { type MachineConditions, summarizeFault } from './machine-faults.ts'
 import { PortConflicts } from './port-conflicts.ts'
@@ -134,6 +135,7 @@ export const Machine = defineKind({
       .strictObject({
         machineID: z.string().optional().describe('Contents of /etc/machine-id: 32 hexadecimal digits.'),
         bootID: z.string().optional().describe('Identifier of the current boot. It changes on every reboot.'),
+        lastReboot: LastReboot.optional().describe('The most recent reboot since the machine joined.'),
         addresses: z
           .array(
             z.strictObject({

@@ -214,6 +214,31 @@ spec:
                 bootID:
                   description: Identifier of the current boot. It changes on every reboot.
                   type: string
+                lastReboot:
+                  description: The most recent reboot since the machine joined.
+                  type: object
+                  properties:
+                    reason:
+                      type: string
+                      enum:
+                        - Update
+                        - Requested
+                        - Shutdown
+                        - Crash
+                      description: Update or Requested for a coordinated reboot, Shutdown for another orderly one, and Crash otherwise.
+                    downTime:
+                      description: Time at which the agent stopped or sent its last heartbeat.
+                      type: string
+                      format: date-time
+                      pattern: ^(?:(?:\d\d[2468][048]|\d\d[13579][26]|\d\d0[48]|[02468][048]00|[13579][26]00)-02-29|\d{4}-(?:(?:0[13578]|1[02])-(?:0[1-9]|[12]\d|3[01])|(?:0[469]|11)-(?:0[1-9]|[12]\d|30)|(?:02)-(?:0[1-9]|1\d|2[0-8])))T(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?(?:Z))$
+                    bootTime:
+                      type: string
+                      format: date-time
+                      pattern: ^(?:(?:\d\d[2468][048]|\d\d[13579][26]|\d\d0[48]|[02468][048]00|[13579][26]00)-02-29|\d{4}-(?:(?:0[13578]|1[02])-(?:0[1-9]|[12]\d|3[01])|(?:0[469]|11)-(?:0[1-9]|[12]\d|30)|(?:02)-(?:0[1-9]|1\d|2[0-8])))T(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?(?:Z))$
+                      description: Time at which the host booted.
+                  required:
+                    - reason
+                    - bootTime
                 addresses:
                   description: Addresses at which the machine is reachable.
                   type: array

@@ -1,5 +1,5 @@
 /** Detects that the host has crashed: the previous boot ended while the agent was running. */
-import { mkdir, readFile } from 'node:fs/promises'
+import { mkdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { Logger } from 'pino'
 import * as z from 'zod'
@@ -26,13 +26,21 @@ interface Options {
   readonly onState: (crashesMs: readonly number[]) => void
 }
 
+/** How the previous boot ended. */
+export interface Shutdown {
+  readonly isCrash: boolean
+  readonly atMs?: number | undefined
+}
+
+/** Two processes compute slightly different times for the same boot. */
+const BOOT_TIME_TOLERANCE_MS = 2_000
 const NOTICE_MS = 24 * 3_600_000
 const PROBLEM_MS = 3_600_000
 const MIN_REPEATED = 3
 const MAX_RECORDED = 100
 
 export function crashDetector({ dataDir, log, onState }: Options): Runnable {
-  const path = join(dataDir, 'agent', 'boot.json')
+  const path = locateRecord(dataDir)
   const save = (record: BootRecord): Promise<void> =>
     writeRecord(path, record).catch((err: unknown) => log.warn({ err }, 'failed to record the boot'))
   const start = async (signal: AbortSignal): Promise<void> => {
@@ -49,6 +57,16 @@ export function crashDetector({ dataDir, log, onState }: Options): Runnable {
   return { name: 'crash detector', start }
 }
 
+export async function readShutdown(dataDir: string): Promise<Shutdown> {
+  const path = locateRecord(dataDir)
+  const { bootID, crashesMs } = await readRecord(path)
+  const isAlreadyCounted = crashesMs.some((atMs) => Math.abs(atMs - readBootTimeMs()) < BOOT_TIME_TOLERANCE_MS)
+  if (isAlreadyCounted || (bootID !== undefined && bootID !== readBootID())) return { isCrash: true }
+  // The agent wrote the record when it stopped.
+  const stats = await stat(path).catch(() => undefined)
+  return { isCrash: false, atMs: stats?.mtimeMs }
+}
+
 export function describeCrashes(crashesMs: readonly number[], nowMs: number): MachineWarning | undefined {
   const recent = crashesMs.filter((atMs) => nowMs - atMs < NOTICE_MS)
   const lastMs = recent.at(-1)
@@ -59,6 +77,10 @@ export function describeCrashes(crashesMs: readonly number[], nowMs: number): Ma
     `the host crashed or lost its power or disk${frequency}, and booted again at ${formatTime(new Date(lastMs))}; ` +
     'on the host, "journalctl -b -1 -e" shows the end of the previous boot'
   return { type: HOST_CRASHED, reason: isRepeated ? REPEATED_CRASHES : UNCLEAN_SHUTDOWN, message }
+}
+
+function locateRecord(dataDir: string): string {
+  return join(dataDir, 'agent', 'boot.json')
 }
 
 async function readRecord(path: string): Promise<BootRecord> {

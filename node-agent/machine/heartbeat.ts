@@ -11,11 +11,13 @@ import type { ApiClient } from '../../lib/client/client.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { monotonicUs, sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import type { RebootReporter } from './reboots.ts'
 
 interface HeartbeatOptions {
   readonly client: Pick<ApiClient, 'create' | 'get' | 'patch'>
   readonly machineName: string
   readonly leaseDurationMs: number
+  readonly reboots?: Pick<RebootReporter, 'readLastHeartbeat'>
   /** Called after a successful renewal with its send time, in monotonic µs. Must not reject. */
   readonly onRenewed?: (sentAtUs: number) => Promise<void>
   /** Called after every attempt, with its error or undefined. */
@@ -44,6 +46,7 @@ async function runHeartbeat(options: HeartbeatOptions, signal: AbortSignal): Pro
     try {
       // Read first: a machine that can send but not receive would otherwise keep renewing over its open connections.
       if (failures > 0) await probeServer(options, failures, signal)
+      await options.reboots?.readLastHeartbeat(requestOptions(options, signal))
       const sentAtUs = monotonicUs()
       await renew(options, signal)
       // Not awaited: a slow service manager must not delay the next heartbeat.

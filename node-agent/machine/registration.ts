@@ -20,6 +20,7 @@ import { readBootID } from '../../lib/os/boot.ts'
 import { type Clock, sleep, systemClock } from '../../lib/time/clock.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { hasValidLease } from './heartbeat.ts'
+import type { RebootReporter } from './reboots.ts'
 import { listValidConditions, type MachineFacts, statusChange } from './status.ts'
 
 /**
@@ -95,6 +96,7 @@ interface RegistrationOptions {
   readonly leaseDurationMs: number
   /** Reads the machine's state, once a minute and after `wake`. */
   readonly readMachineFacts: () => Promise<MachineFacts>
+  readonly reboots?: RebootReporter
   /** Called whenever the Machine changes. */
   readonly onMachine?: (machine: Readonly<Machine>) => void
   readonly log: Logger
@@ -179,7 +181,7 @@ async function run(options: RegistrationOptions, state: RegistrationState, signa
 }
 
 async function register(
-  { client, machineName, readMachineFacts, log }: RegistrationOptions,
+  { client, machineName, readMachineFacts, reboots, log }: RegistrationOptions,
   known: Readonly<Machine> | undefined,
   checkLease: () => Promise<boolean>,
   signal: AbortSignal,
@@ -193,7 +195,13 @@ async function register(
   const status = statusChange(machine, { ...facts, isAwaitingLease }, new Date())
   if (status === undefined) return machine
   log.info({ machine: machineName, fields: Object.keys(status) }, 'machine status changed')
-  return await client.patch(Machine, machineName, { type: 'merge', subresource: 'status', body: { status }, signal })
+  const hasRebooted = status.bootID !== undefined && machine.status?.bootID !== undefined
+  const reboot = hasRebooted ? await reboots?.buildStatus(machine, { signal }) : undefined
+  // In a merge patch, null removes the time of an earlier reboot.
+  const body = { status: { ...status, ...(reboot && { lastReboot: { downTime: null, ...reboot } }) } }
+  const updated = await client.patch(Machine, machineName, { type: 'merge', subresource: 'status', body, signal })
+  if (reboot) reboots?.recordEvent(updated, reboot)
+  return updated
 }
 
 async function readOrCreate(client: ApiClient, name: string, signal: AbortSignal): Promise<Machine> {

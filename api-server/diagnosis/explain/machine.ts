@@ -5,6 +5,7 @@ import type { Condition } from '../../../crds/kind/metadata.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { isDockerOverlayProblem } from '../../../crds/machine/docker-overlay.ts'
 import { DRAINED, isDraining } from '../../../crds/machine/drain.ts'
+import { describeReboot } from '../../../crds/machine/last-reboot.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { DISK_CONDITIONS, DISK_FAILURE, describeFault, findPodFault } from '../../../crds/machine/machine-faults.ts'
 import { isPressure } from '../../../crds/machine/machine-pressure.ts'
@@ -42,6 +43,7 @@ export function explainMachine({ machine, units, pods = [], policy }: MachineSna
     ...obstacles(machine),
     ...otherConditions(machine),
     ...update,
+    ...(machine.status?.lastReboot ? [`last ${describeReboot(machine.status.lastReboot)}`] : []),
     unitCount(units, active),
     ...podCount(pods),
   ]
