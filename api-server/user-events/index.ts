@@ -55,11 +55,14 @@ const ACTIONS: ReadonlyMap<string, UserAction> = new Map([
   ['kill', { reason: 'Signalled', verb: 'sent a signal to' }],
 ])
 
+type RestartListener = (author: Author, unit: ApiObject) => void
+
 export interface UserEventRecorder {
   /** Called after each client write is stored. */
   recordChange(author: Author, change: Change): void
   /** Called after a unit action is accepted: `restart`, `cancel-restart`, `reload` or `kill`. */
   recordUnitAction(author: Author, unit: string, action: string): void
+  onUnitRestart(listener: RestartListener): void
   /** Records Events until `signal` aborts. */
   run(signal: AbortSignal): Promise<void>
 }
@@ -99,7 +102,9 @@ export function createUserEventRecorder(
     const key = [seen.author.user, seen.action.reason, kind, metadata.namespace].join('\0')
     return bursts.shouldRecordIndividually(key, metadata.name, seen, () => isWithinUserLimit(seen.author.user))
   }
+  const restartListeners: RestartListener[] = []
   return {
+    onUnitRestart: (listener) => void restartListeners.push(listener),
     recordChange: (author, change) => {
       if (isSystemName(author.user) || !isRecorded(change)) return
       const differences = diffFields(change)
@@ -117,6 +122,7 @@ export function createUserEventRecorder(
       const userAction = ACTIONS.get(action)
       if (isSystemName(author.user) || entry === undefined || userAction === undefined) return
       const unit = objectOf(entry)
+      if (action === 'restart') for (const listener of restartListeners) listener(author, unit)
       if (shouldRecordIndividually({ author, change: { kind: UNIT, before: unit, after: unit }, action: userAction }))
         recorder.record(unit, buildUserEvent(author, userAction, 'it'))
     },

@@ -54,8 +54,11 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
   'api-server/diagnosis': [...SERVER_API, 'controllers'],
   'api-server/dry-run': ['crds', 'lib', 'controllers'],
   'api-server/rollout-review': [...SERVER_API, 'api-server/dry-run', 'controllers'],
+  // It recognizes failures with the controllers' own pure functions.
+  'api-server/timeline/sources': [...SERVER_API, 'controllers'],
   'api-server': [
     ...SERVER_API,
+    'api-server/timeline/sources',
     'api-server/store',
     'api-server/legacy',
     'api-server/legacy/etcd-v2',

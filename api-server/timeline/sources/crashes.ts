@@ -1,0 +1,111 @@
+/** Failures that may be over before the diagnosis reports them: a crash, an OOM kill, an eviction or a failed Job. */
+import { findUnitFailure } from '../../../controllers/failures/detect.ts'
+import { conditionOf } from '../../../controllers/workloads/job/observed.ts'
+import { Job, Machine, Pod, Unit } from '../../../crds/index.ts'
+import type { RelatedObjects } from '../../../crds/kind/kind.ts'
+import { ONE_OFF_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { RESIZED } from '../../../crds/kubernetes/pod/resize.ts'
+import { isInterruption } from '../../../lib/workloads/exits.ts'
+import { controllerKind } from '../../../lib/workloads/owner-references.ts'
+import { type Detector, type Finding, findWorkload, toRef } from './detector.ts'
+
+type Failure = Pick<Finding, 'reason' | 'summary' | 'cause' | 'start'>
+
+interface Exit {
+  readonly container: string
+  readonly exitCode: number
+  readonly reason?: string | undefined
+  readonly startedAt?: string | null | undefined
+  readonly finishedAt?: string | null | undefined
+}
+
+/** How long before the agent a shutdown may stop a container. */
+const SHUTDOWN_MS = 30_000
+const OOM_KILLED = { reason: 'OOMKilled', summary: 'ran out of memory' } as const
+const CRASHED = { reason: 'Crashed', summary: 'crashed' } as const
+
+export const podCrashes: Detector<Pod> = {
+  kind: Pod,
+  isRelevant: (_, { bytes }) => bytes.includes('"terminated"') || bytes.includes('"Evicted"'),
+  detect: (before, pod, related) => {
+    if (pod.metadata.deletionTimestamp || pod.metadata.labels?.[ONE_OFF_LABEL] !== undefined) return []
+    return findPodFailures(before, pod, related).map((failure) => {
+      return { type: 'Problem', object: toRef(findWorkload(pod, related)), machine: pod.spec.nodeName, ...failure }
+    })
+  },
+}
+
+export const unitCrashes: Detector<Unit> = {
+  kind: Unit,
+  isRelevant: ({ bytes }) => bytes.includes('"activeState":"active"'),
+  detect: (before, unit, related) => {
+    const failure = findUnitFailure(before, unit, Date.now())
+    if (failure === undefined) return []
+    const outcome = unit.status?.systemd?.result === 'oom-kill' ? OOM_KILLED : CRASHED
+    const object = toRef(findWorkload(unit, related))
+    return [{ type: 'Problem', object, ...outcome, cause: failure.message, machine: unit.status?.machineName }]
+  },
+}
+
+export const failedJobs: Detector<Job> = {
+  kind: Job,
+  isRelevant: (_, { bytes }) => bytes.includes('"Failed"'),
+  detect: (before, job, related) => {
+    const failed = conditionOf(job, 'Failed')
+    if (!failed || conditionOf(before, 'Failed')) return []
+    const workload = findWorkload(job, related)
+    const summary = workload === job ? 'failed' : 'had a failed run'
+    // The pods of a Job that exceeds its deadline are killed, so their exit codes are not the cause.
+    const exit = failed.reason === 'DeadlineExceeded' ? undefined : findJobExit(job, related)
+    const cause = exit?.cause ?? `job/${job.metadata.name}: ${failed.message ?? failed.reason}`
+    return [{ type: 'Problem', object: toRef(workload), reason: 'JobFailed', summary, cause }]
+  },
+}
+
+function findPodFailures(before: Readonly<Pod>, pod: Readonly<Pod>, related: RelatedObjects): Failure[] {
+  if (pod.status?.reason === 'Evicted') {
+    const cause = `pod ${pod.metadata.name}: ${pod.status.message}`
+    return before.status?.reason === 'Evicted' ? [] : [{ reason: 'Evicted', summary: 'had a pod evicted', cause }]
+  }
+  const identify = ({ container, finishedAt }: Exit): string => `${container} ${finishedAt}`
+  const exits = new Map(listFailedExits(pod).map((exit) => [identify(exit), exit]))
+  for (const known of listFailedExits(before)) exits.delete(identify(known))
+  // A Job's retries are routine.
+  const isJob = controllerKind(pod) === Job.kind
+  return [...exits.values()]
+    .filter((exit) => exit.reason === OOM_KILLED.reason || (!isJob && !wasStoppedByReboot(pod, exit, related)))
+    .map((exit) => describeExit(pod, exit))
+}
+
+function wasStoppedByReboot({ spec }: Readonly<Pod>, exit: Exit, related: RelatedObjects): boolean {
+  const machine = related.find(Machine, spec.nodeName ?? '') as Machine | undefined
+  const { bootTime = '', downTime = bootTime } = machine?.status?.lastReboot ?? {}
+  const isOfEarlierBoot = Date.parse(exit.startedAt ?? '') < Date.parse(bootTime)
+  return isOfEarlierBoot && Date.parse(exit.finishedAt ?? '') >= Date.parse(downTime) - SHUTDOWN_MS
+}
+
+/** Omits the exits that the machine or a resize caused. */
+function listFailedExits({ status }: Readonly<Pod>): Exit[] {
+  const containers = [...(status?.initContainerStatuses ?? []), ...(status?.containerStatuses ?? [])]
+  return containers
+    .flatMap(({ name, state, lastState }) =>
+      [lastState?.terminated, state?.terminated].flatMap((exit) => (exit ? [{ ...exit, container: name }] : [])),
+    )
+    .filter(({ exitCode, reason }) => exitCode !== 0 && reason !== RESIZED && !isInterruption(reason))
+}
+
+function describeExit({ metadata, spec }: Readonly<Pod>, { container, exitCode, reason, finishedAt }: Exit): Failure {
+  const subject = `container ${container} of pod ${metadata.name}`
+  const start = finishedAt ?? undefined
+  if (reason !== OOM_KILLED.reason) return { ...CRASHED, start, cause: `${subject} exited with code ${exitCode}` }
+  const limit = spec.containers.find(({ name }) => name === container)?.resources?.limits?.memory
+  return { ...OOM_KILLED, start, cause: `${subject} was OOMKilled${limit ? `; its memory limit is ${limit}` : ''}` }
+}
+
+function findJobExit({ metadata }: Readonly<Job>, related: RelatedObjects): Failure | undefined {
+  const pods = related.list(
+    Pod,
+    ({ labels }) => labels?.['batch.kubernetes.io/controller-uid'] === metadata.uid,
+  ) as Pod[]
+  return pods.flatMap((pod) => listFailedExits(pod).map((exit) => describeExit(pod, exit))).at(-1)
+}

@@ -1,0 +1,119 @@
+/** Users' changes to workloads. The object history has their authors, and shows whether a change is a rollback. */
+import { Unit } from '../../../crds/index.ts'
+import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { sameJson } from '../../../lib/encoding/same-json.ts'
+import { specOf } from '../../../lib/history/content.ts'
+import {
+  diffFields,
+  type FieldDifference,
+  isShortValue,
+  summarizeDifferences,
+  withoutComposeCommands,
+} from '../../../lib/history/field-differences.ts'
+import { restartHash } from '../../../lib/workloads/unit-hash.ts'
+import type { Change } from '../../registry/changes.ts'
+import { type ObjectLocation, objectOf } from '../../registry/entry.ts'
+import type { Stamp } from '../../registry/history/records.ts'
+import { openTimeline } from '../../registry/history/timeline.ts'
+import type { Registry } from '../../registry/registry.ts'
+import { classifyChange } from '../../user-events/user-actions.ts'
+import { type Finding, toRef } from './detector.ts'
+
+type Description = Pick<Finding, 'reason' | 'summary' | 'cause'>
+
+/** A return to one of this many preceding revisions is a rollback. */
+const ROLLBACK_DEPTH = 5
+const COMMON_PREFIXES = ['spec.', 'jobTemplate.spec.', 'template.', 'spec.', 'containers[0].']
+
+/** Only an edit changes an object's stamp. Generated objects have none. */
+export function isNewRevision({ previous, entry }: Change): boolean {
+  return previous?.stamp !== entry?.stamp
+}
+
+export async function detectDeployment(
+  registry: Registry,
+  kind: Kind,
+  { previous, entry }: Change,
+): Promise<Finding[]> {
+  const latest = entry ?? previous
+  if (latest?.stamp === undefined) return []
+  const place = { kind, namespace: latest.namespace, name: latest.name }
+  const stamp = entry ? (JSON.parse(latest.stamp) as Stamp) : findDeletion(registry, place)
+  if (stamp === undefined || stamp.automatic) return []
+  const object = objectOf(latest)
+  const common = { type: 'Deployment', object: toRef(object), start: stamp.time, user: stamp.user } as const
+  if (!entry) return [{ ...common, reason: 'Deleted', summary: 'was deleted' }]
+  if (!previous) return [{ ...common, reason: 'Created', summary: 'was created' }]
+
+  const before = objectOf(previous)
+  const edit = describeEdit(kind, before, object)
+  if (edit === undefined) return []
+  const hasNewProgram = edit.reason === 'Deployed' && !sameJson(programOf(before), programOf(object))
+  const isRollback =
+    stamp.restored !== undefined || (hasNewProgram && (await ranEarlier(registry, place, stamp, object)))
+  return [{ ...common, ...edit, ...(isRollback && { reason: 'RolledBack', summary: 'was rolled back' }) }]
+}
+
+function findDeletion(registry: Registry, place: ObjectLocation): Stamp | undefined {
+  const last = registry.history.storedRevisions(place).at(-1)
+  return last?.action === 'Deleted' ? last : undefined
+}
+
+/** Undefined if only metadata changed. */
+function describeEdit(kind: Kind, before: ApiObject, after: ApiObject): Description | undefined {
+  const differences = diffFields({ before, after }).filter(({ field }) => field.startsWith('spec.'))
+  const action = classifyChange({ kind, before, after }, differences)
+  if (action === undefined) return undefined
+  const cause = summarize(withoutComposeCommands(after, differences))
+  if (action.reason === 'Edited') return { reason: 'Deployed', summary: 'was deployed', cause }
+  return { reason: action.reason, summary: `was ${action.verb}`, ...(action.reason === 'Scaled' && { cause }) }
+}
+
+/** Hides the values of variables, which may be passwords. Annotations, such as checksums, are listed only on their own. */
+function summarize(differences: readonly FieldDifference[]): string {
+  const significant = differences.filter(({ field }) => !field.includes('.annotations.'))
+  const shown = (significant.length > 0 ? significant : differences).map((difference) => ({
+    ...difference,
+    field: shortenField(difference.field),
+    isHidden: difference.isHidden === true || /\.(?:env|credentials|annotations)/.test(difference.field),
+    ...(difference.field.endsWith('.image') && {
+      before: shortenImage(difference.before),
+      after: shortenImage(difference.after),
+    }),
+  }))
+  return summarizeDifferences(shown, false)
+}
+
+function shortenField(field: string): string {
+  return COMMON_PREFIXES.reduce((rest, prefix) => (rest.startsWith(prefix) ? rest.slice(prefix.length) : rest), field)
+}
+
+/** A summary omits long values, so this drops the registry and abbreviates a digest. */
+function shortenImage(image: unknown): unknown {
+  if (typeof image !== 'string' || isShortValue(image)) return image
+  return image.slice(image.lastIndexOf('/') + 1).replace(/[0-9a-f]{64}/, (digest) => digest.slice(0, 12))
+}
+
+/** What the workload runs, regardless of its size and of restarts. */
+function programOf(workload: ApiObject): unknown {
+  if (workload.kind === Unit.kind) return restartHash(workload as Unit)
+  const { template, jobTemplate } = specOf(workload)
+  return ((template ?? jobTemplate) as { readonly spec?: unknown } | undefined)?.spec
+}
+
+/** kubectl, Helm and Compose roll back with an ordinary write. */
+async function ranEarlier(
+  registry: Registry,
+  place: ObjectLocation,
+  stamp: Stamp,
+  object: ApiObject,
+): Promise<boolean> {
+  try {
+    const history = await openTimeline(registry, place)
+    const earlier = history.stamps.filter(({ revision }) => revision < stamp.revision).slice(-ROLLBACK_DEPTH, -1)
+    const entries = await Promise.all(earlier.map(({ revision }) => history.read(revision)))
+    return entries.some((entry) => entry !== undefined && sameJson(programOf(objectOf(entry)), programOf(object)))
+  } catch {
+    return false // Without the history, the change is still listed as a deployment.
+  }
+}

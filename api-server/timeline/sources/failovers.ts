@@ -1,0 +1,81 @@
+/** New primaries and leaders, DNS withdrawals, and workloads that leave a failed machine. */
+import { DNSName } from '../../../crds/dns/dns-name.ts'
+import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
+import { Lease, Machine, Pod, StatefulSet, Unit } from '../../../crds/index.ts'
+import { isPrimary } from '../../../crds/kubernetes/replicated-claims.ts'
+import { findDiskFailure } from '../../../crds/machine/machine-faults.ts'
+import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
+import { sameJson } from '../../../lib/encoding/same-json.ts'
+import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
+import { type Detector, type Finding, findWorkload, toRef } from './detector.ts'
+
+const MACHINE_DISRUPTIONS: readonly unknown[] = ['DeletionByTaintManager', 'DeletionByPodGC']
+
+export const newPrimaries: Detector<Pod> = {
+  kind: Pod,
+  isRelevant: (before, after) => !sameJson(before.labels, after.labels),
+  detect: (before, pod, related) => {
+    const set = findWorkload(pod, related)
+    if (set.kind !== StatefulSet.kind || isPrimary(set, before) || !isPrimary(set, pod)) return []
+    const summary = `has a new primary, ${pod.metadata.name}`
+    return [{ type: 'Failover', object: toRef(set), reason: 'PrimaryChanged', summary, machine: pod.spec.nodeName }]
+  },
+}
+
+export const evictedPods: Detector<Pod> = {
+  kind: Pod,
+  isRelevant: (_, after) => after.bytes.includes('"DeletionBy'),
+  detect: (before, pod, related) => {
+    const { reason, message: cause } = findDisruptionTarget(pod.status) ?? {}
+    if (!MACHINE_DISRUPTIONS.includes(reason) || findDisruptionTarget(before.status)) return []
+    const object = toRef(findWorkload(pod, related))
+    return [{ type: 'Failover', object, reason: 'Evicted', summary: `was evicted from ${pod.spec.nodeName}`, cause }]
+  },
+}
+
+export const evictedUnits: Detector<Unit> = {
+  kind: Unit,
+  // The binding is a selectable field.
+  isRelevant: (before, after) => !sameJson(before.fields, after.fields),
+  detect: ({ spec: { machineName } }, unit, related) => {
+    if (!machineName || machineName === unit.spec.machineName || unit.spec.desiredState === 'inactive') return []
+    const machine = related.find(Machine, machineName) as Machine | undefined
+    if (machine && isMachineReady(machine) && !findDiskFailure(machine)) return []
+    const object = toRef(findWorkload(unit, related))
+    const cause = `machine ${machineName} is unavailable`
+    return [{ type: 'Failover', object, reason: 'Evicted', summary: `was evicted from ${machineName}`, cause }]
+  },
+}
+
+export const dnsWithdrawals: Detector<DNSName> = {
+  kind: DNSName,
+  isRelevant: () => true,
+  detect: (before, name) => {
+    const common = { type: 'Failover', object: toRef(name) } as const
+    const withdrawn = (name.status?.withdrawn ?? [])
+      .filter(({ address }) => before.status?.addresses?.includes(address))
+      .map(({ address, planned, machineName = address }): Finding => {
+        const cause = planned ? 'its machine is leaving or about to reboot' : `the proxy on ${machineName} failed`
+        return { ...common, reason: 'AddressWithdrawn', summary: `stopped pointing to ${address}`, cause }
+      })
+    const restored = (before.status?.withdrawn ?? [])
+      .filter(({ address }) => name.status?.addresses?.includes(address))
+      .map(({ address }): Finding => ({ ...common, reason: 'AddressRestored', summary: `points to ${address} again` }))
+    return [...withdrawn, ...restored]
+  },
+}
+
+export const newLeaders: Detector<Lease> = {
+  kind: Lease,
+  isRelevant: ({ key }) => key === `default/${CONTROLLERS_LEASE}`,
+  detect: (before, after) => {
+    const previous = before.spec?.holderIdentity
+    const leader = after.spec?.holderIdentity
+    // A leader that shuts down clears the holder, which makes it a handover.
+    if (!previous || !leader || leader === previous) return []
+    const object = { kind: CONTROL_PLANE, name: 'leader' }
+    const cause = `${previous} stopped renewing its lease`
+    return [{ type: 'Failover', object, reason: 'LeaderChanged', summary: `moved to ${leader}`, cause }]
+  },
+}

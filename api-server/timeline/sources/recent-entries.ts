@@ -1,0 +1,62 @@
+/**
+ * Merges repeated failures into one entry. Every server detects the same entries, but only the recording one stores
+ * them. The others keep theirs for a while, so that nothing is lost while they take over.
+ */
+import { formatRef } from '../../../lib/diagnosis/report.ts'
+import type { NewEntry, TimelineSink } from '../source.ts'
+
+interface Recent {
+  readonly entry: NewEntry
+  readonly seenAtMs: number
+  isStored: boolean
+}
+
+/** Longer than the maximum backoff of a crash loop. */
+const RETENTION_MS = 6 * 60_000
+const MAX_ENTRIES = 1_000
+
+export class RecentEntries {
+  readonly #sink: TimelineSink
+  /** Least recently changed first. */
+  readonly #recent = new Map<string, Recent>()
+
+  constructor(sink: TimelineSink) {
+    this.#sink = sink
+  }
+
+  /** `nowMs` is monotonic. */
+  add(found: NewEntry, nowMs: number): void {
+    this.#expire(nowMs)
+    const mayRepeat = found.type === 'Problem' || found.reason === 'Evicted'
+    const key = `${found.namespaceUid} ${formatRef(found.object)} ${mayRepeat ? found.summary : found.id}`
+    const earlier = this.#recent.get(key)?.entry
+    const entry = earlier ? merge(earlier, found) : found
+    const isStored = this.#sink.isRecording()
+    if (isStored) this.#sink.add(entry)
+    this.#recent.delete(key)
+    this.#recent.set(key, { entry, seenAtMs: nowMs, isStored })
+  }
+
+  /** Stores the waiting entries if this server has begun to record. */
+  flush(nowMs: number): void {
+    this.#expire(nowMs)
+    if (!this.#sink.isRecording()) return
+    for (const recent of this.#recent.values()) {
+      if (!recent.isStored) this.#sink.add(recent.entry)
+      recent.isStored = true
+    }
+  }
+
+  #expire(nowMs: number): void {
+    for (const [key, { seenAtMs }] of this.#recent) {
+      if (nowMs - seenAtMs < RETENTION_MS && this.#recent.size < MAX_ENTRIES) return
+      this.#recent.delete(key)
+    }
+  }
+}
+
+/** Keeps the latest cause. */
+function merge(earlier: NewEntry, latest: NewEntry): NewEntry {
+  const end = Date.parse(latest.end) > Date.parse(earlier.end) ? latest.end : earlier.end
+  return { ...latest, id: earlier.id, start: earlier.start, end, count: (earlier.count ?? 1) + 1 }
+}

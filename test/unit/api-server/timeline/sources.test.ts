@@ -1,0 +1,58 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { NewEntry } from '../../../../api-server/timeline/source.ts'
+import { BurstFinder } from '../../../../api-server/timeline/sources/error-bursts.ts'
+import { RecentEntries } from '../../../../api-server/timeline/sources/recent-entries.ts'
+import { MINUTE_MS } from '../../../../lib/usage/points.ts'
+
+const test = suite("the timeline's sources")
+const START_MS = Date.parse('2027-01-01T00:00:00Z')
+const object = { kind: 'Ingress', namespace: 'shop', name: 'web' }
+
+/** Polls for three hours of 200 requests a minute, with one restart, and returns the last version of each entry. */
+async function findBursts(errorsAt: (minute: number) => number): Promise<string[]> {
+  const createFinder = (): BurstFinder =>
+    new BurstFinder({
+      findNamespaceUid: () => 'uid',
+      queryUsage: async ({ since, until = '' }) => {
+        const first = (Date.parse(since) - START_MS) / MINUTE_MS
+        const length = (Date.parse(until) - Date.parse(since)) / MINUTE_MS
+        const errors = Array.from({ length }, (_, index) => errorsAt(first + index))
+        const series = { errors, requests: errors.map(() => 200) }
+        return { start: since, stepSeconds: 60, subjects: [{ object, series }], unanswered: [] }
+      },
+    })
+  const [first, second] = [createFinder(), createFinder()]
+  const entries = new Map<string, string>()
+  for (let minute = 0; minute < 180; minute++)
+    for (const { id, start, end, summary } of await (minute < 70 ? first : second).poll(START_MS + minute * MINUTE_MS))
+      entries.set(id, `${start.slice(11, 16)}-${end.slice(11, 16)} ${summary.split(' ')[1]}`)
+  return [...entries.values()]
+}
+
+test('a long burst is one entry with an exact count, also across a restart', async () => {
+  assert.equal(await findBursts((minute) => (minute >= 10 && minute < 110 ? 7 : 0)), ['00:10-01:50 700'])
+})
+
+test('a pause separates bursts, and stray errors are not listed', async () => {
+  const errors: Record<number, number> = { 5: 3, 7: 3, 20: 4, 30: 50 }
+  assert.equal(await findBursts((minute) => errors[minute] ?? 1), ['00:05-00:08 6', '00:30-00:31 50'])
+})
+
+test('a server that takes over stores what it saw, separately for a recreated namespace', () => {
+  const stored: string[] = []
+  let isRecording = false
+  const add = ({ id, count = 1 }: NewEntry): void => void stored.push(`${id} ${count}`)
+  const recent = new RecentEntries({ add, isRecording: () => isRecording })
+  const time = new Date(START_MS).toISOString()
+  const crash = { type: 'Problem', object, reason: 'Crashed', summary: 'crashed', start: time, end: time } as const
+  for (const [id, namespaceUid] of Object.entries({ a: 'old', b: 'old', c: 'new' }))
+    recent.add({ ...crash, id, namespaceUid }, 0)
+  assert.equal(stored, [])
+  isRecording = true
+  recent.flush(15_000)
+  recent.flush(20_000)
+  assert.equal(stored, ['a 2', 'c 1'])
+})
+
+test.run()
