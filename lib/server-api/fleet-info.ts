@@ -33,6 +33,8 @@ export const SERVER_FEATURES = [
   'NamedAdministrators',
   // The kind DNSName.
   'DNSNames',
+  // `/flotilla.dev/timeline`.
+  'Timeline',
 ] as const
 
 export type ServerFeature = (typeof SERVER_FEATURES)[number]

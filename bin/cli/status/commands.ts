@@ -21,13 +21,20 @@ export function addStatusCommand(program: Command, io: Io, checkProduction: Chec
   )
     .argument('[object...]', 'unit names (".service" is optional), KIND/NAME or KIND/NAMESPACE/NAME')
     .option('--check', 'exit with 1 if there is a problem, and with 0 otherwise')
-    .option('--all', 'show all problems, instances or pods instead of the first 20')
+    .option('--all', 'show all problems, instances or pods instead of the first 20, or the whole timeline')
+    .addOption(
+      new Option(
+        '--since <time>',
+        'show the timeline of problems, deployments, reboots and failovers since 12h, 03:00 or a date',
+      ).conflicts('lines'),
+    )
+    .option('--until <time>', 'with --since: end of the period')
     .option('-o, --output <format>', 'output format: json')
     .addOption(
       new Option(
         '--production',
         'check the production checklist; exit with 1 if an item fails, or 3 if one is unknown',
-      ).conflicts(['lines', 'namespace']),
+      ).conflicts(['lines', 'namespace', 'since', 'until']),
     )
     .option(
       '--skip <items>',
@@ -37,6 +44,8 @@ export function addStatusCommand(program: Command, io: Io, checkProduction: Chec
     .action((words, options) =>
       runClient(io, options, async (session) => {
         if (options.skip && !options.production) throw new Error('--skip requires --production')
+        if (options.since !== undefined || options.until !== undefined)
+          return (await import('./timeline.ts')).showTimeline(session, words, options)
         if (!options.production) return (await import('./status.ts')).status(session, words, options)
         if (words.length > 0) throw new Error(`--production checks the whole fleet; omit "${words[0]}"`)
         return checkProduction(session, options)
@@ -46,6 +55,7 @@ export function addStatusCommand(program: Command, io: Io, checkProduction: Chec
   withExamples(command, [
     'flotilla status',
     'flotilla status -n shop                   the problems of one namespace',
+    'flotilla status --since 12h               what happened last night',
     'flotilla status --check -o json           for monitoring',
     'flotilla status --production              what to fix before you rely on the fleet',
     'flotilla status --production --skip hardware,replicas:deployment/default/wiki',
