@@ -53,6 +53,7 @@ import { type Backends, startBackends } from './running-backends.ts'
 import { type Cleanup, type NewFleetOptions, type RunningRegistry, startRegistry } from './running-registry.ts'
 import { type EncryptedStore, withEncryption } from './store/encryption/sealed.ts'
 import { type OpenOptions, openStore } from './store/open.ts'
+import { Timeline } from './timeline/index.ts'
 import { startUsageHistory } from './usage/index.ts'
 import { startUserRevocation } from './users/revocation.ts'
 
@@ -86,6 +87,8 @@ export interface ApiServerOptions extends LegacyApiOptions, NewFleetOptions {
   readonly pki?: Pki
   /** Lifetime of issued certificates, for tests. Defaults to one year. */
   readonly certificateDays?: number
+  /** `false` keeps problems out of the timeline, for tests. */
+  readonly recordsProblems?: boolean
   /** Client timeouts, for tests. */
   readonly limits?: Partial<Limits>
   readonly log: Logger
@@ -155,6 +158,7 @@ async function startComponents(
     clientConfig,
     certificates: trackUserCertificates(running.registry, pki, log, cleanups),
   }
+  const timeline = new Timeline({ ...running, diagnosis: services.diagnosis, log })
   const { limits, advertise, advertiseHost, tlsSan = [], allowedHosts = [] } = options
   const names = [advertise, advertiseHost, ...tlsSan].filter((name) => name !== undefined)
   const legacy = { ...options, allowedHosts: [...allowedHosts, ...names] }
@@ -190,6 +194,7 @@ async function startComponents(
   cleanups.push(backups.stop, services.upgradeBackups.stop)
   cleanups.push(startInBackground((signal) => repository.run(signal)))
   cleanups.push(startNotifications({ ...running, ...backends, diagnosis: services.diagnosis, name: servers.own, log }))
+  cleanups.push(timeline.start(rotationParticipantsOf(running.registry, advertise, url).own, options.recordsProblems))
   metrics.addBackups(backups.samples)
   await writeEndpoints(dataDir, { api: url, etcdV2: listeners.etcdV2Url, fleetV1: listeners.fleetV1Url })
   return {

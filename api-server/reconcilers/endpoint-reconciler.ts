@@ -27,6 +27,8 @@ import { createStatusAnnotation, type StatusSource } from './server-status.ts'
 const LEASE = Lease as Kind
 const LEASES_NAMESPACE = 'kube-system'
 const LEASE_PREFIX = 'flotilla-server-'
+/** The prefix of the servers' Leases in the watch cache. */
+export const SERVER_LEASE_KEYS = `${LEASES_NAMESPACE}/${LEASE_PREFIX}`
 const RENEW_EVERY_MS = 3_000
 const LEASE_DURATION_MS = 10_000
 /** Age at which an expired Lease is deleted. */
@@ -64,13 +66,13 @@ interface AnnounceOptions {
 }
 
 export function announcedServers(registry: Registry): string[] {
-  const leases = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
+  const leases = [...registry.feed.cache(LEASE).entries.from('', SERVER_LEASE_KEYS)]
   return leases.map((entry) => (objectOf(entry) as { spec?: { holderIdentity?: string } }).spec?.holderIdentity ?? '')
 }
 
 /** The running servers, sorted by URL. */
 export function listPublishedServers(registry: Registry): FleetServer[] {
-  const entries = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
+  const entries = [...registry.feed.cache(LEASE).entries.from('', SERVER_LEASE_KEYS)]
   const servers = entries.flatMap((entry) => {
     const { metadata, spec } = objectOf(entry) as unknown as Partial<StoredLease>
     const address = parseAddress(spec?.holderIdentity ?? '')
@@ -81,9 +83,20 @@ export function listPublishedServers(registry: Registry): FleetServer[] {
   return servers.toSorted((one, other) => one.url.localeCompare(other.url))
 }
 
+/** The address of the first running server whose release has a timeline. */
+export function findTimelineRecorder(registry: Registry): string | undefined {
+  for (const entry of registry.feed.cache(LEASE).entries.from('', SERVER_LEASE_KEYS)) {
+    const { metadata, spec } = objectOf(entry) as unknown as Partial<StoredLease>
+    const address = parseAddress(spec?.holderIdentity ?? '')
+    const status = parseServerStatus(metadata?.annotations?.[SERVER_STATUS_ANNOTATION])
+    if (address && status?.hasTimeline && isPublished(registry, address)) return addressText(address)
+  }
+  return undefined
+}
+
 /** What the announced servers publish about themselves, and the addresses of those that publish nothing. */
 export function announcedStatuses(registry: Registry) {
-  const entries = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
+  const entries = [...registry.feed.cache(LEASE).entries.from('', SERVER_LEASE_KEYS)]
   const servers = entries.map((entry) => {
     const { metadata, spec } = objectOf(entry) as unknown as Partial<StoredLease>
     const status = parseServerStatus(metadata?.annotations?.[SERVER_STATUS_ANNOTATION])
@@ -195,7 +208,7 @@ interface StoredLease {
  */
 function recordRenewals(registry: Registry, own: string, renewals: Renewals): void {
   const nowMs = performance.now()
-  const entries = [...registry.feed.cache(LEASE).entries.from('', `${LEASES_NAMESPACE}/${LEASE_PREFIX}`)]
+  const entries = [...registry.feed.cache(LEASE).entries.from('', SERVER_LEASE_KEYS)]
   for (const entry of entries) {
     const { spec } = objectOf(entry) as unknown as Partial<StoredLease>
     const address = parseAddress(spec?.holderIdentity ?? '')

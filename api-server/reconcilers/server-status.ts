@@ -21,7 +21,7 @@ export interface StatusSource {
 /** The CAs, and the certificates that every server keeps renewed. */
 const SERVER_FILES = ['ca.crt', 'old-ca.crt', 'server.crt', 'api-server.crt', 'controllers.crt', 'admin.crt']
 const MANAGED_ETCD_FILES = ['etcd-server.crt', 'etcd-peer.crt', 'etcd-client.crt']
-const RELEASE = { version: packageFile.version, canDenyLegacyClients: true }
+const RELEASE = { version: packageFile.version, canDenyLegacyClients: true, hasTimeline: true }
 const PUBLISHED_FOR_MS = 30_000
 
 /** Never rejects: omits what cannot be read. */

@@ -15,6 +15,7 @@ export interface ServerStatus {
   readonly name: string
   readonly version: string
   readonly canDenyLegacyClients?: boolean | undefined
+  readonly hasTimeline?: boolean | undefined
   /** The file system of the data directory. */
   readonly disk?: { readonly path: string; readonly freeBytes: number; readonly totalBytes: number } | undefined
   readonly certificates: readonly CertificateStatus[]
@@ -29,6 +30,7 @@ const Published = z.object({
   name: z.string(),
   version: z.string(),
   canDenyLegacyClients: z.boolean().optional(),
+  hasTimeline: z.boolean().optional(),
   disk: z.object({ path: z.string(), freeBytes: z.number(), totalBytes: z.number() }).optional(),
   certificates: z.array(
     z.object({ file: z.string(), validFrom: z.string(), validTo: z.string(), isProvided: z.boolean().optional() }),

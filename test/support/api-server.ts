@@ -20,7 +20,9 @@ export interface TestServer extends ApiServer, RawClient {
 /** Defaults to the in-memory store, a new data directory and a free loopback port. */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
   const { dataDir = tempDir() } = options
-  const server = await startApiServer({ listen: '127.0.0.1:0', store: 'memory', log, ...options, dataDir })
+  // The timeline's recorder would change the store's revision at times that no test expects.
+  const defaults = { listen: '127.0.0.1:0', store: 'memory', recordsProblems: false, log } as const
+  const server = await startApiServer({ ...defaults, ...options, dataDir })
   const port = Number(new URL(server.url).port)
   const admin = connect({ kubeconfigPath: server.kubeconfigPath })
   const adminPair = await server.pki.adminCredentials()

@@ -51,6 +51,7 @@ import { reviewRoutes } from '../routes/reviews.ts'
 import { rolloutReviewRoutes } from '../routes/rollout-review.ts'
 import { type SecretKeyManager, secretKeysRoutes } from '../routes/secret-keys.ts'
 import { addSimulation } from '../routes/simulation.ts'
+import { timelineRoutes } from '../routes/timeline.ts'
 import { upgradeBackupRoutes } from '../routes/upgrade-backup.ts'
 import { usageRoutes } from '../routes/usage.ts'
 import { addHooks } from './hooks.ts'
@@ -144,6 +145,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(secretKeysRoutes, { keys: services.secretKeys, access, registry })
   app.register(controlPlaneRoutes, { controlPlane: services.controlPlane, access, log })
   const findNotices = addSimulation(app, registry, access, services.controlPlane)
+  app.register(timelineRoutes, { registry, access })
   app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access, findNotices })
   app.register(logRoutes, { registry, access, proxy })
   app.register(reviewRoutes, { access })

@@ -1,0 +1,59 @@
+/** `/flotilla.dev/timeline`: open to every authenticated user, because it lists only what the caller may read. */
+import type { FastifyInstance } from 'fastify'
+import * as z from 'zod'
+import { ANONYMOUS } from '../../../crds/access/identity.ts'
+import { DeadlineError } from '../../../lib/time/deadline.ts'
+import { TIMELINE_PATH, type TimelineQuery } from '../../../lib/timeline/api.ts'
+import { badRequest, methodNotAllowed, unauthorized, unavailable } from '../../registry/errors.ts'
+import type { Registry } from '../../registry/registry.ts'
+import { queryTimeline } from '../../timeline/query.ts'
+import type { Access } from '../filters/access.ts'
+import { sendBytes } from '../reply.ts'
+import { addRoute } from '../server/route.ts'
+import { permissionsOf } from './diagnosis.ts'
+
+const Time = z.iso.datetime({ offset: true, error: 'must be a time in RFC 3339 format' })
+const Query = z.object({
+  since: Time,
+  until: Time.optional(),
+  namespace: z
+    .string()
+    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be the name of a namespace')
+    .optional(),
+  kind: z.string().max(512).optional(),
+  name: z.string().max(512).optional(),
+  limit: z.coerce.number().int().min(0).optional(),
+})
+
+interface TimelineOptions {
+  readonly access: Access
+  readonly registry: Registry
+}
+
+export async function timelineRoutes(app: FastifyInstance, { access, registry }: TimelineOptions) {
+  addRoute(app, {
+    method: 'ALL',
+    url: TIMELINE_PATH,
+    authorize: ({ raw, method }) => {
+      const { identity } = access.caller(raw)
+      if (identity.user === ANONYMOUS.user) throw unauthorized()
+      if (method !== 'GET') throw methodNotAllowed()
+      return permissionsOf(identity, access)
+    },
+    serve: async (request, reply, permissions) => {
+      const report = await queryTimeline(registry, permissions, parseQuery(request.record.query)).catch((error) => {
+        throw error instanceof DeadlineError
+          ? unavailable('cannot read the timeline: the store does not answer')
+          : error
+      })
+      sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
+    },
+  })
+}
+
+function parseQuery(parameters: URLSearchParams): TimelineQuery {
+  const { data, error } = Query.safeParse(Object.fromEntries(parameters))
+  if (data) return data
+  const [issue] = error.issues
+  throw badRequest(`invalid timeline query: ${issue?.path.join('.')}: ${issue?.message}`)
+}

@@ -1,0 +1,143 @@
+/** Reduces reports of the diagnosis to findings, and determines when each began. */
+import { MACHINE_LEASES } from '../../crds/group.ts'
+import { DaemonSet, Deployment, Lease, Machine, StatefulSet, Unit } from '../../crds/index.ts'
+import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
+import {
+  type Cause,
+  CONTROL_PLANE,
+  concernsOnlyData,
+  type FleetReport,
+  formatRef,
+  type Notice,
+  type ObjectRef,
+  type Problem,
+} from '../../lib/diagnosis/report.ts'
+import { read } from '../notifications/storage.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { StoredDescription } from './pages.ts'
+import { type DatedFinding, type Finding, isSameProblem, UNAVAILABLE } from './plan.ts'
+
+/** The kinds whose outages are recorded even if they end within the grace period. */
+export const SERVING_KINDS: readonly Kind[] = [Machine, Unit, Deployment, StatefulSet, DaemonSet]
+/** The longest time that the loss of a machine or a leader can go unreported. */
+const MAX_DETECTION_MS = 15 * 60_000
+/** A creation time is rounded down, and a new object has no status at first. */
+const NEW_OBJECT_MS = 5_000
+
+/** One finding for each object and reason. */
+export function listFindings({ problems, progressing }: FleetReport): Finding[] {
+  const outages = progressing.filter(({ isDown }) => isDown).map(toOutage)
+  const byObject = new Map<string, Finding[]>()
+  for (const finding of [...problems.flatMap(toFindings), ...outages]) {
+    const others = byObject.get(formatRef(finding.object)) ?? []
+    const isRepeated = others.some(({ description }) => isSameProblem(description.reason, finding.description.reason))
+    if (!isRepeated) byObject.set(formatRef(finding.object), [...others, finding])
+  }
+  return [...byObject.values()].flat()
+}
+
+function toFindings(problem: Problem): Finding[] {
+  const { object, summary, cause, otherCauses = [], isDown } = problem
+  // This problem outlasts the crashes, during which alone the object is down.
+  const isSeries = cause.reason === 'RepeatedFailures'
+  const isAdvisory = isSeries || concernsOnlyData(problem) || problem.isAdvanceWarning === true
+  const findings = [cause, ...otherCauses].map((each): Finding => {
+    const description = describe(object, isSeries ? 'keeps failing' : summary, each)
+    return { object, description, isDown: isSeries ? undefined : isDown, isAdvisory, since: each.since }
+  })
+  return isSeries && isDown ? [...findings, toOutage({ object, message: summary })] : findings
+}
+
+function describe(subject: ObjectRef, summary: string, cause: Cause): StoredDescription {
+  const { object, reason, message, machine, inputs = [] } = cause
+  const mayQuoteSecret = object.kind === 'Ingress' && (reason.startsWith('Certificate') || inputs.length > 1)
+  const quotes = mayQuoteSecret ? { kind: 'Secret' } : { kind: object.kind, group: object.group }
+  const origin = formatRef(object) === formatRef(subject) ? '' : `${formatRef({ ...object, namespace: undefined })}: `
+  return { reason, summary, cause: origin + message, machine, quotes }
+}
+
+function toOutage({ object, message }: Notice): Finding {
+  const { kind, group, name } = object
+  const details =
+    kind === Machine.kind ? { cause: 'it sends no heartbeats', machine: name } : { cause: `it ${message}` }
+  const description = { reason: UNAVAILABLE, summary: 'is unavailable', ...details, quotes: { kind, group } }
+  return { object, description, isDown: true }
+}
+
+/** An object stopped being healthy between these two checks. */
+interface Onset {
+  readonly healthyMs: number
+  readonly seenMs: number
+}
+
+/** Compares consecutive reports, because the `since` of a cause may be missing, or just the object's creation. */
+export class OnsetTracker {
+  /** The last time that the store was unavailable, which also stops the heartbeats of healthy machines. */
+  storeOutageMs = 0
+  readonly #registry: Registry
+  #checkedMs: number
+  #progressing = new Map<string, Onset>()
+  /** The objects that were down in the last report, if there was one. */
+  #down: ReadonlySet<string> | undefined
+
+  /** `checkedMs` is when another server or process last recorded. */
+  constructor(registry: Registry, checkedMs: number) {
+    this.#registry = registry
+    this.#checkedMs = checkedMs
+  }
+
+  observe(report: FleetReport, nowMs: number): DatedFinding[] {
+    const onsetOf = (object: ObjectRef): Onset =>
+      this.#progressing.get(formatRef(object)) ?? { healthyMs: this.#checkedMs, seenMs: nowMs }
+    const findings = listFindings(report).map((finding) => {
+      const startMs = this.#findStartMs(finding, onsetOf(finding.object), nowMs)
+      return { ...finding, startMs }
+    })
+    this.#progressing = new Map(report.progressing.map(({ object }) => [formatRef(object), onsetOf(object)]))
+    this.#down = new Set(findings.filter(({ isDown }) => isDown).map(({ object }) => formatRef(object)))
+    this.#checkedMs = nowMs
+    return findings
+  }
+
+  #findStartMs({ object, description, since }: Finding, onset: Onset, nowMs: number): number | undefined {
+    const { reason, machine } = description
+    if (reason === UNAVAILABLE) return this.#isOutage(object) ? (this.#findHeartbeatMs(machine) ?? nowMs) : undefined
+    const sinceMs = Math.min(Date.parse(since ?? '') || onset.seenMs, nowMs)
+    if (reason === 'MachineNotReady' || object.kind === CONTROL_PLANE) {
+      const lostMs = Math.min(sinceMs, this.#findHeartbeatMs(machine) ?? nowMs)
+      const createdMs = Date.parse(this.#read(object)?.metadata.creationTimestamp ?? '') || 0
+      if (lostMs >= onset.healthyMs - MAX_DETECTION_MS) return Math.max(lostMs, createdMs)
+    }
+    return sinceMs >= onset.healthyMs ? sinceMs : onset.seenMs
+  }
+
+  /** A first start, the run of a task and a planned reboot are not outages. */
+  #isOutage(ref: ObjectRef): boolean {
+    const object = this.#read(ref)
+    if (object === undefined || object.metadata.deletionTimestamp) return false
+    const isNew = Date.parse(object.metadata.creationTimestamp ?? '') > this.#checkedMs - NEW_OBJECT_MS
+    if (ref.kind === Machine.kind) {
+      const isSilent =
+        this.#down?.has(formatRef(ref)) === true && (this.#findHeartbeatMs(ref.name) ?? 0) > this.storeOutageMs
+      return isSilent && !isNew && !(object as Machine).spec?.desiredUpdate?.allowReboot
+    }
+    if (isNew || this.#down === undefined || this.#down.has(formatRef(ref))) return false
+    return ref.kind !== Unit.kind || !isTask(object as Unit)
+  }
+
+  #read({ kind: kindName, group, namespace, name }: ObjectRef): ApiObject | undefined {
+    const kind = SERVING_KINDS.find((each) => each.kind === kindName && each.group === group)
+    return kind && read(this.#registry, { kind, namespace, name })
+  }
+
+  #findHeartbeatMs(machine = ''): number | undefined {
+    const lease = this.#registry.find({ kind: Lease, namespace: MACHINE_LEASES, name: machine })
+    const arrival = lease && this.#registry.feed.heartbeats.findArrival(lease)
+    return arrival?.isObserved ? arrival.atMs : undefined
+  }
+}
+
+function isTask({ spec, status }: Unit): boolean {
+  return status?.trigger !== undefined || parseValidUnit(spec)?.last('Service', 'Type') === 'oneshot'
+}

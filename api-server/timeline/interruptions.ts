@@ -1,0 +1,66 @@
+/** Finds the times in which nothing could be recorded: no server was running, or the store was unavailable. */
+import { hostname } from 'node:os'
+import { CONTROLLERS_LEASE, MACHINE_LEASES } from '../../crds/group.ts'
+import { Lease } from '../../crds/index.ts'
+import { CONTROL_PLANE } from '../../lib/diagnosis/report.ts'
+import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { SERVER_LEASE_KEYS } from '../reconcilers/endpoint-reconciler.ts'
+import { objectOf } from '../registry/entry.ts'
+import type { Registry } from '../registry/registry.ts'
+import type { Store } from '../store/store.ts'
+import { toTime } from './pages.ts'
+import type { NewEntry, TimelineSink } from './source.ts'
+
+/** Above the interval of Lease renewals, and the clock skew that the diagnosis tolerates. */
+const MIN_GAP_MS = 30_000
+const PROBE_EVERY_MS = 5_000
+
+/** Call it before the server listens: the newest renewal of a Lease then shows when a server last ran. */
+export function findGap({ feed }: Registry, nowMs: number): NewEntry | undefined {
+  const prefixes = [SERVER_LEASE_KEYS, `default/${CONTROLLERS_LEASE}`, `${MACHINE_LEASES}/`]
+  const leases = prefixes.flatMap((prefix) => [...feed.cache(Lease).entries.from('', prefix)])
+  const renewalsMs = leases.map((entry) => Date.parse((objectOf(entry) as Lease).spec?.renewTime ?? ''))
+  const lastMs = Math.max(0, ...renewalsMs.filter((timeMs) => timeMs < nowMs + MIN_GAP_MS))
+  if (lastMs === 0 || nowMs - lastMs < MIN_GAP_MS) return undefined
+  return {
+    id: `gap ${lastMs}`,
+    type: 'Gap',
+    object: { kind: CONTROL_PLANE, name: 'timeline' },
+    start: toTime(lastMs),
+    end: toTime(nowMs),
+    reason: 'NotRecorded',
+    summary: 'was not recorded',
+    cause: 'no server was available, or the store was restored from a backup',
+  }
+}
+
+/** Runs on every server, because the recorder may be among those that are lost. One failed probe is not an outage. */
+export async function recordStoreOutages(store: Store, sink: TimelineSink, signal: AbortSignal): Promise<void> {
+  let failures = 0
+  let startMs = 0
+  while (await sleep(systemClock, PROBE_EVERY_MS, signal)) {
+    if (failures === 0) startMs = Date.now()
+    try {
+      await withDeadline(signal, PROBE_EVERY_MS, (deadline) => store.readRevision({ signal: deadline }))
+      if (failures > 1) sink.add(describeOutage(startMs, Date.now()))
+      failures = 0
+    } catch {
+      failures++
+    }
+  }
+}
+
+function describeOutage(startMs: number, endMs: number): NewEntry {
+  const forTenants = { reason: 'StoreUnavailable', summary: 'was unavailable' }
+  return {
+    id: `outage ${startMs}`,
+    type: 'Problem',
+    object: { kind: CONTROL_PLANE, name: 'store' },
+    start: toTime(startMs),
+    end: toTime(endMs),
+    ...forTenants,
+    cause: `it had no quorum, was overloaded, or was unreachable from the server on ${hostname()}`,
+    forTenants,
+  }
+}

@@ -1,0 +1,79 @@
+/** Answers a query from the store, one day at a time, so that every server gives the same answer and caches nothing. */
+import type { TimelineEntry, TimelineQuery, TimelineReport } from '../../lib/timeline/api.ts'
+import type { Permissions } from '../diagnosis/diagnosis-service.ts'
+import { forEachYielding } from '../diagnosis/object-index.ts'
+import { withStoreTimeout } from '../notifications/storage.ts'
+import type { Registry } from '../registry/registry.ts'
+import { DAY_MS, dayOf, FLEET_SCOPE, findScope, identify, listPages, OPEN, readStartMs, toTime } from './pages.ts'
+import { byStart, RETENTION_MS, readEntries } from './retention.ts'
+import { isInterruption, Visibility } from './visibility.ts'
+
+const DEFAULT_LIMIT = 1_000
+const MAX_LIMIT = 5_000
+
+export async function queryTimeline(
+  registry: Registry,
+  permissions: Permissions,
+  query: TimelineQuery,
+): Promise<TimelineReport> {
+  const { store } = registry
+  const [startMs] = await Promise.all([readStartMs(store), withStoreTimeout(() => registry.cacheSync.ensure())])
+  const nowMs = Date.now()
+  const sinceMs = Math.max(Date.parse(query.since), nowMs - RETENTION_MS)
+  const limit = Math.min(query.limit ?? DEFAULT_LIMIT, MAX_LIMIT)
+  const scopes = query.namespace === undefined ? [''] : [FLEET_SCOPE, findScope(registry, query.namespace)]
+  const visibility = new Visibility(registry, permissions)
+  const matches = createFilter(query, sinceMs)
+  const seen = new Set<string>()
+  const entries: TimelineEntry[] = []
+  let omitted = 0
+  for (const section of listSections(sinceMs, nowMs)) {
+    const pages = await Promise.all(scopes.map((scope) => listPages(store, section, scope)))
+    const visible = pages.flat().filter(({ scope }) => visibility.canSeeScope(scope))
+    await forEachYielding(visible, (page) => {
+      for (const stored of readEntries(page).filter(matches)) {
+        const identity = identify(stored)
+        const entry = seen.has(identity) ? undefined : visibility.present(stored)
+        if (entry === undefined) continue
+        seen.add(identity)
+        entries.push(entry)
+      }
+    })
+    omitted += entries.sort(byStart).splice(0, entries.length - limit).length
+  }
+  const recordedSince = toTime(Math.max(Math.min(startMs ?? nowMs, nowMs), nowMs - RETENTION_MS))
+  return { entries: mergeInterruptions(entries), omitted, recordedSince }
+}
+
+/** Newest first, because an entry that was extended past midnight is in two. Another clock may be a little ahead. */
+function listSections(sinceMs: number, nowMs: number): string[] {
+  const sections = [OPEN]
+  const firstDayMs = sinceMs - (sinceMs % DAY_MS)
+  for (let timeMs = nowMs + DAY_MS; timeMs >= firstDayMs; timeMs -= DAY_MS) sections.push(dayOf(timeMs))
+  return sections
+}
+
+function createFilter({ until, namespace, kind, name }: TimelineQuery, sinceMs: number) {
+  const untilMs = until === undefined ? Number.POSITIVE_INFINITY : Date.parse(until)
+  return (entry: TimelineEntry): boolean => {
+    const { object, start, end } = entry
+    if (Date.parse(start) > untilMs || (end !== undefined && Date.parse(end) < sinceMs)) return false
+    if (isInterruption(entry)) return true
+    if (kind !== undefined && kind.toLowerCase() !== object.kind.toLowerCase()) return false
+    return (namespace === undefined || namespace === object.namespace) && (name === undefined || name === object.name)
+  }
+}
+
+/** Each server reports an interruption with its own times. */
+function mergeInterruptions(sorted: readonly TimelineEntry[]): TimelineEntry[] {
+  const merged: TimelineEntry[] = []
+  for (const entry of sorted) {
+    const overlaps = ({ reason, object, end = '' }: TimelineEntry): boolean =>
+      reason === entry.reason && object.namespace === entry.object.namespace && end >= entry.start
+    const index = isInterruption(entry) ? merged.findLastIndex(overlaps) : -1
+    const earlier = merged[index]
+    if (earlier === undefined) merged.push(entry)
+    else merged[index] = { ...earlier, end: [earlier.end, entry.end].sort().at(-1) }
+  }
+  return merged
+}
