@@ -11,7 +11,7 @@ import { navigate } from '../router.ts'
 import { type EntryMark, markOf } from './entries.ts'
 import { MINUTE_MS, periodBetween } from './period.ts'
 import { hrefOfPeriod, PeriodPicker } from './period-picker.tsx'
-import { type HistoryProps, useTimeline, useUsage } from './reports.ts'
+import { type HistoryProps, type HistoryQuery, useTimeline, useUsage } from './reports.ts'
 import { type Figure, figuresOf, legendText, stepTimes } from './usage-figures.ts'
 
 const HEIGHT_PX = 112
@@ -20,11 +20,15 @@ const MAX_NAMED = 3
 const CURSOR_REACH = 0.015
 const MIN_ZOOM_MS = 5 * MINUTE_MS
 
+interface UsageChartsProps extends HistoryProps {
+  /** Selects the timeline entries to mark. Defaults to `query`. */
+  readonly marksQuery?: HistoryQuery
+}
+
 /** Includes the page's `PeriodPicker`. */
-export function UsageCharts({ query, period }: HistoryProps) {
+export function UsageCharts({ query, period, marksQuery = query }: UsageChartsProps) {
   const { value: report, failure } = useUsage(query, period)
-  // The errors of an Ingress are usually explained by the workloads behind it.
-  const timeline = useTimeline(query.kind === 'Ingress' ? { namespace: query.namespace } : query, period)
+  const timeline = useTimeline(marksQuery, period)
   const unanswered = (report?.unanswered ?? []).map(({ machine, since }) =>
     since ? `${machine} since ${formatShortTime(Date.parse(since))}` : machine,
   )
