@@ -6,10 +6,14 @@ export interface Owner {
   readonly name: string
 }
 
-/** A CronJob appends the scheduled time to the name of its Job, in minutes since the epoch. */
+/** The annotation that names the CronJob of a Job's pod. */
+export const CRON_JOB_NAME = 'flotilla.dev/cronjob-name'
+
+/** Pods from 0.4.0 lack that annotation, but the name of a scheduled Job ends in its minute since the epoch. */
 const SCHEDULED_MINUTE = /-(\d{8})$/
 /** Distinguishes that suffix from other numbers, such as the date in `migrate-20270101`. */
 const MAX_SCHEDULE_DISTANCE_MS = 366 * 86_400_000
+const MAX_NAME_LENGTH = 253
 
 /** The pod itself, then its controller, then that controller's Deployment or CronJob. */
 export function ownerChain({ metadata }: Pick<ApiObject, 'metadata'>): Owner[] {
@@ -21,6 +25,8 @@ export function ownerChain({ metadata }: Pick<ApiObject, 'metadata'>): Owner[] {
   const hashSuffix = `-${metadata.labels?.['pod-template-hash']}`
   if (kind === 'ReplicaSet' && name.endsWith(hashSuffix))
     return [...chain, { kind: 'Deployment', name: name.slice(0, -hashSuffix.length) }]
+  const cronJob = metadata.annotations?.[CRON_JOB_NAME]
+  if (kind === 'Job' && cronJob) return [...chain, { kind: 'CronJob', name: cronJob.slice(0, MAX_NAME_LENGTH) }]
   const scheduledMs = Number(SCHEDULED_MINUTE.exec(name)?.[1]) * 60_000
   const distanceMs = Math.abs(Date.parse(metadata.creationTimestamp ?? '') - scheduledMs)
   if (kind === 'Job' && distanceMs < MAX_SCHEDULE_DISTANCE_MS)

@@ -101,10 +101,15 @@ async function whilePodsExist(
 
 /** Docker deletes a container's log with the container, so every removal archives it first. */
 function withLogArchive(engine: Engine, rounds: RoundState, { logArchive }: ReconcilerOptions): Engine {
+  // A removal that Docker keeps failing must not copy the log with every attempt.
+  const copies = new Map<string, Promise<void>>()
   const remove = async (id: string): Promise<void> => {
     const runs = [...rounds.observed.values()].flatMap(({ containers }) => [...containers.values()].flat())
-    const container = runs.find((run) => run.id === id)
-    if (container) await logArchive?.keep(container)
+    const byId = new Map(runs.map((run) => [run.id, run]))
+    for (const copied of copies.keys()) if (!byId.has(copied)) copies.delete(copied)
+    const container = byId.get(id)
+    if (container && logArchive && !copies.has(id)) copies.set(id, logArchive.keep(container))
+    await copies.get(id)
     await engine.remove(id)
   }
   return { ...engine, remove }

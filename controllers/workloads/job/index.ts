@@ -13,6 +13,7 @@ import { createController, DONE, type Reconcile } from '../../../lib/controller/
 import type { EventDetails } from '../../../lib/controller/events.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
+import { CRON_JOB_NAME } from '../../../lib/workloads/owner-chain.ts'
 import {
   type Context,
   createWorkloadController,
@@ -119,6 +120,8 @@ const VARIABLE = 'JOB_COMPLETION_INDEX'
 function newPod(job: Readonly<Job>, index: number | undefined): Draft<typeof Pod> {
   const draft = podFromTemplate(job, job.spec.template as PodTemplate)
   const metadata = { ...draft.metadata, finalizers: [...(draft.metadata.finalizers ?? []), TRACKING_FINALIZER] }
+  const cronJob = job.metadata.ownerReferences?.find(({ kind }) => kind === 'CronJob')
+  if (cronJob) metadata.annotations = { ...metadata.annotations, [CRON_JOB_NAME]: cronJob.name }
   if (index === undefined) return { ...draft, metadata }
   const own = { [INDEX]: String(index) }
   const name = job.metadata.name
