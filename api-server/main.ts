@@ -54,6 +54,7 @@ import { type Cleanup, type NewFleetOptions, type RunningRegistry, startRegistry
 import { type EncryptedStore, withEncryption } from './store/encryption/sealed.ts'
 import { type OpenOptions, openStore } from './store/open.ts'
 import { Timeline } from './timeline/index.ts'
+import { startSources } from './timeline/sources/index.ts'
 import { startUsageHistory } from './usage/index.ts'
 import { startUserRevocation } from './users/revocation.ts'
 
@@ -87,7 +88,7 @@ export interface ApiServerOptions extends LegacyApiOptions, NewFleetOptions {
   readonly pki?: Pki
   /** Lifetime of issued certificates, for tests. Defaults to one year. */
   readonly certificateDays?: number
-  /** `false` keeps problems out of the timeline, for tests. */
+  /** `false` keeps problems and changes out of the timeline, for tests. */
   readonly recordsProblems?: boolean
   /** Client timeouts, for tests. */
   readonly limits?: Partial<Limits>
@@ -159,6 +160,7 @@ async function startComponents(
     certificates: trackUserCertificates(running.registry, pki, log, cleanups),
   }
   const timeline = new Timeline({ ...running, diagnosis: services.diagnosis, log })
+  if (options.recordsProblems !== false) cleanups.push(startSources({ ...services, ...running, sink: timeline, log }))
   const { limits, advertise, advertiseHost, tlsSan = [], allowedHosts = [] } = options
   const names = [advertise, advertiseHost, ...tlsSan].filter((name) => name !== undefined)
   const legacy = { ...options, allowedHosts: [...allowedHosts, ...names] }

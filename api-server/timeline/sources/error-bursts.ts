@@ -1,12 +1,13 @@
 /** Finds bursts of 5xx responses in the usage history of the Ingresses. */
 import type { ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { formatTime } from '../../../lib/time/format.ts'
-import type { SubjectUsage, UsageQuery, UsageReport } from '../../../lib/usage/api.ts'
+import type { SubjectUsage } from '../../../lib/usage/api.ts'
 import { HOUR_MS, MINUTE_MS } from '../../../lib/usage/points.ts'
+import type { UsageHistory } from '../../usage/history.ts'
 import type { NewEntry } from '../source.ts'
 
 export interface BurstDeps {
-  readonly queryUsage: (query: UsageQuery) => Promise<UsageReport>
+  readonly usage: Pick<UsageHistory, 'query'>
   readonly findNamespaceUid: (name: string | undefined) => string | undefined
 }
 
@@ -62,7 +63,7 @@ export class BurstFinder {
   /** Advances `open` from `#settledMs` to `untilMs`, and adds the bursts to `found`. */
   async #scan(untilMs: number, open: Map<string, Burst>, found: Map<string, Burst>): Promise<void> {
     const period = { since: formatTime(new Date(this.#settledMs)), until: formatTime(new Date(untilMs)) }
-    const { start, subjects } = await this.#deps.queryUsage({ kind: 'Ingress', ...period })
+    const { start, subjects } = await this.#deps.usage.query({ kind: 'Ingress', ...period })
     for (const minute of subjects.flatMap((usage) => this.#listFailingMinutes(usage, Date.parse(start)))) {
       const key = `${minute.namespaceUid} ${minute.object.name}`
       const burst = extend(open.get(key), minute)

@@ -9,6 +9,7 @@ import { formatTime } from '../../../lib/time/format.ts'
 import { MINUTE_MS } from '../../../lib/usage/points.ts'
 import type { Change } from '../../registry/changes.ts'
 import { objectOf, parseShared } from '../../registry/entry.ts'
+import { startInBackground } from '../../registry/reconciler.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
 import type { UserEventRecorder } from '../../user-events/index.ts'
@@ -21,7 +22,7 @@ import { dnsWithdrawals, evictedPods, evictedUnits, newLeaders, newPrimaries } f
 import { machineChanges } from './machines.ts'
 import { RecentEntries } from './recent-entries.ts'
 
-interface SourceDeps extends Pick<BurstDeps, 'queryUsage'> {
+interface SourceDeps extends Pick<BurstDeps, 'usage'> {
   readonly registry: Registry
   readonly userEvents: Pick<UserEventRecorder, 'onUnitRestart'>
   readonly sink: TimelineSink
@@ -43,7 +44,12 @@ const FLUSH_INTERVAL_MS = 5_000
 /** By this time within a minute, the server has collected the previous minute's usage. */
 const POLL_OFFSET_MS = 10_000
 
-export async function runSources(deps: SourceDeps, signal: AbortSignal): Promise<void> {
+/** Call it before the server listens, or its own host's reboot may be missed. Returns a function that stops it. */
+export function startSources(deps: SourceDeps): () => Promise<void> {
+  return startInBackground((signal) => runSources(deps, signal))
+}
+
+async function runSources(deps: SourceDeps, signal: AbortSignal): Promise<void> {
   const recent = new RecentEntries(deps.sink)
   const watches = watchChanges(deps, recent)
   deps.userEvents.onUnitRestart((author, unit) => recordUnitRestart(deps, author, unit))
@@ -93,8 +99,8 @@ function recordUnitRestart({ registry, sink }: SourceDeps, { user }: Author, uni
   sink.add(toEntry(randomUUID(), { type: 'Deployment', object: toRef(workload), reason: 'Restarted', summary, user }))
 }
 
-async function pollErrorBursts({ registry, queryUsage, sink, log }: SourceDeps, signal: AbortSignal): Promise<void> {
-  const finder = new BurstFinder({ queryUsage, findNamespaceUid: (name) => findNamespaceUid(registry, name) })
+async function pollErrorBursts({ registry, usage, sink, log }: SourceDeps, signal: AbortSignal): Promise<void> {
+  const finder = new BurstFinder({ usage, findNamespaceUid: (name) => findNamespaceUid(registry, name) })
   while (await sleep(systemClock, MINUTE_MS - ((Date.now() - POLL_OFFSET_MS) % MINUTE_MS), signal)) {
     if (!sink.isRecording() || registry.feed.cache(Ingress).entries.size === 0) continue
     try {

@@ -1,7 +1,9 @@
 /** `flotilla status --since`: the problems of a period, between the deployments, reboots and failovers. */
+import { PODS } from '../../../lib/client/resources.ts'
 import type { ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { TIMELINE_PATH, type TimelineReport } from '../../../lib/timeline/api.ts'
 import { requireFeature } from '../client/fleet-info.ts'
+import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import { resolveKindWord } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type PeriodFlags, parsePeriod } from '../journal/since.ts'
@@ -15,8 +17,9 @@ interface TimelineOptions extends PeriodFlags {
   readonly check?: boolean
 }
 
+const OWNED_KINDS = ['Pod', 'ReplicaSet', 'Job']
 const DEFAULT_LIMIT = 200
-const MAX_LIMIT = 10_000
+const MAX_LIMIT = 5_000
 
 /** With `check`, returns 1 if the period had a problem. */
 export async function showTimeline(
@@ -44,6 +47,12 @@ export async function showTimeline(
   }
   const { value } = await api.request('GET', TIMELINE_PATH, { query, signal })
   const report = value as TimelineReport
+  if (report.entries.every(({ type }) => type === 'Gap')) {
+    // The server omits what the user may not read, which must not look like a quiet period.
+    const scope = { namespace: namespace ?? api.namespace }
+    if (!object) await requirePermissions(session, [permissionFor('list', PODS, scope)])
+    else if (OWNED_KINDS.includes(object.kind)) out.warn(`a ${object.kind} with an owner is listed under that owner`)
+  }
   if (output === 'json') await out.json(report)
   else await out.line(formatTimeline(report, { sinceMs, nowMs }, out.paint).join('\n'))
   return Number(check === true && report.entries.some(({ type }) => type === 'Problem'))
@@ -60,6 +69,7 @@ async function resolveObject(
   if (others.length > 0) throw new Error('--since takes at most one object; use --namespace for an application')
   const target = await resolveTarget(session, word)
   if (!('type' in target)) return target
+  await requirePermissions(session, [permissionFor('get', target.type, target)])
   const kind = target.type.kind === 'Node' ? 'Machine' : target.type.kind
   return { kind, namespace: target.namespace, name: target.name }
 }

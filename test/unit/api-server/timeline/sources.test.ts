@@ -14,12 +14,14 @@ async function findBursts(errorsAt: (minute: number) => number): Promise<string[
   const createFinder = (): BurstFinder =>
     new BurstFinder({
       findNamespaceUid: () => 'uid',
-      queryUsage: async ({ since, until = '' }) => {
-        const first = (Date.parse(since) - START_MS) / MINUTE_MS
-        const length = (Date.parse(until) - Date.parse(since)) / MINUTE_MS
-        const errors = Array.from({ length }, (_, index) => errorsAt(first + index))
-        const series = { errors, requests: errors.map(() => 200) }
-        return { start: since, stepSeconds: 60, subjects: [{ object, series }], unanswered: [] }
+      usage: {
+        query: async ({ since, until = '' }) => {
+          const first = (Date.parse(since) - START_MS) / MINUTE_MS
+          const length = (Date.parse(until) - Date.parse(since)) / MINUTE_MS
+          const errors = Array.from({ length }, (_, index) => errorsAt(first + index))
+          const series = { errors, requests: errors.map(() => 200) }
+          return { start: since, stepSeconds: 60, subjects: [{ object, series }], unanswered: [] }
+        },
       },
     })
   const [first, second] = [createFinder(), createFinder()]
