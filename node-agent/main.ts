@@ -12,7 +12,7 @@ import { monotonicUs } from '../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../lib/time/timeouts.ts'
 import { backupsRunnable } from './backups/index.ts'
 import { openCompatUnits } from './compat-units/index.ts'
-import { createDataCopies } from './data-copies/index.ts'
+import { createDataCopies, type DataCopies } from './data-copies/index.ts'
 import { legacyListeners } from './etcd-v2-forward/listeners.ts'
 import { type LoadedImages, openLoadedImages } from './images/index.ts'
 import { createImageSessions } from './images/sessions.ts'
@@ -40,7 +40,7 @@ import { createLogLinks } from './monitoring/log-links.ts'
 import { createMachineNetwork, type MachineNetwork, type NetworkState } from './network/index.ts'
 import { createPolicies } from './network-policy/index.ts'
 import type { AgentOptions } from './options.ts'
-import { openPodIdentities } from './pods/identities.ts'
+import { openPodIdentities, type PodIdentities } from './pods/identities.ts'
 import { type PodsOptions, podsRunnable } from './pods/index.ts'
 import { hasContainer } from './pods/observed-pod.ts'
 import { openPressureMonitor } from './pods/pressure/monitor.ts'
@@ -51,7 +51,8 @@ import { serveAgent } from './server/server.ts'
 import { type MachineServices, servicesRunnable } from './services/index.ts'
 import { openStateCopies } from './state-copies/index.ts'
 import { type ManifestState, openStaticObjects, type StaticObjects } from './static/index.ts'
-import { createMachineStats } from './stats/index.ts'
+import { createMachineStats, type MachineStats } from './stats/index.ts'
+import { UsageRecorder } from './stats/recorder.ts'
 import { createExclusive } from './units/exclusive.ts'
 import { type UnitsOptions, unitsRunnable } from './units/index.ts'
 import { type MachineUpdates, machineUpdates } from './update/index.ts'
@@ -72,17 +73,17 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const manager = initialSubsystemState()
   const events = createRecorder({ client, component: 'flotilla-agent', podSource: 'kubelet', host: name, log })
   const identities = await openPodIdentities(options)
-  const load = createMachineStats({ machineName: name, driver, pods: () => manager.pods, dataDir })
-  const traffic = new Traffic(dataDir)
   const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
   const uploads = createUploads()
   const loadedImages = openLoadedImages({ ...options, machineName: name, events })
   const copies = createDataCopies({ ...options, machineName: name })
   const { informer: records, checkRollback } = copies
+  const { usage, load, traffic } = createMeters(options, manager, identities, copies)
   const stateCopies = await openStateCopies({ ...options, machineName: name, records, checkRollback })
   const serving = {
     driver,
     load,
+    usage,
     traffic,
     pods: () => manager.pods,
     searchLogs: createLogSearch({ machineName: name, archive: logArchive, identities, runtime: () => manager }),
@@ -115,7 +116,8 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const policies = createPolicies({ ...options, machineName: name, network, events })
   const transfers = createVolumeReceiver({ ...options, machineName: name, uploads, stateCopies, loadedImages })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
-  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, copies, identities, logArchive })
+  const podHistory = { identities, logArchive, onVolumeSize: usage.sizes.setVolume }
+  const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, ...podHistory, copies })
   const lease = { client, machineName: name, leaseDurationMs, log }
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
@@ -136,7 +138,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     beat,
     crashDetector({ dataDir, log, onState: reportTo(manager, 'crashesMs', register) }),
     register,
-    ...(endpoint ? [load.recorder] : []),
+    ...(endpoint ? [usage, load.recorder] : []),
     ...work,
     createLostMachinesRunnable(options, network, services, manager),
     ...stores,
@@ -149,6 +151,19 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     stopping.abort()
     await endpoint?.closed
   }
+}
+
+function createMeters(
+  { client, name: machineName, driver, dataDir, serve, log }: AgentOptions,
+  subsystems: SubsystemState,
+  identities: PodIdentities,
+  copies: DataCopies,
+): { readonly usage: UsageRecorder; readonly load: MachineStats; readonly traffic: Traffic } {
+  const listCopies = copies.informer.list
+  const usage = new UsageRecorder({ client, machineName, dataDir, identities, subsystems, listCopies, log })
+  const load = createMachineStats({ machineName, driver, pods: () => subsystems.pods, dataDir, usage })
+  // Without an endpoint, no server can collect the history, and the recorder does not run.
+  return { usage, load, traffic: new Traffic(dataDir, serve && usage.requests) }
 }
 
 async function createUnitsRunnable(

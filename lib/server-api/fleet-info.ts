@@ -31,6 +31,8 @@ export const SERVER_FEATURES = [
   'AccessRevocation',
   // Every user with the role cluster-admin may take a backup.
   'NamedAdministrators',
+  // `/flotilla.dev/usage`.
+  'UsageHistory',
   // The kind DNSName.
   'DNSNames',
   // `/flotilla.dev/timeline`.

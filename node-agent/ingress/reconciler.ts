@@ -75,10 +75,17 @@ export async function serveIngresses(
     if (!isDeepStrictEqual(next, state)) options.onState(next)
     state = next
   }
+  const applyRoutes = async (current: IngressPlan, machine: Readonly<Machine>): Promise<number | undefined> => {
+    // The first reload would discard the requests that the proxy has buffered while the agent was down.
+    if (!proxy.isRunning) await accessLog.sync()
+    return routes.apply(current, classes.get(CLASS_NAME), machine).finally(accessLog.sync)
+  }
   let isLastSync = false
   const sync = async (): Promise<Result> => {
     if (plan === undefined) {
       plan = planIngresses(ingresses.list(), classes.list())
+      const served = [...plan.verdicts.values()].filter(isHandledByBuiltInController)
+      traffic.history?.track(served.map(({ ingress }) => ingress))
       traffic
         .retain([...plan.verdicts.values()])
         .catch((error: unknown) => warnOnce('failed to delete an access log', error))
@@ -96,7 +103,7 @@ export async function serveIngresses(
     if (machine === undefined) return DONE // its labels are unknown until it has registered
     if (!hasSystemd && !network.localRange())
       throw new ProxyUnavailable('NoNetwork', 'the agent needs to run as root, with systemd or a pod network')
-    const requeueAfterMs = await routes.apply(plan, classes.get(CLASS_NAME), machine).finally(accessLog.sync)
+    const requeueAfterMs = await applyRoutes(plan, machine)
     const hasTls = handled.some(({ tls }) => tls.length > 0)
     const serving = checkFirewall(machine, hasTls)
     if (proxy.isRunning && serving) publish(serving)

@@ -5,8 +5,10 @@ import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import type { LogLine } from '../../lib/agent-api/journal-entry.ts'
 import { limiter } from '../../lib/async/limiter.ts'
+import type { Ingress } from '../../lib/ingress/class.ts'
 import type { IngressVerdict } from '../../lib/ingress/plan.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { LATENCY_BOUNDS_S } from '../../lib/usage/points.ts'
 import { type Family, family, type Labels, type Sample } from '../monitoring/exposition.ts'
 import type { JournalOptions } from '../units/driver.ts'
 
@@ -21,12 +23,19 @@ export interface LoggedRequest {
   readonly message: string
 }
 
+/** Counts requests for the usage history. */
+export interface RequestCounter {
+  /** Sets the Ingresses that the proxy serves. */
+  track(ingresses: readonly Ingress[]): void
+  count(request: LoggedRequest): void
+}
+
 interface Entry {
   readonly labels: Labels
   /** Names the log's files. Undefined if the requests are only counted. */
   uid?: string | undefined
   readonly byStatus: Map<number, number>
-  /** One count for each of BUCKETS_S. */
+  /** One count for each of LATENCY_BOUNDS_S. */
   readonly buckets: number[]
   sumMs: number
   /** Of the last stored line. Timestamps increase strictly, and serve as cursors. */
@@ -35,19 +44,19 @@ interface Entry {
 
 /** A log has a current and a previous file. */
 export const MAX_FILE_BYTES = 2 * 1_024 * 1_024
-const BUCKETS_S = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, Number.POSITIVE_INFINITY]
 const FOLLOW_INTERVAL_MS = 250
-const WEBSOCKET = 101
+export const WEBSOCKET = 101
 
 const newEntry = (namespace: string, ingress: string): Entry => ({
   labels: { namespace, ingress },
   byStatus: new Map(),
-  buckets: BUCKETS_S.map(() => 0),
+  buckets: LATENCY_BOUNDS_S.map(() => 0),
   sumMs: 0,
 })
 const readFrom = (path: string, start = 0) => buffer(createReadStream(path, { start })).catch(() => Buffer.alloc(0))
 
 export class Traffic {
+  readonly history: RequestCounter | undefined
   readonly #directory: string
   readonly #startedUs = Date.now() * 1_000
   readonly #inOrder = limiter(1)
@@ -55,7 +64,8 @@ export class Traffic {
   #entries = new Map<string, Entry>()
   #rotations = new Map<string, number>()
 
-  constructor(dataDir: string) {
+  constructor(dataDir: string, history?: RequestCounter) {
+    this.history = history
     this.#directory = join(dataDir, 'ingress-logs')
   }
 
@@ -83,6 +93,7 @@ export class Traffic {
     for (const request of requests) {
       const entry = this.#entries.get(request.ingress) ?? this.#unmatched
       if (request.timestampUs >= this.#startedUs) count(entry, request)
+      this.history?.count(request)
       if (!batches.get(entry)?.push(request)) batches.set(entry, [request])
     }
     for (const [entry, batch] of batches) await this.#inOrder(() => this.#append(entry, batch))
@@ -148,7 +159,7 @@ export class Traffic {
       ],
     )
     const durations = entries.flatMap(({ labels, buckets, sumMs }): Sample[] => [
-      ...BUCKETS_S.map(
+      ...LATENCY_BOUNDS_S.map(
         (le, at): Sample => [{ ...labels, le: String(le).replace('Infinity', '+Inf') }, buckets[at], '_bucket'],
       ),
       [labels, sumMs / 1_000, '_sum'],
@@ -166,7 +177,7 @@ function count(entry: Entry, { status, durationMs }: LoggedRequest): void {
   entry.byStatus.set(status, (entry.byStatus.get(status) ?? 0) + 1)
   if (status === WEBSOCKET) return
   entry.sumMs += durationMs
-  for (let at = BUCKETS_S.length - 1; durationMs / 1_000 <= (BUCKETS_S[at] ?? -1); at--)
+  for (let at = LATENCY_BOUNDS_S.length - 1; durationMs / 1_000 <= (LATENCY_BOUNDS_S[at] ?? -1); at--)
     entry.buckets[at] = (entry.buckets[at] ?? 0) + 1
 }
 

@@ -10,12 +10,12 @@ import type { ApiObject } from '../../crds/kind/kind.ts'
 import { Pod } from '../../crds/kubernetes/index.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
-import { versionOf } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { createLoop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
 import { ownerChain } from '../../lib/workloads/owner-chain.ts'
 import { isStaticUid, uidOf } from '../bound-objects.ts'
+import { isInNamespace } from '../namespace-uids.ts'
 import { openObjectCache } from '../object-cache.ts'
 import { createWarnOnce } from '../warn-once.ts'
 
@@ -69,7 +69,8 @@ export async function openPodIdentities({ client, dataDir, log }: Options): Prom
         if (!namespaces.has(namespace))
           namespaces.set(namespace, await client.get(Namespace, namespace, { signal }).catch(ignoreApiError(404)))
         const current = namespaces.get(namespace)
-        if (current && (await isInNamespace(client, pod, current, signal))) namespaceUid = current.metadata.uid
+        if (current && (isStaticUid(uidOf(pod)) || (await isInNamespace({ client, signal }, Pod, pod, current))))
+          namespaceUid = current.metadata.uid
       }
       if (namespaceUid) known.set(uidOf(pod), { namespace, namespaceUid, owners: ownerChain(pod), labels })
     }
@@ -108,21 +109,4 @@ export async function openPodIdentities({ client, dataDir, log }: Options): Prom
       loop.wake()
     },
   }
-}
-
-/**
- * Whether `namespace`, which was read after `pod`, is the pod's own and not a successor with the same name. A namespace
- * outlives its pods, so it is if both existed at the same time.
- */
-async function isInNamespace(
-  client: ApiClient,
-  pod: Readonly<Pod>,
-  namespace: Readonly<Namespace>,
-  signal: AbortSignal,
-): Promise<boolean> {
-  if (isStaticUid(uidOf(pod)) || versionOf(namespace) < versionOf(pod)) return true
-  const current = await client
-    .get(Pod, pod.metadata.name, { namespace: namespace.metadata.name, signal })
-    .catch(ignoreApiError(404))
-  return current?.metadata.uid === pod.metadata.uid
 }

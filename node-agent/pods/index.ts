@@ -27,6 +27,7 @@ export interface PodsOptions extends Omit<ReconcilerOptions, 'pods' | 'claimed' 
   /** Reports changes of the transfers that create volume directories on this machine. */
   readonly transfers?: Source
   readonly copies?: DataCopies
+  readonly onVolumeSize?: (volumeName: string, bytes: number) => void
   /** The capacity and the units against which a resize is checked. */
   readonly room: () => MachineRoom
   /** How long to wait for the API server before starting from the checkpoints. Default 5,000. */

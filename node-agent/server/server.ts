@@ -17,6 +17,7 @@ import { LOG_SEARCH_PATH } from '../../lib/agent-api/log-search.ts'
 import { MOVE_SOURCE_PATH } from '../../lib/agent-api/move-source.ts'
 import { type LoadSeries, STATS_HISTORY } from '../../lib/agent-api/stats-history.ts'
 import { MONITORING_PATHS, STATS_SUMMARY } from '../../lib/agent-api/stats-summary.ts'
+import { STATS_USAGE } from '../../lib/agent-api/stats-usage.ts'
 import { TUNNEL_PATH } from '../../lib/agent-api/tunnel.ts'
 import { splitUrl, withoutQuery } from '../../lib/http/query.ts'
 import { closeOnCertificateExpiry, isPeerCertificateExpired, listenError } from '../../lib/http/serve.ts'
@@ -29,6 +30,7 @@ import { EXPOSITION_TYPE } from '../monitoring/exposition.ts'
 import { renderMetrics } from '../monitoring/index.ts'
 import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { MachineStats } from '../stats/index.ts'
+import type { UsageRecorder } from '../stats/recorder.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { serveMoveSource } from '../volume-transfers/copy/source.ts'
 import { type ActionEvent, type ActionSubject, checkInstalled, handleAction, parseAction } from './action.ts'
@@ -58,6 +60,7 @@ export interface ServeSettings {
 interface ServeOptions extends ServeSettings {
   readonly driver: UnitDriver
   readonly load: MachineStats
+  readonly usage?: Pick<UsageRecorder, 'export'>
   readonly traffic?: Traffic
   readonly searchLogs?: LogSearchHandler
   /** The pods as of the last Docker query. Default: none. */
@@ -170,6 +173,7 @@ async function route(
   {
     driver,
     load,
+    usage,
     traffic,
     pods,
     searchLogs,
@@ -188,6 +192,8 @@ async function route(
   if (metrics !== undefined) return void response.writeHead(200, { 'content-type': EXPOSITION_TYPE }).end(metrics)
   if (url.pathname === '/healthz') return void response.end('ok')
   if (url.pathname === STATS_SUMMARY) return sendJson(response, await load.summary())
+  if (url.pathname === STATS_USAGE && usage)
+    return sendJson(response, await usage.export(Number(url.searchParams.get('hour'))))
   if (url.pathname === STATS_HISTORY) return sendJson(response, historyFor(load, url.searchParams))
   if (url.pathname === LOG_SEARCH_PATH && searchLogs) return searchLogs(url.searchParams, response, signal)
   const log = containers.logHandler(url) ?? (traffic && ingressLogHandler(traffic, url))

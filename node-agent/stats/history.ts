@@ -7,17 +7,33 @@ import type { UsageSample } from './sample.ts'
 import type { Usage } from './usage.ts'
 
 export const STEP_MS = 10_000
-const POINTS = 90
+export const STEPS_PER_MINUTE = 6
+export const POINTS = 90
 /** Further subjects are not tracked until others expire. */
 const MAX_SUBJECTS = 1_000
 
 const GROUP = ['cpu', 'memory'] as const
 const MACHINE = [...GROUP, 'diskUsed', 'diskRead', 'diskWritten', 'networkReceived', 'networkSent'] as const
 type Field = (typeof MACHINE)[number]
-type Point = Readonly<Partial<Record<Field, number | undefined>>>
+export type Point = Readonly<Partial<Record<Field | 'diskCapacity', number | undefined>>>
 
 /** `''` for the machine, `unit/NAME` or `pod/UID`. */
 export type Subject = '' | `unit/${string}` | `pod/${string}`
+
+export interface StepPoints {
+  /** The end of the measured period, in steps since the epoch. */
+  readonly step: number
+  readonly points: readonly (readonly [Subject, Point])[]
+}
+
+export function stepAt(timeMs: number): number {
+  return Math.round(timeMs / STEP_MS)
+}
+
+/** The minute since the epoch in which a step was measured. */
+export function minuteOfStep(step: number): number {
+  return Math.floor((step - 1) / STEPS_PER_MINUTE)
+}
 
 interface SeriesBuffer {
   readonly fields: readonly Field[]
@@ -33,15 +49,20 @@ export class LoadHistory {
   #first = 0
   #last = 0
 
-  /** Records the usage between two samples. */
-  record(before: UsageSample, now: UsageSample): void {
-    const step = Math.round(Date.parse(now.time) / STEP_MS)
+  /** Records and returns the usage between two samples. */
+  record(before: UsageSample, now: UsageSample): StepPoints {
+    const measured = { step: stepAt(Date.parse(now.time)), points: [...pointsOf(before, now)] }
+    this.add(measured)
+    return measured
+  }
+
+  add({ step, points }: StepPoints): void {
     // The clock was set back, so the existing points are out of order.
     if (step <= this.#last) this.#tracks.clear()
     if (this.#tracks.size === 0) this.#first = step
     for (const track of this.#tracks.values()) clear(track, Math.max(this.#last + 1, step - POINTS + 1), step)
     this.#last = step
-    for (const [subject, point] of pointsOf(before, now)) this.#put(subject, point)
+    for (const [subject, point] of points) this.#put(subject, point)
     for (const [subject, { seenAt }] of this.#tracks) if (seenAt <= step - POINTS) this.#tracks.delete(subject)
   }
 
@@ -56,6 +77,17 @@ export class LoadHistory {
     track.seenAt = this.#last
     for (const [at, field] of track.fields.entries())
       track.values[at * POINTS + (this.#last % POINTS)] = point[field] ?? Number.NaN
+  }
+
+  /** The steps of the newest minute, which may be incomplete. */
+  lastMinute(): StepPoints[] {
+    const first = Math.max(this.#first, minuteOfStep(this.#last) * STEPS_PER_MINUTE + 1)
+    const steps: StepPoints[] = []
+    for (let step = first; step <= this.#last; step++) {
+      const tracks = [...this.#tracks].filter(([, { seenAt }]) => seenAt >= step)
+      steps.push({ step, points: tracks.map(([subject, track]) => [subject, pointAt(track, step)]) })
+    }
+    return steps
   }
 
   /** The points after `sinceMs`. All subjects share the same timestamps. */
@@ -74,6 +106,11 @@ export class LoadHistory {
       series: Object.fromEntries(fields.map((field, at) => [field, pointsOf(field, at)])),
     }
   }
+}
+
+function pointAt({ fields, values }: SeriesBuffer, step: number): Point {
+  const valueAt = (at: number): number => values[at * POINTS + (step % POINTS)] ?? Number.NaN
+  return Object.fromEntries(fields.map((field, at) => [field, roundValue(field, valueAt(at)) ?? undefined]))
 }
 
 function clear({ fields, values }: SeriesBuffer, from: number, to: number): void {
@@ -101,6 +138,7 @@ function* pointsOf(before: UsageSample, now: UsageSample): Generator<readonly [S
     {
       ...groupPoint(now.machine, before.machine),
       diskUsed: now.disk?.usedBytes,
+      diskCapacity: now.disk?.capacityBytes,
       diskRead: rate(before.disks.readBytes, now.disks.readBytes, seconds),
       diskWritten: rate(before.disks.writtenBytes, now.disks.writtenBytes, seconds),
       networkReceived: rate(earlier?.rxBytes, later?.rxBytes, seconds),
@@ -110,8 +148,11 @@ function* pointsOf(before: UsageSample, now: UsageSample): Generator<readonly [S
   for (const [name, usage] of now.units) yield [`unit/${name}`, groupPoint(usage, before.units.get(name))]
   const containers = new Map(before.pods.flatMap((pod) => [...pod.containers]))
   for (const { pod, containers: containerSamples } of now.pods) {
-    const points = [...containerSamples].map(([id, usage]) => groupPoint(usage, containers.get(id)))
-    yield [`pod/${pod.uid}`, { cpu: sum(points, 'cpu'), memory: sum(points, 'memory') }]
+    const points = [...containerSamples].map(([id, usage]) => {
+      const isNew = Date.parse(usage.startedAt) >= Date.parse(before.time)
+      return groupPoint(usage, isNew ? { cpuNs: 0 } : containers.get(id))
+    })
+    yield [`pod/${pod.uid}`, { cpu: sumOf(points, 'cpu'), memory: sumOf(points, 'memory') }]
   }
 }
 
@@ -122,7 +163,7 @@ function rate(before: number | undefined, now: number | undefined, per: number):
 }
 
 /** Undefined if no point has the field. */
-function sum(points: readonly Point[], field: Field): number | undefined {
+export function sumOf(points: readonly Point[], field: keyof Point): number | undefined {
   const known = points.flatMap((point) => point[field] ?? [])
   return known.length === 0 ? undefined : known.reduce((total, value) => total + value, 0)
 }

@@ -12,6 +12,7 @@ import type { ObservedPod } from '../pods/observed-pod.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { openCgroups } from './cgroups.ts'
 import { LoadHistory, STEP_MS, type Subject } from './history.ts'
+import type { UsageRecorder } from './recorder.ts'
 import { takeSample, type UsageSample } from './sample.ts'
 import { summarize } from './summarize.ts'
 
@@ -22,6 +23,8 @@ interface StatsOptions {
   readonly pods: () => readonly ObservedPod[]
   /** Disk usage is reported for the filesystem of this directory. */
   readonly dataDir: string
+  /** Without it, the history is kept only in memory. */
+  readonly usage?: Pick<UsageRecorder, 'recent' | 'add'>
 }
 
 export interface MachineStats {
@@ -64,20 +67,22 @@ export function createMachineStats(options: StatsOptions): MachineStats {
       })
       return measuring
     },
-    ...createHistoryRecorder(collectSample),
+    ...createHistoryRecorder(collectSample, options.usage),
   }
 }
 
 function createHistoryRecorder(
   collectSample: (known?: UsageSample) => Promise<UsageSample>,
+  usage: StatsOptions['usage'],
 ): Pick<MachineStats, 'history' | 'recorder'> {
-  const history = new LoadHistory()
+  const history = usage?.recent ?? new LoadHistory()
   let last: UsageSample | undefined
   const start = async (signal: AbortSignal): Promise<void> => {
     last = await collectSample()
     while (await sleep(systemClock, untilNextStepMs(Date.now()), signal)) {
       const now = await collectSample(last)
-      history.record(last, now)
+      const points = history.record(last, now)
+      usage?.add(points)
       last = now
     }
   }

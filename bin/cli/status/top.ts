@@ -16,15 +16,7 @@ import { runLiveView } from '../terminal/live-view.ts'
 import { type Row, tablePrinter } from '../terminal/table.ts'
 import { asUnit, holderOf } from '../units/units.ts'
 import { hasPods, listIntermediateOwners, readMembers } from '../workloads/members.ts'
-
-interface TopOptions {
-  readonly sortBy: string
-  readonly selector?: string
-  readonly namespace?: string
-  readonly allNamespaces?: boolean
-  readonly once?: boolean
-  readonly output?: string
-}
+import { expandAlias, needsHistory, type TopOptions, topHistory, unknownSubject } from './top-history.ts'
 
 /** Fields that the machine does not report are absent. */
 interface UsageRow {
@@ -53,11 +45,12 @@ interface UsageTable {
 }
 
 export async function top(session: Session, words: readonly string[], options: TopOptions): Promise<number> {
-  const subject = parseSubject(words, options, options.namespace ?? session.api.namespace)
   const compare = ORDERS.get(options.sortBy)
   if (compare === undefined) throw new Error(`unknown --sort-by value "${options.sortBy}"; use cpu, memory or name`)
   if (options.output !== undefined && options.output !== 'json')
     throw new Error(`unknown output format "${options.output}"; use json`)
+  if (needsHistory(words, options)) return topHistory(session, words, options)
+  const subject = parseSubject(words, options, options.namespace ?? session.api.namespace)
   const { out, api } = session
   const namespace = options.allNamespaces ? undefined : (options.namespace ?? api.namespace)
   const renderFrame = async (signal: AbortSignal) =>
@@ -145,7 +138,7 @@ function parseSubject(
   options: TopOptions,
   namespace: string,
 ): UsageTable {
-  const type = knownType(withoutNodes(first))
+  const type = knownType(expandAlias(first))
   if (type && rest.length === 0) {
     const subject = hasPods(type) ? workloadTotals(type) : SUBJECTS[type.plural]
     if (subject === undefined) throw unknownSubject(first)
@@ -155,7 +148,7 @@ function parseSubject(
     throw new Error('-l and -A apply to a kind, such as "pods", and cannot be combined with names')
   const words = type ? rest.map((name) => `${first}/${name}`) : [first, ...rest]
   const references = words.map((word) => {
-    const reference = parseReference(withoutNodes(word), namespace)
+    const reference = parseReference(expandAlias(word), namespace)
     if (reference === undefined) throw unknownSubject(word)
     return reference
   })
@@ -164,16 +157,6 @@ function parseSubject(
   if (machines.length === 0) return { ...memberUsage(references, words), isClusterScoped }
   if (machines.length < references.length) throw new Error('machines cannot be combined with other kinds')
   return namedMachines(machines.map(({ name }) => name))
-}
-
-function withoutNodes(word: string): string {
-  return word.replace(/^nodes?(?=\/|$)/, 'machines')
-}
-
-function unknownSubject(word: string): Error {
-  return new Error(
-    `cannot show usage of "${word}"; use machines, units or pods, a workload kind such as deployments, or KIND/NAME`,
-  )
 }
 
 function namedMachines(names: readonly string[]): UsageTable {

@@ -23,7 +23,12 @@ function addTop(program: Command, io: Io): void {
   const command = withKubeconfig(
     program.command('top').description('show CPU and memory usage; in a terminal, refreshes until you press q'),
   )
-    .argument('[what...]', 'machines (default), units, pods, a workload kind, or KIND/[NAMESPACE/]NAME')
+    .argument(
+      '[what...]',
+      'machines (default), units, pods, a workload kind, ingresses, volumes, or KIND/[NAMESPACE/]NAME',
+    )
+    .option('--since <time>', 'summarize a period of the last 7 days, such as 12h or 03:00')
+    .option('--until <time>', 'end of the period, which is an hour long without --since')
     .option('--sort-by <what>', 'sort by cpu, memory or name', 'cpu')
     .option('-l, --selector <labels>', 'label selector, such as app=web')
     .option('-n, --namespace <name>', 'namespace of the pods or workloads')
@@ -39,6 +44,8 @@ function addTop(program: Command, io: Io): void {
     'flotilla top pods -A',
     'flotilla top deployments -A                  the total of each Deployment',
     'flotilla top deployment/shop web@.service    their pods and instances',
+    'flotilla top deployments --since 12h         means, and peaks with their times',
+    'flotilla top ingresses --since 7d            requests, errors and latency',
     'flotilla top units --once | head -5',
   ])
 }

@@ -58,6 +58,7 @@ export interface DirectoriesOptions {
   readonly events: Pick<EventRecorder, 'record'>
   /** Without it, the agent does not report on the volumes' DataCopies. */
   readonly copies?: DataCopies
+  readonly onVolumeSize?: (volumeName: string, bytes: number) => void
   readonly log: Logger
   readonly signal: AbortSignal
 }
@@ -278,6 +279,7 @@ function measure(volumes: Informer<PersistentVolume>, options: DirectoriesOption
     if (volume === undefined || isToBeRemoved(volume)) return DONE
     const begunMs = performance.now()
     const bytes = await directoryBytes(join(rootOf(options), name), signal, MEASURE_TIMEOUT_MS)
+    options.onVolumeSize?.(name, bytes)
     const requeueAfterMs = Math.max(CHECK_MS, (performance.now() - begunMs) / MEASURE_SHARE)
     if (Math.abs(bytes - (usedBytes(volume) ?? -1)) > bytes * MEASURE_SHARE)
       await annotate(volume, { [USED_BYTES]: String(bytes) }, options)

@@ -1,9 +1,14 @@
 /** Recording and expiring usage samples. */
+import { readdirSync, truncateSync } from 'node:fs'
+import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LoadHistory } from '../../../../node-agent/stats/history.ts'
+import { restoreHistory, saveLastMinute } from '../../../../node-agent/stats/history-files.ts'
+import { MinuteTotals } from '../../../../node-agent/stats/minutes.ts'
 import type { UsageSample } from '../../../../node-agent/stats/sample.ts'
 import type { Usage } from '../../../../node-agent/stats/usage.ts'
+import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('load: history')
 
@@ -89,6 +94,36 @@ test('setting the clock back clears the history', () => {
 
 test('the history is empty before the first point', () => {
   assert.equal(new LoadHistory().read('unit/a.service').series, { cpu: [], memory: [] })
+})
+
+test('saved minutes are restored, unless they are expired or damaged', async () => {
+  const directory = tempDir()
+  const history = new LoadHistory()
+  for (let seconds = 10; seconds <= 120; seconds += 10) {
+    history.record(inspect(seconds - 10), inspect(seconds, { 'a.service': usage(0, seconds) }))
+    await saveLastMinute(history, directory)
+  }
+  const restoreAt = async (seconds: number) => {
+    const restored = new LoadHistory()
+    await restoreHistory(restored, directory, START_MS + seconds * 1_000)
+    return restored.read('unit/a.service')
+  }
+  assert.equal(await restoreAt(200), history.read('unit/a.service'))
+  assert.equal((await restoreAt(3_600)).series.memory, [])
+  truncateSync(join(directory, readdirSync(directory)[0] ?? ''), 30)
+  assert.is((await restoreAt(200)).series.memory?.length, 6)
+})
+
+test("a minute has the mean CPU and the peak memory of a workload's pods together", () => {
+  const minutes = new MinuteTotals()
+  for (let step = 7; step <= 12; step++) {
+    const steady = ['pod/a', { cpu: 1, memory: step }] as const
+    const brief = ['pod/b', { cpu: 3, memory: 100 }] as const
+    assert.equal(minutes.takeFinished(), [])
+    minutes.add({ step, points: step === 8 ? [steady, brief] : [steady] }, () => [{ kind: 'Job', name: 'a' }])
+  }
+  const [minute] = minutes.takeFinished()
+  assert.equal([minute?.timeMs, minute?.points[0]?.cpu, minute?.points[0]?.memory], [60_000, 1.5, 108])
 })
 
 test.run()

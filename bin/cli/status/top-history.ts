@@ -1,0 +1,166 @@
+/** `flotilla top --since`: the usage of a period, also of objects that have been deleted. */
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import {
+  CLAIMS,
+  INGRESSES,
+  JOBS,
+  knownType,
+  MACHINES,
+  PODS,
+  REPLICA_SETS,
+  type ResourceType,
+  SERVICES,
+  UNITS,
+} from '../../../lib/client/resources.ts'
+import { formatRef } from '../../../lib/diagnosis/report.ts'
+import { USAGE_PATH, type UsageQuery, type UsageReport } from '../../../lib/usage/api.ts'
+import { HOUR_MS } from '../../../lib/usage/points.ts'
+import { ownerChain } from '../../../lib/workloads/owner-chain.ts'
+import { requireFeature } from '../client/fleet-info.ts'
+import { listObjects } from '../client/objects.ts'
+import { parseReference } from '../client/reference.ts'
+import type { Session } from '../client/session.ts'
+import { type PeriodFlags, parsePeriod } from '../journal/since.ts'
+import { hasPods, readMembers } from '../workloads/members.ts'
+import { formatUsageTable, formatWhen, GAP, summarizeUsage, type UsageSummary } from './usage-summary.ts'
+
+export interface TopOptions extends PeriodFlags {
+  readonly sortBy: string
+  readonly selector?: string
+  readonly namespace?: string
+  readonly allNamespaces?: boolean
+  readonly once?: boolean
+  readonly output?: string
+}
+
+/** Without a kind, it selects all workloads. */
+type Scope = Pick<UsageQuery, 'kind' | 'namespace' | 'name'>
+
+const NON_WORKLOADS: readonly ResourceType[] = [MACHINES, UNITS, INGRESSES, CLAIMS]
+/** The usage of their pods may be filed under another object. */
+const INDIRECT_TYPES: readonly ResourceType[] = [PODS, SERVICES, REPLICA_SETS, JOBS]
+/** Divided among the rows, so that a short table has one-minute steps. */
+const TOTAL_POINTS = 60_000
+
+/** Ingresses and volumes have no live figures. */
+export function needsHistory(words: readonly string[], { since, until }: PeriodFlags): boolean {
+  const kindWords = words.filter((word, index) => index === 0 || word.includes('/'))
+  const types = kindWords.map((word) => knownType(expandAlias(word).split('/')[0] ?? ''))
+  return since !== undefined || until !== undefined || types.includes(INGRESSES) || types.includes(CLAIMS)
+}
+
+export function expandAlias(word: string): string {
+  return word.replace(/^nodes?(?=\/|$)/, MACHINES.plural).replace(/^volumes?(?=\/|$)/, CLAIMS.plural)
+}
+
+export async function topHistory(session: Session, words: readonly string[], options: TopOptions): Promise<number> {
+  const { out } = session
+  const { untilMs, sinceMs = (untilMs ?? Date.now()) - HOUR_MS } = parsePeriod(options, Date.now())
+  const since = new Date(sinceMs).toISOString()
+  const until = untilMs === undefined ? undefined : new Date(untilMs).toISOString()
+  await requireFeature(session, 'UsageHistory')
+  const scopes = new Map((await selectScopes(session, words, options)).map((scope) => [keyOf(scope), scope]))
+  const rows: UsageSummary[] = []
+  for (const scope of scopes.values()) rows.push(...(await readSummaries(session, { ...scope, since, until })))
+  rows.sort((one, other) => weightOf(other, options.sortBy) - weightOf(one, options.sortBy) || byName(one, other))
+  const [first] = rows
+  if (options.output === 'json') await out.json(rows)
+  else if (first === undefined) out.note('No usage was recorded in this period')
+  else {
+    const listedKind = knownType(expandAlias(words[0] ?? MACHINES.plural))?.kind
+    const nameOf = ({ kind, name }: UsageSummary) => (kind === listedKind ? name : `${kind.toLowerCase()}/${name}`)
+    const named = rows.map((row) => ({ ...row, name: nameOf(row) }))
+    await out.write(formatUsageTable(named, out.paint))
+    out.note(`since ${formatWhen(first.start)}, in steps of ${first.stepSeconds / 60} min; ${GAP} means no data`)
+  }
+  return 0
+}
+
+/** Accepts `KIND`, `KIND NAME…` and references. */
+async function selectScopes(session: Session, words: readonly string[], options: TopOptions): Promise<Scope[]> {
+  const [first = MACHINES.plural, ...rest] = words
+  const type = knownType(expandAlias(first))
+  if (type && rest.length === 0) return selectKind(session, type, options)
+  if (options.selector !== undefined || options.allNamespaces)
+    throw new Error('-l and -A apply to a kind, such as "pods", and cannot be combined with names')
+  const references = type ? rest.map((name) => `${first}/${name}`) : words
+  const namespace = options.namespace ?? session.api.namespace
+  return (await Promise.all(references.map((word) => selectObject(session, word, namespace)))).flat()
+}
+
+async function selectKind({ api, out, signal }: Session, type: ResourceType, options: TopOptions): Promise<Scope[]> {
+  if (!hasHistory(type)) throw unknownSubject(type.plural)
+  if (!type.namespaced && (options.namespace || options.allNamespaces))
+    out.warn(`${type.plural} have no namespace; for workloads, use "flotilla top pods"`)
+  const namespace = type.namespaced && !options.allNamespaces ? (options.namespace ?? api.namespace) : undefined
+  if (options.selector === undefined) return [{ kind: type === PODS ? undefined : type.kind, namespace }]
+  const { items } = await listObjects(api, type, { namespace, labelSelector: options.selector, signal })
+  return items.map((object) => scopeOf(type.kind, object))
+}
+
+async function selectObject(session: Session, word: string, defaultNamespace: string): Promise<Scope[]> {
+  const reference = parseReference(expandAlias(word), defaultNamespace)
+  if (reference === undefined || !(hasHistory(reference.type) || reference.type === SERVICES))
+    throw unknownSubject(word)
+  const { type, namespace, name } = reference
+  const members = INDIRECT_TYPES.includes(type) ? await readMembers(session, reference).catch(ignoreApiError(404)) : []
+  return members?.length
+    ? members.map((member) => scopeOf(member.kind, member))
+    : [{ kind: type.kind, namespace, name }]
+}
+
+function hasHistory(type: ResourceType): boolean {
+  return type === PODS || hasPods(type) || NON_WORKLOADS.includes(type)
+}
+
+export function unknownSubject(word: string): Error {
+  return new Error(
+    `cannot show usage of "${word}"; use machines, units or pods, a workload kind such as deployments, ingresses, volumes, or KIND/NAME`,
+  )
+}
+
+function scopeOf(kind: string, object: ApiObject): Scope {
+  const { namespace, name } = object.metadata
+  return kind === PODS.kind ? { namespace, ...ownerChain(object).at(-1) } : { kind, namespace, name }
+}
+
+function keyOf({ kind, namespace, name }: Scope): string {
+  return `${namespace}/${name}/${kind}`
+}
+
+/** Warns of the figures that are missing. */
+async function readSummaries(session: Session, query: UsageQuery): Promise<UsageSummary[]> {
+  const { kind, namespace, name } = query
+  const overall = await readReport(session, { ...query, points: 1 })
+  const points = Math.ceil(TOTAL_POINTS / Math.max(1, overall.subjects.length))
+  const report = await readReport(session, { ...query, points })
+  for (const { machine, since } of report.unanswered) {
+    const suffix = since === undefined ? '' : ` since ${formatWhen(since)}`
+    session.out.warn(`machine ${machine} has reported no usage${suffix}`)
+  }
+  if (report.isTruncated) session.out.warn('too many objects match, and some are omitted; select a namespace or names')
+  if (kind && name && report.subjects.length === 0)
+    session.out.warn(`found no usage of ${formatRef({ kind, namespace, name })}; check the name and the period`)
+  const overallByKey = new Map(overall.subjects.map((subject) => [keyOf(subject.object), subject]))
+  return report.subjects
+    .filter(({ object }) => kind !== undefined || !NON_WORKLOADS.some((type) => type.kind === object.kind))
+    .map((subject) => summarizeUsage(subject, overallByKey.get(keyOf(subject.object)), report))
+}
+
+async function readReport({ api, signal }: Session, query: UsageQuery): Promise<UsageReport> {
+  const parameters = { ...query, points: query.points?.toString() }
+  const { value } = await api.request('GET', USAGE_PATH, { query: parameters, signal })
+  return value as UsageReport
+}
+
+/** Ingresses are ordered by their requests, and volumes by their size. */
+function weightOf({ cpu, memory, requests, diskUsed, kind }: UsageSummary, sortBy: string): number {
+  if (sortBy === 'name') return 0
+  if (kind === CLAIMS.kind) return diskUsed?.last ?? -1
+  return requests?.total ?? (sortBy === 'memory' ? memory?.peak : cpu?.mean) ?? -1
+}
+
+function byName(one: Scope, other: Scope): number {
+  return keyOf(one).localeCompare(keyOf(other), 'en', { numeric: true })
+}
