@@ -10,6 +10,8 @@ import type { LogQuery } from '../logs/api.ts'
 export const LOG_SEARCH_PATH = '/logs/search'
 
 export const KEEPALIVE_MS = 1_000
+/** For each namespace. Further searches wait. */
+export const MAX_RUNNING_SEARCHES = 4
 
 export interface AgentLogQuery extends LogQuery {
   /** Excludes the pods of earlier namespaces with the same name. */

@@ -1,7 +1,7 @@
 /** Serves `LOG_SEARCH_PATH`. */
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
-import { KEEPALIVE_MS } from '../../lib/agent-api/log-search.ts'
+import { KEEPALIVE_MS, MAX_RUNNING_SEARCHES } from '../../lib/agent-api/log-search.ts'
 import { keyedLimiter } from '../../lib/async/limiter.ts'
 import type { LogRecord } from '../../lib/logs/api.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
@@ -31,7 +31,6 @@ interface Options {
 class TooManySearchesError extends Error {}
 
 /** The limits apply to each namespace, so that one tenant cannot lock out another. */
-const MAX_RUNNING = 4
 const MAX_WAITING = 16
 /** A client that stops reading must not hold its slot and its files forever. */
 const MAX_STALL_MS = 600_000
@@ -40,7 +39,7 @@ const UNLISTED = 'the agent has not listed all current containers yet; retry lat
 
 export function createLogSearch(options: Options): LogSearchHandler {
   const overflowError = () => new TooManySearchesError('too many log searches in this namespace; retry later')
-  const limit = keyedLimiter(MAX_RUNNING, { maxWaiting: MAX_WAITING, overflowError })
+  const limit = keyedLimiter(MAX_RUNNING_SEARCHES, { maxWaiting: MAX_WAITING, overflowError })
   return async (parameters, response, signal) => {
     const query = await parseQuery(parameters).catch(errorMessage)
     if (typeof query === 'string') return sendStatus(response, 400, query)

@@ -1,5 +1,7 @@
 /** Prints stored lines that include those of deleted pods, which only the server's log search finds. */
-import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
+import { Readable } from 'node:stream'
+import { MAX_RUNNING_SEARCHES } from '../../../lib/agent-api/log-search.ts'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { LOGS_PATH, type LogQuery, type LogRecord, type LogWarning, MAX_TAIL } from '../../../lib/logs/api.ts'
@@ -11,7 +13,6 @@ import type { JournalLine, Log, Print, Source } from './log-types.ts'
 import { toJournalLine } from './pod-log.ts'
 import { printStoredLines, type ReadContext } from './stored-lines.ts'
 
-const OPENED_AT_ONCE = 4
 const MAX_RECORD_BYTES = 8 * 1024 * 1024
 const SILENCE_MS = 180_000
 
@@ -100,16 +101,32 @@ function needsDirectRead({ refused, warnings }: SearchState, source: Source): bo
 
 async function openSearches(state: SearchState): Promise<Log[]> {
   const { request } = state
-  const searches: Log[] = []
+  const searches = new Map<LogQuery, Log>()
   if (await hasFeature(request, 'LogSearch')) {
-    const open = (query: LogQuery): Promise<Log | undefined> => openSearch(state, query)
-    await mapConcurrentlyInOrder(request.queries, OPENED_AT_ONCE, open, async (log) => {
-      if (log) searches.push(log)
-    })
+    // An agent would queue further searches behind those that wait for the merge, so only the last ones stay open.
+    const streamed = request.queries.slice(-MAX_RUNNING_SEARCHES)
+    const open = async (query: LogQuery): Promise<void> => {
+      const log = await openSearch(state, query)
+      if (log) searches.set(query, streamed.includes(query) ? log : await readIntoMemory(log))
+    }
+    await forEachConcurrently(request.queries.slice(0, -MAX_RUNNING_SEARCHES), MAX_RUNNING_SEARCHES, open)
+    await Promise.all(streamed.map(open))
   } else {
     for (const query of request.queries) recordRefusal(state, query, 'the server is too old; run "flotilla upgrade"')
   }
-  return searches
+  return [...searches].map(([query, log]) => (state.refused.has(query.namespace) ? omitCurrentPods(request, log) : log))
+}
+
+/** After a refusal, the current pods of the namespace are read directly. */
+async function* omitCurrentPods({ sources }: HistoryRequest, log: Log): Log {
+  const current = new Set(sources.map(({ container }) => `${container?.namespace}/${container?.pod}`))
+  for await (const batch of log) yield batch.filter(({ namespace, pod }) => !current.has(`${namespace}/${pod}`))
+}
+
+async function readIntoMemory(log: Log): Promise<Log> {
+  const batches: (readonly JournalLine[])[] = []
+  for await (const batch of log) batches.push(batch)
+  return Readable.from(batches)
 }
 
 function recordRefusal({ refused, request }: SearchState, { namespace }: LogQuery, cause: string): void {
@@ -121,24 +138,23 @@ function recordRefusal({ refused, request }: SearchState, { namespace }: LogQuer
 async function openSearch(state: SearchState, query: LogQuery): Promise<Log | undefined> {
   const batches = search(state, query)
   try {
-    return continueSearch(state, query, await batches.next(), batches)
+    return continueSearch(state, await batches.next(), batches)
   } catch (error) {
     const isNamespaceGone = isApiError(error, 404) && state.request.sources.length === 0
     if (!isNamespaceGone && !state.request.signal.aborted) recordRefusal(state, query, errorMessage(error))
     // A user may be allowed to read only the logs of certain pods.
-    state.isInterrupted ||= !isApiError(error, 403, 404)
+    state.isInterrupted ||= !isApiError(error, 403, 404) || state.request.sources.length === 0
     return undefined
   }
 }
 
 async function* continueSearch(
   state: SearchState,
-  query: LogQuery,
   first: IteratorResult<readonly JournalLine[]>,
   rest: AsyncGenerator<readonly JournalLine[]>,
 ): Log {
   try {
-    if (first.done || state.refused.has(query.namespace)) return
+    if (first.done) return
     yield first.value
     yield* rest
   } catch (error) {

@@ -44,6 +44,7 @@ test.after(async () => machine?.[Symbol.asyncDispose]())
 test('a period includes deleted pods, once even if arguments overlap', async () => {
   assert.is(await messages('namespace/default'), 'new-1 new-2')
   assert.is(await messages('namespace/default pod/new --since 1h'), 'old-1 old-2 new-1 new-2')
+  assert.is(await messages(`pod/old${' pod/new'.repeat(9)} --since 1h`), 'old-1 old-2 new-1 new-2')
   assert.is(await messages('namespace/default --until 1h'), '')
 })
 
