@@ -30,13 +30,16 @@ export async function queryTimeline(
   for (const section of listSections(sinceMs, nowMs)) {
     const pages = await Promise.all(scopes.map((scope) => listPages(store, section, scope)))
     const visible = pages.flat().filter(({ scope }) => visibility.canSeeScope(scope))
+    const oldestKept = entries.at(-limit)?.start ?? ''
     await forEachYielding(visible, (page) => {
       for (const stored of readEntries(page).filter(matches)) {
         const identity = identify(stored)
         const entry = seen.has(identity) ? undefined : visibility.present(stored)
         if (entry === undefined) continue
-        seen.add(identity)
-        entries.push(entry)
+        // Only an entry that began before this section can be in an older one too.
+        if (entry.start < section) seen.add(identity)
+        if (entry.start < oldestKept) omitted++
+        else entries.push(entry)
       }
     })
     omitted += entries.sort(byStart).splice(0, entries.length - limit).length
@@ -54,10 +57,11 @@ function listSections(sinceMs: number, nowMs: number): string[] {
 }
 
 function createFilter({ until, namespace, kind, name }: TimelineQuery, sinceMs: number) {
-  const untilMs = until === undefined ? Number.POSITIVE_INFINITY : Date.parse(until)
+  const first = toTime(sinceMs)
+  const last = until && toTime(Date.parse(until))
   return (entry: TimelineEntry): boolean => {
     const { object, start, end } = entry
-    if (Date.parse(start) > untilMs || (end !== undefined && Date.parse(end) < sinceMs)) return false
+    if ((last && start > last) || (end && end < first)) return false
     if (isInterruption(entry)) return true
     if (kind !== undefined && kind.toLowerCase() !== object.kind.toLowerCase()) return false
     return (namespace === undefined || namespace === object.namespace) && (name === undefined || name === object.name)

@@ -35,7 +35,14 @@ export interface WorldOptions {
 
 export async function startWorld({ killAt = () => undefined }: WorldOptions = {}): Promise<World> {
   const dataDir = mkdtempSync(join(tmpdir(), 'flotilla-gc-'))
-  const server = await startApiServer({ dataDir, listen: '127.0.0.1:0', store: 'memory', audit: false, log })
+  const server = await startApiServer({
+    recordsProblems: false,
+    dataDir,
+    listen: '127.0.0.1:0',
+    store: 'memory',
+    audit: false,
+    log,
+  })
   const admin = connect({ kubeconfigPath: server.kubeconfigPath, maxConnections: 32, timeoutMs: WORK_LIMIT_MS })
   const end = new AbortController()
   let running: Promise<void> | undefined

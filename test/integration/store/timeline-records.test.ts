@@ -1,0 +1,139 @@
+/** The timeline's recorder, storage and permissions, on a server without controllers. */
+
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { createDiagnosisService, type Permissions } from '../../../api-server/diagnosis/diagnosis-service.ts'
+import { OnsetTracker } from '../../../api-server/timeline/findings.ts'
+import { findGap } from '../../../api-server/timeline/interruptions.ts'
+import { DAY_MS, dayOf, findScope, type StoredEntry, toTime } from '../../../api-server/timeline/pages.ts'
+import { queryTimeline } from '../../../api-server/timeline/query.ts'
+import { recordProblems } from '../../../api-server/timeline/recorder.ts'
+import { MAX_PAGE_ENTRIES, prune, saveEntries } from '../../../api-server/timeline/retention.ts'
+import { openApi } from '../../../bin/cli/client/api.ts'
+import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
+import { ClusterRoleBinding, Lease, Machine, Pod, RoleBinding } from '../../../crds/index.ts'
+import type { ApiError } from '../../../lib/client/api-error.ts'
+import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import { TIMELINE_PATH, type TimelineReport } from '../../../lib/timeline/api.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { log } from '../../support/log.ts'
+import { until } from '../../support/until.ts'
+
+const test = suite('timeline records')
+const ADMIN: Permissions = { canRead: () => true, canSeeServers: true }
+const TENANT: Permissions = { canRead: (_, name) => name === 'default', canSeeServers: false }
+const RBAC = 'rbac.authorization.k8s.io'
+const namespace = 'default'
+const since = toTime(0)
+
+async function list({ registry }: TestServer, permissions = ADMIN) {
+  return (await queryTimeline(registry, permissions, { since, kind: 'Pod' })).entries
+}
+
+async function request({ url: server, pki, dataDir }: TestServer, user: string, query: Record<string, string>) {
+  const kubeconfig = join(dataDir, user)
+  const pair = await pki.issueClient({ commonName: user })
+  writeFileSync(kubeconfig, renderKubeconfig({ server, user, caCertificate: pki.caCertificate, ...pair }))
+  const api = openApi({ kubeconfig }, {})
+  const { value } = await api.request('GET', TIMELINE_PATH, { query }).finally(() => api.close())
+  return (value as TimelineReport).entries
+}
+
+function entry(name: string, timeMs: number): StoredEntry {
+  const start = toTime(timeMs)
+  const object = { kind: 'Pod', namespace, name }
+  return { id: start, type: 'Problem', object, start, end: start, reason: 'Crashed', summary: 'crashed' }
+}
+
+async function createLostPod({ admin }: TestServer): Promise<void> {
+  const patch = (status: object) => ({ type: 'merge', subresource: 'status', body: { status } }) as const
+  const lastTransitionTime = toTime(Date.now())
+  const ready = { type: 'Ready', status: 'Unknown', reason: 'Lost', message: 'private', lastTransitionTime }
+  await admin.create(Machine, { metadata: { name: 'm1' } })
+  await admin.patch(Machine, 'm1', patch({ conditions: [ready] }))
+  const spec = { nodeName: 'm1', containers: [{ name: 'app', image: 'app' }] }
+  await admin.create(Pod, { metadata: { name: 'db' }, spec }, { namespace })
+  await admin.patch(Pod, 'db', { namespace, ...patch({ phase: 'Running', reason: 'NodeLost' }) })
+}
+
+test('a problem is written once, is ended by another recorder, and is described for each reader', async () => {
+  await using server = await startTestServer()
+  const { registry, admin } = server
+  const binding = (name: string) => ({
+    metadata: { name },
+    roleRef: { apiGroup: RBAC, kind: 'ClusterRole', name: 'view' } as const,
+    subjects: [{ apiGroup: RBAC, kind: 'User', name } as const],
+  })
+  await admin.create(RoleBinding, binding('tenant'), { namespace })
+  await admin.create(ClusterRoleBinding, binding('viewer'))
+  await createLostPod(server)
+  const deps = { registry, diagnosis: createDiagnosisService(server, registry), log }
+  const record = () => recordProblems(deps, new OnsetTracker(registry, Date.now()))
+  const readPage = async () => (await registry.store.get(`/timeline/open/${findScope(registry, namespace)}`)).kv
+  await record()
+  const page = await readPage()
+  await record()
+  assert.equal(await readPage(), page)
+
+  const causes = async (user: string, query = {}) =>
+    (await request(server, user, { since, ...query })).map(({ cause }) => cause)
+  await until(async () => (await causes('tenant')).length > 0, { what: 'the aggregated role' })
+  assert.equal(await causes('tenant'), ['its machine m1 is not ready'])
+  assert.equal(await causes('viewer', { namespace }), ['machine/m1: not ready: private'])
+  assert.equal(await causes('stranger'), [])
+  assert.is(await causes('viewer', { since: 'today' }).catch((error: ApiError) => error.code), 400)
+  const [limited] = await list(server, { ...TENANT, canRead: (kind) => kind.key === Pod.key })
+  assert.equal([limited?.reason, limited?.end], ['Unhealthy', undefined])
+
+  await admin.patch(Pod, 'db', {
+    namespace,
+    type: 'merge',
+    subresource: 'status',
+    body: { status: { phase: 'Succeeded' } },
+  })
+  await record()
+  assert.ok((await list(server))[0]?.end)
+})
+
+test('a tenant does not see an earlier namespace with the same name', async () => {
+  await using server = await startTestServer()
+  await saveEntries(server.registry.store, `${namespace}/earlier`, [entry('old', Date.now())])
+  assert.equal(await list(server, TENANT), [])
+  assert.is((await list(server)).length, 1)
+})
+
+test('a busy object displaces only its own entries, damage loses one page, and old days expire', async () => {
+  await using server = await startTestServer()
+  const { store } = server.registry
+  const scope = findScope(server.registry, namespace)
+  const day = dayOf(Date.now() - DAY_MS)
+  const dayMs = Date.parse(day)
+  const busy = Array.from({ length: MAX_PAGE_ENTRIES + 10 }, (_, index) => entry('busy', dayMs + 1 + index))
+  await saveEntries(store, scope, [entry('early', dayMs - DAY_MS), entry('quiet', dayMs), ...busy])
+  const names = async () => (await list(server, TENANT)).map(({ object }) => object.name)
+  assert.equal((await names()).slice(0, 4), ['early', 'quiet', 'timeline', 'busy'])
+  const { entries, omitted } = await queryTimeline(server.registry, TENANT, { since, limit: 1 })
+  assert.equal([entries[0]?.start, omitted], [busy.at(-1)?.start, MAX_PAGE_ENTRIES])
+
+  await store.txn({
+    compare: [],
+    operations: [{ do: 'put', key: `/timeline/${day}/${scope}`, value: Buffer.from('x') }],
+  })
+  assert.equal(await names(), ['early', 'timeline'])
+  await prune(store, dayMs + 30 * DAY_MS)
+  assert.equal(await names(), ['timeline'])
+})
+
+test('a gap begins at the last renewal of a Lease', async () => {
+  await using server = await startTestServer()
+  const nowMs = Date.now()
+  assert.is(findGap(server.registry, nowMs), undefined)
+  const spec = { renewTime: toTime(nowMs).replace('Z', '000Z') }
+  await server.admin.create(Lease, { metadata: { name: CONTROLLERS_LEASE }, spec }, { namespace })
+  assert.is(findGap(server.registry, nowMs + 5_000), undefined)
+  assert.is(findGap(server.registry, nowMs + DAY_MS)?.start, toTime(nowMs))
+})
+
+test.run()

@@ -1,0 +1,49 @@
+/** How findings become entries of the timeline. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { StoredEntry } from '../../../../api-server/timeline/pages.ts'
+import { planProblems } from '../../../../api-server/timeline/plan.ts'
+
+const test = suite('timeline plan')
+const object = { kind: 'Deployment', namespace: 'team', name: 'web' }
+
+/** Takes the finding at each second, as `REASON` or `REASON down`, and returns one line for each entry. */
+function play(steps: Readonly<Record<number, string>>): string[] {
+  let open: StoredEntry[] = []
+  const finished: StoredEntry[] = []
+  for (const [second, text] of Object.entries(steps)) {
+    const nowMs = Number(second) * 1_000
+    const [reason = '', down] = text.split(' ')
+    const finding = { object, description: { reason, summary: '' }, startMs: nowMs, isDown: !!down || undefined }
+    const plan = planProblems(open, reason ? [finding] : [], nowMs)
+    open = plan.open
+    finished.push(...plan.finished)
+  }
+  const seconds = (time: string | undefined) => (time ? Date.parse(time) / 1_000 : '')
+  return [...finished, ...open].map(
+    ({ reason, start, end, count = 1, isDown }) =>
+      `${reason} ${seconds(start)}-${seconds(end)} x${count}${isDown ? ' down' : ''}`,
+  )
+}
+
+test('a problem that returns soon is one entry', () => {
+  assert.equal(play({ 0: 'Crash', 10: '', 30: 'Crash', 40: '', 500: 'Crash' }), ['Crash 0-40 x2', 'Crash 500- x1'])
+})
+
+test('an outage gets its cause after the grace period, and lasts until the object serves', () => {
+  assert.equal(play({ 0: 'Unavailable down', 30: 'Crash down', 50: 'Unavailable down', 60: '' }), [
+    'Crash 0-60 x1 down',
+  ])
+})
+
+test('a new cause is a new entry', () => {
+  const entries = play({ 0: 'OOMKilled', 10: 'ErrImagePull', 20: 'ImagePullBackOff', 30: '' })
+  assert.equal(entries.sort(), ['ErrImagePull 10-30 x1', 'OOMKilled 0-10 x1'])
+})
+
+test('an outage within a long problem has its own duration', () => {
+  const entries = play({ 0: 'Crash', 900: 'Crash down', 960: 'Crash', 2000: 'Crash' })
+  assert.equal(entries, ['Crash 0-900 x1', 'Crash 900-960 x1 down', 'Crash 960- x1'])
+})
+
+test.run()
