@@ -12,3 +12,8 @@ export interface BackupSource {
 export function sourceKey({ kind, namespace, name }: BackupSource): string {
   return kind === 'Unit' ? `unit/${name}` : `pvc/${namespace}/${name}`
 }
+
+/** The start of a VolumeBackup's name. Unit names allow more characters than other names. */
+export function backupNamePrefix({ name }: BackupSource): string {
+  return `${(name.toLowerCase().match(/[a-z0-9]+/g) ?? ['unit']).join('-').slice(0, 50)}-`
+}

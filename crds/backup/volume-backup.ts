@@ -3,7 +3,7 @@ import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type Metadata, type ObjectOf, type Violation } from '../kind/kind.ts'
 import { StringMap } from '../kind/metadata.ts'
 import { isBackupOf, templateKey } from './replica-backups.ts'
-import { type BackupSource, sourceKey } from './source-key.ts'
+import { type BackupSource, backupNamePrefix, sourceKey } from './source-key.ts'
 
 /** Units have no namespace, so their backups are listed in one that tenants cannot access. */
 export const UNIT_BACKUP_NAMESPACE = 'kube-system'
@@ -126,7 +126,7 @@ export function sourceFor({
   return { kind: namespace ? 'PersistentVolumeClaim' : 'Unit', namespace: namespace ?? UNIT_BACKUP_NAMESPACE, name }
 }
 
-export { type BackupSource, sourceKey }
+export { type BackupSource, backupNamePrefix, sourceKey }
 
 export function parseSourceKey(key: string): BackupSource | undefined {
   const [, namespace, name] = /^(?:unit|pvc\/([^/]+))\/([^/]+)$/.exec(key) ?? []
@@ -159,9 +159,4 @@ export function backupsOf(backups: readonly Readonly<VolumeBackup>[], source: Ba
 /** Newest first. */
 export function completedBackups(backups: readonly Readonly<VolumeBackup>[], source: BackupSource) {
   return backupsOf(backups, source).filter(({ status }) => status?.phase === 'Completed')
-}
-
-/** The start of a VolumeBackup's name. Unit names allow more characters than other names. */
-export function backupNamePrefix({ name }: BackupSource): string {
-  return `${(name.toLowerCase().match(/[a-z0-9]+/g) ?? ['unit']).join('-').slice(0, 50)}-`
 }

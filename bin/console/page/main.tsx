@@ -5,7 +5,7 @@ import { LazyView } from './components/lazy-view.tsx'
 import { Shell, Title } from './components/shell.tsx'
 import { openSession, session } from './data/session.ts'
 import { Activity } from './overview/activity.tsx'
-import { Overview } from './overview/overview.tsx'
+import { StartPage } from './overview/start-page.tsx'
 import { currentRoute, followLinks } from './router.ts'
 import './styles/base.css'
 import './styles/frame.css'
@@ -22,13 +22,14 @@ const objects = async () => (await import('./objects/objects.tsx')).Objects
 
 /** Both are keyed by the first part of the URL path. `LISTS` applies if that is the only part. */
 const LISTS = new Map<string, ComponentType>([
-  ['', Overview],
+  ['', StartPage],
   ['activity', Activity],
   ['machines', Machines],
   ['units', Units],
   ['pods', Pods],
 ])
 const LAZY_VIEWS = new Map<string, () => Promise<ComponentType>>([
+  ['apps', async () => (await import('./apps/app-page.tsx')).Apps],
   ['machines', async () => (await import('./views/machine.tsx')).Machine],
   ['units', async () => (await import('./views/unit.tsx')).Unit],
   ['pods', async () => (await import('./views/pod.tsx')).Pod],

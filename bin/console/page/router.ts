@@ -34,6 +34,12 @@ export function navigate(href: string): void {
   currentRoute.value = readRoute()
 }
 
+/** Navigates without adding a history entry. */
+export function redirect(href: string): void {
+  history.replaceState(null, '', href)
+  currentRoute.value = readRoute()
+}
+
 /** Updates query parameters without adding a history entry. Undefined and '' remove a parameter. */
 export function setQueryParams(changes: Readonly<Record<string, string | undefined>>): void {
   const query = new URLSearchParams(location.search)
@@ -41,8 +47,7 @@ export function setQueryParams(changes: Readonly<Record<string, string | undefin
     if (value) query.set(name, value)
     else query.delete(name)
   }
-  history.replaceState(null, '', `${location.pathname}${query.size > 0 ? `?${query}` : ''}`)
-  currentRoute.value = readRoute()
+  redirect(`${location.pathname}${query.size > 0 ? `?${query}` : ''}`)
 }
 
 /** Intercepts only plain clicks, so that opening a link in a new tab works as usual. */

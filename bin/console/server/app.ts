@@ -106,8 +106,9 @@ function addSessionRoutes(app: FastifyInstance, { sessions, upstream }: AppOptio
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', { parseAs: 'string', bodyLimit: MAX_BODY_BYTES }, (_, body, done) => done(null, body))
   app.get('/session', async (request) => {
-    const user = await currentUserName(upstream, sessions.find(request))
-    const namespace = user === null ? undefined : upstream.namespace
+    const session = sessions.find(request)
+    const user = await currentUserName(upstream, session)
+    const namespace = session && (session.namespace ?? upstream.namespace)
     return { mode: sessions.mode, user, server: upstream.server, oidc: sessions.hasOidc, namespace }
   })
   app.post<{ Body: string }>('/session', ({ body }, reply) => sessions.signIn(parseObject(body), reply))

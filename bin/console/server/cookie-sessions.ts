@@ -28,16 +28,17 @@ interface Session extends UserSession {
 export function createCookieSessions({ nameOf, openId }: CookieSessionsOptions): Sessions {
   /** Keyed by the hash of the cookie value, so that lookup timing reveals nothing about it. */
   const sessions = new Map<string, Session>()
-  const start = async (proof: AuthHeaderSource, reply: FastifyReply): Promise<{ readonly user: string }> => {
+  const start = async (
+    proof: AuthHeaderSource,
+    reply: FastifyReply,
+    namespace?: string,
+  ): Promise<{ readonly user: string }> => {
     const name = await nameOf(proof)
     if (sessions.size >= MAX_SESSIONS)
       throw new HttpError(503, 'The console has reached its session limit. Try again later.')
     const id = randomBytes(32).toString('base64url')
     const key = hash(id)
-    sessions.set(
-      key,
-      createSession(name, proof, () => sessions.delete(key)),
-    )
+    sessions.set(key, { ...createSession(name, proof, () => sessions.delete(key)), namespace })
     reply.setCookie(COOKIE, id, { sameSite: 'strict' })
     return { user: name }
   }
@@ -52,7 +53,7 @@ export function createCookieSessions({ nameOf, openId }: CookieSessionsOptions):
     },
     signIn: async ({ token }, reply) => {
       const authorization = `Bearer ${extractToken(token)}`
-      return await start(async () => ({ authorization }), reply)
+      return await start(async () => ({ authorization }), reply, extractNamespace(token))
     },
     signOut: (request) => sessionOf(request)?.onUnauthorized(),
     install: async (app, guard) => {
@@ -71,6 +72,11 @@ function extractToken(shown: unknown): string {
     400,
     'This is not a valid token. Create one with "flotilla user create" or "kubectl create token".',
   )
+}
+
+/** Only selects the first page, and grants nothing. */
+function extractNamespace(kubeconfig: unknown): string | undefined {
+  return /\snamespace: ["']?([a-z0-9-]{1,63})/.exec(String(kubeconfig))?.[1]
 }
 
 function createSession(name: string, authHeaders: AuthHeaderSource, forget: () => void): Session {

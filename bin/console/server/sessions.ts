@@ -9,6 +9,8 @@ export interface UserSession {
   readonly authHeaders: AuthHeaderSource
   /** Undefined if the name must be requested from the API server. */
   readonly name: string | undefined
+  /** The namespace of the kubeconfig with which the user signed in. */
+  readonly namespace?: string | undefined
   /** Aborted when the session ends, which closes its sockets. */
   readonly ended: AbortSignal
   /** Called when the API server rejects the credentials. */

@@ -81,11 +81,12 @@ test('a user signs in with a token, which is then used for API requests', async 
   const { token } = await admin.createToken('viewer', request)
   await admin.close()
   assert.is((await sendRequest(plain, '/session', { method: 'POST', body: { token: 'no' } })).code, 401)
-  const pasted = `users:- name: viewer  user:    token: "${token}"contexts:`
+  const pasted = `users:- name: viewer  user:    token: "${token}"contexts:- context:    namespace: "shop"`
   const { cookies, body } = await sendRequest(plain, '/session', { method: 'POST', body: { token: pasted } })
   assert.equal(JSON.parse(body), { user: 'system:serviceaccount:default:viewer' })
   assert.match(cookies[0] ?? '', /^__Host-flotilla=[\w-]+; Path=\/; HttpOnly; Secure; SameSite=Strict$/)
   const headers = { cookie: cookieIn(cookies) }
+  assert.is(JSON.parse((await sendRequest(plain, '/session', { headers })).body).namespace, 'shop')
   const refused = await sendRequest(plain, '/api/v1/secrets', { headers })
   assert.is(refused.code, 403)
   assert.match(messageOf(refused), 'User "system:serviceaccount:default:viewer" cannot list')

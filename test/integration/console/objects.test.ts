@@ -255,7 +255,12 @@ test('a user who may only view one namespace gets its pages, without actions', a
   try {
     await using viewer = await visit(browser, narrow.createLink())
     const main = viewer.page.locator('main')
+    await viewer.page.waitForURL(/\/apps\/shop$/)
     await see('Deployment shop/checkout', main)
+    await see('checkout:1.4', main)
+    await see('uploads', main.getByRole('region', { name: 'Volumes' }))
+    assert.is(await main.getByRole('button', { name: /Restart|Roll back|Back up/ }).count(), 0)
+    await follow('Overview', viewer.page)
     await see('2 pods', main)
     const views = await viewer.page.getByRole('navigation', { name: 'Views' }).innerText()
     assert.not.match(views, /Machines|Units|Updates/)

@@ -2,6 +2,7 @@
 
 const PATHS = {
   overview: 'M2 2h5v6H2zM9 2h5v3H9zM9 7h5v7H9zM2 10h5v4H2z',
+  apps: 'M2 2.5h12v11H2zM2 5.5h12M4.5 11l2.5-2.5 2 2L11.5 8',
   activity: 'M1.5 8h3l2-5 3 10 2-5h3',
   machines: 'M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1',
   updates: 'M13.5 8a5.5 5.5 0 1 1-1.8-4.1M12.5 1.5v3h-3',

@@ -1,5 +1,5 @@
 /** The main navigation. It omits the views whose kinds the user may not list. */
-import { isListForbidden, selectedNamespace } from '../data/namespace.ts'
+import { confinedNamespace, isListForbidden, selectedNamespace } from '../data/namespace.ts'
 import { ALL_KINDS } from '../kinds.ts'
 import { currentRoute, hrefOf } from '../router.ts'
 import { Icon, type IconName } from './icons.tsx'
@@ -16,12 +16,13 @@ interface View {
 
 export const VIEWS: readonly View[] = [
   { section: '', key: 'o', title: 'Overview', path: '', icon: 'overview' },
+  { section: '', key: 's', title: 'Applications', path: 'apps', icon: 'apps' },
   { section: '', key: 'a', title: 'Activity', path: 'activity', icon: 'activity' },
   { section: 'Fleet', key: 'm', title: 'Machines', path: 'machines', icon: 'machines' },
   { section: 'Fleet', key: 'r', title: 'Updates', path: 'updates', icon: 'updates' },
-  { section: 'Applications', key: 'w', title: 'Workloads', path: 'workloads', icon: 'workloads' },
-  { section: 'Applications', key: 'u', title: 'Units', path: 'units', icon: 'units' },
-  { section: 'Applications', key: 'p', title: 'Pods', path: 'pods', icon: 'pods' },
+  { section: 'Compute', key: 'w', title: 'Workloads', path: 'workloads', icon: 'workloads' },
+  { section: 'Compute', key: 'u', title: 'Units', path: 'units', icon: 'units' },
+  { section: 'Compute', key: 'p', title: 'Pods', path: 'pods', icon: 'pods' },
   { section: 'Network', key: 'n', title: 'Services', path: 'network', icon: 'services' },
   { section: 'Network', key: 'i', title: 'Ingresses', path: 'ingresses', icon: 'ingresses' },
   { section: 'Resources', key: 'v', title: 'Volumes', path: 'volumes', icon: 'volumes' },
@@ -32,6 +33,9 @@ export const VIEWS: readonly View[] = [
 const kindsOf = ({ path }: View) => ALL_KINDS.filter((kind) => kind.path[0] === path)
 
 export function hrefOfView(view: View): string {
+  const confined = confinedNamespace()
+  // Without a query, the start page would lead a tenant to their application.
+  if (view.path === '' && confined) return hrefOf({ namespace: confined })
   const namespace = selectedNamespace()
   return hrefOf(view.path, namespace && kindsOf(view).some(({ namespaced }) => namespaced) ? { namespace } : {})
 }

@@ -165,6 +165,20 @@ function UndoDialog({ path, name, plan, done, close }: UndoDialogProps) {
   const action = plan.to === undefined ? 'Undo the last change to' : `Restore revision ${plan.to} of`
   return (
     <Confirm action={`${action} ${name}`} isDisabled={!preview} run={run} close={close}>
+      <UndoPreview preview={preview} failure={failure} />
+    </Confirm>
+  )
+}
+
+interface UndoPreviewProps {
+  /** The result of a dry run; undefined while it is loading. */
+  readonly preview: UndoResult | undefined
+  readonly failure: string | undefined
+}
+
+export function UndoPreview({ preview, failure }: UndoPreviewProps) {
+  return (
+    <>
       {failure === undefined ? (
         <p>{preview ? EFFECTS[preview.action] : 'Checking what would change'}</p>
       ) : (
@@ -178,7 +192,7 @@ function UndoDialog({ path, name, plan, done, close }: UndoDialogProps) {
         </p>
       ))}
       {preview && preview.changes.length > 0 && <Changes changes={preview.changes} />}
-    </Confirm>
+    </>
   )
 }
 

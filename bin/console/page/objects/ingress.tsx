@@ -5,45 +5,21 @@ import { Grid, Panel } from '../components/panels.tsx'
 import { UsageAndTimeline } from '../history/usage-and-timeline.tsx'
 import { hrefOfObject } from '../hrefs.ts'
 import { KINDS } from '../kinds.ts'
+import { type Backend, type Ingress, listRoutes, type Route } from './ingress-routes.ts'
 import { Metadata } from './metadata.tsx'
-
-interface Backend {
-  readonly service?: { readonly name: string; readonly port?: { readonly name?: string; readonly number?: number } }
-}
-
-interface Ingress {
-  readonly spec?: {
-    readonly ingressClassName?: string
-    readonly defaultBackend?: Backend
-    readonly tls?: readonly { readonly hosts?: readonly string[]; readonly secretName?: string }[]
-    readonly rules?: readonly {
-      readonly host?: string
-      readonly http?: {
-        readonly paths?: readonly { readonly path?: string; readonly pathType?: string; readonly backend: Backend }[]
-      }
-    }[]
-  }
-  readonly status?: {
-    readonly loadBalancer?: { readonly ingress?: readonly { readonly ip?: string; readonly hostname?: string }[] }
-  }
-}
 
 export function IngressSummary({ object }: { readonly object: ApiObject }) {
   const { namespace } = object.metadata
-  const { spec: { ingressClassName, defaultBackend, tls = [], rules = [] } = {}, status } = object as Ingress
+  const { spec: { ingressClassName, defaultBackend, tls = [] } = {}, status } = object as Ingress
   const backendCells = ({ service }: Backend) => [
     service && <a href={hrefOfObject(KINDS.service, { namespace, name: service.name })}>{service.name}</a>,
     service?.port?.number ?? service?.port?.name,
   ]
-  const hasTls = (host: string) =>
-    tls.some(({ hosts }) => !hosts?.length || hosts.includes(host) || hosts.includes(host.replace(/^[^.]+/, '*')))
-  const routes = rules.flatMap(({ host = '*', http }) =>
-    (http?.paths ?? []).map(({ path = '/', pathType, backend }) => [
-      <Url key="url" host={host} path={path} hasTls={hasTls(host)} />,
-      pathType,
-      ...backendCells(backend),
-    ]),
-  )
+  const routes = listRoutes(object as Ingress).map((route) => [
+    <RouteUrl key="url" route={route} />,
+    route.pathType,
+    ...backendCells(route.backend),
+  ])
   if (defaultBackend) routes.push(['All other requests', '', ...backendCells(defaultBackend)])
   const certificates = tls.map(({ hosts = [], secretName: name }) => [
     hosts.join(', ') || 'All hosts',
@@ -65,9 +41,8 @@ export function IngressSummary({ object }: { readonly object: ApiObject }) {
   )
 }
 
-function Url({ host, path, hasTls }: { readonly host: string; readonly path: string; readonly hasTls: boolean }) {
-  const url = `${hasTls ? 'https' : 'http'}://${host}${path}`
-  if (host.includes('*') || !path.startsWith('/')) return <>{url}</>
+export function RouteUrl({ route: { url, isLink } }: { readonly route: Route }) {
+  if (!isLink) return <>{url}</>
   return (
     <a href={url} target="_blank" rel="noreferrer">
       {url}

@@ -13,7 +13,7 @@ import type { WatchedObject } from '../data/objects.ts'
 import { isForbidden } from '../data/permissions.ts'
 import type { State } from '../format/states.ts'
 import { keepPeriod } from '../history/period-picker.tsx'
-import { hrefOfList, hrefOfObject, type ObjectName } from '../hrefs.ts'
+import { hrefOf, hrefOfList, hrefOfObject, type ObjectName } from '../hrefs.ts'
 import { pageKind } from '../kinds.ts'
 import { currentRoute } from '../router.ts'
 
@@ -81,7 +81,7 @@ function Trail({ type, namespace }: { readonly type: ResourceType; readonly name
   return (
     <>
       {isListForbidden(type) ? <span>{title}</span> : <a href={hrefOfList(type)}>{title}</a>}
-      {namespace && <a href={hrefOfList(type, namespace)}>{namespace}</a>}
+      {namespace && <a href={hrefOf('apps', namespace)}>{namespace}</a>}
     </>
   )
 }

@@ -10,7 +10,7 @@ import { Panel } from '../components/panels.tsx'
 import { useObject } from '../data/objects.ts'
 import { decodeSecretValue } from '../editor/secret-values.tsx'
 import { volumeState } from '../format/states.ts'
-import type { ObjectName } from '../hrefs.ts'
+import { hrefOf, type ObjectName } from '../hrefs.ts'
 import { KINDS, pageKind } from '../kinds.ts'
 import { IngressSummary } from './ingress.tsx'
 import { Conditions, Metadata } from './metadata.tsx'
@@ -62,6 +62,11 @@ export function ObjectView({ type, name, namespace }: ObjectName & { readonly ty
       }
     >
       {!EXPLAINED.has(known) && <Explanation object={object} hidesWhenHealthy />}
+      {type.kind === 'Namespace' && (
+        <p class="panel">
+          Its services, usage, logs and volumes are on the <a href={hrefOf('apps', name)}>application's page</a>.
+        </p>
+      )}
       <Summary object={object} />
     </ObjectPage>
   )

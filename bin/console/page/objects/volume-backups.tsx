@@ -2,12 +2,16 @@
 import { isBackupOf } from '../../../../crds/backup/replica-backups.ts'
 // Only types: the modules of the kinds load zod, which the page's Content-Security-Policy does not allow.
 import type { RestoreTest } from '../../../../crds/backup/restore-test.ts'
-import { findUnresolvedFailure, lastTestSuccessTime } from '../../../../crds/backup/restore-test-history.ts'
+import {
+  findUnresolvedFailure,
+  isTestFinished,
+  lastTestSuccessTime,
+  testHistory,
+} from '../../../../crds/backup/restore-test-history.ts'
 import type { BackupSource, VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { usedBytes } from '../../../../crds/machine/volume-directories.ts'
-import type { VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
-import { collectionPath, RESTORE_TESTS, TRANSFERS } from '../../../../lib/client/resources.ts'
+import { collectionPath, RESTORE_TESTS } from '../../../../lib/client/resources.ts'
 import { formatBytes } from '../../../../lib/util/quantities.ts'
 import { Actions } from '../components/actions.tsx'
 import { timeColumn } from '../components/columns.tsx'
@@ -17,9 +21,11 @@ import { useObjects } from '../data/objects.ts'
 import { Ago, formatExactTime } from '../format/times.tsx'
 import { nameOfKey, type ObjectName } from '../hrefs.ts'
 import { KINDS } from '../kinds.ts'
+import { backupActions } from './backup-actions.ts'
+import { RecentTransfers } from './recent-transfers.tsx'
 import { restoreActions } from './restore-backup.tsx'
 
-const backupTimeMs = ({ metadata, status }: VolumeBackup): number =>
+export const backupTimeMs = ({ metadata, status }: VolumeBackup): number =>
   Date.parse(status?.snapshotTime ?? metadata.creationTimestamp ?? '')
 
 /** Only a Unit has no namespace. */
@@ -30,11 +36,11 @@ export function toSource({ namespace, name }: ObjectName): BackupSource {
 }
 
 /** Newest first. */
-function findBackups(backups: readonly VolumeBackup[], source: BackupSource): VolumeBackup[] {
+export function findBackups(backups: readonly VolumeBackup[], source: BackupSource): VolumeBackup[] {
   return backups.filter((backup) => isBackupOf(backup, source)).sort((a, b) => backupTimeMs(b) - backupTimeMs(a))
 }
 
-function lastTestSuccessMs(tests: readonly RestoreTest[], source: BackupSource): number | undefined {
+export function lastTestSuccessMs(tests: readonly RestoreTest[], source: BackupSource): number | undefined {
   const time = lastTestSuccessTime(tests, source)
   return time === undefined ? undefined : Date.parse(time)
 }
@@ -60,9 +66,9 @@ export function useClaimColumns(isShown: boolean, namespace: string | undefined)
 export function BackupsPanel({ object: { metadata } }: { readonly object: ApiObject }) {
   const source = toSource(metadata)
   const { items: backups } = useObjects<VolumeBackup>(collectionPath(KINDS.backup, source.namespace))
-  const { items: transfers = [] } = useObjects<VolumeTransfer>(collectionPath(TRANSFERS, source.namespace))
   if (backups === undefined) return null
-  const rows = findBackups(backups, source).map((backup) => [
+  const ownBackups = findBackups(backups, source)
+  const rows = ownBackups.map((backup) => [
     <Ago key="age" atMs={backupTimeMs(backup)} />,
     describeBackup(backup),
     backup.status?.totalBytes === undefined ? '' : formatBytes(backup.status.totalBytes),
@@ -71,14 +77,8 @@ export function BackupsPanel({ object: { metadata } }: { readonly object: ApiObj
   const empty = 'No backups. To turn them on, run "flotilla backups enable".'
   return (
     <>
-      <Panel title="Backups">
-        {transfers
-          .filter(({ spec }) => (source.kind === 'Unit' ? spec.unitName : spec.claimName) === source.name)
-          .map(({ metadata: { name }, status: { phase = 'Pending', message, progress } = {} }) => (
-            <p key={name} role="status">
-              {name}: {phase}, {message ?? `${formatBytes(progress?.bytes ?? 0)} copied`}
-            </p>
-          ))}
+      <Panel title="Backups" aside={<Actions actions={backupActions(source, ownBackups)} />}>
+        <RecentTransfers source={source} />
         <Grid columns={['Taken', 'Status', 'Size', '']} rows={rows} empty={empty} />
       </Panel>
       {rows.length > 0 && <RestoreTestResults source={source} />}
@@ -86,9 +86,9 @@ export function BackupsPanel({ object: { metadata } }: { readonly object: ApiObj
   )
 }
 
-function describeBackup({ status }: VolumeBackup): string | undefined {
-  if (status?.phase === 'Failed') return `Failed: ${status.message}`
-  return status?.warnings?.length ? `${status.phase} with warnings: ${status.warnings.join('; ')}` : status?.phase
+function describeBackup({ status }: VolumeBackup): string {
+  if (status?.phase !== 'Completed') return [status?.phase ?? 'Pending', status?.message].filter(Boolean).join(': ')
+  return status.warnings?.length ? `${status.phase} with warnings: ${status.warnings.join('; ')}` : status.phase
 }
 
 function RestoreTestResults({ source }: { readonly source: BackupSource }) {
@@ -96,14 +96,15 @@ function RestoreTestResults({ source }: { readonly source: BackupSource }) {
   if (tests === undefined) return null
   const successMs = lastTestSuccessMs(tests, source)
   const failure = findUnresolvedFailure(tests, source)?.status
-  const volume = source.kind === 'Unit' ? `unit/${source.name}` : `pvc/${source.name} -n ${source.namespace}`
+  const running = testHistory(tests, source).find((test) => !isTestFinished(test))
   return (
     <Panel title="Restore tests">
       {successMs === undefined ? (
-        <p>No restore test has succeeded yet. Run "flotilla volume check {volume}".</p>
+        <p>No restore test has succeeded yet.</p>
       ) : (
         <p>Last successful restore test: {formatExactTime(successMs)}</p>
       )}
+      {running && <p role="status">A restore test is in progress: {running.status?.message ?? 'waiting to start'}</p>}
       {failure && <p role="status">The last restore test failed: {failure.message}</p>}
       {failure?.output && <pre>{failure.output}</pre>}
     </Panel>

@@ -9,7 +9,7 @@ import { usePlacement } from '../data/diagnosis.ts'
 import { availabilityState, type Tone } from '../format/states.ts'
 import { sanitizeLine } from '../format/text.ts'
 import { Ago, inLocalTimes } from '../format/times.tsx'
-import { hrefOf } from '../router.ts'
+import { currentRoute, hrefOf } from '../router.ts'
 import { restart } from '../units/restart.ts'
 
 /** Logs and history cost several requests, so only the first problems load them. */
@@ -35,7 +35,13 @@ export function ProblemList({ report, isExpanded }: { readonly report: FleetRepo
           />
         ))}
         {problemCount > problems.length && (
-          <li>{isExpanded ? `and ${more}` : <a href={hrefOf({ problems: 'all' })}>Show {more}</a>}</li>
+          <li>
+            {isExpanded ? (
+              `and ${more}`
+            ) : (
+              <a href={hrefOf(...currentRoute.value.path, { problems: 'all' })}>Show {more}</a>
+            )}
+          </li>
         )}
       </ul>
     </section>

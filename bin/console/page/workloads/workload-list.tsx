@@ -1,9 +1,6 @@
 /** One list of all pod workloads, with their rollout progress. */
 
 import { useMemo } from 'preact/hooks'
-import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { collectionPath } from '../../../../lib/client/resources.ts'
-import type { Problem } from '../../../../lib/diagnosis/report.ts'
 import { NAME, NAMESPACE, timeColumn } from '../components/columns.tsx'
 import { StateMark } from '../components/indicators.tsx'
 import { Listing } from '../components/listing.tsx'
@@ -11,57 +8,21 @@ import { NamespacePicker } from '../components/namespace-picker.tsx'
 import { Meter, Tabs } from '../components/panels.tsx'
 import type { Column } from '../components/table.tsx'
 import { useFleetReport } from '../data/diagnosis.ts'
-import { useFeeds } from '../data/feeds.ts'
 import { isListForbidden, namespaceFor, selectedNamespace } from '../data/namespace.ts'
 import { useThrottledVersion } from '../data/throttle.ts'
-import { availabilityState, type State, urgencyOf } from '../format/states.ts'
+import { type State, urgencyOf } from '../format/states.ts'
 import { hrefOfList, hrefOfObject, nameOfKey } from '../hrefs.ts'
 import { KINDS, type PageKind, WORKLOAD_KINDS } from '../kinds.ts'
 import { hrefOf } from '../router.ts'
-import { FAILED, imagesOf, type Progress, progressOf, type Workload } from './workloads.ts'
-
-const MAX_PROBLEMS = 1_000
-
-interface Summary extends Progress {
-  readonly images: string
-  readonly createdMs: number
-}
-
-function summarizer({ kind }: PageKind) {
-  return (object: ApiObject): Summary => {
-    const workload = { ...object, kind } as Workload
-    const createdMs = Date.parse(object.metadata.creationTimestamp ?? '')
-    return { ...progressOf(workload), images: imagesOf(workload), createdMs }
-  }
-}
-
-/** Row keys are `namespace/name/Kind`. */
-const kindOf = (key: string) => key.slice(key.lastIndexOf('/') + 1)
-
-function statesOfProblems(problems: readonly Problem[]): Map<string, State> {
-  const states = new Map<string, State>()
-  for (const problem of problems) {
-    const { namespace, name, kind } = problem.object
-    const key = `${namespace}/${name}/${kind}`
-    states.set(key, availabilityState(problem) ?? states.get(key) ?? FAILED)
-  }
-  return states
-}
+import { kindOf, MAX_PROBLEMS, type Summary, statesOfProblems, useWorkloadSummaries } from './summaries.ts'
+import { FAILED } from './workloads.ts'
 
 /** Lists all top-level kinds if `only` is undefined. */
 export function WorkloadList({ only }: { readonly only: PageKind | undefined }) {
   const types = only ? [only] : WORKLOAD_KINDS
-  const feeds = useFeeds(
-    types.map((type) => ({
-      path: collectionPath(type, namespaceFor(type)),
-      summarize: summarizer(type),
-      keySuffix: `/${type.kind}`,
-    })),
-  )
+  const { feeds, summaryOf } = useWorkloadSummaries(types, namespaceFor)
   const { value: report } = useFleetReport(MAX_PROBLEMS)
   const failed = statesOfProblems(report?.problems ?? [])
-  const indexOf = (key: string) => types.findIndex(({ kind }) => kind === kindOf(key))
-  const summaryOf = (key: string) => feeds[indexOf(key)]?.cellOf(key, 'Summary') as Summary | undefined
   const stateOf = (key: string) => failed.get(key) ?? summaryOf(key)?.state
   const byState = useMemo(() => {
     const groups = new Map<string, Set<string>>()
@@ -84,7 +45,7 @@ export function WorkloadList({ only }: { readonly only: PageKind | undefined }) 
       columns={columnsOf(summaryOf, stateOf)}
       filters={[{ name: 'state', by: byState, isDropdown: true }]}
       searchText={(key) => summaryOf(key)?.images ?? ''}
-      href={(key) => hrefOfObject(types[indexOf(key)] ?? KINDS.deployment, nameOfKey(key))}
+      href={(key) => hrefOfObject(types.find(({ kind }) => kind === kindOf(key)) ?? KINDS.deployment, nameOfKey(key))}
       command={only ? undefined : 'kubectl create deployment web --image=nginx'}
       tools={<NamespacePicker namespace={namespaceFor(only ?? KINDS.deployment)} />}
     >
@@ -116,15 +77,7 @@ function columnsOf(summaryOf: (key: string) => Summary | undefined, stateOf: (ke
     { title: 'Kind', class: 'medium', isQualifier: true, cell: kindOf, order: kindOf },
     { title: 'State', class: 'word', cell: state, order: (key) => urgencyOf(stateOf(key) ?? FAILED) },
     { title: 'Progress', class: 'progress', cell: progress, order: (key) => summaryOf(key)?.percent ?? 100 },
-    {
-      title: 'Images',
-      class: 'wide',
-      cell: (key) =>
-        summaryOf(key)
-          ?.images.split(', ')
-          .map((image) => image.split('/').at(-1))
-          .join(', '),
-    },
+    { title: 'Images', class: 'wide', cell: (key) => summaryOf(key)?.shortImages },
     timeColumn('Age', (key) => summaryOf(key)?.createdMs),
   ]
   return columns

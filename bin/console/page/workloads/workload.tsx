@@ -26,6 +26,7 @@ import { DATA_LOSS, remove } from '../objects/remove.ts'
 import { currentRoute } from '../router.ts'
 import { logsOf } from './containers.ts'
 import { PodGrid } from './pod-grid.tsx'
+import { RolloutActions } from './rollout-actions.tsx'
 import { WorkloadList } from './workload-list.tsx'
 import { imagesOf, percentOf, podCounts, podSpecOf, progressOf, selectorText, type Workload } from './workloads.ts'
 
@@ -56,7 +57,12 @@ function WorkloadView({ type, name, namespace }: ObjectName & { readonly type: P
       type={type}
       object={object}
       sections={mayReadLogs ? { logs: { title: 'Log search', content: logSearch } } : {}}
-      actions={<Actions actions={workloadActions(type, object)} />}
+      actions={
+        <>
+          <RolloutActions type={type} workload={object} />
+          <Actions actions={workloadActions(type, object)} />
+        </>
+      }
     >
       <Explanation object={object} />
       <div class="columns">
@@ -152,10 +158,6 @@ function Jobs({ cronJob: { metadata } }: { readonly cronJob: Workload }) {
   )
 }
 
-/** The annotation that `kubectl rollout restart` sets. */
-const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt'
-
-const RESTARTABLE: readonly PageKind[] = [KINDS.deployment, KINDS.statefulSet, KINDS.daemonSet]
 const SCALABLE: readonly PageKind[] = [KINDS.deployment, KINDS.statefulSet, KINDS.replicaSet]
 
 function workloadActions(type: PageKind, workload: Workload): readonly Action[] {
@@ -172,9 +174,6 @@ function workloadActions(type: PageKind, workload: Workload): readonly Action[] 
   const { whenDeleted, whenScaled } = workload.spec.persistentVolumeClaimRetentionPolicy ?? {}
   const claims = whenDeleted === 'Delete' ? ` So are its claims. ${DATA_LOSS}` : ''
   const wanted = { replicas }
-  const restart = change('Restart', 'The pods are replaced according to the update strategy.', () => ({
-    template: { metadata: { annotations: { [RESTARTED_AT]: new Date().toISOString().replace(/\.\d+Z$/, 'Z') } } },
-  }))
   const scaling = (
     <>
       <ReplicaInput path={path} now={replicas} desired={wanted} />
@@ -191,7 +190,6 @@ function workloadActions(type: PageKind, workload: Workload): readonly Action[] 
     ? change('Resume', 'Jobs are created on schedule again.', () => ({ suspend: false }))
     : change('Suspend', 'No new Jobs are created. Running Jobs continue.', () => ({ suspend: true }))
   return [
-    ...(RESTARTABLE.includes(type) && !paused ? [restart] : []),
     ...(SCALABLE.includes(type) ? [scale] : []),
     ...(type === KINDS.deployment ? [pause] : []),
     ...(type === KINDS.cronJob ? [suspension] : []),

@@ -4,6 +4,7 @@ import type { Selector } from '../../../../crds/kind/label-selector.ts'
 import type { State } from '../format/states.ts'
 
 interface Template {
+  readonly metadata?: { readonly labels?: Readonly<Record<string, string>> }
   readonly spec?: { readonly containers?: readonly { readonly image?: string }[] }
 }
 
@@ -123,4 +124,10 @@ export function selectorText({ matchLabels = {}, matchExpressions = [] }: Select
     return `${key} ${operator === 'In' ? 'in' : 'notin'} (${values.join(',')})`
   })
   return [...labels, ...expressions].join(',')
+}
+
+/** Without registries and digests. */
+export function shortImagesOf(workload: Workload): string {
+  const containers = podSpecOf(workload)?.containers ?? []
+  return containers.map(({ image = '' }) => image.slice(image.lastIndexOf('/') + 1).split('@')[0]).join(', ')
 }

@@ -1,0 +1,108 @@
+/** The buttons that restart a workload and roll back its last deployment. */
+import { useState } from 'preact/hooks'
+import { PROJECT_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import { objectPath } from '../../../../lib/client/resources.ts'
+import {
+  type History,
+  REVISIONS,
+  type Revision,
+  UNDO,
+  type UndoRequest,
+  type UndoResult,
+} from '../../../../lib/history/api.ts'
+import { type Action, Actions } from '../components/actions.tsx'
+import { Confirm } from '../components/confirm.tsx'
+import { call, patch } from '../data/api.ts'
+import { useLoaded } from '../data/loaded.ts'
+import { isPermitted } from '../data/permissions.ts'
+import { sanitizeLine } from '../format/text.ts'
+import { formatExactTime } from '../format/times.tsx'
+import { KINDS, type PageKind } from '../kinds.ts'
+import { UndoPreview } from '../objects/history.tsx'
+import type { Workload } from './workloads.ts'
+
+/** The annotation that `kubectl rollout restart` sets. */
+const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt'
+const ROLLING_KINDS: readonly PageKind[] = [KINDS.deployment, KINDS.statefulSet, KINDS.daemonSet]
+
+export function RolloutActions({ type, workload }: { readonly type: PageKind; readonly workload: Workload }) {
+  const [isRollingBack, setRollingBack] = useState(false)
+  if (!ROLLING_KINDS.includes(type) || workload.spec.paused) return null
+  const { name, namespace, generation } = workload.metadata
+  const path = objectPath(type, name, namespace)
+  const target = { group: type.group, resource: type.plural, name, namespace }
+  const restart: Action = {
+    title: 'Restart',
+    targetName: name,
+    effect: 'The pods are replaced according to the update strategy.',
+    permission: { ...target, verb: 'patch' },
+    run: () => {
+      const annotations = { [RESTARTED_AT]: new Date().toISOString() }
+      return patch(path, { spec: { template: { metadata: { annotations } } } })
+    },
+  }
+  return (
+    <>
+      <Actions actions={[restart]} />
+      {generation !== 1 && isPermitted({ ...target, verb: 'update' }) && (
+        <button type="button" onClick={() => setRollingBack(true)}>
+          Roll back
+        </button>
+      )}
+      {isRollingBack && <RollbackDialog path={path} workload={workload} close={() => setRollingBack(false)} />}
+    </>
+  )
+}
+
+interface RollbackDialogProps {
+  readonly path: string
+  readonly workload: Workload
+  close(): void
+}
+
+function RollbackDialog({ path, workload: { metadata }, close }: RollbackDialogProps) {
+  const { value: plan, failure } = useLoaded(() => planRollback(path), [path])
+  const project = metadata.labels?.[PROJECT_LABEL]
+  const run = () => call('POST', `${path}/${UNDO}`, { body: plan?.request })
+  return (
+    <Confirm action={`Roll back ${metadata.name}`} isDisabled={!plan} run={run} close={close}>
+      {plan && (
+        <p>
+          It returns to its state before the deployment of {formatExactTime(Date.parse(plan.deployment.time))}
+          {plan.deployment.user && ` by ${sanitizeLine(plan.deployment.user)}`}. The data in its volumes is not changed.
+        </p>
+      )}
+      <UndoPreview preview={plan?.preview} failure={failure} />
+      {project && (
+        <p class="muted">
+          To roll back all services, with their ports and networks, run{' '}
+          <code>flotilla compose -p {project} rollback</code>.
+        </p>
+      )}
+    </Confirm>
+  )
+}
+
+interface RollbackPlan {
+  /** The revision that is reverted. */
+  readonly deployment: Revision
+  /** The server rejects it if the workload has changed since the preview. */
+  readonly request: UndoRequest
+  readonly preview: UndoResult
+}
+
+/** Unlike an undo, this reaches past the restarts and scaling that often follow a bad deployment. */
+async function planRollback(path: string): Promise<RollbackPlan> {
+  const { revisions } = (await call<History>('GET', `${path}/${REVISIONS}`)).value
+  const deployment = revisions.find((revision) => revision.action === 'Created' || isDeployment(revision))
+  if (deployment?.action !== 'Edited') throw new Error('Its history has no earlier deployment to return to.')
+  // Without a target, the server keeps the later changes of an autoscaler.
+  const isLastUserChange = deployment === revisions.find(({ automatic }) => !automatic)
+  const request = { to: isLastUserChange ? undefined : deployment.revision - 1, from: revisions[0]?.revision }
+  const { value: preview } = await call<UndoResult>('POST', `${path}/${UNDO}?dryRun=All`, { body: request })
+  return { deployment, request, preview }
+}
+
+function isDeployment({ changes }: Revision): boolean {
+  return changes.some(({ field }) => field.startsWith('spec.template.') && !field.endsWith(RESTARTED_AT))
+}
