@@ -24,6 +24,8 @@ export const SERVING_KINDS: readonly Kind[] = [Machine, Unit, Deployment, Statef
 const MAX_DETECTION_MS = 15 * 60_000
 /** A creation time is rounded down, and a new object has no status at first. */
 const NEW_OBJECT_MS = 5_000
+/** The time that a new machine has for its first report. */
+const JOIN_MS = 120_000
 
 /** One finding for each object and reason. */
 export function listFindings({ problems, progressing }: FleetReport): Finding[] {
@@ -54,7 +56,9 @@ function describe(subject: ObjectRef, summary: string, cause: Cause): StoredDesc
   const mayQuoteSecret = object.kind === 'Ingress' && (reason.startsWith('Certificate') || inputs.length > 1)
   const quotes = mayQuoteSecret ? { kind: 'Secret' } : { kind: object.kind, group: object.group }
   const origin = formatRef(object) === formatRef(subject) ? '' : `${formatRef({ ...object, namespace: undefined })}: `
-  return { reason, summary, cause: origin + message, machine, quotes }
+  // A suggested command is outdated by the time that the entry is read.
+  const [fact = ''] = message.split('; run "')
+  return { reason, summary, cause: origin + fact, machine, quotes }
 }
 
 function toOutage({ object, message }: Notice): Finding {
@@ -107,6 +111,8 @@ export class OnsetTracker {
     if (reason === 'MachineNotReady' || object.kind === CONTROL_PLANE) {
       const lostMs = Math.min(sinceMs, this.#findHeartbeatMs(machine) ?? nowMs)
       const createdMs = Date.parse(this.#read(object)?.metadata.creationTimestamp ?? '') || 0
+      const isJoining = object.kind === Machine.kind && sinceMs === createdMs && nowMs - createdMs < JOIN_MS
+      if (isJoining) return undefined
       if (lostMs >= onset.healthyMs - MAX_DETECTION_MS) return Math.max(lostMs, createdMs)
     }
     return sinceMs >= onset.healthyMs ? sinceMs : onset.seenMs
