@@ -54,6 +54,8 @@ export const failedJobs: Detector<Job> = {
     const failed = conditionOf(job, 'Failed')
     if (!failed || conditionOf(before, 'Failed')) return []
     const workload = findWorkload(job, related)
+    // Such a Job remains, so the diagnosis reports it.
+    if (workload === job && job.spec.ttlSecondsAfterFinished === undefined) return []
     const summary = workload === job ? 'failed' : 'had a failed run'
     // The pods of a Job that exceeds its deadline are killed, so their exit codes are not the cause.
     const exit = failed.reason === 'DeadlineExceeded' ? undefined : findJobExit(job, related)

@@ -72,8 +72,8 @@ test("a pod's OOM kills, promotion and eviction are listed under its workload", 
   assert.is((await runCommand(['status', '--since', '1h', '--check'], server)).code, 1)
 })
 
-test('a failed Job is listed after its deletion', async () => {
-  await create(Job, { metadata: { name: 'report' }, spec: jobSpec(podSpec()) })
+test('a failed Job is listed although it expires at once', async () => {
+  await create(Job, { metadata: { name: 'report' }, spec: jobSpec(podSpec(), { ttlSecondsAfterFinished: 0 }) })
   const conditions = ['FailureTarget', 'Failed'].map((type) => ({ type, status: 'True', message: 'took too long' }))
   await patch(Job, 'report', { status: { conditions, startTime: secondsAgo(5) } })
   await server.admin.delete(Job, 'report', { namespace: 'default' })
