@@ -71,9 +71,9 @@ function AppPage({ namespace }: { readonly namespace: string }) {
       <Notices title="In progress" tone="working" notices={report?.progressing ?? []} />
       <UsageCharts query={{ namespace }} period={period} />
       <TimelinePanel query={{ namespace }} period={period} />
-      <LogSearch namespace={namespace} period={period} />
       <VolumesPanel namespace={namespace} problems={report?.problems ?? []} />
       <Notices title="Notices" tone="quiet" notices={report?.notices ?? []} />
+      <LogSearch namespace={namespace} period={period} />
     </>
   )
 }

@@ -19,7 +19,7 @@ import { KINDS } from '../kinds.ts'
 import { backupActions } from '../objects/backup-actions.ts'
 import { backupTimeMs, findBackups, lastTestSuccessMs, toSource } from '../objects/volume-backups.tsx'
 
-const COLUMNS = ['Name', 'State', 'Used', 'Last backup', 'Last check', '']
+const COLUMNS = ['Name', 'State', 'Used', 'Last backup', 'Check passed', '']
 const NEEDS_ATTENTION: State = { label: 'needs attention', tone: 'warning' }
 
 interface VolumesPanelProps {

@@ -19,7 +19,7 @@ import { sanitizeLine } from '../format/text.ts'
 import { formatExactTime } from '../format/times.tsx'
 import { KINDS, type PageKind } from '../kinds.ts'
 import { UndoPreview } from '../objects/history.tsx'
-import type { Workload } from './workloads.ts'
+import { podCounts, type Workload } from './workloads.ts'
 
 /** The annotation that `kubectl rollout restart` sets. */
 const RESTARTED_AT = 'kubectl.kubernetes.io/restartedAt'
@@ -34,7 +34,12 @@ export function RolloutActions({ type, workload }: { readonly type: PageKind; re
   const restart: Action = {
     title: 'Restart',
     targetName: name,
-    effect: 'The pods are replaced according to the update strategy.',
+    effect: (
+      <>
+        <p>The pods are replaced according to the update strategy.</p>
+        <BlockedRolloutWarning workload={workload} />
+      </>
+    ),
     permission: { ...target, verb: 'patch' },
     run: () => {
       const annotations = { [RESTARTED_AT]: new Date().toISOString() }
@@ -54,13 +59,20 @@ export function RolloutActions({ type, workload }: { readonly type: PageKind; re
   )
 }
 
+function BlockedRolloutWarning({ workload }: { readonly workload: Workload }) {
+  const { ready, desired } = podCounts(workload)
+  if (workload.spec.podManagementPolicy !== 'OrderedReady' || ready >= desired) return null
+  return <p class="warning">This StatefulSet does not replace a pod that is not ready. Delete that pod afterward.</p>
+}
+
 interface RollbackDialogProps {
   readonly path: string
   readonly workload: Workload
   close(): void
 }
 
-function RollbackDialog({ path, workload: { metadata }, close }: RollbackDialogProps) {
+function RollbackDialog({ path, workload, close }: RollbackDialogProps) {
+  const { metadata } = workload
   const { value: plan, failure } = useLoaded(() => planRollback(path), [path])
   const project = metadata.labels?.[PROJECT_LABEL]
   const run = () => call('POST', `${path}/${UNDO}`, { body: plan?.request })
@@ -72,6 +84,8 @@ function RollbackDialog({ path, workload: { metadata }, close }: RollbackDialogP
           {plan.deployment.user && ` by ${sanitizeLine(plan.deployment.user)}`}. The data in its volumes is not changed.
         </p>
       )}
+      {plan?.deployment.restored !== undefined && <p class="warning">That deployment was itself a rollback.</p>}
+      <BlockedRolloutWarning workload={workload} />
       <UndoPreview preview={plan?.preview} failure={failure} />
       {project && (
         <p class="muted">

@@ -13,6 +13,7 @@ export interface Workload extends Pick<ApiObject, 'apiVersion' | 'kind' | 'metad
     readonly replicas?: number
     readonly selector?: Selector
     readonly completions?: number
+    readonly podManagementPolicy?: string
     readonly paused?: boolean
     readonly suspend?: boolean
     readonly schedule?: string
