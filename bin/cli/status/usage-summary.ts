@@ -92,7 +92,6 @@ export function sparkline(values: Values): string {
 }
 
 const formatCores = (cores: number): string => `${Math.ceil(cores * 1_000)}m`
-const formatMemory = (bytes: number): string => `${Math.round(bytes / 2 ** 20)}Mi`
 
 function formatLatency(seconds: number | undefined): string | undefined {
   return seconds === undefined ? undefined : `${Math.ceil(seconds * 1_000)}ms`
@@ -115,8 +114,8 @@ const COLUMNS: Readonly<Record<string, (summary: UsageSummary) => string | numbe
   'CPU-Mean': ({ cpu }) => cpu && formatCores(cpu.mean),
   'CPU-Peak': ({ cpu }) => cpu && formatPeak(cpu, formatCores),
   Memory: ({ series }) => series.memory && sparkline(series.memory),
-  'Mem-Mean': ({ memory }) => memory && formatMemory(memory.mean),
-  'Mem-Peak': ({ memory }) => memory && formatPeak(memory, formatMemory),
+  'Mem-Mean': ({ memory }) => memory && formatBytes(memory.mean),
+  'Mem-Peak': ({ memory }) => memory && formatPeak(memory, formatBytes),
   // Beside CPU and memory, there is room only for the peak.
   Disk: ({ memory, series }) => (series.diskUsed && !memory ? sparkline(series.diskUsed) : undefined),
   'Disk-Last': ({ memory, diskUsed }) => (diskUsed && !memory ? formatBytes(diskUsed.last) : undefined),
