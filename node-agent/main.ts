@@ -75,7 +75,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const identities = await openPodIdentities(options)
   const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
   const uploads = createUploads()
-  const loadedImages = openLoadedImages({ ...options, machineName: name, events })
+  const loadedImages = openLoadedImages({ ...options, machineName: name, events, logArchive })
   const copies = createDataCopies({ ...options, machineName: name })
   const { informer: records, checkRollback } = copies
   const { usage, load, traffic } = createMeters(options, manager, identities, copies)

@@ -9,6 +9,7 @@ import type { EventRecorder } from '../../lib/controller/events.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import type { LogArchive } from '../logs/archive.ts'
 import { type Engine, type ImageInfo, openEngine } from '../pods/engine.ts'
 import { copyImage } from './copy.ts'
 import { createImageIntegrity, type ImageIntegrity } from './integrity/index.ts'
@@ -23,6 +24,7 @@ export interface ContextOptions {
   readonly dockerSocket?: string | undefined
   readonly dataDir: string
   readonly events?: Pick<EventRecorder, 'record'>
+  readonly logArchive?: Pick<LogArchive, 'keep'>
   readonly log: Logger
 }
 

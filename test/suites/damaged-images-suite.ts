@@ -143,7 +143,7 @@ test('a crashing pod reveals the damage of the only copy, and a second load repa
   const heldIds = m1.loadedImages.heldIds()
   assert.is((await load(archive, '-m', 'm1')).code, 0)
   truncateSync(findFile('sole.txt'))
-  await createPod('sole', 'sole:1', 'test -s /sole.txt')
+  await createPod('sole', 'sole:1', 'echo size=$(wc -c </sole.txt) && test -s /sole.txt')
   const readWaiting = ({ status }: Pod) => status?.containerStatuses?.[0]?.state?.waiting
   const pod = await m1.waitForPod('sole', (current) => readWaiting(current)?.reason === 'ImageDamaged')
   assert.match(readWaiting(pod)?.message ?? '', /sole.txt has 0 bytes .* flotilla image load/)
@@ -151,6 +151,7 @@ test('a crashing pod reveals the damage of the only copy, and a second load repa
   assert.equal(await load(archive, '-m', 'm1'), { code: 0, stdout: 'm1: loaded sole:1\n', stderr: '' })
   await m1.waitForPod('sole', isReady)
   assert.is(readFileSync(findFile('sole.txt'), 'utf8'), 'sole')
+  assert.match((await runCommand(['logs', 'pod/sole', '--since', '1h'], m1.server)).stdout, 'size=0')
   await deletePod('sole')
 })
 

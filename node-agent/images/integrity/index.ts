@@ -4,6 +4,7 @@ import { shortImageId } from '../../../crds/image/reference.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import type { EventRecorder } from '../../../lib/controller/events.ts'
+import type { LogArchive } from '../../logs/archive.ts'
 import type { Engine } from '../../pods/engine.ts'
 import { listPulledImages } from '../../pods/image-cleaner.ts'
 import type { Inventory } from '../inventory.ts'
@@ -41,6 +42,7 @@ interface IntegrityOptions {
   readonly dataDir: string
   readonly inventory: Inventory
   readonly events?: Pick<EventRecorder, 'record'> | undefined
+  readonly logArchive?: Pick<LogArchive, 'keep'>
   readonly log: Logger
   readonly openEngine: () => Promise<Engine>
   /** Called when an image becomes damaged or intact. */
@@ -80,7 +82,7 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
     const obstacle = findObstacle(users, { managedIds, replaceableIds })
     if (obstacle) throw new RepairError(`cannot replace the damaged image on ${machineName}: ${obstacle}`)
     for (const { image } of users.images) removedTags.set(image.Id, listTags(image))
-    await removeLayerUsers(engine, storage, users, damage)
+    await removeLayerUsers(engine, storage, users, damage, options.logArchive)
   }
   /** Images with a damaged index still run, so its repair must not cost a container or another image. */
   const shouldRepair = async (damage: Damage, arrivedIds: readonly string[]): Promise<boolean> => {

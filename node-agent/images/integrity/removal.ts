@@ -1,5 +1,6 @@
 /** Removes a damaged layer. Docker reuses a layer, whatever its state, until no image or container refers to it. */
 import type { ContainerInfo, ImageInfo as ImageSummary } from 'dockerode'
+import type { LogArchive } from '../../logs/archive.ts'
 import { call, type Engine, isRefusal, LABEL } from '../../pods/engine.ts'
 import { FILL_CONTAINER_PREFIX } from '../../pods/volumes/image-copy.ts'
 import type { Damage, Layer, LayerStore } from './layer.ts'
@@ -72,11 +73,17 @@ export async function removeLayerUsers(
   store: LayerStore,
   { images, containers }: LayerUsers,
   damage: Damage,
+  logArchive: Pick<LogArchive, 'keep'> | undefined,
 ): Promise<void> {
   const stop = ({ Id, Labels }: ContainerInfo): Promise<void> =>
     engine.stop(Id, Labels[LABEL.container] === undefined ? 0 : STOP_GRACE_SECONDS)
   await Promise.all(containers.filter(isRunning).map(stop))
-  for (const { Id } of containers) await engine.remove(Id)
+  for (const { Id } of containers) {
+    // A container with a damaged layer must be removed even if Docker cannot describe it.
+    const container = await engine.inspect(Id).catch(() => undefined)
+    if (container) await logArchive?.keep(container)
+    await engine.remove(Id)
+  }
   for (const { image } of images) {
     // Without `noprune`, Docker also removes the untagged parents, which may be healthy.
     await call(() => engine.docker.getImage(image.Id).remove({ force: true, noprune: true })).catch((error) => {

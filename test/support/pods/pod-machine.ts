@@ -147,9 +147,9 @@ async function startPodAgent(
   let observed: readonly ObservedPod[] = []
   let stopping: AbortController
   let running: Promise<void>
-  const loadedImages = openLoadedImages({ client, machineName, dataDir, dockerSocket: dockerd.socket, log })
   const identities = await openPodIdentities({ client, dataDir, log })
   const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
+  const loadedImages = openLoadedImages({ client, machineName, dataDir, dockerSocket: dockerd.socket, logArchive, log })
   const runtime = () => ({ pods: observed, docker: engineStates.at(-1) })
   const startAgent = (): void => {
     stopping = new AbortController()
