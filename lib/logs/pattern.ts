@@ -10,6 +10,8 @@ export class PatternError extends Error {}
 const MAX_LENGTH = 1_000
 /** A match cannot be interrupted, and its worst case is proportional to the number of instructions. */
 const MAX_INSTRUCTIONS = 500
+/** For the automaton's states. The default is 8 MiB for each search. */
+const MAX_CACHE_BYTES = 256 * 1_024
 const METACHARACTER = /[\\.+*?()|[\]{}^$]/
 
 /** An absent or empty pattern matches every line. Rejects with `PatternError` if it is invalid or too large. */
@@ -17,10 +19,13 @@ export async function compilePattern(pattern = ''): Promise<LineMatcher> {
   if (pattern.length > MAX_LENGTH || estimateCompileCost(pattern) > MAX_INSTRUCTIONS)
     throw new PatternError('the search pattern is too large; shorten it, or use smaller repetition counts')
   if (!METACHARACTER.test(pattern)) return (line) => line.includes(pattern)
-  const { RE2JS } = await import('re2js')
+  const { RE2Set } = await import('re2js')
   try {
-    const compiled = RE2JS.compile(pattern)
-    return (line) => compiled.test(line)
+    // Only a set accepts a memory limit.
+    const compiled = new RE2Set(RE2Set.UNANCHORED, 0, MAX_CACHE_BYTES)
+    compiled.add(pattern)
+    compiled.compile()
+    return (line) => compiled.match(line).length > 0
   } catch (cause) {
     const advice = 'use RE2 syntax, with a backslash before literal punctuation'
     throw new PatternError(`invalid search pattern: ${errorMessage(cause)}; ${advice}`, { cause })

@@ -56,7 +56,7 @@ export async function listArchiveFiles(directory: string): Promise<ArchiveFile[]
 export async function writeArchiveFile(directory: string, source: LogSource, original: DockerFile): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 })
   const temporary = join(directory, `${randomUUID()}${TEMPORARY_SUFFIX}`)
-  async function* content(): AsyncGenerator<string | Buffer> {
+  async function* content(): AsyncGenerator<string> {
     yield `${JSON.stringify(source)}\n`
     yield* await original.read(0)
   }

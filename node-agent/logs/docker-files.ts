@@ -9,7 +9,7 @@ import { type LogSource, READ_BYTES, type Segment, splitLines, TIME_FIELD } from
 export interface DockerFile extends Omit<Segment, 'open'> {
   /** Docker has probably deleted the lines before this file. */
   readonly isAtRotationLimit: boolean
-  /** Streams the file as it was when listed. May skip the lines before `sinceMs`. */
+  /** Streams the file's text as it was when listed. May skip the lines before `sinceMs`. */
   read(sinceMs: number): Promise<Readable>
 }
 
@@ -48,7 +48,7 @@ export function dockerSegment(file: DockerFile, source: LogSource): Segment {
     ...file,
     open: async (sinceMs) => {
       const stream = await file.read(sinceMs)
-      return { ...source, batches: splitLines(stream.setEncoding('utf8')), close: () => stream.destroy() }
+      return { ...source, batches: splitLines(stream), close: () => stream.destroy() }
     },
   }
 }
@@ -60,7 +60,8 @@ async function readByInode(paths: readonly string[], inode: number, size: number
     try {
       if (file === undefined || (await file.stat()).ino !== inode) continue
       const start = sinceMs === undefined ? 0 : await seek(file, size, sinceMs)
-      stream = file.createReadStream({ start, end: size - 1, highWaterMark: READ_BYTES })
+      // Buffers alone trigger no garbage collection until 32 MiB have accumulated, whereas strings do.
+      stream = file.createReadStream({ encoding: 'utf8', start, end: size - 1, highWaterMark: READ_BYTES })
       return stream
     } finally {
       if (stream === undefined) await file?.close()

@@ -1,4 +1,5 @@
 /** Searches segments in time order. Memory use depends only on how many containers ran at the same time. */
+import { limiter } from '../../lib/async/limiter.ts'
 import type { LineMatcher } from '../../lib/logs/pattern.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import {
@@ -33,10 +34,13 @@ interface Cursor {
 
 /** Docker timestamps stdout and stderr before it serializes them, so a file is only nearly sorted. */
 const DISORDER_MS = 1_000
-/** After matching for this long, a search rests as long, so that an expensive pattern does not starve the agent. */
+/** After matching for this long, a search rests twice as long, so that a costly pattern does not starve the agent. */
 const MAX_BUSY_MS = 20
 const FIRST_TAIL_WINDOW_MS = 10_000
 const TAIL_WINDOW_GROWTH = 8
+
+/** Searches rest one after another, because otherwise each would fill the rests of the others. */
+const serializeRests = limiter(1)
 
 /** Yields the matching lines in batches. */
 export async function* searchSegments(segments: readonly Segment[], search: Search): AsyncGenerator<Match[]> {
@@ -142,7 +146,7 @@ async function findMatches(lines: readonly Line[], source: LogSource, { matches,
   const startedMs = performance.now()
   const found = lines.filter(({ message }) => matches(message))
   const busyMs = performance.now() - startedMs
-  if (busyMs > MAX_BUSY_MS) await sleep(systemClock, busyMs, signal)
+  if (busyMs > MAX_BUSY_MS) await serializeRests(() => sleep(systemClock, 2 * busyMs, signal))
   found.sort((a, b) => Number(a.time > b.time) - Number(a.time < b.time))
   return found.map(({ time, message }) => ({ time, message, source }))
 }

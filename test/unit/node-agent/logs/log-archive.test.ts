@@ -148,6 +148,30 @@ test('damage loses only the damaged lines, with a warning', async () => {
   assert.match(warnings, 'damaged')
 })
 
+test('the zeros that a power cut leaves hide no other line, before or after archiving', async () => {
+  await using machine = await openMachine()
+  const zeros = '\0'.repeat(300_000)
+  const container = machine.run('web-0', [['', record(10), record(20), record(30), ''].join(zeros)])
+  const check = async (): Promise<void> => {
+    assert.equal((await machine.search()).lines, ['10', '20', '30'])
+    assert.equal((await machine.search({ since: at(15), until: at(25) })).lines, ['20'])
+    assert.equal((await machine.search({ tail: '1' })).lines, ['30'])
+  }
+  await check()
+  await machine.remove(container)
+  await check()
+})
+
+test('lines stay text, and a pattern matches across the parts of a long one', async () => {
+  await using machine = await openMachine()
+  const forged = `${record(9).trim()}\u001b[2J\0<script>$(id)`
+  const parts = [`${'€'.repeat(5_461)}a`, `b${'€'.repeat(5_461)}`, 'c']
+  const long = [...parts, '\n'].map((part) => record(2, part)).join('')
+  await machine.remove(machine.run('web-0', [record(1, `${forged}\n`) + long]))
+  assert.equal(await machine.search({ grep: '<script>\\$\\(id', until: at(1) }), { lines: [forged], warnings: '' })
+  assert.equal((await machine.search({ grep: 'ab€+c$' })).lines, [parts.join('')])
+})
+
 test('an unwritable archive does not prevent a removal, and the loss is reported', async () => {
   const dataDir = tempDir()
   writeFileSync(join(dataDir, 'agent'), '')
