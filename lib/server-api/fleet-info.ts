@@ -25,7 +25,7 @@ export const SERVER_FEATURES = [
   'NamespaceImages',
   // The sessions of lib/agent-api/image-pulls.ts.
   'ImagePulls',
-  // `/flotilla.dev/logs`.
+  // `/flotilla.dev/logs`, and `units/NAME/log?machine=`.
   'LogSearch',
   // Deleting a user's token ends their bindings and requested tokens; admission checks users and CA rotations.
   'AccessRevocation',

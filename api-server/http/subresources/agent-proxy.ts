@@ -17,7 +17,7 @@ import { Ingress } from '../../../crds/kubernetes/network.ts'
 import type { Machine as MachineObject } from '../../../crds/machine/machine.ts'
 import { IMPORT_SUBRESOURCE, TRANSFER_STREAM, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import type { Unit as UnitObject } from '../../../crds/unit/unit.ts'
-import { isParent } from '../../../crds/unit/unit-set.ts'
+import { isBoundByOwner, isParent } from '../../../crds/unit/unit-set.ts'
 import { PULL_PARAMETER } from '../../../lib/agent-api/image-pulls.ts'
 import { IMAGE_EXPORT_PATH } from '../../../lib/agent-api/images.ts'
 import { IMAGES_CONTENT, MOVE_SOURCE_PATH, sourceQuery } from '../../../lib/agent-api/move-source.ts'
@@ -225,7 +225,10 @@ function routeOf(registry: Registry, target: ResourceRequest, query: URLSearchPa
   }
   const unit = objectOf(registry.get({ kind: Unit, namespace: undefined, name }))
   const { unitName = name, machineName } = unit.spec as { unitName?: string; machineName?: string }
-  const machine = (unit.status as { machineName?: string } | undefined)?.machineName || machineName
+  // A unit that moves leaves its journal behind.
+  const acceptsMachine = subresource === 'log' && !isBoundByOwner(unit as Readonly<UnitObject>)
+  const requested = acceptsMachine ? query.get('machine') : undefined
+  const machine = requested || (unit.status as { machineName?: string } | undefined)?.machineName || machineName
   if (!machine) throw badRequest(unscheduledMessage(unit))
   const verb = subresource === 'status-text' ? 'status' : subresource
   const path = verb === 'exec' ? '/exec' : `/units/${encodeURIComponent(unitName)}/${verb}`

@@ -105,7 +105,7 @@ async function* readJournal(
   const ofJournal = unit === undefined ? objectPath(MACHINES, machine) : objectPath(UNITS, unit)
   const path = ingress ? objectPath(INGRESSES, ingress.name, ingress.namespace) : ofJournal
   const query = {
-    ...(ingress && { machine }),
+    ...((ingress || source.isFormer) && { machine }),
     output: 'json',
     ...(follow && { follow: 'true' }),
     ...(cursor !== undefined && { after: cursor }),
@@ -164,7 +164,8 @@ export function lineRenderer({
   isColored,
   hasMultipleSources,
 }: RenderOptions): (line: JournalLine) => string {
-  const clean = (line: JournalLine): JournalLine => (isTerminal ? { ...line, message: shown(line.message) } : line)
+  const clean = (line: JournalLine): JournalLine =>
+    isTerminal ? { ...line, identifier: printable(line.identifier), message: shown(line.message) } : line
   const colour = isColored ? colours() : (_line: JournalLine, text: string) => text
   switch (output) {
     case 'json':

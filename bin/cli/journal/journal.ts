@@ -4,7 +4,9 @@ import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { resolveKindWord } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { plain } from '../terminal/output.ts'
+import { asUnit } from '../units/units.ts'
 import { listMembers } from '../workloads/members.ts'
+import { findFormerJournals } from './former-journals.ts'
 import { hasKeptLines, printHistory } from './history.ts'
 import { followLogs } from './journal-follow.ts'
 import { lineRenderer } from './journal-source.ts'
@@ -50,10 +52,13 @@ export async function journal(session: Session, args: readonly string[], options
     ...subjects.ingresses,
     ...members.flatMap((member) => sourcesOf(member, subjects)),
   ].map((source) => startAt({ ...source, notBeforeUs: filter.notBeforeUs }, options.afterCursor))
-  const queries = includesDeletedPods(subjects, options) ? subjects.queries : []
+  const isHistory = includesHistory(subjects, options)
+  const queries = isHistory ? subjects.queries : []
+  const units = isHistory ? members.filter(({ kind }) => kind !== 'Pod').map(asUnit) : []
+  const stored = [...sources, ...(await findFormerJournals({ api, signal, onNotice }, units, filter.notBeforeUs))]
   // A deleted pod may have had other containers.
   if (queries.length === 0) checkContainerName(members, options.container)
-  if (!follow && sources.length + queries.length === 0) throw new Error(nothingRuns(words, subjects, options))
+  if (!follow && stored.length + queries.length === 0) throw new Error(nothingRuns(words, subjects, options))
 
   const write = printer(session, options.output, isMixed(subjects, sources))
   let isEmpty = true
@@ -62,7 +67,7 @@ export async function journal(session: Session, args: readonly string[], options
     isEmpty &&= shown.length === 0
     await write(shown)
   }
-  const reading = { api, sources, lines, onNotice, signal, isStrict: sources.length === 1 }
+  const reading = { api, sources: stored, lines, onNotice, signal, isStrict: stored.length === 1 }
   // Finding the last matches for a plain -f --grep would transfer a whole journal.
   const storedFilter = isPlainFollow(options) ? undefined : filter
   const { isWhole, isNew } = await printHistory({ ...reading, filter: storedFilter, queries, follow }, print)
@@ -72,7 +77,7 @@ export async function journal(session: Session, args: readonly string[], options
       await print(batch.filter(isNew))
     return 0
   }
-  if (isEmpty && isWhole && queries.length > 0) onNotice('no matching lines')
+  if (isEmpty && isWhole && isHistory) onNotice('no matching lines')
   return isWhole ? 0 : 1
 }
 
@@ -84,7 +89,8 @@ function checkOptions(args: readonly string[], options: JournalOptions): void {
     throw new Error(`name the objects in the namespace, or all its pods: flotilla logs namespace/${options.namespace}`)
 }
 
-function includesDeletedPods({ notFound }: ResolvedSubjects, options: JournalOptions): boolean {
+/** Whether to include deleted pods, and the machines that units have left. */
+function includesHistory({ notFound }: ResolvedSubjects, options: JournalOptions): boolean {
   if (options.afterCursor !== undefined) return false
   return notFound.size > 0 || (hasFilter(options) && !isPlainFollow(options))
 }

@@ -23,6 +23,8 @@ export interface Source {
   /** Set when the pod is gone. Its log is not reopened, because the name may belong to a new pod. */
   isDeleted?: boolean
   readonly machine: string
+  /** The unit has left this machine. */
+  readonly isFormer?: boolean
   /** The cursor of the last line returned. */
   cursor: string | undefined
   /** Older lines are not shown, µs since the epoch. */

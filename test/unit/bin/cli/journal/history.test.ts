@@ -1,8 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Api } from '../../../../../bin/cli/client/api.ts'
+import { findFormerJournals } from '../../../../../bin/cli/journal/former-journals.ts'
 import { printHistory } from '../../../../../bin/cli/journal/history.ts'
 import { parsePeriod } from '../../../../../bin/cli/journal/since.ts'
+import type { Unit } from '../../../../../crds/unit/unit.ts'
+import { formatJournalEntry } from '../../../../../lib/agent-api/journal-entry.ts'
 import { LOGS_PATH, type LogRecord } from '../../../../../lib/logs/api.ts'
 
 const test = suite('log history in the CLI')
@@ -45,6 +48,29 @@ test('a silent machine is named, and is a failure if it has a current pod', asyn
     assert.match(output, `${machine} did not answer`)
     assert.is(isWhole, machine === 'm3')
   }
+})
+
+test('a unit is found on the machine that it has left, unless it is bound to its own', async () => {
+  const machines = ['current', 'former', 'other', 'lost'].map((name) => ({ name }))
+  const entry = formatJournalEntry({ cursor: 'c', timestampUs: 2, message: 'night', identifier: 'sh' })
+  const api = {
+    request: async () => ({ value: { features: ['LogSearch'], machines } }),
+    stream: async (_path: string, { query }: { query: { machine: string } }) => {
+      if (query.machine === 'lost') throw new Error('down')
+      return bodyOf(query.machine === 'other' ? [] : [entry])
+    },
+  } as unknown as Api
+  const ownerReferences = [{ apiVersion: 'flotilla.dev/v1', kind: 'Unit', uid: 'set', controller: true }]
+  const units = [
+    { metadata: { name: 'web.service' }, spec: { machineName: 'current' } },
+    { metadata: { name: 'all.service', ownerReferences }, spec: { placement: { global: true } } },
+  ] as unknown as Unit[]
+  const notices: string[] = []
+  const client = { api, signal: new AbortController().signal, onNotice: (text: string) => void notices.push(text) }
+  assert.equal(await findFormerJournals(client, units, 1), [
+    { unit: 'web.service', machine: 'former', isFormer: true, cursor: undefined, notBeforeUs: 1 },
+  ])
+  assert.match(notices.join('\n'), /^lost did not answer.*$/)
 })
 
 test('in the morning, an evening hour means yesterday', () => {

@@ -95,6 +95,16 @@ test('units are distinguished by machine, name and color', () => {
   )
 })
 
+test('a line cannot control the terminal', () => {
+  const text = '\u001b]0;title\u0007\u001b[2J\u009b2J\r\b<b>%s'
+  for (const output of ['short', 'cat']) {
+    const render = lineRenderer({ output, isTerminal: true, isColored: false, hasMultipleSources: false })
+    const rendered = render({ ...line('m1', 0, text), identifier: text })
+    assert.not.match(rendered.trimEnd(), /\p{Cc}/u)
+    assert.match(rendered, '<b>%s\n')
+  }
+})
+
 test('cat prints the file and its drop-ins in order of application', () => {
   const dropIns = [
     { name: '20-b.conf', content: '[Service]\nNice=2' },
