@@ -106,10 +106,16 @@ export async function deletePagesBefore(store: Store, day: string): Promise<void
 /** When the fleet began to record. */
 export async function readStartMs(store: Store): Promise<number | undefined> {
   const { kv } = await withStoreTimeout((signal) => store.get(START_KEY, { signal }))
-  return Date.parse(Buffer.from(kv?.value ?? []).toString()) || undefined
+  return parseStartMs(kv)
 }
 
-/** Does nothing if a start is already stored. */
+function parseStartMs(stored: KeyValue | undefined): number | undefined {
+  return Date.parse(Buffer.from(stored?.value ?? []).toString()) || undefined
+}
+
+/** Keeps a stored start, unless it is damaged or a wrong clock has put it in the future. */
 export async function markStart(store: Store, timeMs: number): Promise<void> {
-  await swap(store, START_KEY, undefined, Buffer.from(toTime(timeMs)))
+  const { kv } = await withStoreTimeout((signal) => store.get(START_KEY, { signal }))
+  const startMs = parseStartMs(kv)
+  if (startMs === undefined || startMs > timeMs + DAY_MS) await swap(store, START_KEY, kv, Buffer.from(toTime(timeMs)))
 }

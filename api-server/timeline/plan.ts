@@ -1,7 +1,7 @@
 /** Opens, continues and ends the problems of one scope, from what the diagnosis finds now. Pure. */
-import type { ObjectRef } from '../../lib/diagnosis/report.ts'
+import { CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
 import { type StoredDescription, type StoredEntry, toTime } from './pages.ts'
-import { MAX_PAGE_ENTRIES } from './retention.ts'
+import { DROPPED, MAX_PAGE_ENTRIES } from './retention.ts'
 
 export interface Finding {
   readonly object: ObjectRef
@@ -33,17 +33,24 @@ export function planProblems(before: readonly StoredEntry[], findings: readonly 
   const finished = before.filter(isFinished)
   const unmatched = new Set(before.filter((entry) => !isFinished(entry)))
   const open: StoredEntry[] = []
+  let dropped: Finding | undefined
   for (const finding of findings) {
     const entry = findEntry(unmatched, finding)
     if (entry === undefined) {
-      const hasRoom = open.length + unmatched.size < MAX_PAGE_ENTRIES
-      if (finding.startMs !== undefined && hasRoom) open.push(createEntry(finding, finding.startMs))
+      if (finding.startMs === undefined) continue
+      if (open.length + unmatched.size < MAX_PAGE_ENTRIES) open.push(createEntry(finding, finding.startMs))
+      else dropped = finding
       continue
     }
     unmatched.delete(entry)
     const splitMs = findSplitMs(entry, finding, nowMs)
     if (splitMs !== undefined) finished.push(endEntry(entry, splitMs))
     open.push(splitMs === undefined ? continueEntry(entry, finding, nowMs) : createEntry(finding, splitMs))
+  }
+  if (dropped) {
+    const gap = [...unmatched].find(({ type }) => type === 'Gap') ?? createGap(dropped.object.namespace, nowMs)
+    unmatched.delete(gap)
+    open.push({ ...gap, end: undefined })
   }
   for (const entry of unmatched) open.push(endEntry(entry, nowMs))
   return { open, finished }
@@ -71,6 +78,13 @@ function findSplitMs(entry: StoredEntry, { isDown }: Finding, nowMs: number): nu
 function createEntry({ object, description, isDown }: Finding, startMs: number): StoredEntry {
   const start = toTime(startMs)
   return { id: `${start} ${description.reason}`, type: 'Problem', object, start, ...description, isDown }
+}
+
+function createGap(namespace: string | undefined, nowMs: number): StoredEntry {
+  const object = { kind: CONTROL_PLANE, namespace, name: 'timeline' }
+  const cause = `only ${MAX_PAGE_ENTRIES} problems are recorded at a time`
+  const description = { reason: DROPPED, summary: 'is incomplete', cause }
+  return { ...createEntry({ object, description }, nowMs), type: 'Gap' }
 }
 
 function continueEntry(entry: StoredEntry, { description, isDown, startMs }: DatedFinding, nowMs: number): StoredEntry {

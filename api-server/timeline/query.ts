@@ -4,6 +4,7 @@ import type { Permissions } from '../diagnosis/diagnosis-service.ts'
 import { forEachYielding } from '../diagnosis/object-index.ts'
 import { withStoreTimeout } from '../notifications/storage.ts'
 import type { Registry } from '../registry/registry.ts'
+import { mergeEntries } from './merge.ts'
 import { DAY_MS, dayOf, FLEET_SCOPE, findScope, identify, listPages, OPEN, readStartMs, toTime } from './pages.ts'
 import { byStart, RETENTION_MS, readEntries } from './retention.ts'
 import { isInterruption, Visibility } from './visibility.ts'
@@ -45,7 +46,7 @@ export async function queryTimeline(
     omitted += entries.sort(byStart).splice(0, entries.length - limit).length
   }
   const recordedSince = toTime(Math.max(Math.min(startMs ?? nowMs, nowMs), nowMs - RETENTION_MS))
-  return { entries: mergeInterruptions(entries), omitted, recordedSince }
+  return { entries: mergeEntries(entries), omitted, recordedSince }
 }
 
 /** Newest first, because an entry that was extended past midnight is in two. Another clock may be a little ahead. */
@@ -66,18 +67,4 @@ function createFilter({ until, namespace, kind, name }: TimelineQuery, sinceMs: 
     if (kind !== undefined && kind.toLowerCase() !== object.kind.toLowerCase()) return false
     return (namespace === undefined || namespace === object.namespace) && (name === undefined || name === object.name)
   }
-}
-
-/** Each server reports an interruption with its own times. */
-function mergeInterruptions(sorted: readonly TimelineEntry[]): TimelineEntry[] {
-  const merged: TimelineEntry[] = []
-  for (const entry of sorted) {
-    const overlaps = ({ reason, object, end = '' }: TimelineEntry): boolean =>
-      reason === entry.reason && object.namespace === entry.object.namespace && end >= entry.start
-    const index = isInterruption(entry) ? merged.findLastIndex(overlaps) : -1
-    const earlier = merged[index]
-    if (earlier === undefined) merged.push(entry)
-    else merged[index] = { ...earlier, end: [earlier.end, entry.end].sort().at(-1) }
-  }
-  return merged
 }

@@ -95,8 +95,11 @@ async function describeForTenants(
   entries: readonly StoredEntry[],
   nowMs: number,
 ): Promise<readonly StoredEntry[]> {
-  const isDue = ({ forTenants, reason, start, end }: StoredEntry): boolean =>
-    !end && !isSameProblem(forTenants?.reason ?? '', reason) && nowMs - Date.parse(start) < TENANT_DELAY_MS
+  const isDue = ({ type, forTenants, reason, start, end }: StoredEntry): boolean =>
+    type === 'Problem' &&
+    !end &&
+    !isSameProblem(forTenants?.reason ?? '', reason) &&
+    nowMs - Date.parse(start) < TENANT_DELAY_MS
   if (!entries.some(isDue)) return entries
   const report = await diagnosis.fleet(tenantPermissions(namespace))
   if (report.problems.some(isStoreOutage)) throw new Error('the store is unavailable')

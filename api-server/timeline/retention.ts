@@ -6,6 +6,7 @@ import {
   dayOf,
   decodePage,
   deletePagesBefore,
+  FLEET_SCOPE,
   getPage,
   identify,
   listPages,
@@ -20,7 +21,7 @@ export const RETENTION_MS = 30 * DAY_MS
 export const MAX_PAGE_ENTRIES = 500
 const MAX_DAY_ENTRIES = 3_000
 const MAX_WRITE_ATTEMPTS = 5
-const DROPPED = 'EntriesDropped'
+export const DROPPED = 'EntriesDropped'
 
 export const byStart = (a: { start: string }, b: { start: string }): number =>
   Number(a.start > b.start) - Number(a.start < b.start)
@@ -73,11 +74,12 @@ function trim(page: Page, entries: readonly StoredEntry[], limit: number): reado
   return [{ ...gap, start: times[0] ?? '', end: times.at(-1), cause }, ...kept]
 }
 
-/** Deletes the expired days, and shortens the largest pages of a recent day that has too many entries. */
+/** Deletes the expired days, and shortens the largest namespaces' pages of a recent day that has too many entries. */
 export async function prune(store: Store, nowMs: number): Promise<void> {
   await deletePagesBefore(store, dayOf(nowMs - RETENTION_MS))
   for (const day of [dayOf(nowMs - DAY_MS), dayOf(nowMs)]) {
-    const pages = (await listPages(store, day)).map((page) => ({ page, size: readEntries(page).length }))
+    const namespaced = (await listPages(store, day)).filter(({ scope }) => scope !== FLEET_SCOPE)
+    const pages = namespaced.map((page) => ({ page, size: readEntries(page).length }))
     let room = MAX_DAY_ENTRIES
     for (const [index, { page, size }] of pages.sort((a, b) => a.size - b.size).entries()) {
       const share = Math.max(1, Math.floor(room / (pages.length - index)))

@@ -16,7 +16,7 @@ export interface TimelineQuery {
 }
 
 export interface TimelineEntry {
-  /** `Gap`: no server was recording. */
+  /** `Gap`: the record of this time is incomplete. */
   readonly type: 'Problem' | 'Deployment' | 'Reboot' | 'Failover' | 'Gap'
   /** A top-level object. */
   readonly object: ObjectRef
@@ -35,6 +35,8 @@ export interface TimelineEntry {
   readonly count?: number | undefined
   /** Set if the object served nothing. */
   readonly isDown?: true | undefined
+  /** The Services and Ingresses that failed at the same time and for the same cause. */
+  readonly alsoAffected?: readonly ObjectRef[] | undefined
 }
 
 export interface TimelineReport {

@@ -21,8 +21,9 @@ interface Exit {
 
 /** How long before the agent a shutdown may stop a container. */
 const SHUTDOWN_MS = 30_000
-const OOM_KILLED = { reason: 'OOMKilled', summary: 'ran out of memory' } as const
-const CRASHED = { reason: 'Crashed', summary: 'crashed' } as const
+export const OOM_KILLED = { reason: 'OOMKilled', summary: 'ran out of memory' } as const
+export const JOB_FAILED = 'JobFailed'
+export const CRASHED = { reason: 'Crashed', summary: 'crashed' } as const
 
 export const podCrashes: Detector<Pod> = {
   kind: Pod,
@@ -54,13 +55,11 @@ export const failedJobs: Detector<Job> = {
     const failed = conditionOf(job, 'Failed')
     if (!failed || conditionOf(before, 'Failed')) return []
     const workload = findWorkload(job, related)
-    // Such a Job remains, so the diagnosis reports it.
-    if (workload === job && job.spec.ttlSecondsAfterFinished === undefined) return []
     const summary = workload === job ? 'failed' : 'had a failed run'
     // The pods of a Job that exceeds its deadline are killed, so their exit codes are not the cause.
     const exit = failed.reason === 'DeadlineExceeded' ? undefined : findJobExit(job, related)
     const cause = exit?.cause ?? `job/${job.metadata.name}: ${failed.message ?? failed.reason}`
-    return [{ type: 'Problem', object: toRef(workload), reason: 'JobFailed', summary, cause }]
+    return [{ type: 'Problem', object: toRef(workload), reason: JOB_FAILED, summary, cause }]
   },
 }
 

@@ -30,16 +30,12 @@ export function isNewRevision({ previous, entry }: Change): boolean {
   return previous?.stamp !== entry?.stamp
 }
 
-export async function detectDeployment(
-  registry: Registry,
-  kind: Kind,
-  { previous, entry }: Change,
-): Promise<Finding[]> {
+export async function detectDeployment(registry: Registry, kind: Kind, change: Change): Promise<Finding[]> {
+  const { previous, entry } = change
   const latest = entry ?? previous
-  if (latest?.stamp === undefined) return []
+  const stamp = findUserStamp(registry, kind, change)
+  if (latest === undefined || stamp === undefined) return []
   const place = { kind, namespace: latest.namespace, name: latest.name }
-  const stamp = entry ? (JSON.parse(latest.stamp) as Stamp) : findDeletion(registry, place)
-  if (stamp === undefined || stamp.automatic) return []
   const object = objectOf(latest)
   const common = { type: 'Deployment', object: toRef(object), start: stamp.time, user: stamp.user } as const
   if (!entry) return [{ ...common, reason: 'Deleted', summary: 'was deleted' }]
@@ -52,6 +48,15 @@ export async function detectDeployment(
   const isRollback =
     stamp.restored !== undefined || (hasNewProgram && (await ranEarlier(registry, place, stamp, object)))
   return [{ ...common, ...edit, ...(isRollback && { reason: 'RolledBack', summary: 'was rolled back' }) }]
+}
+
+/** The author and time of a change. Undefined if a controller made it. */
+export function findUserStamp(registry: Registry, kind: Kind, { previous, entry }: Change): Stamp | undefined {
+  const latest = entry ?? previous
+  if (latest?.stamp === undefined) return undefined
+  const { namespace, name } = latest
+  const stamp = entry ? (JSON.parse(latest.stamp) as Stamp) : findDeletion(registry, { kind, namespace, name })
+  return stamp?.automatic ? undefined : stamp
 }
 
 function findDeletion(registry: Registry, place: ObjectLocation): Stamp | undefined {
@@ -70,7 +75,7 @@ function describeEdit(kind: Kind, before: ApiObject, after: ApiObject): Descript
 }
 
 /** Hides the values of variables, which may be passwords. Annotations, such as checksums, are listed only on their own. */
-function summarize(differences: readonly FieldDifference[]): string {
+export function summarize(differences: readonly FieldDifference[]): string {
   const significant = differences.filter(({ field }) => !field.includes('.annotations.'))
   const shown = (significant.length > 0 ? significant : differences).map((difference) => ({
     ...difference,

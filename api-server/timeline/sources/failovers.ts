@@ -11,6 +11,8 @@ import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { type Detector, type Finding, findWorkload, toRef } from './detector.ts'
 
 const MACHINE_DISRUPTIONS: readonly unknown[] = ['DeletionByTaintManager', 'DeletionByPodGC']
+/** The time that a new database has for its first election. */
+const BOOTSTRAP_MS = 10 * 60_000
 
 export const newPrimaries: Detector<Pod> = {
   kind: Pod,
@@ -18,6 +20,10 @@ export const newPrimaries: Detector<Pod> = {
   detect: (before, pod, related) => {
     const set = findWorkload(pod, related)
     if (set.kind !== StatefulSet.kind || isPrimary(set, before) || !isPrimary(set, pod)) return []
+    const isNew = Date.now() - Date.parse(set.metadata.creationTimestamp ?? '') < BOOTSTRAP_MS
+    const oldLabels = Object.entries(before.metadata.labels ?? {})
+    const hadOtherRole = oldLabels.some(([key, value]) => pod.metadata.labels?.[key] !== value)
+    if (isNew && !hadOtherRole) return []
     const summary = `has a new primary, ${pod.metadata.name}`
     return [{ type: 'Failover', object: toRef(set), reason: 'PrimaryChanged', summary, machine: pod.spec.nodeName }]
   },

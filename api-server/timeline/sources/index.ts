@@ -14,6 +14,7 @@ import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
 import type { UserEventRecorder } from '../../user-events/index.ts'
 import type { NewEntry, TimelineSink } from '../source.ts'
+import { CONFIGURATION_KINDS, detectConfigurationChange } from './configuration.ts'
 import { failedJobs, podCrashes, unitCrashes } from './crashes.ts'
 import { detectDeployment, isNewRevision } from './deployments.ts'
 import { type Detector, type Finding, findWorkload, toRef, WORKLOADS } from './detector.ts'
@@ -76,9 +77,10 @@ function watchChanges({ registry, log }: SourceDeps, recent: RecentEntries): (()
   }
   const watch = (kind: Kind, deliver: (change: Change) => void): (() => void) =>
     registry.feed.cache(kind).watchers.add({ deliver }, undefined)
-  const edits = WORKLOADS.map((kind) =>
+  const edits = [...WORKLOADS, ...CONFIGURATION_KINDS].map((kind) =>
     watch(kind, (change) => {
-      if (isNewRevision(change)) void record(change, () => detectDeployment(registry, kind, change))
+      const detect = WORKLOADS.includes(kind) ? detectDeployment : detectConfigurationChange
+      if (isNewRevision(change)) void record(change, () => detect(registry, kind, change))
     }),
   )
   const updates = DETECTORS.map(({ kind, isRelevant, detect }) =>

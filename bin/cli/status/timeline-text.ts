@@ -38,7 +38,7 @@ export function formatTimeline(report: TimelineReport, { sinceMs, nowMs }: Times
 }
 
 function formatEntry(entry: TimelineEntry, paint: Paint): string[] {
-  const { type, object, summary, cause, machine, user, count = 1 } = entry
+  const { type, object, summary, cause, machine, user, count = 1, alsoAffected } = entry
   const label = type === 'Problem' && entry.isDown ? 'outage' : type.toLowerCase()
   const notes = [
     ...(user ? [`by ${user}`] : []),
@@ -52,7 +52,8 @@ function formatEntry(entry: TimelineEntry, paint: Paint): string[] {
     formatDuration(entry).padStart(DURATION_WIDTH),
     printable(`${formatRef(object)} ${summary}${suffix}`),
   ]
-  return [`  ${columns.join('  ')}`, ...(cause ? [DETAIL_INDENT + printable(cause)] : [])]
+  const details = [cause, alsoAffected && `also affected: ${alsoAffected.map((each) => formatRef(each)).join(', ')}`]
+  return [`  ${columns.join('  ')}`, ...details.flatMap((line) => (line ? [DETAIL_INDENT + printable(line)] : []))]
 }
 
 function chooseTone({ type }: TimelineEntry): Tone | undefined {

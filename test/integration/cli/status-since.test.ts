@@ -1,7 +1,7 @@
 /** The timeline's sources, from writes to a real server to the output of `flotilla status --since`. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Deployment, Job, Lease, Machine, Pod, StatefulSet, Unit } from '../../../crds/index.ts'
+import { Deployment, Job, Lease, Machine, Pod, Secret, Service, StatefulSet, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import type { TimelineReport } from '../../../lib/timeline/api.ts'
@@ -64,20 +64,32 @@ test("a pod's OOM kills, promotion and eviction are listed under its workload", 
     await patch(Pod, 'db-0', { status: { containerStatuses: [{ ...container, state: exit }] } })
     await patch(Pod, 'db-0', { status: { containerStatuses: [{ ...container, lastState: exit }] } })
   }
-  await patch(Pod, 'db-0', { metadata: { labels: { role: 'master' } } })
+  for (const role of ['master', 'replica', 'master']) await patch(Pod, 'db-0', { metadata: { labels: { role } } })
   const conditions = [{ type: 'DisruptionTarget', status: 'True', reason: 'DeletionByPodGC' }]
   await patch(Pod, 'db-0', { status: { conditions } })
   await awaitLines('statefulset/db', 'ran out of memory (on m9, 2 times)', 'new primary, db-0', 'evicted from m9')
   await awaitLines('statefulset/db', 'flotilla logs statefulset/default/db --since "')
-  assert.is((await runCommand(['status', '--since', '1h', '--check'], server)).code, 1)
+  const { code, stdout } = await runCommand(['status', '--since', '1h', '--check'], server)
+  assert.is(code, 1)
+  assert.is(stdout.match(/new primary/g)?.length, 1, 'the first election is not a failover')
 })
 
-test('a failed Job is listed although it expires at once', async () => {
-  await create(Job, { metadata: { name: 'report' }, spec: jobSpec(podSpec(), { ttlSecondsAfterFinished: 0 }) })
+test('a failed Job is listed although it is deleted at once', async () => {
+  await create(Job, { metadata: { name: 'report' }, spec: jobSpec(podSpec()) })
   const conditions = ['FailureTarget', 'Failed'].map((type) => ({ type, status: 'True', message: 'took too long' }))
   await patch(Job, 'report', { status: { conditions, startTime: secondsAgo(5) } })
   await server.admin.delete(Job, 'report', { namespace: 'default' })
   await awaitLines('job/report', 'took too long')
+})
+
+test("changes to the configuration are listed, without a Secret's values", async () => {
+  await create(Secret, { metadata: { name: 'db' }, stringData: { password: 'old' } })
+  await patch(Secret, 'db', { stringData: { password: 'new' } })
+  await server.admin.delete(Secret, 'db', { namespace: 'default' })
+  await create(Service, { metadata: { name: 'db' }, spec: { selector: { app: 'db' }, ports: [{ port: 80 }] } })
+  await patch(Service, 'db', { spec: { selector: { app: 'typo' } } })
+  await awaitLines('secret/db', 'was edited (by ', ' data.password\n', 'was deleted')
+  await awaitLines('service/db', 'selector.app db → typo')
 })
 
 test('a reboot is listed with its downtime, and an older agent reports none', async () => {

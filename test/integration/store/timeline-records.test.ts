@@ -7,10 +7,18 @@ import * as assert from 'uvu/assert'
 import { createDiagnosisService, type Permissions } from '../../../api-server/diagnosis/diagnosis-service.ts'
 import { OnsetTracker } from '../../../api-server/timeline/findings.ts'
 import { findGap } from '../../../api-server/timeline/interruptions.ts'
-import { DAY_MS, dayOf, findScope, type StoredEntry, toTime } from '../../../api-server/timeline/pages.ts'
+import {
+  DAY_MS,
+  dayOf,
+  FLEET_SCOPE,
+  findScope,
+  getPage,
+  type StoredEntry,
+  toTime,
+} from '../../../api-server/timeline/pages.ts'
 import { queryTimeline } from '../../../api-server/timeline/query.ts'
 import { recordProblems } from '../../../api-server/timeline/recorder.ts'
-import { MAX_PAGE_ENTRIES, prune, saveEntries } from '../../../api-server/timeline/retention.ts'
+import { MAX_PAGE_ENTRIES, prune, readEntries, saveEntries } from '../../../api-server/timeline/retention.ts'
 import { openApi } from '../../../bin/cli/client/api.ts'
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import { ClusterRoleBinding, Lease, Machine, Pod, RoleBinding } from '../../../crds/index.ts'
@@ -124,6 +132,19 @@ test('a busy object displaces only its own entries, damage loses one page, and o
   assert.equal(await names(), ['early', 'timeline'])
   await prune(store, dayMs + 30 * DAY_MS)
   assert.equal(await names(), ['timeline'])
+})
+
+test('busy namespaces displace the entries of neither a quiet one nor the machines', async () => {
+  await using server = await startTestServer()
+  const { store } = server.registry
+  const day = dayOf(Date.now())
+  const full = Array.from({ length: MAX_PAGE_ENTRIES }, (_, index) => entry('web', Date.parse(day) + index))
+  for (let index = 0; index < 10; index++) await saveEntries(store, `busy/${index}`, full)
+  await saveEntries(store, FLEET_SCOPE, full)
+  await saveEntries(store, 'quiet/0', full.slice(0, 200))
+  await prune(store, Date.now())
+  const count = async (scope: string) => readEntries(await getPage(store, day, scope)).length
+  assert.equal(await Promise.all(['busy/0', 'quiet/0', FLEET_SCOPE].map(count)), [280, 200, MAX_PAGE_ENTRIES])
 })
 
 test('a gap begins at the last renewal of a Lease', async () => {

@@ -83,6 +83,7 @@ function Entries({ report, period, isStandalone }: EntriesProps) {
 
 function Entry({ entry, chartsHref }: { readonly entry: TimelineEntry; readonly chartsHref: string | undefined }) {
   const { object, start, end, summary, cause, machine, user, count = 1 } = entry
+  const alsoAffected = entry.alsoAffected?.map(({ kind, name }) => `${kind} ${name}`).join(', ')
   const [startMs, endMs] = entryBounds(entry)
   const duration = durationText(endMs - startMs)
   const facts = [
@@ -105,6 +106,7 @@ function Entry({ entry, chartsHref }: { readonly entry: TimelineEntry; readonly 
           <ObjectLink object={object} /> {inLocalTimes(sanitizeLine(summary))}
         </p>
         {cause && <p class="muted">{inLocalTimes(sanitizeLine(cause))}</p>}
+        {alsoAffected && <p class="muted">Also affected: {alsoAffected}</p>}
       </div>
       <span class="quiet">{facts.filter(Boolean).join(' · ')}</span>
     </li>

@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { StoredEntry } from '../../../../api-server/timeline/pages.ts'
 import { planProblems } from '../../../../api-server/timeline/plan.ts'
+import { MAX_PAGE_ENTRIES } from '../../../../api-server/timeline/retention.ts'
 
 const test = suite('timeline plan')
 const object = { kind: 'Deployment', namespace: 'team', name: 'web' }
@@ -44,6 +45,16 @@ test('a new cause is a new entry', () => {
 test('an outage within a long problem has its own duration', () => {
   const entries = play({ 0: 'Crash', 900: 'Crash down', 960: 'Crash', 2000: 'Crash' })
   assert.equal(entries, ['Crash 0-900 x1', 'Crash 900-960 x1 down', 'Crash 960- x1'])
+})
+
+test('a gap lasts while there are too many problems', () => {
+  const findings = Array.from({ length: MAX_PAGE_ENTRIES + 1 }, (_, index) => {
+    return { object: { ...object, name: `web-${index}` }, description: { reason: 'Crash', summary: '' }, startMs: 0 }
+  })
+  const { open } = planProblems([], findings, 0)
+  assert.equal([open.at(-1)?.type, open.at(-1)?.end], ['Gap', undefined])
+  assert.is(JSON.stringify(planProblems(open, findings, 1_000).open), JSON.stringify(open))
+  assert.ok(planProblems(open, findings.slice(0, -1), 2_000).open.at(-1)?.end)
 })
 
 test.run()

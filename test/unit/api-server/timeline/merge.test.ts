@@ -1,0 +1,66 @@
+/** How the entries of one incident are merged. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { mergeEntries } from '../../../../api-server/timeline/merge.ts'
+import { toTime } from '../../../../api-server/timeline/pages.ts'
+import type { TimelineEntry } from '../../../../lib/timeline/api.ts'
+
+const test = suite('timeline merge')
+const DOWN = { isDown: true } as const
+
+/** Takes `KIND REASON START-END`, in seconds. */
+function problem(text: string, rest: Partial<TimelineEntry> = {}): TimelineEntry {
+  const [kind = '', reason = '', start, end] = text.split(/[ -]/)
+  const period = { start: toTime(Number(start) * 1_000), end: end ? toTime(Number(end) * 1_000) : undefined }
+  return { type: 'Problem', object: { kind, namespace: 'shop', name: 'web' }, reason, summary: '', ...period, ...rest }
+}
+
+function expectMerged(entries: readonly TimelineEntry[], expected: readonly TimelineEntry[]): void {
+  assert.equal(JSON.parse(JSON.stringify(mergeEntries(entries))), JSON.parse(JSON.stringify(expected)))
+}
+
+test('a crash loop is one entry, with its Service and Ingress', () => {
+  const loop = { ...DOWN, cause: 'pod/web-abc-11111: exited' }
+  const service = problem('Service CrashLoopBackOff 12-298', { ...DOWN, cause: 'pod/web-abc-22222: exited' })
+  const ingress = problem('Ingress CrashLoopBackOff 12-298', loop)
+  const entries = [
+    problem('Deployment Crashed 0-200', { count: 5 }),
+    problem('Deployment CrashLoopBackOff 2-300', loop),
+    service,
+    ingress,
+    problem('Deployment Unavailable 40-45', DOWN),
+    problem('Deployment RepeatedFailures 100-900'),
+  ]
+  const alsoAffected = [service.object, ingress.object]
+  expectMerged(entries, [problem('Deployment CrashLoopBackOff 0-300', { ...loop, count: 5, alsoAffected })])
+})
+
+test('an OOM kill explains a short outage', () => {
+  const kill = { summary: 'ran out of memory', cause: 'its limit is 1Gi' }
+  const entries = [problem('Deployment OOMKilled 0-0', kill), problem('Deployment Unavailable 1-3', DOWN)]
+  expectMerged(entries, [problem('Deployment OOMKilled 0-3', { ...kill, ...DOWN })])
+})
+
+test("a CronJob's failed runs are counted in its ongoing problem", () => {
+  const entries = ['JobFailed 0-0', 'Error 1-', 'JobFailed 3600-3600'].map((text) => problem(`CronJob ${text}`))
+  expectMerged(entries, [problem('CronJob Error 0-', { count: 2 })])
+})
+
+test('another cause or a longer duration keeps its entry', () => {
+  const cause = 'machine/m1: not ready'
+  const entries = [
+    problem('Deployment Crashed 0-900'),
+    problem('Deployment Unavailable 1-3', DOWN),
+    problem('Deployment MachineNotReady 100-200', { cause }),
+    problem('Service MachineNotReady 100-', { cause }),
+    problem('Ingress CertificateExpired 100-200'),
+  ]
+  expectMerged(entries, entries)
+})
+
+test("several servers' reports of a store outage are one entry", () => {
+  const outage = (period: string) => problem(`ControlPlane StoreUnavailable ${period}`)
+  expectMerged(['0-20', '2-25', '40-60'].map(outage), ['0-25', '40-60'].map(outage))
+})
+
+test.run()
