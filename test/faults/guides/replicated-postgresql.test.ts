@@ -113,10 +113,9 @@ step('members that were restored beside each other separate when their host retu
   const hasStopped = async (): Promise<boolean> => (await kubectl('get pods -l app=pg -o name')) === ''
   await until(hasStopped, { what: 'the members have stopped', timeoutMs: WAIT_TIMEOUT_MS })
   await host.kill()
-  await until(() => waitFor('node/host4', 'condition=Ready=Unknown'), {
-    what: 'the lost host',
-    timeoutMs: WAIT_TIMEOUT_MS,
-  })
+  // Unlike kubectl, this command switches the kubeconfig to another server.
+  const isLost = async (): Promise<boolean> => (await fleet.run('flotilla status || true')).includes('1 not ready')
+  await until(isLost, { what: 'the lost host', timeoutMs: WAIT_TIMEOUT_MS })
   await fleet.run('flotilla volume restore statefulset/pg -n db')
   await kubectl('scale statefulset/pg --replicas=3')
   await waitFor('statefulset/pg', 'jsonpath={.status.readyReplicas}=2')
