@@ -32,6 +32,7 @@ import { store } from './store.ts'
 import { unitLatency } from './unit-latency.ts'
 import { volumeMove } from './volume-move.ts'
 import { watch } from './watch.ts'
+import { week } from './week.ts'
 import { wireguard } from './wireguard.ts'
 
 export const BENCHMARKS: readonly Benchmark[] = [
@@ -55,6 +56,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   changeCost,
   controlPlane,
   diagnosis,
+  week,
   simulate,
   console,
   journal,

@@ -17,7 +17,7 @@ export interface FleetSize {
   readonly failing: number
 }
 
-const NAMESPACES = 100
+export const NAMESPACES = 100
 const BATCH = 100
 const TIME = '2026-01-01T00:00:00Z'
 /** Stands for the number of a copy, in names, labels and UIDs. */

@@ -1,6 +1,4 @@
-/** Generates a week of usage in a server's data directory. */
-import { join } from 'node:path'
-import { USAGE_DIRECTORY } from '../../../api-server/usage/index.ts'
+/** Generates a week of usage for a server or an agent. */
 import { encodeBlock, type SeriesMap } from '../../../lib/usage/block.ts'
 import { BlockFiles, fileOfHour } from '../../../lib/usage/files.ts'
 import {
@@ -10,11 +8,12 @@ import {
   keyOf,
   MINUTES_PER_HOUR,
   RETENTION_HOURS,
+  resolutionOf,
   type UsageSubject,
 } from '../../../lib/usage/points.ts'
 import { createCells, encodeSeries } from '../../../lib/usage/series.ts'
 
-const REPLICAS = 2
+export const REPLICAS = 2
 const INGRESS_MACHINES = 3
 
 /** Typical values by column, in stored units. */
@@ -28,20 +27,20 @@ const LEVELS: Readonly<Record<string, Levels>> = {
 
 /**
  * Spreads `subjects` over the machines, and adds the machines' own usage. Every value varies from minute to minute. A
- * subject is served only if its namespace exists with that UID. The server must be stopped.
+ * subject is served only if its namespace exists with that UID. The daemon must be stopped.
  */
 export async function generateUsageWeek(
-  dataDir: string,
+  directory: string,
   machines: readonly string[],
   subjects: readonly UsageSubject[],
 ): Promise<void> {
   const placed = machines.map((name): UsageSubject[] => [{ kind: 'Machine', name }])
   for (const [index, subject] of subjects.entries()) {
-    const copies = subject.kind === 'Ingress' ? INGRESS_MACHINES : REPLICAS
+    const copies = copiesOf(subject.kind)
     for (let copy = 0; copy < copies; copy++) placed[(index + copy) % machines.length]?.push(subject)
   }
   const series = placed.map((own): SeriesMap => new Map(own.map((each) => [keyOf(each), generateHour(each.kind)])))
-  const files = new BlockFiles(join(dataDir, USAGE_DIRECTORY))
+  const files = new BlockFiles(directory)
   const nowMs = Date.now()
   for (let hour = hourOf(nowMs) - RETENTION_HOURS; hour <= hourOf(nowMs); hour++) {
     const revision = Math.min(nowMs, (hour + 1) * HOUR_MS)
@@ -50,6 +49,17 @@ export async function generateUsageWeek(
     )
     await files.replace(fileOfHour(hour), blocks)
   }
+}
+
+/** A minute's value, summed over the machines. The generated ones are within 5% of it. */
+export function typicalValue(kind: string, column: number): number {
+  const level = (LEVELS[kind] ?? WORKLOAD)[column] ?? Number.NaN
+  return level * resolutionOf(column) * copiesOf(kind)
+}
+
+function copiesOf(kind: string): number {
+  if (kind === 'Machine') return 1
+  return kind === 'Ingress' ? INGRESS_MACHINES : REPLICAS
 }
 
 function generateHour(kind: string): Buffer {
