@@ -44,7 +44,10 @@ export function mergeEntries(entries: readonly TimelineEntry[]): TimelineEntry[]
   const problems = spans.filter(({ entry }) => entry.type === 'Problem' && !isInterruption(entry))
   for (const group of groupUnmerged(interruptions, ({ object, reason }) => `${object.namespace} ${reason}`))
     mergeInterruptions(group)
-  for (const group of groupUnmerged(problems, ({ object }) => formatRef(object))) mergeFailures(group)
+  for (const group of groupUnmerged(problems, ({ object }) => formatRef(object))) {
+    mergeReplacements(group)
+    mergeFailures(group)
+  }
   for (const group of groupUnmerged(problems, identifyCause)) mergeDependents(group)
   return spans.flatMap(({ entry, isMerged }) => (isMerged ? [] : [entry])).sort(byStart)
 }
@@ -80,6 +83,15 @@ function mergeInterruptions(spans: readonly Span[]): void {
   }
 }
 
+/** The replacement of a pod that needs a lost machine cannot be scheduled until the machine returns. */
+function mergeReplacements(spans: readonly Span[]): void {
+  const losses = spans.filter(({ entry }) => entry.reason === 'MachineNotReady')
+  for (const span of spans.filter(({ entry }) => entry.reason === 'Unschedulable' && entry.end)) {
+    const loss = losses.find((each) => covers(each, span) && each.entry.isDown === span.entry.isDown)
+    if (loss) absorb(loss, span)
+  }
+}
+
 /** Joins one object's crashes and failed runs with the problems that the diagnosis reported for them. */
 function mergeFailures(spans: readonly Span[]): void {
   const failures = spans.filter(({ entry }) => isFailure(entry))
@@ -87,7 +99,7 @@ function mergeFailures(spans: readonly Span[]): void {
   const unexplained = spans.filter(({ entry }) => entry.reason === UNAVAILABLE)
   const explained = spans.filter(({ entry }) => !isFailure(entry) && ![SERIES, UNAVAILABLE].includes(entry.reason))
   for (const outage of unexplained) {
-    const target = explained.find((each) => covers(each, outage) && each.entry.isDown)
+    const target = explained.find((each) => covers(each, outage) && each.entry.isDown && !each.isMerged)
     if (target) absorb(target, outage)
   }
   for (const problem of [...explained, ...unexplained, ...series].filter(({ isMerged }) => !isMerged)) {

@@ -66,12 +66,24 @@ function findDeletion(registry: Registry, place: ObjectLocation): Stamp | undefi
 
 /** Undefined if only metadata changed. */
 function describeEdit(kind: Kind, before: ApiObject, after: ApiObject): Description | undefined {
-  const differences = diffFields({ before, after }).filter(({ field }) => field.startsWith('spec.'))
-  const action = classifyChange({ kind, before, after }, differences)
+  const action = classifyChange({ kind, before, after }, diffSpecs(before, after))
   if (action === undefined) return undefined
+  const differences = diffSpecs(keyVariablesByName(before), keyVariablesByName(after))
   const cause = summarize(withoutComposeCommands(after, differences))
   if (action.reason === 'Edited') return { reason: 'Deployed', summary: 'was deployed', cause }
   return { reason: action.reason, summary: `was ${action.verb}`, ...(action.reason === 'Scaled' && { cause }) }
+}
+
+function diffSpecs(before: ApiObject, after: ApiObject): FieldDifference[] {
+  return diffFields({ before, after }).filter(({ field }) => field.startsWith('spec.'))
+}
+
+/** A difference is then `env.RELEASE` instead of `env[0].value`. */
+function keyVariablesByName(workload: ApiObject): ApiObject {
+  return JSON.parse(JSON.stringify(workload), (key, value: unknown) => {
+    if (!['env', 'environment'].includes(key) || !Array.isArray(value)) return value
+    return Object.fromEntries(value.map((variable) => [variable.name, JSON.stringify(variable)]))
+  })
 }
 
 /** Hides the values of variables, which may be passwords. Annotations, such as checksums, are listed only on their own. */

@@ -47,7 +47,7 @@ test('a return to an earlier template is a rollback, and variables stay hidden',
   await patch(Deployment, 'web', { spec: { replicas: 3 } })
   await server.admin.delete(Deployment, 'web', { namespace: 'default' })
   const actions = ['created', 'deployed', 'rolled back', 'scaled', 'deleted'].map((verb) => `was ${verb} (by `)
-  await awaitLines('deployment/web', ...actions, 'image web:1 → web:2')
+  await awaitLines('deployment/web', ...actions, 'image web:1 → web:2', 'env.KEY')
 
   const { stdout } = await runCommand(['status', 'deployment/web', '--since', '1h', '-o', 'json'], server)
   const { entries } = JSON.parse(stdout) as TimelineReport

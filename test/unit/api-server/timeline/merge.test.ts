@@ -46,6 +46,11 @@ test("a CronJob's failed runs are counted in its ongoing problem", () => {
   expectMerged(entries, [problem('CronJob Error 0-', { count: 2 })])
 })
 
+test('waiting for a lost machine is one outage', () => {
+  const entries = ['MachineNotReady 0-69', 'Unschedulable 58-81'].map((text) => problem(`Deployment ${text}`, DOWN))
+  expectMerged(entries, [problem('Deployment MachineNotReady 0-81', DOWN)])
+})
+
 test('another cause or a longer duration keeps its entry', () => {
   const cause = 'machine/m1: not ready'
   const entries = [
