@@ -89,22 +89,40 @@ export function isIntact({ bytes }: Block): boolean {
   return bytes.readUInt32BE(AT.checksum) === crc32(bytes.subarray(AT.length))
 }
 
-/** The series whose key contains `text`. They share the block's memory. */
-export function findSeries({ bytes }: Block, text = '/'): SeriesMap {
+export function hasKeyWith({ bytes }: Block, text: string): boolean {
+  return bytes.subarray(AT.index, bytes.readUInt32BE(AT.seriesStart)).includes(text, 0, 'latin1')
+}
+
+/** Visits the series whose key contains `text`, with their offsets in the block. */
+export function visitSeries(
+  { bytes }: Block,
+  text: string,
+  visit: (key: string, start: number, end: number) => void,
+): void {
   const seriesStart = bytes.readUInt32BE(AT.seriesStart)
-  const index = bytes.subarray(AT.index, seriesStart)
-  const found: SeriesMap = new Map()
+  const index = bytes.toString('latin1', AT.index, seriesStart)
   let previousEnd = 0
-  for (let match = index.indexOf(text, 0, 'latin1'); match >= 0 && found.size < MAX_SERIES; ) {
-    const lineEnd = index.indexOf(NEWLINE, match + 1)
-    const [key = '', from, to] = index.toString('latin1', index.lastIndexOf(NEWLINE, match) + 1, lineEnd).split(' ')
-    const [start, end] = [Number(from), Number(to)]
+  let match = index.indexOf(text)
+  for (let count = 0; match >= 0 && count < MAX_SERIES; count++) {
+    const lineStart = index.lastIndexOf('\n', match) + 1
+    const lineEnd = index.indexOf('\n', match + 1)
+    const keyEnd = index.indexOf(' ', lineStart)
+    const separator = index.indexOf(' ', keyEnd + 1)
+    const start = Number(index.slice(keyEnd + 1, separator))
+    const end = Number(index.slice(separator + 1, lineEnd))
     // Overlapping series would multiply the work of decoding.
-    if (lineEnd < 0 || !(start >= previousEnd && end > start)) break
+    if (lineEnd < 0 || separator < 0 || !(start >= previousEnd && end > start)) break
     previousEnd = end
-    found.set(key, bytes.subarray(seriesStart + start, seriesStart + end))
-    match = index.indexOf(text, lineEnd, 'latin1')
+    // A slice would retain the whole index.
+    visit(bytes.toString('latin1', AT.index + lineStart, AT.index + keyEnd), seriesStart + start, seriesStart + end)
+    match = index.indexOf(text, lineEnd)
   }
+}
+
+/** The series share the block's memory. */
+export function findSeries(block: Block): SeriesMap {
+  const found: SeriesMap = new Map()
+  visitSeries(block, '/', (key, start, end) => found.set(key, block.bytes.subarray(start, end)))
   return found
 }
 

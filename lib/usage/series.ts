@@ -89,8 +89,14 @@ function addColumn(bytes: Uint8Array, start: number, cells: Cells, column: numbe
       byte = bytes[offset++] ?? 0
       amount += (byte & 127) * weight
     }
-    if (type < SAME) value += type === UP ? amount : -amount
-    const next = type < SAME ? cell + 1 : Math.min(end, cell + amount) | 0
+    if (type < SAME) {
+      // The direction is unpredictable, so multiplying is faster than branching.
+      value += amount * (1 - 2 * type)
+      cells[cell] = (cells[cell] || 0) + value
+      cell += 1
+      continue
+    }
+    const next = Math.min(end, cell + amount) | 0
     if (type !== MISSING) for (; cell < next; cell++) cells[cell] = (cells[cell] || 0) + value
     cell = next
   }

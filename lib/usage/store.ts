@@ -13,6 +13,7 @@ import {
   combineSeries,
   encodeBlock,
   findSeries,
+  hasKeyWith,
   isIntact,
   type SeriesMap,
 } from './block.ts'
@@ -132,18 +133,13 @@ export class UsageStore {
     return this.#revisions.get(hour) ?? (await this.#run(load))
   }
 
-  /** Calls `use` with the series whose key contains `text`, by machine. They are valid only during the call. */
-  scan(hour: number, text: string, use: (found: ReadonlyMap<string, SeriesMap>) => void): Promise<void> {
+  /** Calls `use` with the intact blocks in which a key contains `text`. They are valid only during the call. */
+  scan(hour: number, text: string, use: (found: readonly Block[]) => void): Promise<void> {
     return this.#run(async () => {
       const blocks = await this.#blocksOf(hour)
-      const found = new Map<string, SeriesMap>()
-      let isDamaged = blocks.length !== this.#revisions.get(hour)?.size
-      for (const block of blocks) {
-        const series = findSeries(block, text)
-        if (series.size === 0) continue
-        if (isIntact(block)) found.set(block.machine, series)
-        else isDamaged = true
-      }
+      const matching = blocks.filter((block) => hasKeyWith(block, text))
+      const found = matching.filter(isIntact)
+      const isDamaged = found.length < matching.length || blocks.length !== this.#revisions.get(hour)?.size
       // A server then copies the lost blocks again.
       if (isDamaged) this.#revisions.delete(hour)
       use(found)
