@@ -40,7 +40,7 @@ export const FLEET_SCOPE = '-/'
 export const DAY_MS = 86_400_000
 const MAX_TEXT_LENGTH = 500
 /** Small enough for Node's buffer pool, because a query inflates hundreds of pages. */
-const ZLIB_OPTIONS = { chunkSize: 2_048 }
+const ZLIB_OPTIONS = { chunkSize: 2_048, info: true }
 
 export const toTime = (timeMs: number): string => new Date(timeMs).toISOString()
 export const dayOf = (timeMs: number): string => toTime(timeMs).slice(0, 10)
@@ -71,10 +71,17 @@ export async function getPage(store: Store, section: string, scope: string): Pro
 /** Undefined if the page is damaged, which its checksum shows. */
 export function decodePage({ stored }: Page): StoredEntry[] | undefined {
   try {
-    return stored ? JSON.parse(inflateSync(stored.value, ZLIB_OPTIONS).toString()) : []
+    return stored ? JSON.parse(inflate(stored.value)) : []
   } catch {
     return undefined
   }
+}
+
+function inflate(bytes: Uint8Array): string {
+  const { buffer, engine } = inflateSync(bytes, ZLIB_OPTIONS) as unknown as { buffer: Buffer; engine: object }
+  // Only a full collection frees the engine, which would retain its output until then.
+  Object.assign(engine, { _outBuffer: undefined })
+  return buffer.toString()
 }
 
 /** Messages can come from containers and machines, at any length. */
