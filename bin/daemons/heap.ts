@@ -4,6 +4,7 @@
  */
 import { type EventLoopUtilization, PerformanceObserver, performance } from 'node:perf_hooks'
 import { getHeapSpaceStatistics } from 'node:v8'
+import { hasScannedWithin } from '../../lib/util/scans.ts'
 import { hasUserFlag, setDefaultFlag } from './v8-flags.ts'
 
 const MIB = 1024 ** 2
@@ -88,7 +89,7 @@ function createLoadMeter(): () => boolean {
     periodStart ??= performance.eventLoopUtilization()
     const { idle, active, utilization } = performance.eventLoopUtilization(periodStart)
     if (idle + active >= LOAD_PERIOD_MS) {
-      isBusy = utilization > BUSY_UTILIZATION
+      isBusy = utilization > BUSY_UTILIZATION && !hasScannedWithin(idle + active)
       periodStart = performance.eventLoopUtilization()
     }
     return isBusy

@@ -4,6 +4,7 @@ import * as z from 'zod'
 import { ANONYMOUS } from '../../../crds/access/identity.ts'
 import { DeadlineError } from '../../../lib/time/deadline.ts'
 import { TIMELINE_PATH, type TimelineQuery } from '../../../lib/timeline/api.ts'
+import { runScan } from '../../../lib/util/scans.ts'
 import { badRequest, methodNotAllowed, unauthorized, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { queryTimeline } from '../../timeline/query.ts'
@@ -41,7 +42,8 @@ export async function timelineRoutes(app: FastifyInstance, { access, registry }:
       return permissionsOf(identity, access)
     },
     serve: async (request, reply, permissions) => {
-      const report = await queryTimeline(registry, permissions, parseQuery(request.record.query)).catch((error) => {
+      const query = parseQuery(request.record.query)
+      const report = await runScan(() => queryTimeline(registry, permissions, query)).catch((error) => {
         throw error instanceof DeadlineError
           ? unavailable('cannot read the timeline: the store does not answer')
           : error

@@ -4,6 +4,7 @@ import * as z from 'zod'
 import { ANONYMOUS } from '../../../crds/access/identity.ts'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
 import { USAGE_PATH, type UsageQuery } from '../../../lib/usage/api.ts'
+import { runScan } from '../../../lib/util/scans.ts'
 import { badRequest, tooManyRequests, unauthorized } from '../../registry/errors.ts'
 import type { UsageHistory } from '../../usage/history.ts'
 import type { Access } from '../filters/access.ts'
@@ -39,7 +40,8 @@ export async function usageRoutes(app: FastifyInstance, { access, usage }: Usage
     },
     serve: async (request, reply, identity) => {
       const query = parseQuery(request.record.query)
-      const report = await queue(identity.user, () => usage.query(query, permissionsOf(identity, access).canRead))
+      const { canRead } = permissionsOf(identity, access)
+      const report = await queue(identity.user, () => runScan(() => usage.query(query, canRead)))
       sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
     },
   })
