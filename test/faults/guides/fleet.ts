@@ -16,7 +16,17 @@ export const GUIDE_REQUIREMENTS = [
 ] as const
 export const SERVERS = ['host1', 'host2', 'host3']
 
-const PACKAGES = ['docker.io', 'nftables', 'conntrack', 'haproxy', 'wireguard-tools', 'wireguard-go', 'restic']
+const PACKAGES = [
+  'docker.io',
+  'nftables',
+  'conntrack',
+  'haproxy',
+  'wireguard-tools',
+  'wireguard-go',
+  'restic',
+  'rsync',
+  'attr',
+]
 /** Commands that a reader would repeat until the fleet has caught up. None of them writes. */
 const RETRIED = /^(?:curl \S+ \S+$|flotilla (?:machine list|why|status)\b)/
 const RUNNER_OPTIONS = { retried: RETRIED, timeoutMs: 60_000 }

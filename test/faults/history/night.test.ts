@@ -144,7 +144,7 @@ step('a host without power is named, and its usage stays visible', async () => {
 
     await POWER_CUT.end(fleet, 'host1')
     await fleet.waitUntilBack()
-    await kubectl('rollout status deployment/worker')
+    await kubectl('rollout status deployment/worker', 'host2')
   })
 })
 
@@ -183,7 +183,7 @@ step('the logs of deleted pods and the usage explain the incidents', async () =>
   assert.is(failures.match(/checkout failed/g)?.length, 210)
   const beforeBurst = new Date(periods.get('burst')?.startMs ?? 0).toISOString()
   assert.not.match(await flotilla(`logs deployment/web --since 12h --until ${beforeBurst}`), 'checkout failed')
-  assert.match(await flotilla('top deployments --since 12h'), /worker .* 1[0-2]\dMi/)
+  assert.match(await flotilla('top deployments --since 12h'), /worker .* 1[0-2]\d MiB/)
   assert.match(await flotilla('top ingresses --since 12h'), new RegExp(`web +${sent.requests} +${sent.errors}`))
 })
 
