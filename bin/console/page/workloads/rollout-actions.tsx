@@ -81,7 +81,7 @@ function RollbackDialog({ path, workload, close }: RollbackDialogProps) {
       {plan && (
         <p>
           It returns to its state before the deployment of {formatExactTime(Date.parse(plan.deployment.time))}
-          {plan.deployment.user && ` by ${sanitizeLine(plan.deployment.user)}`}. The data in its volumes is not changed.
+          {plan.deployment.user && ` by ${sanitizeLine(plan.deployment.user)}`}.
         </p>
       )}
       {plan?.deployment.restored !== undefined && <p class="warning">That deployment was itself a rollback.</p>}
