@@ -136,7 +136,6 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     ...(await openCompatUnits(options, network)),
     events,
     beat,
-    crashDetector({ dataDir, log, onState: reportTo(manager, 'crashesMs', register) }),
     register,
     ...(endpoint ? [usage, load.recorder] : []),
     ...work,
@@ -287,9 +286,10 @@ function createDiskMonitor(
 }
 
 function createAuxiliaryRunnables(options: AgentOptions, manager: SubsystemState, register: Registration): Runnable[] {
-  const { client, servers, etcdV2, renewal, log } = options
+  const { client, dataDir, servers, etcdV2, renewal, log } = options
   const machine = { client, address: () => manager.hostAddress, pods: () => manager.pods, log }
   return [
+    crashDetector({ dataDir, log, onState: reportTo(manager, 'crashesMs', register) }),
     ...(servers ? [servers.follow(client)] : []),
     ...(renewal ? [renewal] : []),
     ...(options.driver.kind === 'system' ? [localServerRunnable(reportTo(manager, 'serverOutage', register))] : []),

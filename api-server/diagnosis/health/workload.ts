@@ -9,8 +9,8 @@ import { listOwnedCandidates, listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { withReplicaAvailability } from './availability.ts'
 import { assessUnmatchedDaemonSet, matchesNoMachine } from './daemon-set.ts'
-import { checkExits } from './exits.ts'
 import { explainData } from './data.ts'
+import { checkExits } from './exits.ts'
 import { assessPod, checkPod, findLastExit } from './pod.ts'
 import {
   APPLY_GRACE_MS,

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type ContainerStatus, containerState, stateOfPod } from '../../../bin/console/page/workloads/containers.ts'
-import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { progressOf, selectorText, type Workload } from '../../../bin/console/page/workloads/workloads.ts'
+import type { Pod } from '../../../crds/kubernetes/index.ts'
 
 const test = suite('workloads')
 

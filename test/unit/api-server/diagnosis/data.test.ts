@@ -252,7 +252,10 @@ test('tenants and administrators are offered the backup of a database on a lost 
   )
   const others = [machine(LOST), CLAIM, recordedCopy('new', { state: 'Unreachable' }), completedBackup('01T00')]
   for (const hidden of [HIDDEN_FROM_TENANTS, []]) {
-    for (const objects of [[member, set], [set, member]]) {
+    for (const objects of [
+      [member, set],
+      [set, member],
+    ]) {
       const { next } = (await assessFirst([...objects, ...others], hidden)).assessment
       const restores = next.filter((step) => step.endsWith('flotilla volume restore pvc/data -n default'))
       assert.is(restores.length, 1, next.join('\n'))
