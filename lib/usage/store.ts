@@ -84,7 +84,7 @@ export class UsageStore {
 
   /**
    * Makes all changes durable, usually with one append, and releases past hours from memory. If that fails, it logs a
-   * warning and resolves false.
+   * warning, keeps the previous hour for the next attempt and for the servers to copy, and resolves false.
    */
   save(): Promise<boolean> {
     return this.#run(async () => {
@@ -97,9 +97,11 @@ export class UsageStore {
       } catch (err) {
         if (!this.#isFailing) this.#log.warn({ err }, 'failed to save the usage history; it may have a gap')
         this.#isFailing = true
-        for (const hour of finished) this.#revisions.delete(hour)
+        for (const hour of finished.filter((each) => each !== currentHour - 1)) {
+          this.#pending.delete(hour)
+          this.#revisions.delete(hour)
+        }
       }
-      for (const hour of finished) this.#pending.delete(hour)
       for (const hour of this.#revisions.keys()) if (!this.#isRetained(hour)) this.#revisions.delete(hour)
       return !this.#isFailing
     })
@@ -196,6 +198,7 @@ export class UsageStore {
   async #writeHour(hour: number): Promise<void> {
     const intact = (await this.#blocksOf(hour)).filter(isIntact)
     if (intact.length > 0) await this.#files.replace(fileOfHour(hour), intact)
+    this.#pending.delete(hour)
   }
 
   async #writeJournal(hour: number): Promise<void> {

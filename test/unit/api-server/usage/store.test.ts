@@ -1,5 +1,5 @@
 /** The usage history, from an agent's store through the collector to a server's series. */
-import { readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import { readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -97,13 +97,15 @@ test('any damaged byte hides its block, which a server copies again', async () =
   assert.equal(await read(server, -1, 0), { requests: [2] })
 })
 
-test('an unwritable store keeps the current hour', async () => {
+test('an unwritable store keeps the current and the previous hour, and saves them later', async () => {
   const file = join(tempDir(), 'file')
   writeFileSync(file, '')
   const store = open(file)
-  for (const minute of [-1, 0]) await store.record('m1', at(minute), [{ subject, requests: 1 }])
+  for (const minute of [-61, -1, 0]) await store.record('m1', at(minute), [{ subject, requests: 1 }])
   assert.is(await store.save(), false)
-  assert.equal(await read(store, -1, 1), { requests: [null, 1] })
+  rmSync(file)
+  assert.is(await store.save(), true)
+  assert.equal(await read(open(file), -120, 60, 3), { requests: [null, 1, 1] })
 })
 
 test('a clock that jumps ahead does not erase the week', async () => {
