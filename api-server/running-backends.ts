@@ -14,6 +14,8 @@ export interface Backends {
   readonly reverseTunnels: ReverseTunnels
   readonly dialer: BackendDialer
   readonly aggregator: Aggregator
+  /** The current client certificate, which agents and other servers accept. */
+  readonly clientTls: () => { readonly cert: string; readonly key: string; readonly ca: string }
 }
 
 /** Keeps the client certificate that agents accept renewed. */
@@ -30,5 +32,6 @@ export async function startBackends(registry: Registry, pki: Pki, log: Logger, c
   const dialer = createBackendDialer(registry, proxy)
   const aggregator = await startAggregator(registry, pki, dialer, log)
   cleanups.push(aggregator.close)
-  return { proxy, reverseTunnels, dialer, aggregator }
+  const clientTls = () => ({ cert: client.certificate, key: client.key, ca: pki.caCertificate })
+  return { proxy, reverseTunnels, dialer, aggregator, clientTls }
 }

@@ -12,9 +12,10 @@ import { objectOf } from '../registry/entry.ts'
 import { forbidden } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
+import { exportBlocks } from './peers.ts'
 import { type Reading, readUsage } from './read.ts'
 import { planSteps } from './steps.ts'
-import { findUnanswered, lastRecordedMs } from './unanswered.ts'
+import { findUnanswered, lastRecordedMs, type MissingHours } from './unanswered.ts'
 
 /** Enough for a day in one-minute steps. */
 const DEFAULT_POINTS = 1_500
@@ -34,17 +35,23 @@ const GUARDS = new Map<string | undefined, Kind>([
 export class UsageHistory {
   readonly #registry: Registry
   readonly #store: UsageStore
+  readonly #missingHours: MissingHours
 
-  constructor(registry: Registry, store: UsageStore) {
+  constructor(registry: Registry, store: UsageStore, missingHours: MissingHours) {
     this.#registry = registry
     this.#store = store
+    this.#missingHours = missingHours
+  }
+
+  /** For other servers: the blocks are not filtered. */
+  exportBlocks(query: URLSearchParams): Promise<unknown> {
+    return exportBlocks(this.#store, query)
   }
 
   /** Rejects with 403 if the caller may not read the queried scope. The server's own components omit `canRead`. */
-  async query(query: UsageQuery, canRead: CanRead = () => true): Promise<UsageReport> {
+  async query(query: UsageQuery, canRead: CanRead = () => true, nowMs = Date.now()): Promise<UsageReport> {
     const { kind, namespace, name, points = DEFAULT_POINTS } = query
     if (!isAllowed(canRead, query)) throw refusalOf(query)
-    const nowMs = Date.now()
     const sinceMs = Math.max(Date.parse(query.since), nowMs - RETENTION_HOURS * HOUR_MS)
     const untilMs = query.until === undefined ? nowMs : Math.min(Date.parse(query.until), nowMs)
     const steps = planSteps(sinceMs, untilMs, points)
@@ -56,13 +63,20 @@ export class UsageHistory {
     const [namespaceUid] = namespace === undefined ? [] : namespaces.keys()
     const isAbsent = namespace !== undefined && namespaceUid === undefined
     const reading = isAbsent ? NOTHING : await readUsage(this.#store, { namespaceUid, kind, name, resolve }, steps)
-    const scope = { query, sinceMs, untilMs, contributors: reading.machines, canReadMachines: canRead(NodeMetrics) }
+    const scope = {
+      query,
+      nowMs,
+      sinceMs,
+      untilMs,
+      contributors: reading.machines,
+      canReadMachines: canRead(NodeMetrics),
+    }
     return {
       start: new Date(steps.start * MINUTE_MS).toISOString(),
       stepSeconds: steps.width * 60,
       subjects: reading.subjects,
       ...(reading.isTruncated && { isTruncated: true }),
-      unanswered: await findUnanswered(this.#registry, this.#store, scope),
+      unanswered: await findUnanswered(this.#registry, this.#store, this.#missingHours, scope),
     }
   }
 

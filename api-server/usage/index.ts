@@ -5,29 +5,32 @@ import { Machine } from '../../crds/index.ts'
 import { STATS_USAGE } from '../../lib/agent-api/stats-usage.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { UsageStore } from '../../lib/usage/store.ts'
+import { listPublishedServers } from '../reconcilers/endpoint-reconciler.ts'
 import { startInBackground } from '../registry/reconciler.ts'
 import type { Registry } from '../registry/registry.ts'
 import type { Backends } from '../running-backends.ts'
 import type { Cleanup } from '../running-registry.ts'
-import { type CollectorDeps, runCollector } from './collector.ts'
+import { type CollectorDeps, type Peers, runCollector } from './collector.ts'
 import { UsageHistory } from './history.ts'
+import { connectPeer } from './peers.ts'
 
 /** Within the data directory, which an agent may share. */
 export const USAGE_DIRECTORY = 'fleet-usage'
 const TIMEOUT_MS = 5_000
 
-interface UsageDeps extends Pick<Backends, 'proxy' | 'reverseTunnels'> {
+interface UsageDeps extends Pick<Backends, 'proxy' | 'reverseTunnels' | 'clientTls'> {
   readonly registry: Registry
   readonly dataDir: string
   readonly log: Logger
 }
 
 export function startUsageHistory(deps: UsageDeps, cleanups: Cleanup[]): UsageHistory {
-  const { registry, proxy, reverseTunnels, dataDir, log } = deps
+  const { registry, proxy, reverseTunnels, clientTls, dataDir, log } = deps
   const store = new UsageStore(join(dataDir, USAGE_DIRECTORY), log)
   const collector: CollectorDeps = {
     store,
     log,
+    missingHours: new Map(),
     listMachines: () =>
       [...registry.feed.cache(Machine).entries.from('', '')]
         .map(({ name }) => name)
@@ -35,6 +38,14 @@ export function startUsageHistory(deps: UsageDeps, cleanups: Cleanup[]): UsageHi
     fetchHour: (machine, hour, signal) =>
       proxy.getJson(machine, `${STATS_USAGE}?hour=${hour}`, scaledTimeout(TIMEOUT_MS), signal),
   }
-  cleanups.push(startInBackground((signal) => runCollector(collector, signal)))
-  return new UsageHistory(registry, store)
+  const peers: Peers = {
+    list: () => {
+      // The list includes this server, whose blocks never differ.
+      const urls = listPublishedServers(registry).map(({ url }) => url)
+      return urls.length > 1 ? urls : []
+    },
+    connect: (url) => connectPeer(url, clientTls(), scaledTimeout(TIMEOUT_MS)),
+  }
+  cleanups.push(startInBackground((signal) => runCollector(collector, peers, signal)))
+  return new UsageHistory(registry, store, collector.missingHours)
 }

@@ -3,7 +3,7 @@ import { Machine, Pod } from '../../crds/index.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { INGRESS_READY } from '../../lib/ingress/class.ts'
 import type { UsageQuery, UsageReport } from '../../lib/usage/api.ts'
-import { HOUR_MS, MINUTE_MS } from '../../lib/usage/points.ts'
+import { HOUR_MS, hourOf, MINUTE_MS } from '../../lib/usage/points.ts'
 import type { UsageStore } from '../../lib/usage/store.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
@@ -12,8 +12,12 @@ import { selectablePaths } from '../registry/selectors.ts'
 /** A point takes up to a minute to be recorded, and another to be collected. */
 const MAX_LAG_MS = 2.25 * MINUTE_MS
 
+/** By machine: the hours that this server has yet to copy, because it is new or its disk is full. */
+export type MissingHours = ReadonlyMap<string, readonly number[]>
+
 interface ReportScope {
   readonly query: UsageQuery
+  readonly nowMs: number
   readonly sinceMs: number
   readonly untilMs: number
   readonly contributors: ReadonlySet<string>
@@ -23,14 +27,16 @@ interface ReportScope {
 export async function findUnanswered(
   registry: Registry,
   store: UsageStore,
+  missingHours: MissingHours,
   scope: ReportScope,
 ): Promise<UsageReport['unanswered']> {
-  const expectedMs = Math.min(scope.untilMs, Date.now() - MAX_LAG_MS)
+  const expectedMs = Math.min(scope.untilMs, scope.nowMs - MAX_LAG_MS)
+  const isInPeriod = (hour: number): boolean => hour >= hourOf(scope.sinceMs) && hour * HOUR_MS < scope.untilMs
   const unanswered: { machine: string; since: string | undefined }[] = []
   for (const machine of createRelatedLookup(registry, undefined).list(Machine) as Machine[]) {
     const { name, creationTimestamp } = machine.metadata
     if (machine.status?.agent === undefined || Date.parse(creationTimestamp ?? '') > expectedMs) continue
-    const lastMs = await lastRecordedMs(store, name)
+    const lastMs = missingHours.get(name)?.some(isInPeriod) ? 0 : await lastRecordedMs(store, name)
     if (lastMs >= expectedMs) continue
     const isRelevant =
       scope.contributors.has(name) || (lastMs <= scope.sinceMs && mayHaveData(registry, machine, scope))

@@ -47,6 +47,6 @@ export interface UsageReport {
   readonly subjects: readonly SubjectUsage[]
   /** Set if more subjects match than were returned. */
   readonly isTruncated?: true | undefined
-  /** The machines whose figures are missing from the end of the period. */
+  /** The machines whose figures are missing. With `since`, only the later ones are. */
   readonly unanswered: readonly { readonly machine: string; readonly since?: string | undefined }[]
 }

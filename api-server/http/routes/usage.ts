@@ -7,6 +7,7 @@ import { USAGE_PATH, type UsageQuery } from '../../../lib/usage/api.ts'
 import { runScan } from '../../../lib/util/scans.ts'
 import { badRequest, tooManyRequests, unauthorized } from '../../registry/errors.ts'
 import type { UsageHistory } from '../../usage/history.ts'
+import { BLOCKS_PATH } from '../../usage/peers.ts'
 import type { Access } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
@@ -44,6 +45,11 @@ export async function usageRoutes(app: FastifyInstance, { access, usage }: Usage
       const report = await queue(identity.user, () => runScan(() => usage.query(query, canRead)))
       sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
     },
+  })
+  // Authorized by its path, which only servers and administrators may get.
+  addRoute(app, {
+    url: BLOCKS_PATH,
+    serve: async ({ record }, reply) => sendBytes(reply, 200, JSON.stringify(await usage.exportBlocks(record.query))),
   })
 }
 

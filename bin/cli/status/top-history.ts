@@ -137,7 +137,7 @@ async function readSummaries(session: Session, query: UsageQuery): Promise<Usage
   const report = await readReport(session, { ...query, points })
   for (const { machine, since } of report.unanswered) {
     const suffix = since === undefined ? '' : ` since ${formatWhen(since)}`
-    session.out.warn(`machine ${machine} has reported no usage${suffix}`)
+    session.out.warn(`usage from machine ${machine} is missing${suffix}`)
   }
   if (report.isTruncated) session.out.warn('too many objects match, and some are omitted; select a namespace or names')
   if (kind && name && report.subjects.length === 0)

@@ -3,14 +3,16 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { UsageHistory } from '../../../api-server/usage/history.ts'
 import { USAGE_DIRECTORY } from '../../../api-server/usage/index.ts'
+import { BLOCKS_PATH } from '../../../api-server/usage/peers.ts'
 import { type Api, openApi } from '../../../bin/cli/client/api.ts'
 import { Machine, Namespace, RoleBinding } from '../../../crds/index.ts'
 import type { LoadSeries } from '../../../lib/agent-api/stats-history.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { USAGE_PATH, type UsageReport } from '../../../lib/usage/api.ts'
-import { HOUR_MS } from '../../../lib/usage/points.ts'
+import { HOUR_MS, hourOf } from '../../../lib/usage/points.ts'
 import { UsageStore } from '../../../lib/usage/store.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { log } from '../../support/log.ts'
@@ -64,6 +66,7 @@ test('a tenant sees neither another namespace nor an earlier one with the same n
   assert.equal(await namesOf(tenant, 'namespace=shop'), ['web'])
   for (const query of ['', 'namespace=other', 'kind=Deployment', 'kind=Machine', 'kind=Machine&namespace=shop'])
     assert.is(await namesOf(tenant, query), 403, query)
+  assert.is(await tenant.request('GET', BLOCKS_PATH).catch((error: ApiError) => error.code), 403)
 })
 
 test('a query selects by namespace, kind and whole name', async () => {
@@ -81,6 +84,28 @@ test('an invalid query is rejected', async () => {
 test("the history subresource has a lost machine's last minutes", async () => {
   const { value } = await admin.request('GET', '/apis/metrics.k8s.io/v1beta1/nodes/m1/history')
   assert.is((value as LoadSeries).series.cpu?.at(-1), 2)
+})
+
+test('a report names the machines that are lost, not yet copied or without a history', async () => {
+  const nowMs = Date.now() + 3 * HOUR_MS
+  const lostMs = nowMs - HOUR_MS
+  let clockMs = lostMs
+  const store = new UsageStore(tempDir(), log, () => clockMs)
+  for (const name of ['lost', 'healthy', 'legacy', 'uncopied']) {
+    await server.admin.create(Machine, { metadata: { name } })
+    const status = { agent: { address: '127.0.0.1', port: server.port } }
+    await server.admin.patch(Machine, name, { type: 'merge', subresource: 'status', body: { status } })
+    if (name !== 'legacy') await store.record(name, clockMs, [{ subject: { kind: 'Machine', name }, cpu: 1 }])
+    clockMs = nowMs
+  }
+  const history = new UsageHistory(server.registry, store, new Map([['uncopied', [hourOf(lostMs)]]]))
+  const since = new Date(lostMs).toISOString()
+  assert.equal((await history.query({ kind: 'Machine', since }, undefined, nowMs)).unanswered, [
+    { machine: 'legacy', since: undefined },
+    { machine: 'lost', since },
+    { machine: 'uncopied', since: undefined },
+  ])
+  assert.equal((await history.query({ namespace: 'shop', since }, undefined, nowMs)).unanswered, [])
 })
 
 test.run()

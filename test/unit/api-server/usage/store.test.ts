@@ -3,7 +3,8 @@ import { readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'nod
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { collect } from '../../../../api-server/usage/collector.ts'
+import { collect, copyFromPeer } from '../../../../api-server/usage/collector.ts'
+import { exportBlocks } from '../../../../api-server/usage/peers.ts'
 import { readUsage } from '../../../../api-server/usage/read.ts'
 import { planSteps } from '../../../../api-server/usage/steps.ts'
 import { MAX_BLOCK_BYTES } from '../../../../lib/usage/block.ts'
@@ -26,13 +27,20 @@ async function read(store: UsageStore, from: number, to: number, points = 100, s
 }
 
 /** Returns the number of requests. */
-async function copy(store: UsageStore, agents: Readonly<Record<string, UsageStore>>): Promise<number> {
+async function copy(
+  store: UsageStore,
+  agents: Readonly<Record<string, UsageStore>>,
+  missingHours = new Map<string, readonly number[]>(),
+): Promise<number> {
   let requests = 0
   const fetchHour = async (machine: string, hour: number) => {
     requests += 1
     return agents[machine]?.export(machine, hour)
   }
-  await collect({ store, log, fetchHour, listMachines: () => Object.keys(agents) }, new AbortController().signal)
+  await collect(
+    { store, log, fetchHour, missingHours, listMachines: () => Object.keys(agents) },
+    new AbortController().signal,
+  )
   return requests
 }
 
@@ -65,6 +73,40 @@ test('repeated copies, late counts and a wiped agent leave the counts exact', as
   await wiped.record('m1', at(1), [{ subject, requests: 7 }])
   await copy(server, { m1: wiped })
   assert.equal(await read(server, -1, 2), { requests: [3, 5, 7] })
+})
+
+test('a machine that is restored to an earlier state erases nothing, and is copied once', async () => {
+  const [m1, restored, server] = [open(), open(), open()]
+  for (const store of [m1, restored]) await store.record('m1', at(-2), [{ subject, requests: 1 }])
+  for (const minute of [-2, -1]) await m1.record('m1', at(minute), [{ subject, requests: 2 }])
+  await copy(server, { m1 })
+  assert.equal([await copy(server, { m1: restored }), await copy(server, { m1: restored })], [2, 1])
+  assert.equal(await read(server, -2, 0), { requests: [3, 2] })
+})
+
+test('a server copies what it missed of lost and reinstalled machines from another', async () => {
+  const [lost, reinstalled, other, server] = [open(), open(), open(), open()]
+  await lost.record('lost', at(0), [{ subject, requests: 2 }])
+  await copy(server, { lost })
+  await lost.record('lost', at(1), [{ subject, requests: 3 }])
+  await reinstalled.record('reinstalled', at(-1), [{ subject, requests: 1 }])
+  await copy(other, { lost, reinstalled })
+  const get = (query: Readonly<Record<string, string>>) => exportBlocks(other, new URLSearchParams(query))
+  assert.ok(await copyFromPeer({ store: server, log }, { get }, new Set(['reinstalled']), new AbortController().signal))
+  assert.equal(await read(server, -1, 2), { requests: [1, 2, 3] })
+})
+
+test('a server that cannot save knows which hours it lacks', async () => {
+  const file = join(tempDir(), 'file')
+  writeFileSync(file, '')
+  const [m1, server] = [open(), open(file)]
+  const missingHours = new Map<string, readonly number[]>()
+  await m1.record('m1', at(-61), [{ subject, requests: 1 }])
+  await copy(server, { m1 }, missingHours)
+  assert.equal([...missingHours], [['m1', [hourOf(at(-61))]]])
+  rmSync(file)
+  await copy(server, { m1 }, missingHours)
+  assert.is(missingHours.size, 0)
 })
 
 test('a torn journal loses only its last save', async () => {
@@ -141,7 +183,10 @@ test('a machine cannot report for another', async () => {
   for (const machine of ['m1', 'm2']) await m1.record(machine, at(0), [{ subject: victim, cpu: 1 }])
   await copy(store, { m1 })
   const fetchHour = (_: string, hour: number) => m1.export('m2', hour)
-  await collect({ store, log, fetchHour, listMachines: () => ['m1'] }, new AbortController().signal)
+  await collect(
+    { store, log, fetchHour, missingHours: new Map(), listMachines: () => ['m1'] },
+    new AbortController().signal,
+  )
   assert.is(await read(store, 0, 1, 1, victim), undefined)
 })
 
