@@ -184,7 +184,7 @@ step('the logs of deleted pods and the usage explain the incidents', async () =>
   const beforeBurst = new Date(periods.get('burst')?.startMs ?? 0).toISOString()
   assert.not.match(await flotilla(`logs deployment/web --since 12h --until ${beforeBurst}`), 'checkout failed')
   assert.match(await flotilla('top deployments --since 12h'), /worker .* 1[0-2]\d MiB/)
-  assert.match(await flotilla('top ingresses --since 12h'), new RegExp(`web +${sent.requests} +${sent.errors}`))
+  assert.match(await flotilla('top ingresses --since 12h'), new RegExp(`web .* ${sent.requests} +${sent.errors}`))
 })
 
 step("the tenant's console shows the night at desktop and phone width", async () => {
