@@ -1,8 +1,7 @@
 /** The requests that this machine served for each Ingress: counters in memory, and the most recent ones on disk. */
-import { createReadStream } from 'node:fs'
-import { appendFile, mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
+import { appendFile, mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { buffer } from 'node:stream/consumers'
+import type { AccessLogRetention } from '../../lib/agent-api/access-log.ts'
 import type { LogLine } from '../../lib/agent-api/journal-entry.ts'
 import { limiter } from '../../lib/async/limiter.ts'
 import type { Ingress } from '../../lib/ingress/class.ts'
@@ -11,6 +10,7 @@ import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { LATENCY_BOUNDS_S } from '../../lib/usage/points.ts'
 import { type Family, family, type Labels, type Sample } from '../monitoring/exposition.ts'
 import type { JournalOptions } from '../units/driver.ts'
+import { needsRotation, parseLines, readFrom, readRetention, readRotated, rotate } from './log-files.ts'
 
 export interface LoggedRequest {
   /** When the request ended. */
@@ -42,8 +42,6 @@ interface Entry {
   lastUs?: number
 }
 
-/** A log has a current and a previous file. */
-export const MAX_FILE_BYTES = 2 * 1_024 * 1_024
 const FOLLOW_INTERVAL_MS = 250
 export const WEBSOCKET = 101
 
@@ -53,7 +51,6 @@ const newEntry = (namespace: string, ingress: string): Entry => ({
   buckets: LATENCY_BOUNDS_S.map(() => 0),
   sumMs: 0,
 })
-const readFrom = (path: string, start = 0) => buffer(createReadStream(path, { start })).catch(() => Buffer.alloc(0))
 
 export class Traffic {
   readonly history: RequestCounter | undefined
@@ -114,12 +111,15 @@ export class Traffic {
       entry.lastUs = Math.max(entry.lastUs + 1, timestampUs)
       text += `${entry.lastUs} ${message}\n`
     }
-    const { size } = await stat(path).catch(() => ({ size: 0 }))
-    if (size > 0 && size + text.length > MAX_FILE_BYTES) {
-      await rename(path, `${path}.1`)
+    if (await needsRotation(path, text)) {
       this.#rotations.set(uid, (this.#rotations.get(uid) ?? 0) + 1)
+      await rotate(path)
     }
     await appendFile(path, text, { mode: 0o600 })
+  }
+
+  retention(uid: string): Promise<AccessLogRetention> {
+    return this.#inOrder(() => readRetention(join(this.#directory, uid)))
   }
 
   /** The log of the Ingress with this UID. */
@@ -131,7 +131,7 @@ export class Traffic {
       const isRotated = rotations !== (this.#rotations.get(uid) ?? 0)
       const start = isRotated ? 0 : offset
       const [previous, current] = [
-        isRotated ? parseLines(await readFrom(`${path}.1`)) : [],
+        isRotated ? await readRotated(path, firstUs, limit) : [],
         await readFrom(path, start),
       ]
       rotations = this.#rotations.get(uid) ?? 0
@@ -179,16 +179,4 @@ function count(entry: Entry, { status, durationMs }: LoggedRequest): void {
   entry.sumMs += durationMs
   for (let at = LATENCY_BOUNDS_S.length - 1; durationMs / 1_000 <= (LATENCY_BOUNDS_S[at] ?? -1); at--)
     entry.buckets[at] = (entry.buckets[at] ?? 0) + 1
-}
-
-/** The cursor has the form of the time in a journal's cursor, so that the two can position each other. */
-function parseLines(content: Buffer): LogLine[] {
-  return content
-    .toString()
-    .split('\n')
-    .flatMap((line) => {
-      if (!/^\d{16} /.test(line)) return []
-      const timestampUs = Number(line.slice(0, 16))
-      return { cursor: `t=${timestampUs.toString(16)}`, timestampUs, message: line.slice(17), identifier: 'ingress' }
-    })
 }

@@ -1,6 +1,7 @@
 /** Serves the journal of a unit or of the whole machine, and the access log of an Ingress, over HTTP. */
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
+import { RETENTION_PARAMETER } from '../../lib/agent-api/access-log.ts'
 import { formatJournalEntry } from '../../lib/agent-api/journal-entry.ts'
 import { renderLine } from '../../lib/agent-api/log-text.ts'
 import { isTrue } from '../../lib/http/query.ts'
@@ -63,11 +64,13 @@ export async function sendLog(
 }
 
 /** Handles `/ingresses/UID/log`. Undefined for other paths. */
-export function ingressLogHandler(traffic: Pick<Traffic, 'read'>, { pathname, searchParams }: URL) {
+export function ingressLogHandler(traffic: Pick<Traffic, 'read' | 'retention'>, { pathname, searchParams }: URL) {
   const [, uid] = /^\/ingresses\/([\w-]{1,64})\/log$/.exec(pathname) ?? []
   if (uid === undefined) return undefined
   const journal = (_: unknown, options: JournalOptions) => traffic.read(uid, options)
+  const readRetention = async () => JSON.stringify({ retention: await traffic.retention(uid) })
   async function* log(_: unknown, options: JournalOptions): AsyncGenerator<Uint8Array> {
+    if (isTrue(searchParams.get(RETENTION_PARAMETER))) yield Buffer.from(`${await readRetention()}\n`)
     for await (const line of journal(uid, options)) yield Buffer.from(`${formatJournalEntry(line)}\n`)
   }
   const request = parseLog(searchParams)

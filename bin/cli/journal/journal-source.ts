@@ -2,6 +2,7 @@
  * Reads and formats the log of one unit, container or machine, or of an Ingress on one machine. After a disconnect, reading resumes at its cursor.
  */
 import type { Unit } from '../../../crds/unit/unit.ts'
+import { type AccessLogRetention, parseRetention, RETENTION_PARAMETER } from '../../../lib/agent-api/access-log.ts'
 import { parseEntry } from '../../../lib/agent-api/journal-entry.ts'
 import { renderLine } from '../../../lib/agent-api/log-text.ts'
 import { createBackoff } from '../../../lib/async/backoff.ts'
@@ -104,7 +105,9 @@ async function* readJournal(
   const { unit, ingress, machine, cursor, notBeforeUs } = source
   const ofJournal = unit === undefined ? objectPath(MACHINES, machine) : objectPath(UNITS, unit)
   const path = ingress ? objectPath(INGRESSES, ingress.name, ingress.namespace) : ofJournal
+  const readsPeriod = !follow && cursor === undefined && (lines === undefined || notBeforeUs > 0)
   const query = {
+    ...(ingress && readsPeriod && { [RETENTION_PARAMETER]: 'true' }),
     ...((ingress || source.isFormer) && { machine }),
     output: 'json',
     ...(follow && { follow: 'true' }),
@@ -116,7 +119,19 @@ async function* readJournal(
   const body = await api.stream(`${path}/log`, { query, signal, silenceMs })
   onOpen()
   const onTooLong = (): void => onNotice(`skipped a line of more than ${MAX_LINE_BYTES} bytes`)
-  for await (const texts of lineBatches(body, MAX_LINE_BYTES, onTooLong)) yield decodeLines(source, texts)
+  for await (const texts of lineBatches(body, MAX_LINE_BYTES, onTooLong)) {
+    const retention = ingress && parseRetention(texts[0] ?? '')
+    if (retention && retention.requestsSinceUs > notBeforeUs) onNotice(describeRetention(source, retention))
+    yield decodeLines(source, retention ? texts.slice(1) : texts)
+  }
+}
+
+function describeRetention(source: Source, { requestsSinceUs, errorsSinceUs }: AccessLogRetention): string {
+  // `Jan 01 2027 03:12:45`, in local time.
+  const format = (timeUs: number): string => new Date(timeUs / 1_000).toString().slice(4, 24)
+  const errorLimit = errorsSinceUs > source.notBeforeUs ? `, back to ${format(errorsSinceUs)}` : ''
+  const earlier = `of earlier requests, only those with a 5xx status are kept${errorLimit}`
+  return `the log of ${sourceName(source)} is complete only since ${format(requestsSinceUs)}; ${earlier}`
 }
 
 function decodeLines(source: Source, texts: readonly string[]): JournalLine[] {

@@ -1,9 +1,16 @@
+import { once } from 'node:events'
 import { readdirSync, statSync } from 'node:fs'
+import { createServer, get } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { Api } from '../../../../bin/cli/client/api.ts'
+import { readSource } from '../../../../bin/cli/journal/journal-source.ts'
 import type { IngressVerdict } from '../../../../lib/ingress/plan.ts'
-import { MAX_FILE_BYTES, Traffic } from '../../../../node-agent/ingress/traffic.ts'
+import { MAX_FILE_BYTES } from '../../../../node-agent/ingress/log-files.ts'
+import { Traffic } from '../../../../node-agent/ingress/traffic.ts'
+import { ingressLogHandler } from '../../../../node-agent/server/log.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('the access logs of Ingresses')
@@ -66,6 +73,41 @@ test('a follower gets each line once across a rotation', async () => {
   await traffic.record([requestAt(3, 'a:web', '3'.repeat(MAX_FILE_BYTES))])
   assert.equal([await next(), await next()], ['2', '3'])
   await follower.return(undefined)
+})
+
+/** Reads the log as the CLI does, from the agent's HTTP handler. */
+async function readSince(traffic: Traffic, at: number) {
+  await using server = createServer(({ url = '' }, response) => {
+    void ingressLogHandler(traffic, new URL(url, 'http://agent'))?.(response, signal)
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/ingresses/web/log`
+  const stream = async (_path: string, { query }: { query: Record<string, string> }) =>
+    (await once(get(`${url}?${new URLSearchParams(query)}`, { agent: false }), 'response'))[0]
+  const ingress = { namespace: 'a', name: 'web' }
+  const source = { ingress, machine: 'm1', cursor: undefined, notBeforeUs: PAST_US + at }
+  const notices: string[] = []
+  const times: number[] = []
+  const options = { follow: false, signal, onNotice: (text: string) => void notices.push(text) }
+  for await (const lines of readSource({ stream } as unknown as Api, source, options))
+    times.push(...lines.map(({ timestampUs }) => timestampUs - PAST_US))
+  return { times, notice: notices.join('\n') }
+}
+
+test('failed requests outlast the others within a bound, and the reader learns what is missing', async () => {
+  const traffic = await open(tempDir())
+  const fillFile = (at: number, status: number) =>
+    traffic.record([requestAt(at, 'a:web', `10.0.0.1 ${status} ms=1 500 ${'x'.repeat(MAX_FILE_BYTES / 2)}`)])
+  for (const [at, status] of [200, 503, 200, 200, 200].entries()) await fillFile(at, status)
+  const night = await readSince(traffic, 0)
+  assert.equal(night.times, [1, 3, 4])
+  assert.match(night.notice, /^the log of ingress\/a\/web on m1 is complete only since Nov .* are kept$/)
+  assert.equal(await readSince(traffic, 3), { times: [3, 4], notice: '' })
+
+  for (let at = 5; at < 10; at++) await fillFile(at, 500)
+  const flood = await readSince(traffic, 0)
+  assert.equal(flood.times, [6, 7, 8, 9])
+  assert.match(flood.notice, 'are kept, back to Nov')
 })
 
 test.run()
