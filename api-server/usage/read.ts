@@ -74,7 +74,7 @@ export async function readUsage(store: UsageStore, selection: Selection, steps: 
   for (let hour = Math.floor((steps.end - 1) / MINUTES_PER_HOUR); hour >= firstHour; hour--)
     await store.scan(hour, text, (found) => addHour(hour, found))
   const subjects = [...selected.values()]
-    .map(({ object, builder }) => ({ object, series: builder.finish() }))
+    .map(({ object, builder }) => ({ object, ...builder.finish() }))
     .filter(({ series }) => Object.keys(series).length > 0)
     .sort((a, b) => (sortKeyOf(a.object) < sortKeyOf(b.object) ? -1 : 1))
   return { subjects, isTruncated, machines }

@@ -1,5 +1,5 @@
 /** Reduces minutes to the steps of a report. */
-import type { UsageField } from '../../lib/usage/api.ts'
+import type { SubjectUsage, UsageField } from '../../lib/usage/api.ts'
 import { COLUMN, LATENCY_BOUNDS_S, MINUTE_MS, MINUTES_PER_HOUR, resolutionOf } from '../../lib/usage/points.ts'
 import type { Cells } from '../../lib/usage/series.ts'
 
@@ -29,6 +29,8 @@ export class SeriesBuilder {
   readonly #series = new Map<UsageField, Float64Array>()
   /** The open step's sum or peak of each column. */
   readonly #totals: number[] = []
+  /** The latency buckets of all closed steps. */
+  readonly #buckets: number[] = []
   #cpuMinutes = 0
   #step = -1
 
@@ -51,10 +53,14 @@ export class SeriesBuilder {
     }
   }
 
-  finish(): Partial<Record<UsageField, (number | null)[]>> {
+  finish(): Omit<SubjectUsage, 'object'> {
     this.#closeStep()
     const withNulls = (values: Float64Array) => Array.from(values, (value) => (Number.isNaN(value) ? null : value))
-    return Object.fromEntries([...this.#series].map(([field, values]) => [field, withNulls(values)]))
+    const series = Object.fromEntries([...this.#series].map(([field, values]) => [field, withNulls(values)]))
+    if (!this.#series.has('latencyP50')) return { series }
+    const latencyP50 = round(quantile(this.#buckets, 0.5))
+    const latencyP95 = round(quantile(this.#buckets, 0.95))
+    return { series, overall: { latencyP50, latencyP95 } }
   }
 
   #addMinutes(cells: Cells, column: number, from: number, to: number): void {
@@ -74,6 +80,7 @@ export class SeriesBuilder {
     for (const field of PLAIN_FIELDS) this.#set(field, this.#totalOf(COLUMN[field]))
     if (this.#totals.length > COLUMN.latency) {
       const buckets = this.#totals.slice(COLUMN.latency).map((count) => count || 0)
+      for (const [index, count] of buckets.entries()) this.#buckets[index] = (this.#buckets[index] ?? 0) + count
       this.#set('latencyP50', round(quantile(buckets, 0.5)))
       this.#set('latencyP95', round(quantile(buckets, 0.95)))
     }

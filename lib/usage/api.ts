@@ -37,6 +37,8 @@ export interface SubjectUsage {
   readonly object: ObjectRef
   /** Summed over pods and machines. Oldest first; null where nothing was measured. */
   readonly series: Readonly<Partial<Record<UsageField, readonly (number | null)[]>>>
+  /** For the whole period, because the percentiles of several steps cannot be combined. Absent without requests. */
+  readonly overall?: { readonly latencyP50: number; readonly latencyP95: number } | undefined
 }
 
 export interface UsageReport {

@@ -15,7 +15,7 @@ import {
 } from '../../../lib/client/resources.ts'
 import { formatRef } from '../../../lib/diagnosis/report.ts'
 import { USAGE_PATH, type UsageQuery, type UsageReport } from '../../../lib/usage/api.ts'
-import { HOUR_MS } from '../../../lib/usage/points.ts'
+import { HOUR_MS, MINUTE_MS } from '../../../lib/usage/points.ts'
 import { ownerChain } from '../../../lib/workloads/owner-chain.ts'
 import { requireFeature } from '../client/fleet-info.ts'
 import { listObjects } from '../client/objects.ts'
@@ -42,6 +42,7 @@ const NON_WORKLOADS: readonly ResourceType[] = [MACHINES, UNITS, INGRESSES, CLAI
 const INDIRECT_TYPES: readonly ResourceType[] = [PODS, SERVICES, REPLICA_SETS, JOBS]
 /** Divided among the rows, so that a short table has one-minute steps. */
 const TOTAL_POINTS = 60_000
+const SAMPLE_MS = 5 * MINUTE_MS
 
 /** Ingresses and volumes have no live figures. */
 export function needsHistory(words: readonly string[], { since, until }: PeriodFlags): boolean {
@@ -132,9 +133,7 @@ function keyOf({ kind, namespace, name }: Scope): string {
 /** Warns of the figures that are missing. */
 async function readSummaries(session: Session, query: UsageQuery): Promise<UsageSummary[]> {
   const { kind, namespace, name } = query
-  const overall = await readReport(session, { ...query, points: 1 })
-  const points = Math.ceil(TOTAL_POINTS / Math.max(1, overall.subjects.length))
-  const report = await readReport(session, { ...query, points })
+  const report = await readFittedReport(session, query)
   for (const { machine, since } of report.unanswered) {
     const suffix = since === undefined ? '' : ` since ${formatWhen(since)}`
     session.out.warn(`usage from machine ${machine} is missing${suffix}`)
@@ -142,10 +141,21 @@ async function readSummaries(session: Session, query: UsageQuery): Promise<Usage
   if (report.isTruncated) session.out.warn('too many objects match, and some are omitted; select a namespace or names')
   if (kind && name && report.subjects.length === 0)
     session.out.warn(`found no usage of ${formatRef({ kind, namespace, name })}; check the name and the period`)
-  const overallByKey = new Map(overall.subjects.map((subject) => [keyOf(subject.object), subject]))
   return report.subjects
     .filter(({ object }) => kind !== undefined || !NON_WORKLOADS.some((type) => type.kind === object.kind))
-    .map((subject) => summarizeUsage(subject, overallByKey.get(keyOf(subject.object)), report))
+    .map((subject) => summarizeUsage(subject, report))
+}
+
+/** Estimates the number of rows from the end of the period, so that the server normally reads the period only once. */
+async function readFittedReport(session: Session, query: UsageQuery): Promise<UsageReport> {
+  if (query.name !== undefined) return readReport(session, { ...query, points: TOTAL_POINTS })
+  const readForRowsSince = async (since: string): Promise<UsageReport> => {
+    const { subjects } = await readReport(session, { ...query, since, points: 1 })
+    return readReport(session, { ...query, points: Math.ceil(TOTAL_POINTS / Math.max(1, subjects.length)) })
+  }
+  const untilMs = query.until === undefined ? Date.now() : Math.min(Date.parse(query.until), Date.now())
+  const report = await readForRowsSince(new Date(untilMs - SAMPLE_MS).toISOString())
+  return report.isTruncated ? readForRowsSince(query.since) : report
 }
 
 async function readReport({ api, signal }: Session, query: UsageQuery): Promise<UsageReport> {

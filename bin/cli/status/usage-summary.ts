@@ -36,12 +36,7 @@ export interface UsageSummary extends Steps, Pick<SubjectUsage, 'series'> {
   readonly latencyP95: number | undefined
 }
 
-/** `overall` has the same period as a single step, because the percentiles of several steps cannot be combined. */
-export function summarizeUsage(
-  { object, series }: SubjectUsage,
-  overall: SubjectUsage | undefined,
-  { start, stepSeconds }: Steps,
-): UsageSummary {
+export function summarizeUsage({ object, series, overall }: SubjectUsage, { start, stepSeconds }: Steps): UsageSummary {
   const peakOf = (values: Values): Peak => {
     const peak = Math.max(...measured(values))
     return { peak, peakTime: new Date(Date.parse(start) + values.indexOf(peak) * stepSeconds * 1_000).toISOString() }
@@ -60,8 +55,8 @@ export function summarizeUsage(
     diskUsed: series.diskUsed && levelOf(series.diskUsed),
     requests: series.requests && countOf(series.requests),
     errors: series.errors && countOf(series.errors),
-    latencyP50: overall?.series.latencyP50?.[0] ?? undefined,
-    latencyP95: overall?.series.latencyP95?.[0] ?? undefined,
+    latencyP50: overall?.latencyP50,
+    latencyP95: overall?.latencyP95,
     start,
     stepSeconds,
     series,

@@ -7,22 +7,27 @@ import { UsageHistory } from '../../../api-server/usage/history.ts'
 import { USAGE_DIRECTORY } from '../../../api-server/usage/index.ts'
 import { BLOCKS_PATH } from '../../../api-server/usage/peers.ts'
 import { type Api, openApi } from '../../../bin/cli/client/api.ts'
+import type { UsageSummary } from '../../../bin/cli/status/usage-summary.ts'
 import { Machine, Namespace, RoleBinding } from '../../../crds/index.ts'
 import type { LoadSeries } from '../../../lib/agent-api/stats-history.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { USAGE_PATH, type UsageReport } from '../../../lib/usage/api.ts'
-import { HOUR_MS, hourOf } from '../../../lib/usage/points.ts'
+import { HOUR_MS, hourOf, LATENCY_BOUNDS_S } from '../../../lib/usage/points.ts'
 import { UsageStore } from '../../../lib/usage/store.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { runCommand } from '../../support/cli.ts'
 import { log } from '../../support/log.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('usage history API')
+/** More than fit into a report of a week in one-minute steps. */
+const EARLY_INGRESSES = 20
 let server: TestServer
 let admin: Api
 let tenant: Api
+let tenantConfig: string
 
 test.before(async () => {
   server = await startTestServer()
@@ -34,6 +39,14 @@ test.before(async () => {
   await server.admin.create(RoleBinding, { metadata: { name: 'vera', namespace: 'shop' }, roleRef, subjects })
   const store = new UsageStore(join(server.dataDir, USAGE_DIRECTORY), log)
   const lastMs = Math.floor(Date.now() / HOUR_MS) * HOUR_MS - 1
+  for (const bucket of [0, 1]) {
+    const latency = LATENCY_BOUNDS_S.map((_, index) => (index === bucket ? 10 : 0))
+    const points = Array.from({ length: EARLY_INGRESSES }, (_, index) => {
+      const subject = { kind: 'Ingress', name: `site-${index}`, namespaceUid: shop.metadata.uid }
+      return { subject, requests: 10, errors: 0, latency }
+    })
+    await store.record('m1', lastMs - (9 - bucket) * HOUR_MS, points)
+  }
   await store.record('m1', lastMs, [
     { subject: { kind: 'Machine', name: 'm1' }, cpu: 2 },
     { subject: { kind: 'Deployment', name: 'web', namespaceUid: shop.metadata.uid }, cpu: 1 },
@@ -46,6 +59,7 @@ test.before(async () => {
   const kubeconfig = join(tempDir(), 'kubeconfig')
   const pair = await pki.issueClient({ commonName: 'vera' })
   writeFileSync(kubeconfig, renderKubeconfig({ server: url, user: 'vera', caCertificate: pki.caCertificate, ...pair }))
+  tenantConfig = kubeconfig
   tenant = openApi({ kubeconfig }, {})
 })
 test.after(async () => {
@@ -53,9 +67,10 @@ test.after(async () => {
   await server[Symbol.asyncDispose]()
 })
 
-/** The names of the subjects, or the status code of the refusal. */
+/** The names of the subjects of the last three hours, or the status code of the refusal. */
 function namesOf(api: Api, query: string): Promise<string[] | number> {
-  return api.request('GET', `${USAGE_PATH}?since=2020-01-01T00:00:00Z&${query}`).then(
+  const since = new Date(Date.now() - 3 * HOUR_MS).toISOString()
+  return api.request('GET', `${USAGE_PATH}?since=${since}&${query}`).then(
     ({ value }) => (value as UsageReport).subjects.map(({ object }) => object.name),
     (error: ApiError) => error.code,
   )
@@ -74,6 +89,31 @@ test('a query selects by namespace, kind and whole name', async () => {
   assert.equal(await namesOf(admin, 'kind=Deployment'), ['hidden', 'web'])
   assert.equal(await namesOf(admin, 'kind=Deployment&namespace=shop&name=we'), [])
   assert.equal(await namesOf(admin, 'namespace=none'), [])
+})
+
+async function top(line: string, kubeconfig: string): Promise<UsageSummary[]> {
+  const { code, stdout, stderr } = await runCommand(['top', ...line.split(' '), '-o', 'json'], { kubeconfig })
+  assert.is(code, 0, stderr)
+  return JSON.parse(stdout)
+}
+
+test("top --since shows the fleet to an administrator, and only a tenant's namespace to the tenant", async () => {
+  assert.match((await runCommand(['top', '--since', '3h'], server)).stdout, /^m1 .* 2000m/m)
+  const namesIn = (rows: readonly UsageSummary[]): string[] => rows.map(({ name }) => name)
+  assert.equal(namesIn(await top('pods -A --since 3h', server.kubeconfig)), ['hidden', 'web'])
+  for (const subject of ['pods', 'deployment/web'])
+    assert.equal(namesIn(await top(`${subject} -n shop --since 3h`, tenantConfig)), ['web'])
+  for (const words of [['machines'], ['pods', '-A'], ['deployment/other/hidden']]) {
+    const { code, stdout, stderr } = await runCommand(['top', ...words, '--since', '3h'], { kubeconfig: tenantConfig })
+    assert.equal([code, stdout], [1, ''])
+    assert.match(stderr, 'requires permission')
+  }
+})
+
+test('top --since lists all objects that ended early, with the percentiles of the whole period', async () => {
+  const rows = await top('ingresses -n shop --since 7d', tenantConfig)
+  assert.is(rows.length, EARLY_INGRESSES)
+  assert.equal([rows[0]?.requests?.total, rows[0]?.latencyP50], [20, LATENCY_BOUNDS_S[0]])
 })
 
 test('an invalid query is rejected', async () => {
