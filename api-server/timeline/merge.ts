@@ -4,6 +4,7 @@
  */
 import { formatRef } from '../../lib/diagnosis/report.ts'
 import type { TimelineEntry } from '../../lib/timeline/api.ts'
+import { findPauses } from '../../lib/timeline/periods.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
 import { UNAVAILABLE } from './plan.ts'
 import { byStart } from './retention.ts'
@@ -69,7 +70,10 @@ function absorb(target: Span, span: Span): void {
   const [one, other] = [target.entry, span.entry]
   const start = one.start < other.start ? one.start : other.start
   const end = one.end && other.end && (one.end > other.end ? one.end : other.end)
-  target.entry = { ...one, start, end }
+  // A series of crashes says nothing about the time between them.
+  const observed = isFailure(other) ? [one] : [one, other]
+  const isContinuous = !one.pauses && isFailure(other)
+  target.entry = { ...one, start, end, pauses: isContinuous ? undefined : findPauses({ start, end }, observed) }
   span.isMerged = true
 }
 

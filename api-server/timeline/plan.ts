@@ -21,6 +21,8 @@ export interface DatedFinding extends Finding {
 export const UNAVAILABLE = 'Unavailable'
 /** A problem that returns within this time is the same one. */
 export const MERGE_MS = 120_000
+/** Bounds the size of an entry. A problem that returns more often continues in a new one. */
+export const MAX_PAUSES = 30
 
 export function isSameProblem(one: string, other: string): boolean {
   const normalize = (reason: string): string => (reason === 'ErrImagePull' ? 'ImagePullBackOff' : reason)
@@ -70,9 +72,20 @@ function findEntry(
 
 /** An outage within a long problem gets an entry of its own, so that its duration is right. */
 function findSplitMs(entry: StoredEntry, { isDown }: Finding, nowMs: number): number | undefined {
+  const isReturning = findPauseStart(entry, isDown) !== undefined
+  if (isReturning && (entry.pauses?.length ?? 0) >= MAX_PAUSES) return nowMs
   if (isDown) return !entry.isDown && nowMs - Date.parse(entry.start) > MERGE_MS ? nowMs : undefined
   const servingMs = Date.parse(entry.servingSince ?? '')
   return nowMs - servingMs > MERGE_MS ? servingMs : undefined
+}
+
+/** The start of the pause that a finding ends, if any. */
+function findPauseStart({ end, servingSince }: StoredEntry, isDown: Finding['isDown']): string | undefined {
+  return end ?? (isDown && servingSince)
+}
+
+function addPause({ pauses }: StoredEntry, start: string | undefined, end: string): StoredEntry['pauses'] {
+  return start !== undefined && start < end ? [...(pauses ?? []), { start, end }] : pauses
 }
 
 function createEntry({ object, description, isDown }: Finding, startMs: number): StoredEntry {
@@ -90,11 +103,15 @@ function createGap(namespace: string | undefined, nowMs: number): StoredEntry {
 function continueEntry(entry: StoredEntry, { description, isDown, startMs }: DatedFinding, nowMs: number): StoredEntry {
   const isExplained = entry.reason === UNAVAILABLE && description.reason !== UNAVAILABLE
   const isWorse = isDown && !entry.isDown
+  const pauseStart = findPauseStart(entry, isDown)
+  // A finding can still carry the start of its first occurrence.
+  const returnMs = startMs !== undefined && startMs > Date.parse(pauseStart ?? '') ? startMs : nowMs
   return {
     ...entry,
     ...((isExplained || isWorse) && { ...description, forTenants: undefined }),
     ...(isExplained && { start: toTime(Math.min(Date.parse(entry.start), startMs ?? nowMs)) }),
-    ...(entry.end && { end: undefined, count: (entry.count ?? 1) + 1 }),
+    ...(pauseStart && { end: undefined, count: (entry.count ?? 1) + 1 }),
+    pauses: addPause(entry, pauseStart, toTime(returnMs)),
     isDown: entry.isDown ?? isDown,
     servingSince: entry.isDown && !isDown ? (entry.servingSince ?? toTime(nowMs)) : undefined,
   }
@@ -103,5 +120,5 @@ function continueEntry(entry: StoredEntry, { description, isDown, startMs }: Dat
 function endEntry(entry: StoredEntry, endMs: number): StoredEntry {
   // The clock may have been set back.
   const end = entry.end ?? toTime(Math.max(endMs, Date.parse(entry.start)))
-  return { ...entry, end, servingSince: undefined }
+  return { ...entry, end, pauses: addPause(entry, entry.servingSince, end), servingSince: undefined }
 }

@@ -53,9 +53,9 @@ export class Visibility {
   /** Undefined if the entry is hidden. */
   present(entry: StoredEntry): TimelineEntry | undefined {
     if (!this.#canSee(entry)) return undefined
-    const { type, object, start, end, user, count, isDown } = entry
+    const { type, object, start, end, pauses, user, count, isDown } = entry
     const { reason, summary, cause, machine } = this.#describe(entry)
-    return { type, object, start, end, reason, summary, cause, machine, user, count, isDown }
+    return { type, object, start, end, pauses, reason, summary, cause, machine, user, count, isDown }
   }
 
   #canSee(entry: StoredEntry): boolean {

@@ -15,6 +15,11 @@ export interface TimelineQuery {
   readonly limit?: number | undefined
 }
 
+export interface Pause {
+  readonly start: string
+  readonly end: string
+}
+
 export interface TimelineEntry {
   /** `Gap`: the record of this time is incomplete. */
   readonly type: 'Problem' | 'Deployment' | 'Reboot' | 'Failover' | 'Gap'
@@ -24,6 +29,8 @@ export interface TimelineEntry {
   readonly start: string
   /** Absent while a problem lasts. Equal to `start` for an entry without a duration. */
   readonly end?: string | undefined
+  /** The times between `start` and `end` during which the problem was absent or, in an outage, the object served. */
+  readonly pauses?: readonly Pause[] | undefined
   /** Machine-readable, such as `OOMKilled`, `MachineNotReady` or `RolledBack`. */
   readonly reason: string
   /** Completes a sentence that starts with the object's name. */

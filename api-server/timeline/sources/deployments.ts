@@ -1,6 +1,7 @@
 /** Users' changes to workloads. The object history has their authors, and shows whether a change is a rollback. */
 import { Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { specOf } from '../../../lib/history/content.ts'
 import {
@@ -24,6 +25,16 @@ type Description = Pick<Finding, 'reason' | 'summary' | 'cause'>
 /** A return to one of this many preceding revisions is a rollback. */
 const ROLLBACK_DEPTH = 5
 const COMMON_PREFIXES = ['spec.', 'jobTemplate.spec.', 'template.', 'spec.', 'containers[0].']
+/** The part of a Compose service from which each field of a pod or its container is generated. */
+const COMPOSE_TERMS: Readonly<Record<string, readonly string[]>> = {
+  'the command': ['command', 'args'],
+  'the environment': ['env', 'envFrom'],
+  'the health check': ['startupProbe', 'readinessProbe', 'livenessProbe'],
+  'the mounts': ['volumes', 'volumeMounts'],
+  'the ports': ['ports'],
+  'the user or privileges': ['securityContext'],
+  'the working directory': ['workingDir'],
+}
 
 /** Only an edit changes an object's stamp. Generated objects have none. */
 export function isNewRevision({ previous, entry }: Change): boolean {
@@ -69,7 +80,8 @@ function describeEdit(kind: Kind, before: ApiObject, after: ApiObject): Descript
   const action = classifyChange({ kind, before, after }, diffSpecs(before, after))
   if (action === undefined) return undefined
   const differences = diffSpecs(keyVariablesByName(before), keyVariablesByName(after))
-  const cause = summarize(withoutComposeCommands(after, differences))
+  const redacted = withoutComposeCommands(after, differences)
+  const cause = isComposeObject(after) ? summarizeForCompose(redacted) : summarize(redacted)
   if (action.reason === 'Edited') return { reason: 'Deployed', summary: 'was deployed', cause }
   return { reason: action.reason, summary: `was ${action.verb}`, ...(action.reason === 'Scaled' && { cause }) }
 }
@@ -99,6 +111,19 @@ export function summarize(differences: readonly FieldDifference[]): string {
     }),
   }))
   return summarizeDifferences(shown, false)
+}
+
+/** `image web:1 → web:2; changed the command, the environment` */
+function summarizeForCompose(differences: readonly FieldDifference[]): string {
+  const terms = new Set(differences.flatMap((difference) => findComposeTerm(difference) ?? []))
+  const others = differences.filter((each) => !findComposeTerm(each) && !each.field.includes('.annotations.'))
+  const parts = [summarize(others), terms.size > 0 && `changed ${[...terms].sort().join(', ')}`]
+  return parts.filter(Boolean).join('; ') || 'changed the configuration'
+}
+
+function findComposeTerm({ field }: FieldDifference): string | undefined {
+  const [name = ''] = shortenField(field).split(/[.[]/)
+  return Object.keys(COMPOSE_TERMS).find((term) => COMPOSE_TERMS[term]?.includes(name))
 }
 
 function shortenField(field: string): string {

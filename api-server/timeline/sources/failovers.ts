@@ -2,6 +2,7 @@
 import { DNSName } from '../../../crds/dns/dns-name.ts'
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
 import { Lease, Machine, Pod, StatefulSet, Unit } from '../../../crds/index.ts'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { isPrimary } from '../../../crds/kubernetes/replicated-claims.ts'
 import { findDiskFailure } from '../../../crds/machine/machine-faults.ts'
 import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
@@ -13,6 +14,15 @@ import { type Detector, type Finding, findWorkload, toRef } from './detector.ts'
 const MACHINE_DISRUPTIONS: readonly unknown[] = ['DeletionByTaintManager', 'DeletionByPodGC']
 /** The time that a new database has for its first election. */
 const BOOTSTRAP_MS = 10 * 60_000
+
+/** An eviction is a problem until the workload arrives on another machine, which makes it a failover. */
+export const EVICTED = 'Evicted'
+/** Not an entry of its own: it only completes a recent eviction. */
+export const ARRIVED = 'Arrived'
+
+export function describeEviction(machine: string | undefined): string {
+  return `was evicted from ${machine}`
+}
 
 export const newPrimaries: Detector<Pod> = {
   kind: Pod,
@@ -36,7 +46,7 @@ export const evictedPods: Detector<Pod> = {
     const { reason, message: cause } = findDisruptionTarget(pod.status) ?? {}
     if (!MACHINE_DISRUPTIONS.includes(reason) || findDisruptionTarget(before.status)) return []
     const object = toRef(findWorkload(pod, related))
-    return [{ type: 'Failover', object, reason: 'Evicted', summary: `was evicted from ${pod.spec.nodeName}`, cause }]
+    return [{ type: 'Problem', object, reason: EVICTED, summary: describeEviction(pod.spec.nodeName), cause }]
   },
 }
 
@@ -50,8 +60,32 @@ export const evictedUnits: Detector<Unit> = {
     if (machine && isMachineReady(machine) && !findDiskFailure(machine)) return []
     const object = toRef(findWorkload(unit, related))
     const cause = `machine ${machineName} is unavailable`
-    return [{ type: 'Failover', object, reason: 'Evicted', summary: `was evicted from ${machineName}`, cause }]
+    return [{ type: 'Problem', object, reason: EVICTED, summary: describeEviction(machineName), cause }]
   },
+}
+
+export const startedPods: Detector<Pod> = {
+  kind: Pod,
+  // The phase is a selectable field.
+  isRelevant: (before, after) => !sameJson(before.fields, after.fields),
+  detect: (before, pod, related) => {
+    const hasStarted = before.status?.phase !== 'Running' && pod.status?.phase === 'Running'
+    return hasStarted ? [toArrival(findWorkload(pod, related), pod.spec.nodeName)] : []
+  },
+}
+
+export const placedUnits: Detector<Unit> = {
+  kind: Unit,
+  isRelevant: evictedUnits.isRelevant,
+  detect: (before, unit, related) => {
+    const { machineName } = unit.spec
+    const isPlaced = machineName && machineName !== before.spec.machineName
+    return isPlaced ? [toArrival(findWorkload(unit, related), machineName)] : []
+  },
+}
+
+function toArrival(workload: Readonly<ApiObject>, machine: string | undefined): Finding {
+  return { type: 'Failover', object: toRef(workload), reason: ARRIVED, summary: `moved to ${machine}`, machine }
 }
 
 export const dnsWithdrawals: Detector<DNSName> = {
@@ -81,7 +115,14 @@ export const newLeaders: Detector<Lease> = {
     // A leader that shuts down clears the holder, which makes it a handover.
     if (!previous || !leader || leader === previous) return []
     const object = { kind: CONTROL_PLANE, name: 'leader' }
-    const cause = `${previous} stopped renewing its lease`
-    return [{ type: 'Failover', object, reason: 'LeaderChanged', summary: `moved to ${leader}`, cause }]
+    const host = hostOf(leader)
+    const summary = host === hostOf(previous) ? `restarted on ${host}` : `moved to ${host}`
+    const cause = `the leader on ${hostOf(previous)} stopped renewing its lease`
+    return [{ type: 'Failover', object, reason: 'LeaderChanged', summary, cause }]
   },
+}
+
+/** A leader's identity is `HOST-PID`. */
+function hostOf(identity: string): string {
+  return identity.replace(/-\d+$/, '')
 }

@@ -19,7 +19,15 @@ import { failedJobs, podCrashes, unitCrashes } from './crashes.ts'
 import { detectDeployment, isNewRevision } from './deployments.ts'
 import { type Detector, type Finding, findWorkload, toRef, WORKLOADS } from './detector.ts'
 import { type BurstDeps, BurstFinder } from './error-bursts.ts'
-import { dnsWithdrawals, evictedPods, evictedUnits, newLeaders, newPrimaries } from './failovers.ts'
+import {
+  dnsWithdrawals,
+  evictedPods,
+  evictedUnits,
+  newLeaders,
+  newPrimaries,
+  placedUnits,
+  startedPods,
+} from './failovers.ts'
 import { machineChanges } from './machines.ts'
 import { RecentEntries } from './recent-entries.ts'
 
@@ -38,6 +46,8 @@ const DETECTORS: readonly Detector[] = [
   newPrimaries,
   evictedPods,
   evictedUnits,
+  startedPods,
+  placedUnits,
   dnsWithdrawals,
   newLeaders,
 ]

@@ -4,6 +4,7 @@
  */
 import { formatRef } from '../../../lib/diagnosis/report.ts'
 import type { NewEntry, TimelineSink } from '../source.ts'
+import { ARRIVED, describeEviction, EVICTED } from './failovers.ts'
 
 interface Recent {
   readonly entry: NewEntry
@@ -27,10 +28,25 @@ export class RecentEntries {
   /** `nowMs` is monotonic. */
   add(found: NewEntry, nowMs: number): void {
     this.#expire(nowMs)
-    const mayRepeat = found.type === 'Problem' || found.reason === 'Evicted'
-    const key = `${found.namespaceUid} ${formatRef(found.object)} ${mayRepeat ? found.summary : found.id}`
+    if (found.reason === ARRIVED) {
+      this.#completeEviction(found, nowMs)
+      return
+    }
+    const key = keyOf(found, found.type === 'Problem' ? found.summary : found.id)
     const earlier = this.#recent.get(key)?.entry
-    const entry = earlier ? merge(earlier, found) : found
+    this.#put(key, earlier ? merge(earlier, found) : found, nowMs)
+  }
+
+  #completeEviction(arrival: NewEntry, nowMs: number): void {
+    for (const [key, { entry }] of this.#recent) {
+      const isWaiting = entry.reason === EVICTED && entry.type === 'Problem' && key === keyOf(arrival, entry.summary)
+      if (!isWaiting || entry.summary === describeEviction(arrival.machine)) continue
+      this.#put(key, { ...entry, type: 'Failover', summary: `${entry.summary} and ${arrival.summary}` }, nowMs)
+      return
+    }
+  }
+
+  #put(key: string, entry: NewEntry, nowMs: number): void {
     const isStored = this.#sink.isRecording()
     if (isStored) this.#sink.add(entry)
     this.#recent.delete(key)
@@ -53,6 +69,10 @@ export class RecentEntries {
       this.#recent.delete(key)
     }
   }
+}
+
+function keyOf({ namespaceUid, object }: NewEntry, detail: string): string {
+  return `${namespaceUid} ${formatRef(object)} ${detail}`
 }
 
 /** Keeps the latest cause. */

@@ -2,6 +2,7 @@
 import { humanDuration } from '../../../crds/kind/age.ts'
 import { formatRef } from '../../../lib/diagnosis/report.ts'
 import type { TimelineEntry, TimelineReport } from '../../../lib/timeline/api.ts'
+import { observedMs } from '../../../lib/timeline/periods.ts'
 import { type Paint, printable, type Tone } from '../terminal/output.ts'
 
 interface Times {
@@ -43,7 +44,7 @@ function formatEntry(entry: TimelineEntry, paint: Paint): string[] {
   const notes = [
     ...(user ? [`by ${user}`] : []),
     ...(machine && object.kind !== 'Machine' ? [`on ${machine}`] : []),
-    ...(count > 1 ? [`${count} times`] : []),
+    ...(count > 1 ? [`${count} times${formatSpread(entry)}`] : []),
   ]
   const suffix = notes.length > 0 ? ` (${notes.join(', ')})` : ''
   const columns = [
@@ -61,9 +62,15 @@ function chooseTone({ type }: TimelineEntry): Tone | undefined {
   return type === 'Problem' ? 'bad' : 'warn'
 }
 
-function formatDuration({ start, end }: TimelineEntry): string {
+function formatDuration(entry: TimelineEntry): string {
+  const { start, end } = entry
   if (end === undefined) return 'ongoing'
-  return end === start ? '' : humanDuration(Date.parse(end) - Date.parse(start))
+  return end === start ? '' : humanDuration(observedMs(entry, Date.parse(end)))
+}
+
+/** The time over which the repetitions were spread, if it differs from their duration. */
+function formatSpread({ start, end, pauses }: TimelineEntry): string {
+  return pauses && end ? ` within ${humanDuration(Date.parse(end) - Date.parse(start))}` : ''
 }
 
 function summarize(problems: readonly TimelineEntry[], omitted: number): string {

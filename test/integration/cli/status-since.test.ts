@@ -3,6 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, Job, Lease, Machine, Pod, Secret, Service, StatefulSet, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import type { TimelineReport } from '../../../lib/timeline/api.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
@@ -105,11 +106,36 @@ test('a reboot is listed with its downtime, and an older agent reports none', as
 
 test('a unit that leaves a lost machine, and a new leader, are failovers', async () => {
   await create(Unit, serviceUnit('api.service', 'ExecStart=/bin/true', { machineName: 'm9' }))
-  await patch(Unit, 'api.service', { spec: { machineName: '' } })
-  await create(Lease, { metadata: { name: 'flotilla-controllers' }, spec: { holderIdentity: 'a' } })
-  await patch(Lease, 'flotilla-controllers', { spec: { holderIdentity: 'b' } })
-  await awaitLines('api', 'was evicted from m9')
-  await awaitLines('controlplane/leader', 'moved to b')
+  for (const machineName of ['', 'm1']) await patch(Unit, 'api.service', { spec: { machineName } })
+  await create(Lease, { metadata: { name: 'flotilla-controllers' }, spec: { holderIdentity: 'host-1-758' } })
+  await patch(Lease, 'flotilla-controllers', { spec: { holderIdentity: 'host-3-877' } })
+  await awaitLines('api', 'was evicted from m9 and moved to m1')
+  await awaitLines('controlplane/leader', 'moved to host-3\n', 'on host-1 stopped')
+})
+
+test('an eviction becomes a failover only when a pod starts on another machine', async () => {
+  const ownerReferences = [ownerReference(await create(StatefulSet, workload('StatefulSet', 'queue')))]
+  const start = async (name: string, nodeName: string): Promise<void> => {
+    await create(Pod, { metadata: { name, ownerReferences }, spec: podSpec('true', {}, { nodeName }) })
+    await patch(Pod, name, { status: { phase: 'Running' } })
+  }
+  await start('queue-0', 'm9')
+  const conditions = [{ type: 'DisruptionTarget', status: 'True', reason: 'DeletionByPodGC' }]
+  await patch(Pod, 'queue-0', { status: { conditions } })
+  await start('queue-1', 'm9')
+  const eviction = 'statefulset/default/queue was evicted from m9'
+  await awaitLines('statefulset/queue', `problem              ${eviction}\n`)
+  await start('queue-2', 'm8')
+  await awaitLines('statefulset/queue', `failover             ${eviction} and moved to m8\n`)
+})
+
+test("a Compose service's changes are described in its own terms", async () => {
+  const version = (tag: number) =>
+    podSpec('true', { image: `app:${tag}`, args: [`key${tag}`], envFrom: [{ secretRef: { name: `env-${tag}` } }] })
+  const metadata = { name: 'app', labels: { [MANAGED_BY_LABEL]: MANAGED_BY } }
+  await create(Deployment, { ...deployment('app', version(1)), metadata })
+  await patch(Deployment, 'app', { spec: { template: { spec: version(2) } } })
+  await awaitLines('deployment/app', '  image app:1 → app:2; changed the command, the environment\n')
 })
 
 test.run()

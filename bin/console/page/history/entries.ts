@@ -1,5 +1,6 @@
 /** How timeline entries appear in lists and on charts. */
 import type { TimelineEntry } from '../../../../lib/timeline/api.ts'
+import { observedIntervals } from '../../../../lib/timeline/periods.ts'
 import type { Mark } from '../data/history.ts'
 import type { State } from '../format/states.ts'
 import { sanitizeLine } from '../format/text.ts'
@@ -21,18 +22,18 @@ export interface EntryMark extends Mark {
   readonly color: string
 }
 
-export function markOf(entry: TimelineEntry): EntryMark {
-  const [atMs, endMs] = entryBounds(entry)
+/** One mark for each time that the problem was observed. */
+export function marksOf(entry: TimelineEntry): EntryMark[] {
   const { label, tone } = entryState(entry)
   const cause = entry.cause ? `: ${entry.cause}` : ''
-  return {
+  return observedIntervals(entry, Date.now()).map(([atMs, endMs]) => ({
     atMs,
     endMs,
     label,
     text: sanitizeLine(`${entry.object.name} ${entry.summary}${cause}`),
     color: tone === 'working' ? 'var(--accent)' : `var(--${tone})`,
     isShaded: entry.isDown === true,
-  }
+  }))
 }
 
 /** `40 s`, `12 min`, `2 h 5 min`, `3 d 4 h` */

@@ -1,6 +1,7 @@
 /** The problems, deployments, reboots and failovers of a period, newest first. */
 import { useState } from 'preact/hooks'
 import type { TimelineEntry, TimelineReport } from '../../../../lib/timeline/api.ts'
+import { observedMs } from '../../../../lib/timeline/periods.ts'
 import { hrefOfRef, ObjectLink } from '../components/explanation.tsx'
 import { formatCount, pluralize, StateMark } from '../components/indicators.tsx'
 import { Panel } from '../components/panels.tsx'
@@ -85,10 +86,11 @@ function Entry({ entry, chartsHref }: { readonly entry: TimelineEntry; readonly 
   const { object, start, end, summary, cause, machine, user, count = 1 } = entry
   const alsoAffected = entry.alsoAffected?.map(({ kind, name }) => `${kind} ${name}`).join(', ')
   const [startMs, endMs] = entryBounds(entry)
-  const duration = durationText(endMs - startMs)
+  const duration = durationText(observedMs(entry, endMs))
+  const spread = entry.pauses ? ` within ${durationText(endMs - startMs)}` : ''
   const facts = [
     end === undefined ? `ongoing for ${duration}` : endMs > startMs && `lasted ${duration}`,
-    count > 1 && `${formatCount(count)} times`,
+    count > 1 && `${formatCount(count)} times${spread}`,
     machine && machine !== object.name && `on ${machine}`,
     user && `by ${sanitizeLine(user)}`,
   ]

@@ -8,7 +8,7 @@ import type { PlotData } from '../components/plot.ts'
 import { PlotCanvas } from '../components/plot-canvas.tsx'
 import { formatShortTime, formatTimeRange, inLocalTimes } from '../format/times.tsx'
 import { navigate } from '../router.ts'
-import { type EntryMark, markOf } from './entries.ts'
+import { type EntryMark, marksOf } from './entries.ts'
 import { MINUTE_MS, periodBetween } from './period.ts'
 import { hrefOfPeriod, PeriodPicker } from './period-picker.tsx'
 import { type HistoryProps, type HistoryQuery, useTimeline, useUsage } from './reports.ts'
@@ -52,7 +52,7 @@ function Charts({ report, entries }: ChartsProps) {
   const [step, setStep] = useState<number>()
   const figures = useMemo(() => figuresOf(report), [report])
   const times = useMemo(() => stepTimes(report), [report])
-  const marks = useMemo(() => entries?.map(markOf) ?? [], [entries])
+  const marks = useMemo(() => entries?.flatMap(marksOf) ?? [], [entries])
   if (figures.length === 0) return <p class="muted">Nothing was measured in this period.</p>
   const startMs = Date.parse(report.start)
   const stepMs = 1_000 * report.stepSeconds

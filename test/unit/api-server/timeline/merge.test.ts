@@ -68,4 +68,14 @@ test("several servers' reports of a store outage are one entry", () => {
   expectMerged(['0-20', '2-25', '40-60'].map(outage), ['0-25', '40-60'].map(outage))
 })
 
+test('another outage shortens a pause, and a series of crashes does not', () => {
+  const pausedUntil = (ms: number) => ({ ...DOWN, pauses: [{ start: toTime(3_000), end: toTime(ms) }] })
+  const entries = [
+    problem('Deployment Crashed 0-90', { count: 2 }),
+    problem('Deployment Error 0-104', pausedUntil(100_000)),
+    problem('Deployment Unavailable 90-100', DOWN),
+  ]
+  expectMerged(entries, [problem('Deployment Error 0-104', { ...pausedUntil(90_000), count: 2 })])
+})
+
 test.run()

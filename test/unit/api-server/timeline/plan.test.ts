@@ -2,14 +2,17 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { StoredEntry } from '../../../../api-server/timeline/pages.ts'
-import { planProblems } from '../../../../api-server/timeline/plan.ts'
+import { MAX_PAUSES, planProblems } from '../../../../api-server/timeline/plan.ts'
 import { MAX_PAGE_ENTRIES } from '../../../../api-server/timeline/retention.ts'
+import { formatTimeline } from '../../../../bin/cli/status/timeline-text.ts'
+import { plain } from '../../../../bin/cli/terminal/output.ts'
+import { observedIntervals, observedMs } from '../../../../lib/timeline/periods.ts'
 
 const test = suite('timeline plan')
 const object = { kind: 'Deployment', namespace: 'team', name: 'web' }
 
-/** Takes the finding at each second, as `REASON` or `REASON down`, and returns one line for each entry. */
-function play(steps: Readonly<Record<number, string>>): string[] {
+/** Takes the finding at each second, as `REASON` or `REASON down`. */
+function record(steps: Readonly<Record<number, string>>): StoredEntry[] {
   let open: StoredEntry[] = []
   const finished: StoredEntry[] = []
   for (const [second, text] of Object.entries(steps)) {
@@ -20,8 +23,13 @@ function play(steps: Readonly<Record<number, string>>): string[] {
     open = plan.open
     finished.push(...plan.finished)
   }
+  return [...finished, ...open]
+}
+
+/** Returns one line for each entry. */
+function play(steps: Readonly<Record<number, string>>): string[] {
   const seconds = (time: string | undefined) => (time ? Date.parse(time) / 1_000 : '')
-  return [...finished, ...open].map(
+  return record(steps).map(
     ({ reason, start, end, count = 1, isDown }) =>
       `${reason} ${seconds(start)}-${seconds(end)} x${count}${isDown ? ' down' : ''}`,
   )
@@ -55,6 +63,28 @@ test('a gap lasts while there are too many problems', () => {
   assert.equal([open.at(-1)?.type, open.at(-1)?.end], ['Gap', undefined])
   assert.is(JSON.stringify(planProblems(open, findings, 1_000).open), JSON.stringify(open))
   assert.ok(planProblems(open, findings.slice(0, -1), 2_000).open.at(-1)?.end)
+})
+
+test('the time between two outages is not counted, even if the object was degraded', () => {
+  for (const between of ['', 'Crash']) {
+    const entries = record({ 0: 'Crash down', 3: between, 100: 'Crash down', 104: between, 110: '' })
+    const seconds = entries.map((entry) =>
+      observedIntervals(entry, 0)
+        .flat()
+        .map((ms) => ms / 1_000),
+    )
+    assert.equal(seconds, [[0, 3, 100, 104]])
+    const report = { entries, omitted: 0, recordedSince: '' }
+    assert.match(formatTimeline(report, { sinceMs: 0, nowMs: 0 }, plain)[1] ?? '', /outage +7s .*2 times within 1\d\ds/)
+  }
+})
+
+test('a problem that keeps returning has bounded entries and an exact duration', () => {
+  const steps = Array.from({ length: 2 * (MAX_PAUSES + 3) }, (_, second) => (second % 2 ? '' : 'Crash down'))
+  assert.equal(
+    record(steps).map((entry) => observedMs(entry, 0) / 1_000),
+    [MAX_PAUSES + 1, 2],
+  )
 })
 
 test.run()
