@@ -6,11 +6,11 @@ import { executePlan, type ReviewedPlan } from './deploy/execute.ts'
 import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
 import { findProblems, hasChanges } from './deploy/prepare.ts'
 import { reviewPlan } from './deploy/rollout-review.ts'
-import { readProjectState } from './deploy/state.ts'
+import { PROJECT_TYPES, readProjectState } from './deploy/state.ts'
 import { ProjectError } from './error.ts'
 import { restorePins } from './images/pin-record.ts'
 import { checkSources, listServices, planRollback, warnOfStoppedServices } from './revisions/plan.ts'
-import { findRollbackTarget } from './revisions/revision.ts'
+import { findRollbackTarget, type Revision } from './revisions/revision.ts'
 import { readHistory } from './revisions/store.ts'
 
 export async function rollbackProject(session: Session, projectName: string, options: DeployOptions): Promise<void> {
@@ -19,6 +19,17 @@ export async function rollbackProject(session: Session, projectName: string, opt
     const prepared = await lockAndPrepare(operation, () => prepareRollback(operation))
     return await executePlan(operation, prepared)
   })
+}
+
+/** A tenant can edit the record, and an administrator may be the one who applies it. */
+function requireOwnObjects({ objects }: Revision, namespace: string): void {
+  const isOwn = objects.every(
+    ({ kind, metadata }) => metadata.namespace === namespace && PROJECT_TYPES.some((type) => type.kind === kind),
+  )
+  if (!isOwn)
+    throw new ProjectError(
+      'the recorded apply has an object that cannot belong to the project; apply the previous files instead',
+    )
 }
 
 async function prepareRollback(operation: Operation): Promise<ReviewedPlan> {
@@ -32,6 +43,7 @@ async function prepareRollback(operation: Operation): Promise<ReviewedPlan> {
       `no earlier apply of the project ${projectName} is recorded; apply the previous files instead`,
     )
 
+  requireOwnObjects(restored, state.namespace)
   const plan = planRollback(restored, state)
   const problems = [
     ...checkSources(plan),

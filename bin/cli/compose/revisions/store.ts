@@ -15,6 +15,7 @@ import type { History } from './revision.ts'
 
 /** Another format needs another key. */
 const DATA_KEY = 'v1.json.gz'
+const MAX_HISTORY_BYTES = 32 * 2 ** 20
 
 export function isHistory({ type, name }: Listed): boolean {
   return type === SECRETS && name === HISTORY_SECRET
@@ -25,7 +26,7 @@ export function readHistory({ own }: ProjectState): History {
   const secret = own.find(isHistory)
   const encoded = String(recordAt(secret?.object, 'data')?.[DATA_KEY] ?? '')
   try {
-    return JSON.parse(gunzipSync(Buffer.from(encoded, 'base64')).toString())
+    return JSON.parse(gunzipSync(Buffer.from(encoded, 'base64'), { maxOutputLength: MAX_HISTORY_BYTES }).toString())
   } catch {
     return { settings: {} }
   }
