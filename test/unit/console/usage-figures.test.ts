@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { boundsOf, periodIn } from '../../../bin/console/page/history/period.ts'
-import { figuresOf, legendText } from '../../../bin/console/page/history/usage-figures.ts'
+import { figuresOf, legendText, plottedValues } from '../../../bin/console/page/history/usage-figures.ts'
 import type { SubjectUsage } from '../../../lib/usage/api.ts'
 
 const test = suite('usage charts')
@@ -31,6 +31,14 @@ test('an invalid period in the URL is replaced by the last 24 hours', () => {
   for (const query of ['', 'since=5', 'since=0h', 'since=1h&until=x', 'since=1h&until=2020-01-01T00:00:00Z'])
     assert.equal(periodIn(new URLSearchParams(query)), { since: '24h' }, query)
   assert.equal(boundsOf(periodIn(new URLSearchParams('since=2m')), 200_000), [80_000, 200_000])
+})
+
+test('an incomplete last step is not drawn as a loss of traffic', () => {
+  const subjects = [{ object: { kind: 'Ingress', name: 'web' }, series: { requests: [50, 50, 9], errors: [0, 0, 2] } }]
+  const figures = figuresOf({ start: new Date(0).toISOString(), stepSeconds: 300, subjects, unanswered: [] })
+  const [requests, errors] = figures.flatMap(plottedValues)
+  assert.equal(requests, [50, 50, null])
+  assert.equal(errors, [0, 0, 2])
 })
 
 test.run()

@@ -12,7 +12,7 @@ import { type EntryMark, marksOf } from './entries.ts'
 import { MINUTE_MS, periodBetween } from './period.ts'
 import { hrefOfPeriod, PeriodPicker } from './period-picker.tsx'
 import { type HistoryProps, type HistoryQuery, useTimeline, useUsage } from './reports.ts'
-import { type Figure, figuresOf, legendText, stepTimes } from './usage-figures.ts'
+import { type Figure, figuresOf, legendText, plottedValues, stepTimes } from './usage-figures.ts'
 
 const HEIGHT_PX = 112
 const MAX_NAMED = 3
@@ -100,10 +100,7 @@ interface ChartProps {
 
 function Chart({ figure, times, endMs, marks, nearbyMarks, step, onCursor }: ChartProps) {
   const { title, lines, summary, omitted = 0, format } = figure
-  const plotted = useMemo(
-    (): PlotData => ({ data: [times, ...lines.map(({ values }) => [...values])], endMs, marks }),
-    [figure, marks],
-  )
+  const plotted = useMemo((): PlotData => ({ data: [times, ...plottedValues(figure)], endMs, marks }), [figure, marks])
   const cursorSeconds = step === undefined ? undefined : times[step]
   return (
     <figure>

@@ -131,3 +131,12 @@ function formatRequests(count: number): string {
 function formatLatency(seconds: number): string {
   return seconds < 1 ? `${Number((1_000 * seconds).toPrecision(2))} ms` : `${Number(seconds.toPrecision(2))} s`
 }
+
+/** Omits the last step's request count, which is incomplete and would look like a loss of traffic. Its errors remain. */
+export function plottedValues({ lines, summary }: Figure): (number | null)[][] {
+  return lines.map(({ values }, index) => {
+    const isRequestCount = summary === 'total' && index === 0
+    const hasEarlierTraffic = Boolean(values.at(-2))
+    return isRequestCount && hasEarlierTraffic ? values.with(-1, null) : [...values]
+  })
+}
