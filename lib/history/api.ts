@@ -59,6 +59,8 @@ export interface UndoRequest {
   readonly to?: number | undefined
   /** The newest revision that the user saw. If there is a newer one, the undo fails with 409. */
   readonly from?: number | undefined
+  /** With `to`: reverts only the change that followed that revision, and keeps later ones, such as scaling. */
+  readonly keepLater?: boolean | undefined
 }
 
 export interface UndoResult {

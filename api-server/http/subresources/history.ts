@@ -41,13 +41,18 @@ function positiveInteger(query: URLSearchParams, name: string): number | undefin
   return text === null ? undefined : Number(text)
 }
 
-const UndoBody = z.strictObject({ to: z.int().positive().optional(), from: z.int().positive().optional() })
+const UndoBody = z.strictObject({
+  to: z.int().positive().optional(),
+  from: z.int().positive().optional(),
+  keepLater: z.boolean().optional(),
+})
 
 export async function postUndo(call: Call): Promise<void> {
   const { registry, access, request, target, query } = call
   const hasBody = Buffer.isBuffer(request.body) && request.body.length > 0
   const body = UndoBody.safeParse(hasBody ? (await bodyOf(call, 'UndoRequest')).value : {})
-  if (!body.success) throw badRequest('the body may contain only "to" and "from", which must be revision numbers')
+  if (!body.success)
+    throw badRequest('the body may contain only the revision numbers "to" and "from", and the boolean "keepLater"')
   const dryRun = parseDryRun(query.getAll('dryRun'), 'UpdateOptions')
   const authorize = (verb: 'create' | 'update') => {
     // As in a POST to the collection, a rule with resourceNames does not allow a create.

@@ -39,7 +39,7 @@ export async function undo(registry: Registry, request: UndoTarget): Promise<Und
   const live = timeline.live && objectOf(timeline.live)
   const allowed = request.authorize(live ? 'update' : 'create')
   const { to, entry } = await chooseRevision(timeline, request)
-  const merged = live && request.to === undefined ? await keepAutomaticChanges(timeline, entry, live) : undefined
+  const merged = live && (await keepLaterChanges(timeline, request, entry, live))
   const earlier = merged?.object ?? objectOf(entry)
   if (live && hasSameContent(live, earlier))
     return { result: { action: 'Unchanged', to, ...NO_CHANGES, notes: merged?.notes ?? [] } }
@@ -65,13 +65,15 @@ export async function undo(registry: Registry, request: UndoTarget): Promise<Und
   return { written, result: { action, to, ...changes, notes: [...notes, ...written.warnings] } }
 }
 
-/** The state without the last change by a user. Undefined if no controller has changed the object since. */
-async function keepAutomaticChanges(
+/** The state without one change: by default, the last by a user. Undefined if `target` is to be restored exactly. */
+async function keepLaterChanges(
   { stamps, read }: Timeline,
+  { to, keepLater }: UndoRequest,
   target: Entry,
   current: ApiObject,
 ): Promise<{ readonly object: ApiObject; readonly notes: string[] } | undefined> {
-  const change = stamps.findLast(({ automatic }) => !automatic)
+  if (to !== undefined && !keepLater) return undefined
+  const change = stamps.findLast(({ automatic, revision }) => (to === undefined ? !automatic : revision === to + 1))
   if (change === undefined || change === stamps.at(-1)) return undefined
   const after = await read(change.revision)
   if (after === undefined)
@@ -79,6 +81,7 @@ async function keepAutomaticChanges(
   const { object, conflicts } = revertFields({ before: objectOf(target), after: objectOf(after), current })
   const kept = 'Later changes by a controller, such as an autoscaler, are kept'
   const overlap = conflicts.length > 0 ? ', also where they have replaced the change that is undone' : ''
+  if (to !== undefined) return { object, notes: [`Later changes, such as scaling, are kept${overlap}.`] }
   return { object, notes: [`${kept}${overlap}. To discard them, name the revision to restore.`] }
 }
 
