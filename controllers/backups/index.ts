@@ -17,7 +17,7 @@ import {
   type Reconcile,
 } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { NOT_ENABLED, READ_ONLY } from '../../lib/restic/repository.ts'
+import { findBackupRefusal } from '../../lib/restic/repository.ts'
 import { createRestoreTests } from '../restore-tests/index.ts'
 import { advanceBackup, type Round } from './assign.ts'
 import { createMaintenance } from './repository/index.ts'
@@ -61,7 +61,7 @@ export function createBackups(options: Options): Runnable {
       assigned: assigned(),
       busy: new Set(assigned().map(({ status }) => status?.machineName)),
       written: new Set(),
-      refusal: findRefusal(repository),
+      refusal: findBackupRefusal(repository),
       isRepositoryLocked: maintenance.isLocked,
       signal,
     }
@@ -88,9 +88,4 @@ export function createBackups(options: Options): Runnable {
     createRestoreTests({ ...context, repositories }),
   ])
   return all
-}
-
-function findRefusal(repository: Readonly<BackupRepository> | undefined): string | undefined {
-  if (repository === undefined) return NOT_ENABLED
-  return repository.spec.readOnly ? READ_ONLY : undefined
 }

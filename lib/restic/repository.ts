@@ -60,6 +60,12 @@ export const NOT_ENABLED = 'backups are not enabled; run "flotilla backups enabl
 export const READ_ONLY =
   'this fleet was restored from a backup and does not write to the repository; if the original fleet is gone, run "flotilla backups enable"'
 
+/** Why no backup can be taken; undefined if one can. */
+export function findBackupRefusal(repository: Readonly<BackupRepository> | undefined): string | undefined {
+  if (repository === undefined) return NOT_ENABLED
+  return repository.spec.readOnly ? READ_ONLY : undefined
+}
+
 /** A hash of the fleet's backup key. Machines get the password, but cannot decrypt the servers' backups with it. */
 export function repositoryPassword(backupKey: Uint8Array): string {
   return createHash('sha256').update('restic:').update(backupKey).digest('hex')

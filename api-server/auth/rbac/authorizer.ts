@@ -22,6 +22,7 @@ export interface Authorizer {
   rulesFor(identity: Identity, namespace: string | undefined): UserRules
   /** The rules of the role that a binding in `namespace` references, or undefined if it does not exist. */
   rulesOf(namespace: string | undefined, ref: RoleRef): readonly PolicyRule[] | undefined
+  readonly boundNamespaces: Grants['boundNamespaces']
   readonly isUsedByUnit: MachineSources['isUsedByUnit']
 }
 
@@ -46,6 +47,7 @@ export function createAuthorizer(grants: Grants, sources: Pick<MachineSources, '
       }
     },
     rulesOf: (namespace, ref) => grants.rulesOf(namespace, ref),
+    boundNamespaces: (identity) => grants.boundNamespaces(identity),
     isUsedByUnit: (resource, name) => sources.isUsedByUnit(resource, name),
   }
 }

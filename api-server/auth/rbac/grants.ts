@@ -117,6 +117,13 @@ export class Grants {
     return this.#slotsOf(identity, namespace).flatMap(({ exists, ref }) => (exists ? [] : [ref]))
   }
 
+  /** The namespaces with a RoleBinding for `identity`, sorted. */
+  boundNamespaces({ user, groups }: Identity): string[] {
+    const subjects = [this.#users.get(user), ...groups.map((group) => this.#groups.get(group))]
+    const namespaces = new Set(subjects.flatMap((byNamespace) => [...(byNamespace?.keys() ?? [])]))
+    return [...namespaces].filter((namespace) => namespace !== '').sort()
+  }
+
   get size(): { readonly roles: number; readonly bindings: number } {
     return { roles: this.#roles.size, bindings: this.#bindings.size }
   }

@@ -54,6 +54,7 @@ import { addSimulation } from '../routes/simulation.ts'
 import { timelineRoutes } from '../routes/timeline.ts'
 import { upgradeBackupRoutes } from '../routes/upgrade-backup.ts'
 import { usageRoutes } from '../routes/usage.ts'
+import { userContextRoutes } from '../routes/user-context.ts'
 import { addHooks } from './hooks.ts'
 import type { Metrics } from './metrics.ts'
 import { handleNotFound } from './not-found.ts'
@@ -149,6 +150,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.register(diagnosisRoutes, { diagnosis: services.diagnosis, access, findNotices })
   app.register(logRoutes, { registry, access, proxy })
   app.register(reviewRoutes, { access })
+  app.register(userContextRoutes, { registry, access })
   app.register(usageRoutes, { usage: services.usage, access })
   app.register(rolloutReviewRoutes, { registry, access })
   app.register(resourceRoutes, { resources, proxy, userEvents: services.userEvents })

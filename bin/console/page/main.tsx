@@ -4,6 +4,7 @@ import { Empty } from './components/indicators.tsx'
 import { LazyView } from './components/lazy-view.tsx'
 import { Shell, Title } from './components/shell.tsx'
 import { openSession, session } from './data/session.ts'
+import { useUserContextPolling } from './data/user-context.ts'
 import { Activity } from './overview/activity.tsx'
 import { StartPage } from './overview/start-page.tsx'
 import { currentRoute, followLinks } from './router.ts'
@@ -62,7 +63,11 @@ function View() {
 
 function Page() {
   if (session.value === undefined) return null
-  if (session.value.user === null) return <SignIn />
+  return session.value.user === null ? <SignIn /> : <SignedIn />
+}
+
+function SignedIn() {
+  useUserContextPolling()
   return (
     <Shell>
       <View />

@@ -1,15 +1,19 @@
 /** The console's fastify application: static files, sessions, watches and the proxy to the Kubernetes API. */
 import { type IncomingMessage, type RequestListener, type Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
+import { join } from 'node:path'
 import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify'
 import { DIAGNOSIS_PATH } from '../../../lib/diagnosis/report.ts'
 import { LOGS_PATH } from '../../../lib/logs/api.ts'
+import { USER_CONTEXT_PATH } from '../../../lib/server-api/user-context.ts'
 import { TIMELINE_PATH } from '../../../lib/timeline/api.ts'
 import { USAGE_PATH } from '../../../lib/usage/api.ts'
 import { SIMULATION_PATH } from '../../../lib/workloads/simulation.ts'
+import { ROLLBACK_PATH } from '../rollback-api.ts'
 import { addAssetRoutes } from './assets.ts'
 import { requestedSubprotocols } from './link-sessions.ts'
 import type { Guard } from './origin-guard.ts'
+import { ProjectRollbacks } from './project-rollbacks.ts'
 import { proxyRequest, proxyUpgrade } from './proxy.ts'
 import { HttpError, SECURITY_HEADERS } from './responses.ts'
 import type { Sessions, UserSession } from './sessions.ts'
@@ -43,6 +47,7 @@ const API_ROOTS = [
   LOGS_PATH,
   TIMELINE_PATH,
   USAGE_PATH,
+  USER_CONTEXT_PATH,
 ]
 const MAX_BODY_BYTES = 64 * 1024
 const UPGRADABLE = { config: { acceptsUpgrade: true } }
@@ -69,6 +74,7 @@ export async function createApp(options: AppOptions, watches: WatchSockets): Pro
   await sessions.install?.(app, guard)
   app.register((scope, _options, done) => {
     addSessionRoutes(scope, options)
+    addRollbackRoute(scope, options)
     done()
   })
   addApiRoutes(app, options, watches)
@@ -118,6 +124,20 @@ function addSessionRoutes(app: FastifyInstance, { sessions, upstream }: AppOptio
   })
 }
 
+function addRollbackRoute(app: FastifyInstance, { sessions, upstream, page }: AppOptions): void {
+  const rollbacks = new ProjectRollbacks(upstream, join(page, '..', 'flotilla.js'))
+  app.post<{ Body: string }>(ROLLBACK_PATH, async (request) =>
+    rollbacks.serve(authenticate(sessions, request), parseObject(request.body)),
+  )
+  app.server.once('close', () => rollbacks.close())
+}
+
+function authenticate(sessions: Sessions, request: FastifyRequest): UserSession {
+  const visitor = sessions.find(request)
+  if (visitor) return visitor
+  throw new HttpError(401, 'Sign in first.')
+}
+
 function parseObject(body: string): Readonly<Record<string, unknown>> {
   try {
     return { ...JSON.parse(body) }
@@ -127,14 +147,9 @@ function parseObject(body: string): Readonly<Record<string, unknown>> {
 }
 
 function addApiRoutes(app: FastifyInstance, { sessions, upstream }: AppOptions, watches: WatchSockets): void {
-  const authenticate = (request: FastifyRequest): UserSession => {
-    const visitor = sessions.find(request)
-    if (visitor) return visitor
-    throw new HttpError(401, 'Sign in first.')
-  }
   const proxy = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
     const { raw, url } = request
-    const [visitor, head] = [authenticate(request), upgradeHeads.get(raw)]
+    const [visitor, head] = [authenticate(sessions, request), upgradeHeads.get(raw)]
     if (head) await proxyUpgrade(upstream, visitor, url, raw, raw.socket, head)
     else await proxyRequest(upstream, visitor, url, raw, reply.raw)
     reply.hijack()
@@ -142,7 +157,7 @@ function addApiRoutes(app: FastifyInstance, { sessions, upstream }: AppOptions, 
   for (const path of API_ROOTS.flatMap((root) => [root, `${root}/*`])) app.all(path, UPGRADABLE, proxy)
   app.get('/watches', UPGRADABLE, async (request, reply) => {
     const { raw, headers } = request
-    const [visitor, head] = [authenticate(request), upgradeHeads.get(raw)]
+    const [visitor, head] = [authenticate(sessions, request), upgradeHeads.get(raw)]
     if (!head || !requestedSubprotocols(headers['sec-websocket-protocol']).includes(PROTOCOL)) throw noWebSocket()
     reply.hijack()
     watches.accept(visitor, raw, raw.socket, head)

@@ -7,6 +7,7 @@ import { sameJson } from '../../../lib/encoding/same-json.ts'
 import { loadManagedKubeconfig } from '../../cli/client/managed-kubeconfig.ts'
 
 export interface Upstream extends Pick<Failover, 'run'> {
+  readonly source: UpstreamSource
   /** Scheme, host, port and path prefix, without a trailing slash. */
   readonly server: string
   /** The user name in the kubeconfig. */
@@ -17,13 +18,15 @@ export interface Upstream extends Pick<Failover, 'run'> {
 }
 
 export interface UpstreamSource {
+  /** The kubeconfig files. Absent in the shared console, where each user has their own credentials. */
+  readonly paths?: readonly string[]
   load(): FailoverOptions
   /** Changes whenever `load` would return a different kubeconfig. */
   version(): string
 }
 
 export function createFileSource(paths: readonly string[]): UpstreamSource {
-  return { load: () => loadManagedKubeconfig(paths), version: () => versionOfFiles(paths) }
+  return { paths, load: () => loadManagedKubeconfig(paths), version: () => versionOfFiles(paths) }
 }
 
 /** Detects kubeconfig files that are rewritten while the console runs, for example after a certificate renewal. */
@@ -64,6 +67,7 @@ export function createUpstream(source: UpstreamSource): Upstream {
     return opened
   }
   return {
+    source,
     get server() {
       return current().failover.server
     },

@@ -21,6 +21,7 @@ import { progressOf, type Workload } from '../workloads/workloads.ts'
 import { AppList } from './app-list.tsx'
 import './apps.css'
 import { appState, isLongRunning, reportOfNamespace } from './health.ts'
+import { ProjectRollback } from './project-rollback.tsx'
 import { ServicesPanel } from './services-panel.tsx'
 import { VolumesPanel } from './volumes-panel.tsx'
 
@@ -51,16 +52,18 @@ function AppPage({ namespace }: { readonly namespace: string }) {
   const states = workloads.items
     ?.filter(({ kind }) => isLongRunning(kind))
     .map((workload) => progressOf(workload).state)
+  const isProject = workloads.items?.some(isComposeObject)
   const note = (
     <>
       {states && (value || failure) && <StateMark state={appState(fleetReport, namespace, states)} />}
-      {workloads.items?.some(isComposeObject) && <span class="muted">Compose project</span>}
+      {isProject && <span class="muted">Compose project</span>}
     </>
   )
   const period = currentPeriod()
   return (
     <>
       <Title title={namespace} note={note}>
+        {isProject && <ProjectRollback namespace={namespace} />}
         <a class="button" href={hrefOfList(KINDS.pod, namespace)}>
           Pods
         </a>

@@ -17,7 +17,7 @@ import { formatExactTime, formatShortTime } from '../format/times.tsx'
 import { hrefOfObject } from '../hrefs.ts'
 import { KINDS } from '../kinds.ts'
 import { backupActions } from '../objects/backup-actions.ts'
-import { backupTimeMs, findBackups, lastTestSuccessMs, toSource } from '../objects/volume-backups.tsx'
+import { BackupRefusal, backupTimeMs, findBackups, lastTestSuccessMs, toSource } from '../objects/volume-backups.tsx'
 
 const COLUMNS = ['Name', 'State', 'Used', 'Last backup', 'Check passed', '']
 const NEEDS_ATTENTION: State = { label: 'needs attention', tone: 'warning' }
@@ -59,6 +59,7 @@ export function VolumesPanel({ namespace, problems }: VolumesPanelProps) {
       <div class="app-table">
         <Grid columns={COLUMNS} rows={rows} empty={error?.message ?? 'No volumes.'} />
       </div>
+      {claims.length > 0 && <BackupRefusal />}
     </Panel>
   )
 }

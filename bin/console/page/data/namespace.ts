@@ -4,6 +4,7 @@ import type { ResourceType } from '../../../../lib/client/resources.ts'
 import { currentRoute, setQueryParams } from '../router.ts'
 import { isForbidden } from './permissions.ts'
 import { session } from './session.ts'
+import { userContext } from './user-context.ts'
 
 const STORAGE_KEY = 'flotilla-namespace'
 
@@ -46,5 +47,7 @@ export function isListForbidden(type: Pick<ResourceType, 'group' | 'plural' | 'n
 
 function homeNamespace(): string {
   const { user, namespace } = session.value ?? {}
-  return namespace ?? /^system:serviceaccount:([^:]+):/.exec(user ?? '')?.[1] ?? 'default'
+  const preferred = namespace ?? /^system:serviceaccount:([^:]+):/.exec(user ?? '')?.[1] ?? 'default'
+  const own = userContext.value?.namespaces ?? []
+  return own.includes(preferred) ? preferred : (own[0] ?? preferred)
 }

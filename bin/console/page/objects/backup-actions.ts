@@ -4,6 +4,7 @@ import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
 import { collectionPath, RESTORE_TESTS, type ResourceType, VOLUME_BACKUPS } from '../../../../lib/client/resources.ts'
 import type { Action } from '../components/actions.tsx'
 import { call } from '../data/api.ts'
+import { userContext } from '../data/user-context.ts'
 
 /** `backups` are those of the source. Only a completed one can be checked. */
 export function backupActions(source: BackupSource, backups: readonly VolumeBackup[]): Action[] {
@@ -17,7 +18,9 @@ export function backupActions(source: BackupSource, backups: readonly VolumeBack
     title: 'Check',
     effect: 'The newest backup is restored to scratch space and tested. The application and its data are not changed.',
   }
-  return backups.some(({ status }) => status?.phase === 'Completed') ? [backUp, check] : [backUp]
+  const canBackUp = userContext.value?.backupRefusal === undefined
+  const canCheck = backups.some(({ status }) => status?.phase === 'Completed')
+  return [...(canBackUp ? [backUp] : []), ...(canCheck ? [check] : [])]
 }
 
 function requestFor(type: ResourceType, source: BackupSource): Omit<Action, 'title' | 'effect'> {

@@ -18,6 +18,7 @@ import { timeColumn } from '../components/columns.tsx'
 import { Grid, Panel } from '../components/panels.tsx'
 import type { Column } from '../components/table.tsx'
 import { useObjects } from '../data/objects.ts'
+import { userContext } from '../data/user-context.ts'
 import { Ago, formatExactTime } from '../format/times.tsx'
 import { nameOfKey, type ObjectName } from '../hrefs.ts'
 import { KINDS } from '../kinds.ts'
@@ -74,16 +75,22 @@ export function BackupsPanel({ object: { metadata } }: { readonly object: ApiObj
     backup.status?.totalBytes === undefined ? '' : formatBytes(backup.status.totalBytes),
     <Actions key={backup.metadata.name} actions={restoreActions(backup)} />,
   ])
-  const empty = 'No backups. To turn them on, run "flotilla backups enable".'
   return (
     <>
       <Panel title="Backups" aside={<Actions actions={backupActions(source, ownBackups)} />}>
         <RecentTransfers source={source} />
-        <Grid columns={['Taken', 'Status', 'Size', '']} rows={rows} empty={empty} />
+        <Grid columns={['Taken', 'Status', 'Size', '']} rows={rows} empty="No backups." />
+        <BackupRefusal />
       </Panel>
       {rows.length > 0 && <RestoreTestResults source={source} />}
     </>
   )
+}
+
+/** Explains why there is no button to back up. */
+export function BackupRefusal() {
+  const refusal = userContext.value?.backupRefusal
+  return refusal === undefined ? null : <p class="muted">Cannot back up: {refusal} as an administrator.</p>
 }
 
 function describeBackup({ status }: VolumeBackup): string {

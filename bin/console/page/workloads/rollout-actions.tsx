@@ -80,7 +80,7 @@ function RollbackDialog({ path, workload, close }: RollbackDialogProps) {
     <Confirm action={`Roll back ${metadata.name}`} isDisabled={!plan} run={run} close={close}>
       {plan && (
         <p>
-          It returns to its state before the deployment of {formatExactTime(Date.parse(plan.deployment.time))}
+          This reverts the deployment of {formatExactTime(Date.parse(plan.deployment.time))}
           {plan.deployment.user && ` by ${sanitizeLine(plan.deployment.user)}`}.
         </p>
       )}
@@ -89,8 +89,8 @@ function RollbackDialog({ path, workload, close }: RollbackDialogProps) {
       <UndoPreview preview={plan?.preview} failure={failure} />
       {project && (
         <p class="muted">
-          To roll back all services, with their ports and networks, run{' '}
-          <code>flotilla compose -p {project} rollback</code>.
+          To roll back all services, with their ports and networks, use <b>Roll back project</b> on the application's
+          page.
         </p>
       )}
     </Confirm>
@@ -110,9 +110,10 @@ async function planRollback(path: string): Promise<RollbackPlan> {
   const { revisions } = (await call<History>('GET', `${path}/${REVISIONS}`)).value
   const deployment = revisions.find((revision) => revision.action === 'Created' || isDeployment(revision))
   if (deployment?.action !== 'Edited') throw new Error('Its history has no earlier deployment to return to.')
-  // Without a target, the server keeps the later changes of an autoscaler.
+  // That is the default target, which a 0.4.0 server supports too.
   const isLastUserChange = deployment === revisions.find(({ automatic }) => !automatic)
-  const request = { to: isLastUserChange ? undefined : deployment.revision - 1, from: revisions[0]?.revision }
+  const target = isLastUserChange ? {} : { to: deployment.revision - 1, keepLater: true }
+  const request: UndoRequest = { ...target, from: revisions[0]?.revision }
   const { value: preview } = await call<UndoResult>('POST', `${path}/${UNDO}?dryRun=All`, { body: request })
   return { deployment, request, preview }
 }

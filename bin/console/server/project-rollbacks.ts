@@ -1,0 +1,97 @@
+/**
+ * Runs `flotilla compose rollback` with the user's credentials. It is a separate process, because the shared console is
+ * part of the server, which a tenant's project must not slow down or enlarge.
+ */
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { delimiter, join } from 'node:path'
+import type { ApiObject } from '../../../crds/kind/kind.ts'
+import { HISTORY_SECRET, PROJECT_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { objectPath, SECRETS } from '../../../lib/client/resources.ts'
+import { type CommandResult, run, toolEnv } from '../../../lib/os/command.ts'
+import { namespaceName } from '../../cli/compose/mapping/names.ts'
+import type { RollbackResult } from '../rollback-api.ts'
+import { requestUpstream } from './proxy.ts'
+import { HttpError } from './responses.ts'
+import type { UserSession } from './sessions.ts'
+import type { Upstream } from './upstream.ts'
+
+const MAX_RUNNING = 3
+const HEAP_LIMIT = '--max-old-space-size=192'
+const TIMEOUT_MS = 30 * 60_000
+
+export class ProjectRollbacks {
+  readonly #upstream: Upstream
+  readonly #program: string
+  readonly #busyNamespaces = new Set<string>()
+  readonly #closed = new AbortController()
+
+  constructor(upstream: Upstream, program: string) {
+    this.#upstream = upstream
+    this.#program = program
+  }
+
+  /** Takes an unchecked `RollbackRequest`. The rollback continues if the browser disconnects. */
+  async serve(user: UserSession, { namespace, confirmed }: Readonly<Record<string, unknown>>): Promise<RollbackResult> {
+    if (typeof namespace !== 'string' || namespaceName(namespace) !== namespace)
+      throw new HttpError(400, '"namespace" must be the namespace of a Compose project')
+    const { project, version } = await this.#readProject(user, namespace)
+    if (this.#busyNamespaces.has(namespace) || this.#busyNamespaces.size >= MAX_RUNNING)
+      throw new HttpError(429, 'Another rollback is being checked or is in progress. Try again when it has finished.')
+    // A repeated rollback would bring back the deployment that the first one reverted.
+    if (confirmed !== undefined && confirmed !== version)
+      throw new HttpError(409, 'The project has changed since the preview. Close this dialog and review it again.')
+
+    const args = ['compose', '-p', project, 'rollback', confirmed === undefined ? '--dry-run' : '--wait']
+    this.#busyNamespaces.add(namespace)
+    const { code, stdout, stderr } = await this.#runAs(user, args).finally(() => this.#busyNamespaces.delete(namespace))
+    if (code !== 0) throw new HttpError(422, stderr.trim() || `The rollback failed with exit code ${code}.`)
+    return { version, output: stderr + stdout }
+  }
+
+  close(): void {
+    this.#closed.abort()
+  }
+
+  /** Also keeps a user without access to the project from starting a process. */
+  async #readProject(user: UserSession, namespace: string): Promise<{ project: string; version: string }> {
+    const path = objectPath(SECRETS, HISTORY_SECRET, namespace)
+    const { statusCode, body } = await requestUpstream(this.#upstream, user.authHeaders, path, { method: 'GET' })
+    const { metadata, message } = (await body.json()) as ApiObject
+    if (statusCode !== 200 && statusCode !== 404) throw new HttpError(statusCode, String(message))
+    const project = metadata?.labels?.[PROJECT_LABEL]
+    // A tenant can edit the label, which must not lead an administrator to another project.
+    if (project === undefined || namespaceName(project) !== namespace)
+      throw new HttpError(404, 'No earlier deployment of this project is recorded.')
+    return { project, version: metadata.resourceVersion ?? '' }
+  }
+
+  async #runAs(user: UserSession, args: readonly string[]): Promise<CommandResult> {
+    const { source } = this.#upstream
+    if (source.paths) return await this.#run(args, { ...process.env, KUBECONFIG: source.paths.join(delimiter) })
+
+    const { authorization = '' } = await user.authHeaders()
+    const { kubeconfig } = source.load()
+    kubeconfig.users = [{ name: 'user', token: authorization.replace(/^Bearer /, '') }]
+    kubeconfig.contexts = kubeconfig.contexts.map((context) => ({ ...context, user: 'user' }))
+    const directory = await mkdtemp(join(tmpdir(), 'flotilla-rollback-'))
+    try {
+      const path = join(directory, 'kubeconfig')
+      await writeFile(path, kubeconfig.exportConfig(), { mode: 0o600 })
+      return await this.#run(args, { ...toolEnv, HOME: directory, KUBECONFIG: path })
+    } finally {
+      await rm(directory, { recursive: true, force: true })
+    }
+  }
+
+  #run(args: readonly string[], env: NodeJS.ProcessEnv): Promise<CommandResult> {
+    return run(process.execPath, [HEAP_LIMIT, this.#program, ...args], {
+      env,
+      cwd: process.cwd(),
+      what: 'the rollback',
+      timeoutMs: TIMEOUT_MS,
+      truncateOutput: true,
+      signal: this.#closed.signal,
+    })
+  }
+}
