@@ -1,5 +1,7 @@
-// extended, deadline: 120 s
+// deadline: 180 s
 /** An application's page in a real browser, against a lone server. FLOTILLA_PICTURES=docs/images saves its screenshot. */
+
+import { writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import type { Browser, Page } from 'playwright-core'
 import * as assert from 'uvu/assert'
@@ -8,11 +10,13 @@ import { type Console, startConsole } from '../../../bin/console/server/loopback
 import { createFileSource } from '../../../bin/console/server/upstream.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { findViolations, openBrowser, type Visit, visit } from '../../support/browser.ts'
+import { runCommand } from '../../support/cli.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUNDLE } from '../../support/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { supplyExampleNight } from './example-night.ts'
+import { storeExampleTimeline, storeExampleUsage } from './example-night.ts'
 import { APPS, CORE, type Stored, shopObjects } from './shop-objects.ts'
 
 moveToOwnNetwork()
@@ -36,11 +40,19 @@ async function expose(app: string, port: number): Promise<void> {
   await create('/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices', 'EndpointSlice', app, slice, { labels })
 }
 
+/** Like a bare token or an OIDC login, it names no namespace. */
+async function createTenantKubeconfig(): Promise<string> {
+  const { stdout } = await runCommand('user create ana --role edit -n shop'.split(' '), server)
+  const path = join(tempDir(), 'kubeconfig')
+  writeFileSync(path, stdout.replace(/^ *namespace: .*\n/m, ''), { mode: 0o600 })
+  return path
+}
+
 test.before(async () => {
   server = await startTestServer({ store: 'embedded' })
   api = openApi({ kubeconfig: server.kubeconfigPath }, {})
   await addMachine('m1')
-  await create('/api/v1/namespaces', 'Namespace', 'shop')
+  const { metadata } = await create('/api/v1/namespaces', 'Namespace', 'shop')
   await until(() => read(`${CORE}/serviceaccounts/default`).catch(() => undefined), { what: 'the ServiceAccount' })
   await create(`${CORE}/configmaps`, 'ConfigMap', 'shared')
   const status = { replicas: 3, updatedReplicas: 3, readyReplicas: 3, availableReplicas: 3, observedGeneration: 2 }
@@ -57,12 +69,17 @@ test.before(async () => {
   })
   await create(INGRESSES, 'Ingress', 'web', { spec: { ingressClassName: 'edge', rules } })
   await patch(`${INGRESSES}/web/status`, { status: { loadBalancer: { ingress: [{ ip: '192.0.2.1' }] } } })
-  const source = createFileSource([server.kubeconfigPath])
+  await storeExampleTimeline(server.registry, 'container app exited with code 3')
+  await api.close()
+  await server[Symbol.asyncDispose]()
+  await storeExampleUsage(server.dataDir, metadata.uid)
+  server = await startTestServer({ store: 'embedded', dataDir: server.dataDir })
+  api = openApi({ kubeconfig: server.kubeconfigPath }, {})
+  const source = createFileSource([await createTenantKubeconfig()])
   running = await startConsole({ source, port: 0, page: join(dirname(BUNDLE), 'console') })
   browser = await openBrowser()
   opened = await visit(browser, running.createLink(), DESKTOP)
   page = opened.page
-  await supplyExampleNight(page)
 })
 
 test.after(async () => {
@@ -87,26 +104,41 @@ async function createClaim(name: string): Promise<void> {
   await create(`${CORE}/persistentvolumeclaims`, 'PersistentVolumeClaim', name, { spec })
 }
 
-test('the list leads to a page with the addresses, charts, timeline and logs', async () => {
+async function saveScreenshot(directory: string): Promise<void> {
+  await region('Usage').locator('canvas').nth(4).waitFor()
+  await page.getByText('no problems').first().waitFor()
+  await page.evaluate(`for (const name of ['Usage', 'Timeline'])
+    [...document.querySelectorAll('h2')].find((h2) => h2.textContent === name).append(' (generated example)')`)
+  await page.screenshot({ path: resolve(import.meta.dirname, '../../..', directory, 'application.png') })
+}
+
+test('a tenant lands on a page with the addresses, charts, timeline and logs', async () => {
+  await page.waitForURL('**/apps/shop')
   await link('Applications').click()
   await row('shop').getByText('db, web, worker').waitFor()
   await link('shop').click()
   await row('web').getByText('http://shop.example.com/').waitFor()
   await row('db').getByText('db:5432').waitFor()
+  // This period excludes the deployments of the setup.
+  await page.goto(`${running.url}/apps/shop?since=24h&until=${new Date(Date.now() - 600_000).toISOString()}`)
   await region('Usage').locator('canvas').first().waitFor()
   await region('Timeline').getByText('ran out of memory').waitFor()
-  await region('Logs').getByText('DATABASE_URL').waitFor()
+  await region('Logs').getByText('No lines were found').waitFor()
   assert.equal([...(await findViolations(page)), ...opened.complaints], [])
   const directory = process.env.FLOTILLA_PICTURES
-  if (directory) await page.screenshot({ path: resolve(import.meta.dirname, '../../..', directory, 'application.png') })
+  if (directory) await saveScreenshot(directory)
 })
 
-test('a rollback reverts the last deployment, also after a restart', async () => {
+test('a rollback reverts the last deployment, also after a restart, and keeps later scaling', async () => {
   const path = `${APPS}/deployments/web`
   for (const actions of [['Roll back'], ['Restart', 'Roll back']]) {
     await patch(path, { spec: { template: { spec: { containers: [{ name: 'app', image: 'shop/web:1.5' }] } } } })
+    const replicas = 3 + actions.length
+    await patch(path, { spec: { replicas } })
     for (const title of actions) await act(title, 'web')
-    assert.match(JSON.stringify((await read(path)).spec), 'shop/web:1.4')
+    const spec = JSON.stringify((await read(path)).spec)
+    assert.match(spec, 'shop/web:1.4')
+    assert.match(spec, `"replicas":${replicas}`)
   }
   await row('db').getByRole('button', { name: 'Roll back' }).click()
   await page.getByRole('alert').getByText('no earlier deployment').waitFor()
@@ -120,6 +152,12 @@ test('a volume is backed up and checked, and its row follows the results', async
     await patch(`${FLOTILLA}/${plural}/${request?.metadata.name}/status`, { status })
   }
   await createClaim('orders')
+  await region('Volumes').getByText('backups are not enabled').waitFor()
+  assert.is(await row('orders').getByRole('button').count(), 0)
+  // The repository is never contacted, because it is suspended and no controller runs.
+  const spec = { url: 'rest:http://127.0.0.1:1/', suspend: true }
+  await create('/apis/flotilla.dev/v1/backuprepositories', 'BackupRepository', 'default', { spec })
+  await page.reload()
   await act('Back up', 'orders')
   await row('orders').getByRole('status').getByText('Pending').waitFor()
   await finish('volumebackups', { phase: 'Completed', snapshotTime: new Date().toISOString() })

@@ -1,103 +1,92 @@
-/** Supplies a browser with an invented day of the namespace `shop`: a memory leak, and a deployment that is reverted. */
-import type { Page } from 'playwright-core'
-import { LOGS_PATH, type LogRecord } from '../../../lib/logs/api.ts'
-import { TIMELINE_PATH, type TimelineReport } from '../../../lib/timeline/api.ts'
-import { USAGE_PATH, type UsageReport } from '../../../lib/usage/api.ts'
+/** Generates a day of the namespace `shop` for a server: a memory leak, and a deployment that is reverted. */
+import { join } from 'node:path'
+import type { Registry } from '../../../api-server/registry/registry.ts'
+import { findScope, markStart, type StoredEntry, toTime } from '../../../api-server/timeline/pages.ts'
+import { saveEntries } from '../../../api-server/timeline/retention.ts'
+import { USAGE_DIRECTORY } from '../../../api-server/usage/index.ts'
+import { encodeBlock } from '../../../lib/usage/block.ts'
+import { BlockFiles, fileOfHour } from '../../../lib/usage/files.ts'
+import {
+  columnsOf,
+  HOUR_MS,
+  hourOf,
+  keyOf,
+  MINUTE_MS,
+  MINUTES_PER_HOUR,
+  resolutionOf,
+  type UsagePoint,
+} from '../../../lib/usage/points.ts'
+import { createCells, encodeSeries } from '../../../lib/usage/series.ts'
 
-const STEPS = 288
-const STEP_SECONDS = 300
+const DAY_MINUTES = 1_440
 const MIB = 2 ** 20
-/** The steps in which the events happen. */
-const [KILLED, DEPLOYED, REVERTED] = [130, 200, 208]
-const WEB = { kind: 'Deployment', namespace: 'shop', name: 'web' }
-const WORKER = { ...WEB, name: 'worker' }
+/** In minutes since the start of the day. The outage covers the middle of a chart. */
+const [KILLED, DEPLOYED, REVERTED] = [430, 695, 745]
+const WEB = { kind: 'Deployment', group: 'apps', namespace: 'shop', name: 'web' }
 
 const nowMs = Date.now()
-const timeOf = (step: number): string => new Date(nowMs - (STEPS - step) * STEP_SECONDS * 1_000).toISOString()
-const during = (first: number, last = first) => ({ start: timeOf(first), end: timeOf(last) })
-const series = (value: (step: number) => number): number[] => Array.from({ length: STEPS }, (_, step) => value(step))
-const load = (step: number): number => 1 + 0.5 * Math.cos(step / 44) + 0.07 * Math.sin(step * step)
-const withLoad = (base: number, scale: number): number[] => series((step) => base + scale * load(step))
-const requests = withLoad(0, 900).map(Math.round)
+const timeMsOf = (minute: number): number => nowMs - (DAY_MINUTES - minute) * MINUTE_MS
+const during = (first: number, last = first) => ({ start: toTime(timeMsOf(first)), end: toTime(timeMsOf(last)) })
 
-const USAGE: UsageReport = {
-  start: timeOf(0),
-  stepSeconds: STEP_SECONDS,
-  subjects: [
-    { object: WEB, series: { cpu: withLoad(0, 0.4), memory: withLoad(180 * MIB, 30 * MIB) } },
-    { object: { ...WEB, name: 'db' }, series: { cpu: withLoad(0, 0.2), memory: withLoad(300 * MIB, 8 * MIB) } },
+export async function storeExampleTimeline(registry: Registry, cause: string): Promise<void> {
+  const deployment = { type: 'Deployment', object: WEB, user: 'ana' } as const
+  const leak = { type: 'Problem', object: { ...WEB, name: 'worker' }, reason: 'OOMKilled', machine: 'm2' } as const
+  const outage = { type: 'Problem', object: WEB, reason: 'CrashLoopBackOff', cause, isDown: true } as const
+  const entries: StoredEntry[] = [
+    { id: 'leak', ...leak, ...during(KILLED), summary: 'ran out of memory' },
+    { id: 'update', ...deployment, ...during(DEPLOYED - 1), reason: 'Updated', summary: 'was updated to shop/web:1.5' },
+    { id: 'outage', ...outage, ...during(DEPLOYED, REVERTED), summary: 'had no available replica' },
     {
-      object: WORKER,
-      series: { cpu: withLoad(0.04, 0.02), memory: series((step) => (80 + (step < KILLED ? 3.35 * step : 0)) * MIB) },
-    },
-    {
-      object: { ...WEB, kind: 'Ingress' },
-      series: {
-        requests,
-        errors: requests.map((count, step) => (step >= DEPLOYED && step < REVERTED ? count : 0)),
-        latencyP50: withLoad(0.01, 0.008),
-        latencyP95: withLoad(0.03, 0.05),
-      },
-    },
-    {
-      object: { ...WEB, kind: 'PersistentVolumeClaim', name: 'orders' },
-      series: { diskUsed: series((step) => (700 + step / 3) * MIB) },
-    },
-  ],
-  unanswered: [],
-}
-
-const TIMELINE: TimelineReport = {
-  entries: [
-    {
-      type: 'Problem',
-      object: WORKER,
-      ...during(KILLED),
-      reason: 'OOMKilled',
-      summary: 'ran out of memory',
-      machine: 'm2',
-    },
-    {
-      type: 'Deployment',
-      object: WEB,
-      ...during(DEPLOYED),
-      reason: 'Updated',
-      summary: 'was updated to shop/web:1.5',
-      user: 'ana',
-    },
-    {
-      type: 'Problem',
-      object: WEB,
-      ...during(DEPLOYED, REVERTED),
-      reason: 'CrashLoopBackOff',
-      summary: 'had no available replica',
-      cause: 'container app exited with code 3',
-      isDown: true,
-    },
-    {
-      type: 'Deployment',
-      object: WEB,
+      id: 'undo',
+      ...deployment,
       ...during(REVERTED),
       reason: 'RolledBack',
       summary: 'was rolled back to shop/web:1.4',
-      user: 'ana',
     },
-  ],
-  omitted: 0,
-  recordedSince: timeOf(-STEPS),
+  ]
+  await markStart(registry.store, timeMsOf(-DAY_MINUTES))
+  await saveEntries(registry.store, findScope(registry, 'shop'), entries)
 }
 
-const LINE: LogRecord = {
-  type: 'Line',
-  time: timeOf(DEPLOYED),
-  machine: 'm1',
-  pod: 'web-2-a',
-  container: 'app',
-  message: 'DATABASE_URL is not set',
+/** The server must be stopped. */
+export async function storeExampleUsage(dataDir: string, namespaceUid: string): Promise<void> {
+  const files = new BlockFiles(join(dataDir, USAGE_DIRECTORY))
+  for (let hour = hourOf(timeMsOf(0)); hour <= hourOf(nowMs); hour++) {
+    const revision = Math.min(nowMs, (hour + 1) * HOUR_MS)
+    const block = encodeBlock({ machine: 'm2', hour, revision }, generateHour(hour, namespaceUid))
+    await files.replace(fileOfHour(hour), [block])
+  }
 }
 
-export async function supplyExampleNight(page: Page): Promise<void> {
-  await page.route(`**${USAGE_PATH}?namespace=shop&*`, (route) => route.fulfill({ json: USAGE }))
-  await page.route(`**${TIMELINE_PATH}?namespace=shop&*`, (route) => route.fulfill({ json: TIMELINE }))
-  await page.route(`**${LOGS_PATH}?namespace=shop&*`, (route) => route.fulfill({ body: `${JSON.stringify(LINE)}\n` }))
+function generateHour(hour: number, namespaceUid: string): Map<string, Buffer> {
+  const firstMinute = Math.floor((hour * HOUR_MS - timeMsOf(0)) / MINUTE_MS)
+  const bySubject = new Map<string, ReturnType<typeof createCells>>()
+  for (let minute = 0; minute < MINUTES_PER_HOUR; minute++)
+    for (const point of generatePoints(firstMinute + minute)) {
+      const key = keyOf({ ...point.subject, namespaceUid })
+      const cells = bySubject.get(key) ?? createCells()
+      for (const [column, value] of columnsOf(point).entries())
+        if (value !== undefined) cells[column * MINUTES_PER_HOUR + minute] = Math.round(value / resolutionOf(column))
+      bySubject.set(key, cells)
+    }
+  return new Map([...bySubject].map(([key, cells]) => [key, encodeSeries(cells)]))
+}
+
+function generatePoints(minute: number): UsagePoint[] {
+  const load = 1 + 0.5 * Math.cos(minute / 220) + 0.1 * Math.sin(minute * minute)
+  const isDown = minute >= DEPLOYED && minute < REVERTED
+  const requests = 180 * load
+  const latency = [0, 0.3 - 0.1 * load, 0.55, 0.15, 0.1 * load].map((share) => share * requests)
+  const workload = (name: string, cpu: number, memoryMiB: number): UsagePoint => ({
+    subject: { kind: 'Deployment', name },
+    cpu,
+    memory: memoryMiB * MIB,
+  })
+  return [
+    ...(isDown ? [] : [workload('web', 0.4 * load, 180 + 30 * load)]),
+    workload('db', 0.2 * load, 300 + 8 * load),
+    workload('worker', 0.04 + 0.02 * load, 80 + (minute < KILLED ? minute : 0)),
+    { subject: { kind: 'Ingress', name: 'web' }, requests, errors: isDown ? requests : 0, latency },
+    { subject: { kind: 'PersistentVolumeClaim', name: 'orders' }, diskUsed: (700 + minute / 15) * MIB },
+  ]
 }
