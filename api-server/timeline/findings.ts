@@ -1,7 +1,9 @@
 /** Reduces reports of the diagnosis to findings, and determines when each began. */
 import { MACHINE_LEASES } from '../../crds/group.ts'
-import { DaemonSet, Deployment, Lease, Machine, StatefulSet, Unit } from '../../crds/index.ts'
+import { CronJob, DaemonSet, Deployment, Job, Lease, Machine, Pod, StatefulSet, Unit } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { ACTIVE, READY } from '../../crds/unit/unit-conditions.ts'
+import { isParent } from '../../crds/unit/unit-set.ts'
 import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
 import {
   type Cause,
@@ -13,13 +15,18 @@ import {
   type ObjectRef,
   type Problem,
 } from '../../lib/diagnosis/report.ts'
+import { ownerChain } from '../../lib/workloads/owner-chain.ts'
+import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
 import { read } from '../notifications/storage.ts'
 import type { Registry } from '../registry/registry.ts'
-import type { StoredDescription } from './pages.ts'
+import type { StoredDescription, StoredEntry } from './pages.ts'
 import { type DatedFinding, type Finding, isSameProblem, UNAVAILABLE } from './plan.ts'
 
 /** The kinds whose outages are recorded even if they end within the grace period. */
 export const SERVING_KINDS: readonly Kind[] = [Machine, Unit, Deployment, StatefulSet, DaemonSet]
+const DATED_KINDS: readonly Kind[] = [...SERVING_KINDS, CronJob, Job, Pod]
+/** A recovery that seems older than this comes from a machine's wrong clock. */
+const MAX_RECOVERY_AGE_MS = 60_000
 /** The longest time that the loss of a machine or a leader can go unreported. */
 const MAX_DETECTION_MS = 15 * 60_000
 /** A creation time is rounded down, and a new object has no status at first. */
@@ -30,8 +37,26 @@ const JOIN_MS = 120_000
 /** One finding for each object and reason. */
 export function listFindings({ problems, progressing }: FleetReport): Finding[] {
   const outages = progressing.filter(({ isDown }) => isDown).map(toOutage)
-  const byObject = new Map<string, Finding[]>()
-  for (const finding of [...problems.flatMap(toFindings), ...outages]) {
+  return deduplicate([...problems.flatMap(toFindings), ...outages])
+}
+
+/** The diagnosis reports a CronJob's pod by itself once the pod has outlived its run. */
+export function attributeToCronJobs<T extends Finding>(registry: Registry, findings: readonly T[]): T[] {
+  const attributed = findings.map((finding): T => {
+    const { kind, group, namespace, name } = finding.object
+    const pod = kind === Pod.kind && !group ? read<Pod>(registry, { kind: Pod, namespace, name }) : undefined
+    const owner = pod && ownerChain(pod).at(-1)
+    if (owner?.kind !== CronJob.kind || !registry.find({ kind: CronJob, namespace, name: owner.name })) return finding
+    const object = { kind: CronJob.kind, group: CronJob.group, namespace, name: owner.name }
+    const description = { ...finding.description, summary: `has a stuck pod, ${name}` }
+    return { ...finding, object, description, isDown: undefined }
+  })
+  return deduplicate(attributed)
+}
+
+function deduplicate<T extends Finding>(findings: readonly T[]): T[] {
+  const byObject = new Map<string, T[]>()
+  for (const finding of findings) {
     const others = byObject.get(formatRef(finding.object)) ?? []
     const isRepeated = others.some(({ description }) => isSameProblem(description.reason, finding.description.reason))
     if (!isRepeated) byObject.set(formatRef(finding.object), [...others, finding])
@@ -58,7 +83,10 @@ function describe(subject: ObjectRef, summary: string, cause: Cause): StoredDesc
   const origin = formatRef(object) === formatRef(subject) ? '' : `${formatRef({ ...object, namespace: undefined })}: `
   // A suggested command is outdated by the time that the entry is read.
   const [fact = ''] = message.split('; run "')
-  return { reason, summary, cause: origin + fact, machine, quotes }
+  // Clients add the machine.
+  const suffix = ` on ${machine}`
+  const brief = summary.endsWith(suffix) ? summary.slice(0, -suffix.length) : summary
+  return { reason, summary: brief, cause: origin + fact, machine, quotes }
 }
 
 function toOutage({ object, message }: Notice): Finding {
@@ -96,12 +124,29 @@ export class OnsetTracker {
       this.#progressing.get(formatRef(object)) ?? { healthyMs: this.#checkedMs, seenMs: nowMs }
     const findings = listFindings(report).map((finding) => {
       const startMs = this.#findStartMs(finding, onsetOf(finding.object), nowMs)
-      return { ...finding, startMs }
+      const { object, description } = finding
+      const restartedAtOnce = !this.#down?.has(formatRef(object)) && this.#findRestartedUnit(object, description.reason)
+      return { ...finding, startMs, isDown: restartedAtOnce ? undefined : finding.isDown }
     })
     this.#progressing = new Map(report.progressing.map(({ object }) => [formatRef(object), onsetOf(object)]))
     this.#down = new Set(findings.filter(({ isDown }) => isDown).map(({ object }) => formatRef(object)))
     this.#checkedMs = nowMs
-    return findings
+    return attributeToCronJobs(this.#registry, findings)
+  }
+
+  /** When the object of a problem that has just cleared began to serve, if that was earlier. */
+  findRecoveryMs({ object, reason }: StoredEntry, nowMs: number): number | undefined {
+    const conditions = this.#findRestartedUnit(object, reason)?.status?.conditions ?? []
+    const serving = conditions.filter(({ type }) => type === ACTIVE || type === READY)
+    const servingMs = Math.max(...serving.map(({ lastTransitionTime }) => Date.parse(lastTransitionTime)))
+    return nowMs - servingMs < MAX_RECOVERY_AGE_MS ? Math.min(servingMs, nowMs) : undefined
+  }
+
+  /** The diagnosis counts a unit in a crash loop as down for the first seconds of each run. */
+  #findRestartedUnit(ref: ObjectRef, reason: string): Unit | undefined {
+    if (ref.kind !== Unit.kind || reason !== 'CrashLoop') return undefined
+    const unit = this.#read(ref) as Unit | undefined
+    return unit && !isParent(unit) && isUnitAvailable(unit) ? unit : undefined
   }
 
   #findStartMs({ object, description, since }: Finding, onset: Onset, nowMs: number): number | undefined {
@@ -122,6 +167,7 @@ export class OnsetTracker {
   #isOutage(ref: ObjectRef): boolean {
     const object = this.#read(ref)
     if (object === undefined || object.metadata.deletionTimestamp) return false
+    if (!SERVING_KINDS.some(({ kind }) => kind === ref.kind)) return false
     const isNew = Date.parse(object.metadata.creationTimestamp ?? '') > this.#checkedMs - NEW_OBJECT_MS
     if (ref.kind === Machine.kind) {
       const isSilent =
@@ -133,7 +179,7 @@ export class OnsetTracker {
   }
 
   #read({ kind: kindName, group, namespace, name }: ObjectRef): ApiObject | undefined {
-    const kind = SERVING_KINDS.find((each) => each.kind === kindName && each.group === group)
+    const kind = DATED_KINDS.find((each) => each.kind === kindName && each.group === group)
     return kind && read(this.#registry, { kind, namespace, name })
   }
 

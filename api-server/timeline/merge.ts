@@ -4,24 +4,26 @@
  */
 import { formatRef } from '../../lib/diagnosis/report.ts'
 import type { TimelineEntry } from '../../lib/timeline/api.ts'
-import { findPauses } from '../../lib/timeline/periods.ts'
+import { findPauses, observedIntervals } from '../../lib/timeline/periods.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
-import { UNAVAILABLE } from './plan.ts'
+import { MERGE_MS, UNAVAILABLE } from './plan.ts'
 import { byStart } from './retention.ts'
 import { CRASHED, JOB_FAILED, OOM_KILLED } from './sources/crashes.ts'
 import { isInterruption } from './visibility.ts'
 
 interface Span {
   entry: TimelineEntry
-  readonly startMs: number
+  startMs: number
   /** Infinite while the problem lasts. */
-  readonly endMs: number
+  endMs: number
   /** Set once another entry represents this one. */
   isMerged: boolean
 }
 
 /** How far apart two observations of the same moment can be. */
 const TOLERANCE_MS = 30_000
+/** How long after a crash the recorder may notice the outage. */
+const DETECTION_MS = 10_000
 const SERIES = 'RepeatedFailures'
 /** The reasons with which the diagnosis reports a crash. */
 const CRASH_REASONS = ['CrashLoopBackOff', 'Error', 'Failed', 'CrashLoop']
@@ -36,7 +38,7 @@ const JOB_REASONS = [
 const DEPENDENT_KINDS = ['Service', 'Ingress']
 
 /** Takes and returns the entries oldest first. */
-export function mergeEntries(entries: readonly TimelineEntry[]): TimelineEntry[] {
+export function mergeEntries(entries: readonly TimelineEntry[], nowMs: number): TimelineEntry[] {
   const spans = entries.map((entry): Span => {
     const endMs = entry.end === undefined ? Number.POSITIVE_INFINITY : Date.parse(entry.end)
     return { entry, startMs: Date.parse(entry.start), endMs, isMerged: false }
@@ -45,11 +47,11 @@ export function mergeEntries(entries: readonly TimelineEntry[]): TimelineEntry[]
   const problems = spans.filter(({ entry }) => entry.type === 'Problem' && !isInterruption(entry))
   for (const group of groupUnmerged(interruptions, ({ object, reason }) => `${object.namespace} ${reason}`))
     mergeInterruptions(group)
-  for (const group of groupUnmerged(problems, ({ object }) => formatRef(object))) {
-    mergeReplacements(group)
-    mergeFailures(group)
-  }
+  const identifyObject = ({ object }: TimelineEntry): string => formatRef(object)
+  const deployments = spans.filter(({ entry }) => entry.type === 'Deployment')
+  for (const group of groupUnmerged(problems, identifyObject)) mergeReplacements(group)
   for (const group of groupUnmerged(problems, identifyCause)) mergeDependents(group)
+  for (const group of groupUnmerged([...problems, ...deployments], identifyObject)) mergeFailures(group, nowMs)
   return spans.flatMap(({ entry, isMerged }) => (isMerged ? [] : [entry])).sort(byStart)
 }
 
@@ -58,23 +60,32 @@ function groupUnmerged(spans: readonly Span[], keyOf: (entry: TimelineEntry) => 
   return groupBy(unmerged, ({ entry }) => keyOf(entry)).values()
 }
 
-function covers(outer: Span, inner: Span): boolean {
-  return outer.startMs - TOLERANCE_MS <= inner.startMs && inner.endMs <= outer.endMs + TOLERANCE_MS
+function covers(outer: Span, inner: Span, toleranceMs = TOLERANCE_MS): boolean {
+  return outer.startMs - toleranceMs <= inner.startMs && inner.endMs <= outer.endMs + toleranceMs
 }
 
 function overlaps(one: Span, other: Span): boolean {
   return one.startMs - TOLERANCE_MS <= other.endMs && other.startMs <= one.endMs + TOLERANCE_MS
 }
 
-function absorb(target: Span, span: Span): void {
-  const [one, other] = [target.entry, span.entry]
-  const start = one.start < other.start ? one.start : other.start
-  const end = one.end && other.end && (one.end > other.end ? one.end : other.end)
+function absorb(target: Span, ...spans: readonly Span[]): void {
+  const { entry } = target
+  const others = spans.map((span) => span.entry)
+  const addsNoDowntime = !entry.isDown || spans.every((span) => covers(target, span, DETECTION_MS))
+  const isContinuous = !entry.pauses && others.every(isFailure) && addsNoDowntime
+  let { start, end } = entry
+  for (const span of spans) {
+    if (span.startMs < target.startMs) [start, target.startMs] = [span.entry.start, span.startMs]
+    if (span.endMs > target.endMs) [end, target.endMs] = [span.entry.end, span.endMs]
+    span.isMerged = true
+  }
   // A series of crashes says nothing about the time between them.
-  const observed = isFailure(other) ? [one] : [one, other]
-  const isContinuous = !one.pauses && isFailure(other)
-  target.entry = { ...one, start, end, pauses: isContinuous ? undefined : findPauses({ start, end }, observed) }
-  span.isMerged = true
+  const observed = [entry, ...others.filter((other) => !isFailure(other))]
+  const pauses = isContinuous ? undefined : findPauses({ start, end }, observed)
+  const affected = new Map(
+    observed.flatMap(({ alsoAffected = [] }) => alsoAffected).map((ref) => [formatRef(ref), ref]),
+  )
+  target.entry = { ...entry, start, end, pauses, alsoAffected: affected.size > 0 ? [...affected.values()] : undefined }
 }
 
 /** Each server reports an interruption with its own times. */
@@ -97,7 +108,9 @@ function mergeReplacements(spans: readonly Span[]): void {
 }
 
 /** Joins one object's crashes and failed runs with the problems that the diagnosis reported for them. */
-function mergeFailures(spans: readonly Span[]): void {
+function mergeFailures(all: readonly Span[], nowMs: number): void {
+  const spans = all.filter(({ entry }) => entry.type === 'Problem')
+  const deployments = all.filter(({ entry }) => entry.type === 'Deployment')
   const failures = spans.filter(({ entry }) => isFailure(entry))
   const series = spans.filter(({ entry }) => entry.reason === SERIES)
   const unexplained = spans.filter(({ entry }) => entry.reason === UNAVAILABLE)
@@ -106,15 +119,34 @@ function mergeFailures(spans: readonly Span[]): void {
     const target = explained.find((each) => covers(each, outage) && each.entry.isDown && !each.isMerged)
     if (target) absorb(target, outage)
   }
-  for (const problem of [...explained, ...unexplained, ...series].filter(({ isMerged }) => !isMerged)) {
-    // A longer series of crashes must not extend an outage.
-    const isConcurrent = problem.entry.isDown ? covers : overlaps
-    const related = failures.filter((each) => isConcurrent(problem, each) && explains(each.entry, problem.entry))
+  const isRollout = (outage: Span): boolean =>
+    deployments.some(({ startMs }) => Math.abs(outage.startMs - startMs) <= DETECTION_MS) &&
+    !failures.some((failure) => covers(outage, failure))
+  const problems = [...explained, ...unexplained.filter((outage) => !isRollout(outage))]
+  for (const failure of failures) {
+    const effects = problems.filter((problem) => !problem.isMerged && isEffect(problem, failure))
+    mergeEffects(effects, nowMs)
+  }
+  for (const problem of [...problems, ...series].filter(({ isMerged }) => !isMerged)) {
+    const related = failures.filter((failure) => isEffect(problem, failure))
     const remaining = related.filter(({ isMerged }) => !isMerged)
-    const isPastSeries = problem.entry.reason === SERIES && problem.entry.end !== undefined
-    if (isPastSeries && related.length > 0 && remaining.length === 0) problem.isMerged = true
+    if (problem.entry.reason === SERIES && related.length > 0 && remaining.length === 0) problem.isMerged = true
     else absorbFailures(problem, remaining)
   }
+}
+
+function isEffect(problem: Span, failure: Span): boolean {
+  return overlaps(problem, failure) && explains(failure.entry, problem.entry)
+}
+
+/** Joins the problems of one series of failures. A long degradation stays apart from the outages within it. */
+function mergeEffects(problems: readonly Span[], nowMs: number): void {
+  const outages = problems.filter(({ entry }) => entry.isDown)
+  const others = problems.filter(({ entry }) => !entry.isDown)
+  for (const [first, ...rest] of [outages, others]) if (first && rest.length > 0) absorb(first, ...rest)
+  const [degraded] = others
+  if (degraded === undefined || outages.length === 0) return
+  degraded.isMerged = observedIntervals(degraded.entry, nowMs).every(([startMs, endMs]) => endMs - startMs <= MERGE_MS)
 }
 
 /** The diagnosis has the reason `OOMKilled` too, with another summary. */
@@ -132,11 +164,13 @@ function absorbFailures(problem: Span, failures: readonly Span[]): void {
   const entries = failures.map(({ entry }) => entry)
   const main = entries.find(({ reason }) => reason === OOM_KILLED.reason) ?? entries.at(-1)
   if (main === undefined) return
-  for (const failure of failures) absorb(problem, failure)
+  absorb(problem, ...failures)
   const { reason, summary, cause, machine } = main
   const count = entries.reduce((sum, entry) => sum + (entry.reason === reason ? (entry.count ?? 1) : 0), 0)
   const details = [UNAVAILABLE, SERIES].includes(problem.entry.reason) && { reason, cause, machine }
-  problem.entry = { ...problem.entry, ...details, summary, count: count > 1 ? count : undefined }
+  // The restart counter in a cause dates from the problem's start, and would contradict `count`.
+  const ownCause = problem.entry.reason === 'CrashLoop' ? cause : problem.entry.cause?.replace(/, \d+ restarts?\)/, ')')
+  problem.entry = { ...problem.entry, cause: ownCause, ...details, summary, count: count > 1 ? count : undefined }
 }
 
 /** A cause starts with the object that it comes from, unless that is the entry's own. Replicas count as one. */

@@ -30,7 +30,12 @@ export function isSameProblem(one: string, other: string): boolean {
 }
 
 /** A description is kept as first seen, because messages contain ages and counters, and each change costs a write. */
-export function planProblems(before: readonly StoredEntry[], findings: readonly DatedFinding[], nowMs: number) {
+export function planProblems(
+  before: readonly StoredEntry[],
+  findings: readonly DatedFinding[],
+  nowMs: number,
+  findRecoveryMs?: (entry: StoredEntry) => number | undefined,
+) {
   const isFinished = ({ end }: StoredEntry): boolean => Math.abs(nowMs - Date.parse(end ?? '')) > MERGE_MS
   const finished = before.filter(isFinished)
   const unmatched = new Set(before.filter((entry) => !isFinished(entry)))
@@ -54,7 +59,7 @@ export function planProblems(before: readonly StoredEntry[], findings: readonly 
     unmatched.delete(gap)
     open.push({ ...gap, end: undefined })
   }
-  for (const entry of unmatched) open.push(endEntry(entry, nowMs))
+  for (const entry of unmatched) open.push(endEntry(entry, findRecoveryMs?.(entry) ?? nowMs))
   return { open, finished }
 }
 
@@ -84,7 +89,7 @@ function findPauseStart({ end, servingSince }: StoredEntry, isDown: Finding['isD
   return end ?? (isDown && servingSince)
 }
 
-function addPause({ pauses }: StoredEntry, start: string | undefined, end: string): StoredEntry['pauses'] {
+function addPause(pauses: StoredEntry['pauses'], start: string | undefined, end: string): StoredEntry['pauses'] {
   return start !== undefined && start < end ? [...(pauses ?? []), { start, end }] : pauses
 }
 
@@ -106,19 +111,24 @@ function continueEntry(entry: StoredEntry, { description, isDown, startMs }: Dat
   const pauseStart = findPauseStart(entry, isDown)
   // A finding can still carry the start of its first occurrence.
   const returnMs = startMs !== undefined && startMs > Date.parse(pauseStart ?? '') ? startMs : nowMs
+  const isServing = entry.isDown && !isDown
+  // The time before a problem became an outage is not downtime.
+  const pauses = isWorse
+    ? addPause(undefined, entry.start, toTime(startMs ?? nowMs))
+    : addPause(entry.pauses, pauseStart, toTime(returnMs))
   return {
     ...entry,
     ...((isExplained || isWorse) && { ...description, forTenants: undefined }),
     ...(isExplained && { start: toTime(Math.min(Date.parse(entry.start), startMs ?? nowMs)) }),
-    ...(pauseStart && { end: undefined, count: (entry.count ?? 1) + 1 }),
-    pauses: addPause(entry, pauseStart, toTime(returnMs)),
+    ...(pauseStart && { end: undefined, count: isServing ? entry.count : (entry.count ?? 1) + 1 }),
+    pauses,
     isDown: entry.isDown ?? isDown,
-    servingSince: entry.isDown && !isDown ? (entry.servingSince ?? toTime(nowMs)) : undefined,
+    servingSince: isServing ? (entry.servingSince ?? toTime(returnMs)) : undefined,
   }
 }
 
 function endEntry(entry: StoredEntry, endMs: number): StoredEntry {
   // The clock may have been set back.
-  const end = entry.end ?? toTime(Math.max(endMs, Date.parse(entry.start)))
-  return { ...entry, end, pauses: addPause(entry, entry.servingSince, end), servingSince: undefined }
+  const end = entry.end ?? toTime(Math.max(endMs, Date.parse(entry.pauses?.at(-1)?.end ?? entry.start)))
+  return { ...entry, end, pauses: addPause(entry.pauses, entry.servingSince, end), servingSince: undefined }
 }

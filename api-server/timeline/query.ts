@@ -46,7 +46,7 @@ export async function queryTimeline(
     omitted += entries.sort(byStart).splice(0, entries.length - limit).length
   }
   const recordedSince = toTime(Math.max(Math.min(startMs ?? nowMs, nowMs), nowMs - RETENTION_MS))
-  return { entries: mergeEntries(entries), omitted, recordedSince }
+  return { entries: mergeEntries(entries, nowMs), omitted, recordedSince }
 }
 
 /** Newest first, because an entry that was extended past midnight is in two. Another clock may be a little ahead. */

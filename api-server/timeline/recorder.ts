@@ -8,7 +8,7 @@ import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { DiagnosisService } from '../diagnosis/diagnosis-service.ts'
 import { runReconciler } from '../registry/reconciler.ts'
 import type { Registry } from '../registry/registry.ts'
-import { listFindings, OnsetTracker, SERVING_KINDS } from './findings.ts'
+import { attributeToCronJobs, listFindings, OnsetTracker, SERVING_KINDS } from './findings.ts'
 import { findScope, listPages, markStart, namespaceOf, OPEN, type Page, type StoredEntry, writePage } from './pages.ts'
 import { type DatedFinding, isSameProblem, planProblems } from './plan.ts'
 import { prune, readEntries, saveEntries } from './retention.ts'
@@ -77,8 +77,10 @@ export async function recordProblems(deps: RecorderDeps, tracker: OnsetTracker):
   }
   for (const [scope, { page, findings }] of scopes) {
     const name = namespaceOf(scope)
-    const { open, finished } = planProblems(readEntries(page), findings, nowMs)
-    const described = name === undefined ? open : await describeForTenants(diagnosis, name, open, nowMs)
+    const { open, finished } = planProblems(readEntries(page), findings, nowMs, (entry) =>
+      tracker.findRecoveryMs(entry, nowMs),
+    )
+    const described = name === undefined ? open : await describeForTenants(deps, name, open, nowMs)
     // The findings may be those of an earlier namespace with this name.
     const namespace = name && registry.find({ kind: Namespace, namespace: undefined, name })
     if (namespace && namespace.version > revision) continue
@@ -90,7 +92,7 @@ export async function recordProblems(deps: RecorderDeps, tracker: OnsetTracker):
 
 /** Repeats the diagnosis with a tenant's permissions, because a finished message cannot be filtered. */
 async function describeForTenants(
-  diagnosis: DiagnosisService,
+  { registry, diagnosis }: RecorderDeps,
   namespace: string,
   entries: readonly StoredEntry[],
   nowMs: number,
@@ -103,7 +105,7 @@ async function describeForTenants(
   if (!entries.some(isDue)) return entries
   const report = await diagnosis.fleet(tenantPermissions(namespace))
   if (report.problems.some(isStoreOutage)) throw new Error('the store is unavailable')
-  const findings = listFindings(report)
+  const findings = attributeToCronJobs(registry, listFindings(report))
   return entries.map((entry) => {
     if (!isDue(entry)) return entry
     const own = findings.filter(({ object }) => formatRef(object) === formatRef(entry.object))

@@ -53,7 +53,9 @@ export class Visibility {
   /** Undefined if the entry is hidden. */
   present(entry: StoredEntry): TimelineEntry | undefined {
     if (!this.#canSee(entry)) return undefined
-    const { type, object, start, end, pauses, user, count, isDown } = entry
+    // An outage ends when the object serves, even if the diagnosis does not yet consider it recovered.
+    const end = entry.end ?? entry.servingSince
+    const { type, object, start, pauses, user, count, isDown } = entry
     const { reason, summary, cause, machine } = this.#describe(entry)
     return { type, object, start, end, pauses, reason, summary, cause, machine, user, count, isDown }
   }

@@ -12,7 +12,12 @@ import { explainEgress, type Policy } from '../../../lib/diagnosis/network-polic
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { isInterruption } from '../../../lib/workloads/exits.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { hasLostContainers, isPodAvailable, schedulingRefusal } from '../../../lib/workloads/pod-state.ts'
+import {
+  hasLostContainers,
+  isOnLostMachine,
+  isPodAvailable,
+  schedulingRefusal,
+} from '../../../lib/workloads/pod-state.ts'
 import { restartsLikeDocker, wasStableRun } from '../../../lib/workloads/restart-policy.ts'
 import {
   type ContainerStatus,
@@ -169,8 +174,11 @@ async function checkPodState(pod: Readonly<Pod>, view: View): Promise<HealthResu
 function checkHost(pod: Readonly<Pod>, name: string, view: View): HealthResult | undefined {
   const down = checkBoundMachine(pod, name, view)
   if (down) return down
-  if (pod.status?.reason === 'NodeLost') return failed(pod, 'MachineNotReady', `its machine ${name} is not ready`)
-  if (hasLostContainers(pod) && !view.canGet(Machine, undefined, name))
+  const isHidden = !view.canGet(Machine, undefined, name)
+  // An evicted pod has only the condition.
+  if (pod.status?.reason === 'NodeLost' || (isHidden && isOnLostMachine(pod)))
+    return failed(pod, 'MachineNotReady', `its machine ${name} is not ready`)
+  if (hasLostContainers(pod) && isHidden)
     return failed(pod, 'DockerNotReady', `its containers have stopped, and ${name} cannot restart them`)
   return isPodAvailable(pod) ? undefined : checkMachineFault('Pod', name, view)
 }

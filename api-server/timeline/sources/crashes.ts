@@ -68,14 +68,21 @@ function findPodFailures(before: Readonly<Pod>, pod: Readonly<Pod>, related: Rel
     const cause = `pod ${pod.metadata.name}: ${pod.status.message}`
     return before.status?.reason === 'Evicted' ? [] : [{ reason: 'Evicted', summary: 'had a pod evicted', cause }]
   }
-  const identify = ({ container, finishedAt }: Exit): string => `${container} ${finishedAt}`
-  const exits = new Map(listFailedExits(pod).map((exit) => [identify(exit), exit]))
-  for (const known of listFailedExits(before)) exits.delete(identify(known))
   // A Job's retries are routine.
   const isJob = controllerKind(pod) === Job.kind
-  return [...exits.values()]
+  return listNewExits(before, pod)
     .filter((exit) => exit.reason === OOM_KILLED.reason || (!isJob && !wasStoppedByReboot(pod, exit, related)))
     .map((exit) => describeExit(pod, exit))
+}
+
+/** Just before a restart, the status shows the exit before the latest one again. */
+function listNewExits(before: Readonly<Pod>, pod: Readonly<Pod>): Exit[] {
+  const identify = ({ container, finishedAt }: Exit): string => `${container} ${finishedAt}`
+  const known = new Set(listFailedExits(before).map(identify))
+  const exits = new Map(listFailedExits(pod).map((exit) => [identify(exit), exit]))
+  return [...exits.values()].filter(({ container }, index, all) =>
+    all.slice(index).every((later) => later.container !== container || !known.has(identify(later))),
+  )
 }
 
 function wasStoppedByReboot({ spec }: Readonly<Pod>, exit: Exit, related: RelatedObjects): boolean {

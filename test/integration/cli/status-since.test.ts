@@ -60,10 +60,14 @@ test("a pod's OOM kills, promotion and eviction are listed under its workload", 
   const ownerReferences = [ownerReference(await create(StatefulSet, workload('StatefulSet', 'db')))]
   await create(Pod, { metadata: { name: 'db-0', ownerReferences }, spec: podSpec('true', {}, { nodeName: 'm9' }) })
   const container = { name: 'app', image: 'db', imageID: '', ready: true, restartCount: 1 }
+  let lastState: object = {}
   for (const finishedAt of [secondsAgo(60), secondsAgo(5)]) {
     const exit = { terminated: { exitCode: 137, reason: 'OOMKilled', finishedAt } }
     await patch(Pod, 'db-0', { status: { containerStatuses: [{ ...container, state: exit }] } })
     await patch(Pod, 'db-0', { status: { containerStatuses: [{ ...container, lastState: exit }] } })
+    // The status at the end of the backoff.
+    await patch(Pod, 'db-0', { status: { containerStatuses: [{ ...container, state: exit, lastState }] } })
+    lastState = exit
   }
   for (const role of ['master', 'replica', 'master']) await patch(Pod, 'db-0', { metadata: { labels: { role } } })
   const conditions = [{ type: 'DisruptionTarget', status: 'True', reason: 'DeletionByPodGC' }]

@@ -15,15 +15,17 @@ import {
   getPage,
   type StoredEntry,
   toTime,
+  writePage,
 } from '../../../api-server/timeline/pages.ts'
 import { queryTimeline } from '../../../api-server/timeline/query.ts'
 import { recordProblems } from '../../../api-server/timeline/recorder.ts'
 import { MAX_PAGE_ENTRIES, prune, readEntries, saveEntries } from '../../../api-server/timeline/retention.ts'
 import { openApi } from '../../../bin/cli/client/api.ts'
 import { CONTROLLERS_LEASE } from '../../../crds/group.ts'
-import { ClusterRoleBinding, Lease, Machine, Pod, RoleBinding } from '../../../crds/index.ts'
+import { ClusterRoleBinding, CronJob, Lease, Machine, Pod, RoleBinding, Unit } from '../../../crds/index.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
+import type { FleetReport } from '../../../lib/diagnosis/report.ts'
 import { TIMELINE_PATH, type TimelineReport } from '../../../lib/timeline/api.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
 import { log } from '../../support/log.ts'
@@ -57,7 +59,7 @@ function entry(name: string, timeMs: number): StoredEntry {
 
 async function createLostPod({ admin }: TestServer): Promise<void> {
   const patch = (status: object) => ({ type: 'merge', subresource: 'status', body: { status } }) as const
-  const lastTransitionTime = toTime(Date.now())
+  const lastTransitionTime = toTime(Date.now() - 30_000)
   const ready = { type: 'Ready', status: 'Unknown', reason: 'Lost', message: 'private', lastTransitionTime }
   await admin.create(Machine, { metadata: { name: 'm1' } })
   await admin.patch(Machine, 'm1', patch({ conditions: [ready] }))
@@ -155,6 +157,64 @@ test('a gap begins at the last renewal of a Lease', async () => {
   await server.admin.create(Lease, { metadata: { name: CONTROLLERS_LEASE }, spec }, { namespace })
   assert.is(findGap(server.registry, nowMs + 5_000), undefined)
   assert.is(findGap(server.registry, nowMs + DAY_MS)?.start, toTime(nowMs))
+})
+
+test("a tenant finds a run's pod on a lost machine under its CronJob, from the pod's creation on", async () => {
+  await using server = await startTestServer()
+  const { registry, admin } = server
+  await createLostPod(server)
+  const spec = { nodeName: 'm1', restartPolicy: 'Never' as const, containers: [{ name: 'app', image: 'app' }] }
+  const cronSpec = { schedule: '@yearly', jobTemplate: { spec: { template: { spec } } } }
+  await admin.create(CronJob, { metadata: { name: 'report' }, spec: cronSpec }, { namespace })
+  const ownerReferences = [
+    { apiVersion: 'batch/v1', kind: 'Job', name: 'report-29980241', uid: 'gone', controller: true },
+  ]
+  const pod = await admin.create(Pod, { metadata: { name: 'run', ownerReferences }, spec }, { namespace })
+  const status = { conditions: [{ type: 'Ready', status: 'False', reason: 'NodeLost' }] }
+  await admin.patch(Pod, 'run', { namespace, type: 'merge', subresource: 'status', body: { status } })
+  await admin.delete(Pod, 'run', { namespace })
+  const deps = { registry, diagnosis: createDiagnosisService(server, registry), log }
+  await recordProblems(deps, new OnsetTracker(registry, Date.now()))
+  const { entries } = await queryTimeline(registry, TENANT, { since, kind: 'CronJob' })
+  assert.equal(
+    entries.filter(({ type }) => type === 'Problem').map(({ cause, start }) => [cause, Date.parse(start)]),
+    [['its machine m1 is not ready', Date.parse(pod.metadata.creationTimestamp ?? '')]],
+  )
+})
+
+test('an outage is over once the object serves', async () => {
+  await using server = await startTestServer()
+  const servingSince = toTime(Date.now())
+  const outage = { ...entry('web', Date.now() - 5_000), end: undefined, isDown: true, servingSince } as const
+  await writePage(server.registry.store, { section: dayOf(Date.now()), scope: findScope(server.registry, namespace) }, [
+    outage,
+  ])
+  assert.is((await list(server))[0]?.end, servingSince)
+})
+
+test('a unit in a crash loop is down only until its restart', async () => {
+  await using server = await startTestServer()
+  const name = 'flaky.service'
+  await server.admin.create(Unit, {
+    metadata: { name },
+    spec: { content: '[Service]\nExecStart=/bin/false', machineName: 'm1' },
+  })
+  const object = { kind: Unit.kind, group: Unit.group, name }
+  const cause = { object, reason: 'CrashLoop', message: '', machine: 'm1' }
+  const problems = [{ object, summary: 'keeps restarting on m1', cause, isDown: true }]
+  const report = { problems, progressing: [] } as unknown as FleetReport
+  const observe = () => new OnsetTracker(server.registry, Date.now()).observe(report, Date.now())[0]
+  assert.equal([observe()?.isDown, observe()?.description.summary], [true, 'keeps restarting'])
+
+  const lastTransitionTime = '2026-01-01T00:00:00Z'
+  const condition = { status: 'True', reason: 'Running', message: '', observedGeneration: 1, lastTransitionTime }
+  const conditions = ['Active', 'Ready'].map((type) => ({ ...condition, type }))
+  const status = { observedGeneration: 1, machineName: 'm1', currentState: 'launched', conditions }
+  await server.admin.patch(Unit, name, { type: 'merge', subresource: 'status', body: { status } })
+  assert.is(observe()?.isDown, undefined)
+  const restartMs = Date.parse(lastTransitionTime)
+  const tracker = new OnsetTracker(server.registry, restartMs)
+  assert.is(tracker.findRecoveryMs({ ...entry(name, 0), ...cause }, restartMs + 15_000), restartMs)
 })
 
 test.run()

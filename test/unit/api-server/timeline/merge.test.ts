@@ -16,7 +16,7 @@ function problem(text: string, rest: Partial<TimelineEntry> = {}): TimelineEntry
 }
 
 function expectMerged(entries: readonly TimelineEntry[], expected: readonly TimelineEntry[]): void {
-  assert.equal(JSON.parse(JSON.stringify(mergeEntries(entries))), JSON.parse(JSON.stringify(expected)))
+  assert.equal(JSON.parse(JSON.stringify(mergeEntries(entries, 3_600_000))), JSON.parse(JSON.stringify(expected)))
 }
 
 test('a crash loop is one entry, with its Service and Ingress', () => {
@@ -55,7 +55,8 @@ test('another cause or a longer duration keeps its entry', () => {
   const cause = 'machine/m1: not ready'
   const entries = [
     problem('Deployment Crashed 0-900'),
-    problem('Deployment Unavailable 1-3', DOWN),
+    problem('Deployment Updated 50-50', { type: 'Deployment' }),
+    problem('Deployment Unavailable 51-53', DOWN),
     problem('Deployment MachineNotReady 100-200', { cause }),
     problem('Service MachineNotReady 100-', { cause }),
     problem('Ingress CertificateExpired 100-200'),
@@ -76,6 +77,31 @@ test('another outage shortens a pause, and a series of crashes does not', () => 
     problem('Deployment Unavailable 90-100', DOWN),
   ]
   expectMerged(entries, [problem('Deployment Error 0-104', { ...pausedUntil(90_000), count: 2 })])
+})
+
+test('a failed run stays one entry when its Job is deleted', () => {
+  const entries = ['Error 0-11', 'JobFailed 2-2', 'BackoffLimitExceeded 11-'].map((text) => problem(`CronJob ${text}`))
+  expectMerged(entries, [problem('CronJob Error 0-')])
+})
+
+test('a series of crashes is one entry, with one count and only its downtime', () => {
+  const crashes = { count: 5, cause: 'status 3' }
+  const entries = [
+    problem('Unit Crashed 0-200', crashes),
+    problem('Unit Unavailable 0-1', DOWN),
+    problem('Unit RepeatedFailures 0-'),
+    problem('Unit CrashLoop 50-52', { ...DOWN, cause: 'it was restarted 2 times' }),
+    problem('Unit CrashLoop 200-201'),
+  ]
+  const pause = (start: number, end: number) => ({ start: toTime(start * 1_000), end: toTime(end * 1_000) })
+  expectMerged(entries, [
+    problem('Unit CrashLoop 0-200', { ...DOWN, ...crashes, pauses: [pause(1, 50), pause(52, 200)] }),
+  ])
+})
+
+test('a replica that keeps crashing is not hidden by a short outage', () => {
+  const problems = [problem('Deployment Error 0-'), problem('Deployment Error 500-510', DOWN)]
+  expectMerged([problem('Deployment Crashed 0-900'), ...problems], problems)
 })
 
 test.run()

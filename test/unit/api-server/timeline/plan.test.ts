@@ -87,4 +87,12 @@ test('a problem that keeps returning has bounded entries and an exact duration',
   )
 })
 
+test('the degraded time before and after an outage is not downtime', () => {
+  const entries = record({ 0: 'Crash', 60: 'Crash down', 65: '', 70: 'Crash', 80: '' })
+  assert.equal(
+    entries.map((entry) => [observedMs(entry, 0), entry.count]),
+    [[5_000, undefined]],
+  )
+})
+
 test.run()
