@@ -16,10 +16,15 @@ export interface DockerFile extends Omit<Segment, 'open'> {
 /** More than the longest record: 16 KiB with every byte escaped. */
 const PROBE_BYTES = 100 * 1_024
 
+/** Newest first. */
+export function rotatedPaths(logPath: string): string[] {
+  return Array.from({ length: MAX_LOG_FILES }, (_, index) => (index === 0 ? logPath : `${logPath}.${index}`))
+}
+
 /** Newest first, without empty files. */
 export async function listDockerFiles({ id, logPath }: Pick<EngineContainer, 'id' | 'logPath'>): Promise<DockerFile[]> {
   if (logPath === undefined) return []
-  const paths = Array.from({ length: MAX_LOG_FILES }, (_, index) => (index === 0 ? logPath : `${logPath}.${index}`))
+  const paths = rotatedPaths(logPath)
   const buffer = Buffer.allocUnsafe(PROBE_BYTES)
   const byInode = new Map<number, DockerFile>()
   for (const path of paths) {
@@ -71,7 +76,7 @@ async function readByInode(paths: readonly string[], inode: number, size: number
 }
 
 /** Finds the offset of a record shortly before `timeMs`, by bisection. */
-async function seek(file: FileHandle, size: number, timeMs: number): Promise<number> {
+export async function seek(file: FileHandle, size: number, timeMs: number): Promise<number> {
   const buffer = Buffer.allocUnsafe(PROBE_BYTES)
   let [low, high] = [0, size]
   while (high - low > 2 * PROBE_BYTES) {

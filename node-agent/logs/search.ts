@@ -3,6 +3,7 @@ import { limiter } from '../../lib/async/limiter.ts'
 import type { LineMatcher } from '../../lib/logs/pattern.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import {
+  DISORDER_MS,
   formatTime,
   type Line,
   type LogSource,
@@ -32,8 +33,6 @@ interface Cursor {
   lines: Match[]
 }
 
-/** Docker timestamps stdout and stderr before it serializes them, so a file is only nearly sorted. */
-const DISORDER_MS = 1_000
 /** After matching for this long, a search rests twice as long, so that a costly pattern does not starve the agent. */
 const MAX_BUSY_MS = 20
 const FIRST_TAIL_WINDOW_MS = 10_000

@@ -37,8 +37,10 @@ export interface Period {
 export const TIME_FIELD = ',"time":"'
 export const READ_BYTES = 32 * 1_024
 export const MAX_TIME_MS = Date.UTC(9999, 0)
+/** Docker timestamps stdout and stderr before it serializes them, so a file is only nearly sorted. */
+export const DISORDER_MS = 1_000
+export const RECORD_START = '{"log":"'
 
-const RECORD_START = '{"log":"'
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z$/
 /** Only a damaged file has longer records. */
 const MAX_RECORD_LENGTH = 2 ** 20
@@ -110,7 +112,7 @@ export class RecordDecoder {
   }
 }
 
-function parseRecord(text: string): { readonly log: string; readonly stream: string } | undefined {
+export function parseRecord(text: string): { readonly log: string; readonly stream: string } | undefined {
   try {
     return JSON.parse(text)
   } catch {

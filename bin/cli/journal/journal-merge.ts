@@ -28,6 +28,8 @@ export interface LiveMerge {
 const WINDOW_MS = 40
 /** A backlog of this size is flushed without waiting for the window. */
 const FLOOD_LINES = 100
+/** Half a TLS record. A batch of long lines never reaches `FLOOD_LINES`, however far behind the reader is. */
+const FLOOD_CHARACTERS = 8_192
 
 /** Merges followed logs, buffering at most one batch of each. */
 export function createLiveMerge(): LiveMerge {
@@ -53,8 +55,7 @@ export function createLiveMerge(): LiveMerge {
     async *take(signal) {
       while (!signal.aborted) {
         await waitForLines(signal)
-        const count = waiting.reduce((sum, { batch }) => sum + batch.length, 0)
-        if (count < FLOOD_LINES) await sleep(systemClock, WINDOW_MS, signal)
+        if (!isFlood(waiting.flatMap(({ batch }) => batch))) await sleep(systemClock, WINDOW_MS, signal)
         const taken = waiting
         waiting = []
         if (taken.length > 0) yield sortBatchesByTime(taken.map(({ batch }) => batch))
@@ -63,6 +64,10 @@ export function createLiveMerge(): LiveMerge {
       if (waiting.length > 0) yield sortBatchesByTime(waiting.map(({ batch }) => batch))
     },
   }
+}
+
+function isFlood(lines: Batch): boolean {
+  return lines.length >= FLOOD_LINES || lines.reduce((sum, { message }) => sum + message.length, 0) >= FLOOD_CHARACTERS
 }
 
 function byTime(one: JournalLine, other: JournalLine): number {

@@ -28,8 +28,9 @@ export interface ContainerRoutes {
 export function createContainerRoutes(socketPath: string | undefined): ContainerRoutes {
   const find = async (id: string): Promise<FoundContainer | undefined> => {
     const container = (await openEngine(socketPath)).docker.getContainer(id)
-    const { Config, State } = await container.inspect().catch(ignoreNotFound)
-    return Config?.Labels?.[LABEL.uid] ? { container, config: Config, pid: State?.Running ? State.Pid : 0 } : undefined
+    const { Config, State, LogPath } = await container.inspect().catch(ignoreNotFound)
+    if (!Config?.Labels?.[LABEL.uid]) return undefined
+    return { container, config: Config, logPath: LogPath ?? '', pid: State?.Running ? State.Pid : 0 }
   }
   return {
     logHandler: (url) => {
@@ -42,7 +43,7 @@ export function createContainerRoutes(socketPath: string | undefined): Container
         const sendGone = () =>
           sendStatus(response, 404, `${notFound(url)}: it was removed from the machine with its log`)
         if (found === undefined) return sendGone()
-        await sendLog(found.container, found.config.Tty, request, response, signal).catch((error: unknown) => {
+        await sendLog(found, request, response, signal).catch((error: unknown) => {
           if (response.headersSent || !isRefusal(error)) throw error
           sendGone()
         })
@@ -77,6 +78,7 @@ export function createContainerRoutes(socketPath: string | undefined): Container
 interface FoundContainer {
   readonly container: Dockerode.Container
   readonly config: ContainerConfig
+  readonly logPath: string
   /** 0 unless the container is running. */
   readonly pid: number
 }

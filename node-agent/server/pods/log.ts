@@ -1,9 +1,13 @@
 /** Streams a container's log from Docker for `kubectl logs`. */
 import { once } from 'node:events'
+import { access, constants } from 'node:fs/promises'
 import type { ServerResponse } from 'node:http'
+import { dirname } from 'node:path'
 import type { Readable } from 'node:stream'
 import type Dockerode from 'dockerode'
 import { isTrue } from '../../../lib/http/query.ts'
+import { followLog } from '../../logs/follow.ts'
+import { isRefusal } from '../../pods/engine.ts'
 import { createDemultiplexer } from './output-frames.ts'
 
 export interface LogRequest {
@@ -13,6 +17,13 @@ export interface LogRequest {
   readonly limitBytes: number
   /** Seconds since the epoch. Docker requires a fraction to have nine digits. */
   readonly since: string | undefined
+}
+
+interface LoggedContainer {
+  readonly container: Dockerode.Container
+  readonly config: { readonly Tty: boolean }
+  /** Empty until the container has started. */
+  readonly logPath: string
 }
 
 /** Returns the request, or an error message. */
@@ -46,16 +57,21 @@ function secondsOf(time: string): string | undefined {
 
 /** Streams with backpressure until the log ends or the client disconnects (`signal`). */
 export async function sendLog(
-  container: Dockerode.Container,
-  isRaw: boolean,
+  { container, config, logPath }: LoggedContainer,
   request: LogRequest,
   response: ServerResponse,
   signal: AbortSignal,
 ): Promise<void> {
-  const log = await openLog(container, request, signal)
+  const readsFiles = request.follow && (await isReadable(logPath))
+  const log = readsFiles
+    ? followLog(logPath, request, (stopped) => waitForExit(container, stopped), signal)
+    : await openLog(container, request, signal)
+  const isRaw = readsFiles || config.Tty
   const framed = createDemultiplexer()
   let left = request.limitBytes
   response.writeHead(200, { 'content-type': 'text/plain' })
+  // With tailLines=0, a client that has received the headers must get every later line.
+  if ('next' in log) await log.next()
   response.flushHeaders()
   for await (const chunk of log) {
     const pieces = isRaw ? [chunk as Buffer] : framed(chunk as Buffer).map(({ bytes }) => bytes)
@@ -65,6 +81,22 @@ export async function sendLog(
     if (left === 0) break
   }
   response.end()
+}
+
+/** An agent without root can use only Docker's API. Checks the directory, as the file is absent during a rotation. */
+async function isReadable(logPath: string): Promise<boolean> {
+  if (logPath === '') return false
+  return access(dirname(logPath), constants.R_OK).then(
+    () => true,
+    () => false,
+  )
+}
+
+async function waitForExit(container: Dockerode.Container, abortSignal: AbortSignal): Promise<void> {
+  await container.wait({ abortSignal }).catch((error: unknown) => {
+    // The container may have been removed already.
+    if (!isRefusal(error)) throw error
+  })
 }
 
 /** Bypasses dockerode, which would buffer the whole log unless it is followed. */

@@ -117,4 +117,12 @@ test('cat prints the file and its drop-ins in order of application', () => {
   ])
 })
 
+test('a backlog of a few long lines is not delayed for sorting', async () => {
+  const merge = createLiveMerge()
+  const long = { cursor: '', timestampUs: 1, message: 'x'.repeat(1_000), identifier: 'c', priority: 6, machine: 'm1' }
+  void merge.put(Array.from({ length: 15 }, () => long))
+  const taken = merge.take(new AbortController().signal).next()
+  assert.ok(await Promise.race([taken, new Promise((resolve) => setImmediate(resolve, false))]))
+})
+
 test.run()
