@@ -13,6 +13,12 @@ test('a pattern matches anywhere in a line, unless it is anchored', async () => 
     assert.not.ok((await compilePattern(pattern))(line), pattern)
 })
 
+test('color codes neither prevent nor cause a match', async () => {
+  const line = '\u001b[1;31mERROR\u001b[0m\u001b[K payment'
+  for (const pattern of ['ERROR payment', '^ERROR\\s']) assert.ok((await compilePattern(pattern))(line), pattern)
+  for (const pattern of ['31', '\\d']) assert.not.ok((await compilePattern(pattern))(line), pattern)
+})
+
 test('patterns that make other engines backtrack take linear time', async () => {
   // Quadratic time would be 10^12 steps. Unlike a timer, the timeout of `vm` interrupts synchronous code.
   const line = `b${'a'.repeat(1_000_000)}!`
