@@ -1,8 +1,11 @@
 /** `flotilla status --since`: the problems of a period, between the deployments, reboots and failovers. */
-import { PODS } from '../../../lib/client/resources.ts'
-import type { ObjectRef } from '../../../lib/diagnosis/report.ts'
-import { TIMELINE_PATH, type TimelineReport } from '../../../lib/timeline/api.ts'
+import { isApiError } from '../../../lib/client/api-error.ts'
+import { NAMESPACES, PODS, type ResourceType } from '../../../lib/client/resources.ts'
+import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
+import { TIMELINE_PATH, type TimelineQuery, type TimelineReport } from '../../../lib/timeline/api.ts'
 import { requireFeature } from '../client/fleet-info.ts'
+import { warnIfForbidden } from '../client/forbidden.ts'
+import { readObject } from '../client/objects.ts'
 import { permissionFor, requirePermissions } from '../client/permissions.ts'
 import { resolveKindWord } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
@@ -17,6 +20,11 @@ interface TimelineOptions extends PeriodFlags {
   readonly check?: boolean
 }
 
+interface Scope extends Pick<TimelineQuery, 'namespace' | 'kind' | 'name'> {
+  /** Set if it names an API object. */
+  readonly type?: ResourceType
+}
+
 const OWNED_KINDS = ['Pod', 'ReplicaSet', 'Job']
 const DEFAULT_LIMIT = 200
 const MAX_LIMIT = 5_000
@@ -27,7 +35,7 @@ export async function showTimeline(
   words: readonly string[],
   options: TimelineOptions,
 ): Promise<number> {
-  const { api, out, signal } = session
+  const { out } = session
   const { output, all, check } = options
   checkFormat(output)
   const nowMs = Date.now()
@@ -36,40 +44,59 @@ export async function showTimeline(
   if (sinceMs > nowMs) throw new Error(`--since ${options.since} is in the future`)
   await requireFeature(session, 'Timeline')
 
-  const object = await resolveObject(session, words, options)
-  const namespace = object ? object.namespace : options.namespace
-  const query = {
+  const scope = await resolveScope(session, words, options)
+  const report = await readReport(session, {
+    ...scope,
     since: new Date(sinceMs).toISOString(),
-    limit: String(all || check || output === 'json' ? MAX_LIMIT : DEFAULT_LIMIT),
-    ...(untilMs !== undefined && { until: new Date(untilMs).toISOString() }),
-    ...(namespace && { namespace }),
-    ...(object && { kind: object.kind, name: object.name }),
-  }
-  const { value } = await api.request('GET', TIMELINE_PATH, { query, signal })
-  const report = value as TimelineReport
-  if (report.entries.every(({ type }) => type === 'Gap')) {
-    // The server omits what the user may not read, which must not look like a quiet period.
-    const scope = { namespace: namespace ?? api.namespace }
-    if (!object) await requirePermissions(session, [permissionFor('list', PODS, scope)])
-    else if (OWNED_KINDS.includes(object.kind)) out.warn(`a ${object.kind} with an owner is listed under that owner`)
-  }
+    until: untilMs === undefined ? undefined : new Date(untilMs).toISOString(),
+    limit: all || check || output === 'json' ? MAX_LIMIT : DEFAULT_LIMIT,
+  })
+  if (!mentionsObjects(report)) await verifyScope(session, scope)
   if (output === 'json') await out.json(report)
   else await out.line(formatTimeline(report, { sinceMs, nowMs }, out.paint).join('\n'))
   return Number(check === true && report.entries.some(({ type }) => type === 'Problem'))
 }
 
+async function readReport({ api, signal }: Session, request: TimelineQuery): Promise<TimelineReport> {
+  const { since, until, namespace, kind, name, limit } = request
+  const query = { since, until, namespace, kind, name, limit: limit?.toString() }
+  const { value } = await api.request('GET', TIMELINE_PATH, { query, signal })
+  return value as TimelineReport
+}
+
+/** Gaps and outages of the store are listed for every scope. */
+function mentionsObjects({ entries }: TimelineReport): boolean {
+  return entries.some(({ type, object }) => type !== 'Gap' && object.kind !== CONTROL_PLANE)
+}
+
+/** Rejects on a misspelled name or a missing permission, which must not look like a quiet period. */
+async function verifyScope(session: Session, scope: Scope): Promise<void> {
+  const { api, out, signal } = session
+  const { type, namespace, kind, name } = scope
+  if (!kind) await requirePermissions(session, [permissionFor('list', PODS, { namespace: namespace ?? api.namespace })])
+  else if (OWNED_KINDS.includes(kind)) out.warn(`a ${kind} with an owner is listed under that owner`)
+  try {
+    if (type && name) await readObject(api, type, name, { namespace, signal })
+    else if (namespace)
+      await readObject(api, NAMESPACES, namespace, { signal }).catch(
+        warnIfForbidden(session, 'the namespace may not exist'),
+      )
+  } catch (error) {
+    if (!isApiError(error, 404)) throw error
+    const hasExisted = mentionsObjects(await readReport(session, { ...scope, since: new Date(0).toISOString() }))
+    if (!hasExisted) throw error
+  }
+}
+
 /** The object may have been deleted. */
-async function resolveObject(
-  session: Session,
-  words: readonly string[],
-  options: TimelineOptions,
-): Promise<ObjectRef | undefined> {
+async function resolveScope(session: Session, words: readonly string[], options: TimelineOptions): Promise<Scope> {
   const [word, ...others] = await resolveKindWord(session, words, options)
-  if (word === undefined) return undefined
+  if (word === undefined) return { namespace: options.namespace || undefined }
   if (others.length > 0) throw new Error('--since takes at most one object; use --namespace for an application')
   const target = await resolveTarget(session, word)
   if (!('type' in target)) return target
+  if (target.type.kind === NAMESPACES.kind) return { namespace: target.name }
   await requirePermissions(session, [permissionFor('get', target.type, target)])
   const kind = target.type.kind === 'Node' ? 'Machine' : target.type.kind
-  return { kind, namespace: target.namespace, name: target.name }
+  return { type: target.type, kind, namespace: target.namespace, name: target.name }
 }

@@ -45,6 +45,17 @@ interface UsageTable {
 }
 
 export async function top(session: Session, words: readonly string[], options: TopOptions): Promise<number> {
+  try {
+    return await showUsage(session, words, options)
+  } catch (error) {
+    if (words.length > 0 || !isApiError(error, 403)) throw error
+    const advice =
+      'top shows machines by default; for your workloads, use "flotilla top deployments" or "flotilla top pods"'
+    throw new Error(`Forbidden: ${error.message}\n${advice}`)
+  }
+}
+
+async function showUsage(session: Session, words: readonly string[], options: TopOptions): Promise<number> {
   const compare = ORDERS.get(options.sortBy)
   if (compare === undefined) throw new Error(`unknown --sort-by value "${options.sortBy}"; use cpu, memory or name`)
   if (options.output !== undefined && options.output !== 'json')

@@ -99,6 +99,8 @@ async function top(line: string, kubeconfig: string): Promise<UsageSummary[]> {
 
 test("top --since shows the fleet to an administrator, and only a tenant's namespace to the tenant", async () => {
   assert.match((await runCommand(['top', '--since', '3h'], server)).stdout, /^m1 .* 2000m/m)
+  for (const words of [['top'], ['top', '--since', '3h']])
+    assert.match((await runCommand(words, { kubeconfig: tenantConfig })).stderr, '"flotilla top deployments"')
   const namesIn = (rows: readonly UsageSummary[]): string[] => rows.map(({ name }) => name)
   assert.equal(namesIn(await top('pods -A --since 3h', server.kubeconfig)), ['hidden', 'web'])
   for (const subject of ['pods', 'deployment/web'])

@@ -56,6 +56,17 @@ test('a return to an earlier template is a rollback, and variables stay hidden',
   assert.not.match(stdout, 'key2')
 })
 
+test('a misspelled name is an error, unlike a quiet period of a deleted object', async () => {
+  const check = (scope: string) => runCommand(`status ${scope} --since 2h --until 1h --check`.split(' '), server)
+  for (const scope of ['deployment/wbe', '-n defualt', 'namespace/defualt', 'machine/m0', 'wbe.service']) {
+    const { code, stdout, stderr } = await check(scope)
+    assert.equal([code, stdout], [1, ''], scope)
+    assert.match(stderr, 'not found')
+  }
+  for (const scope of ['deployment/web', '-n default']) assert.is((await check(scope)).code, 0, scope)
+  await awaitLines('namespace/default', 'deployment/default/web was deleted')
+})
+
 test("a pod's OOM kills, promotion and eviction are listed under its workload", async () => {
   const ownerReferences = [ownerReference(await create(StatefulSet, workload('StatefulSet', 'db')))]
   await create(Pod, { metadata: { name: 'db-0', ownerReferences }, spec: podSpec('true', {}, { nodeName: 'm9' }) })
