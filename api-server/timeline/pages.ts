@@ -20,6 +20,7 @@ export interface StoredDescription extends Description {
 export interface StoredEntry extends TimelineEntry, StoredDescription {
   readonly id: string
   readonly forTenants?: StoredDescription | undefined
+  readonly secretCause?: string | undefined
   /** When an object that was down began to serve again, although its problem lasts. */
   readonly servingSince?: string | undefined
 }

@@ -13,6 +13,8 @@ export interface NewEntry extends TimelineEntry {
   readonly namespaceUid?: string | undefined
   /** Replaces the description for users who may not read the whole fleet. */
   readonly forTenants?: Description | undefined
+  /** Replaces the cause for users who may list the namespace's Secrets. It names keys, and never values. */
+  readonly secretCause?: string | undefined
 }
 
 export interface TimelineSink {

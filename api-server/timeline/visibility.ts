@@ -1,5 +1,5 @@
 /** Decides which entries a user sees, and with which description. */
-import { Machine, Unit } from '../../crds/index.ts'
+import { Machine, Secret, Unit } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
 import type { TimelineEntry } from '../../lib/timeline/api.ts'
@@ -70,7 +70,8 @@ export class Visibility {
   }
 
   #describe(entry: StoredEntry): StoredDescription {
-    const { object, quotes, forTenants } = entry
+    const { object, quotes, forTenants, secretCause } = entry
+    if (secretCause && this.#canList(Secret, object.namespace)) return { ...entry, cause: secretCause }
     const seesFleet = this.#canView(undefined) && this.#canList(Machine) && this.#canList(Unit)
     if (quotes === undefined) return seesFleet ? entry : (forTenants ?? entry)
     if (seesFleet && this.#canList(quotes)) return entry

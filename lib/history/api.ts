@@ -68,6 +68,8 @@ export interface UndoResult {
   readonly to: number
   readonly summary: string
   readonly changes: readonly FieldChange[]
+  /** For a Compose service, the changes in the terms of its file. */
+  readonly composeSummary?: string | undefined
   /** Sentences about what the undo does not bring back, and the warnings of admission. */
   readonly notes: readonly string[]
 }

@@ -1,5 +1,6 @@
 /** The `revisions` and `undo` subresources. They take the permissions of the object itself, not their own. */
 import * as z from 'zod'
+import { Secret } from '../../../crds/index.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { REVISIONS, UNDO } from '../../../lib/history/api.ts'
 import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
@@ -12,6 +13,7 @@ import { bodyOf, recordWrite, requesterOf } from '../handlers/write.ts'
 import { parseDryRun } from '../parameters.ts'
 import { sendBytes } from '../reply.ts'
 import type { ResourceRequest, Verb } from '../request.ts'
+import { permissionsOf } from '../routes/diagnosis.ts'
 
 const VERBS: ReadonlyMap<string | undefined, Verb> = new Map([
   [REVISIONS, 'get'],
@@ -61,7 +63,9 @@ export async function postUndo(call: Call): Promise<void> {
     if (!target.kind.verbs.includes(verb)) throw methodNotAllowed(`${target.kind.plural} do not support ${verb}`)
     return { ...requesterOf(call), guard, dryRun, ownership: updatedBy({ manager: 'flotilla-undo' }) }
   }
-  const { result, written } = await undo(registry, { ...body.data, place: objectRefOf(call), authorize })
+  const place = objectRefOf(call)
+  const canListSecrets = permissionsOf(access.caller(request.raw).identity, access).canRead(Secret, place.namespace)
+  const { result, written } = await undo(registry, { ...body.data, place, authorize, canListSecrets })
   if (written) recordWrite(call, written)
   sendBytes(call.reply, 200, toJson(result), NO_STORE)
 }

@@ -5,10 +5,11 @@ import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { Ingress, NetworkPolicy } from '../../../crds/kubernetes/network.ts'
 import { editableContent } from '../../../lib/history/content.ts'
 import { diffFields, summarizeDifferences } from '../../../lib/history/field-differences.ts'
+import { summarize } from '../../../lib/history/workload-changes.ts'
 import type { Change } from '../../registry/changes.ts'
 import { objectOf } from '../../registry/entry.ts'
 import type { Registry } from '../../registry/registry.ts'
-import { findUserStamp, summarize } from './deployments.ts'
+import { findUserStamp } from './deployments.ts'
 import { type Finding, toRef } from './detector.ts'
 
 const DATA_KINDS: readonly Kind[] = [ConfigMap, Secret]

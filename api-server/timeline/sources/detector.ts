@@ -5,9 +5,11 @@ import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { ObjectRef } from '../../../lib/diagnosis/report.ts'
 import type { TimelineEntry } from '../../../lib/timeline/api.ts'
 import type { Entry } from '../../registry/entry.ts'
+import type { NewEntry } from '../source.ts'
 
 /** Without `start`, it happened when the change arrived. Without `end`, it has no duration. */
-export type Finding = Omit<TimelineEntry, 'start'> & { readonly start?: string | undefined }
+export type Finding = Omit<TimelineEntry, 'start'> &
+  Pick<NewEntry, 'secretCause'> & { readonly start?: string | undefined }
 
 export interface Detector<T extends ApiObject = ApiObject> {
   readonly kind: Kind

@@ -89,7 +89,8 @@ function formatUndoResult(subject: string, result: UndoResult, isDryRun: boolean
   const effect = isSuperseded ? 'unchanged' : `${OUTCOMES[result.action]} revision ${result.to}`
   const outcome = `${subject} ${effect}${isDryRun ? ' (dry run)' : ''}`
   const notes = result.notes.map((note) => `${paint('warn', 'Note:')} ${printable(note)}`)
-  return [outcome, ...formatChanges(result.changes, paint), ...notes].join('\n')
+  const summary = result.composeSummary ? [printable(result.composeSummary)] : []
+  return [outcome, ...summary, ...formatChanges(result.changes, paint), ...notes].join('\n')
 }
 
 const OUTCOMES: Readonly<Record<UndoResult['action'], string>> = {

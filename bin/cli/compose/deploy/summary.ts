@@ -1,20 +1,24 @@
 /** Selects what the user is told before and after a plan is executed. */
 
 import { age } from '../../../../crds/kind/age.ts'
+import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordsAt } from '../../../../crds/kind/record.ts'
-import { EVENTS } from '../../../../lib/client/resources.ts'
+import { EVENTS, SECRETS } from '../../../../lib/client/resources.ts'
+import { sameJson } from '../../../../lib/encoding/same-json.ts'
+import { describeWorkloadChange } from '../../../../lib/history/workload-changes.ts'
 import { fieldEquals } from '../../../../lib/http/query.ts'
 import { HTTPS_REDIRECT } from '../../../../lib/ingress/annotations.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Session } from '../../client/session.ts'
 import { isDryRun } from '../../objects/apply.ts'
-import { hasWritten, isUnchanged } from '../../objects/atomic/transaction.ts'
+import { hasWritten, isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
 import { printable } from '../../terminal/output.ts'
 import { isTask } from '../revisions/plan.ts'
 import { listInterruptions } from './interruptions.ts'
 import type { Operation } from './operation.ts'
 import { listDeletions, type ProjectPlan, type ServicePlan } from './plan.ts'
 import type { Prepared } from './prepare.ts'
+import { objectsOf } from './state.ts'
 import { listPlanWarnings } from './warnings.ts'
 
 export function reportPlan({ transaction, options, report }: Operation, { plan, warnings, restored }: Prepared): void {
@@ -23,11 +27,24 @@ export function reportPlan({ transaction, options, report }: Operation, { plan, 
   const verb = isDryRun(options.dryRun) ? 'would' : 'will'
   if (restored?.appliedAt)
     report.note(`the project ${verb} return to the apply of ${age(restored.appliedAt, new Date())} ago`)
+  if (restored) for (const line of describeRestoredServices(plan, transaction)) report.note(line)
   const aborted = replaced.filter((name) => restored && isTask(name, restored))
   for (const name of aborted) report.warn(`the task ${name} is still running and ${verb} be stopped; check its data`)
   const restarted = replaced.filter((name) => !aborted.includes(name))
   if (restarted.length > 0) report.note(`running services that ${verb} restart: ${restarted.join(', ')}`)
   if (removed.length > 0) report.note(`running services that ${verb} be removed: ${removed.join(', ')}`)
+}
+
+/** The user has no file in which to see what a rollback changes. */
+function describeRestoredServices({ services, state }: ProjectPlan, { planned }: Transaction): string[] {
+  const findSecret = (name: string) =>
+    objectsOf<ApiObject>(state, SECRETS).find(({ metadata }) => metadata.name === name)
+  return services.flatMap(({ name, workload }) => {
+    const change = planned.get(workload)
+    if (change?.before === undefined || sameJson(change.before.spec, change.after.spec)) return []
+    const summary = describeWorkloadChange(change.before, change.after, { findSecret, verb: 'changes' })
+    return [printable(`service ${name}: ${summary}`)]
+  })
 }
 
 /** `-o yaml` prints the manifests and not the server's results, so that any tool can apply them. */

@@ -191,7 +191,19 @@ export function UndoPreview({ preview, failure }: UndoPreviewProps) {
           {note}
         </p>
       ))}
-      {preview && preview.changes.length > 0 && <Changes changes={preview.changes} />}
+      {preview?.composeSummary && (
+        <p>
+          <strong>{sanitizeLine(preview.composeSummary)}</strong>
+        </p>
+      )}
+      {preview?.composeSummary ? (
+        <details>
+          <summary>Changed fields</summary>
+          <Changes changes={preview.changes} />
+        </details>
+      ) : (
+        preview && preview.changes.length > 0 && <Changes changes={preview.changes} />
+      )}
     </>
   )
 }

@@ -1,0 +1,44 @@
+/** The timeline and the previews of a rollback describe a Compose service's changes without hashes or values. */
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import { runCommand } from '../../support/cli.ts'
+import { writeFiles } from '../../support/compose.ts'
+import { startControlPlane } from '../../support/control-plane.ts'
+import { simulatePods } from '../../support/fakes/simulated-pods.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { until } from '../../support/until.ts'
+import { createTenantProject } from './deployed-project.ts'
+
+const test = suiteOf('changes of a Compose service', { needs: ['compose'] })
+
+test('changed variables and files are named, but only to users who may read Secrets', async () => {
+  await using fleet = await startControlPlane({ recordsProblems: true })
+  await using _pods = simulatePods(fleet.admin)
+  const project = await createTenantProject(fleet, 'shop', { 'conf/same': 'same' })
+  for (const version of ['1', '2']) {
+    writeFiles(project.directory, { 'app.py': version.repeat(1_000), [`conf/${version}`]: version })
+    project.write({
+      app: { environment: { V: version, SAME: 'x' }, volumes: ['./app.py:/app.py:ro', './conf:/conf:ro'] },
+      api: { environment: { 'Log:Level': version, SAME: 'x' } },
+    })
+    await project.apply(0)
+  }
+  const names = 'the variable V, the files /app.py, /conf/2\n'
+  const isListed = async (): Promise<boolean> => {
+    const { stdout } = await project.flotilla('status --since 1h')
+    for (const text of [names, 'the variable Log:Level\n']) assert.match(stdout, `  changed ${text}`)
+    return true
+  }
+  await until(isListed, { what: 'the deployments' })
+  assert.match((await project.flotilla('undo deployment/app --dry-run')).stdout, `\nchanges ${names}`)
+  assert.match((await project.flotilla('compose -p shop rollback --dry-run')).stderr, `service app: changes ${names}`)
+
+  const created = await runCommand('user create vera --role view -n shop'.split(' '), fleet)
+  writeFiles(project.directory, { viewer: created.stdout })
+  const viewer = { kubeconfig: join(project.directory, 'viewer') }
+  const { stdout } = await runCommand('status -n shop --since 1h -o json'.split(' '), viewer)
+  assert.match(stdout, 'changed the environment, the mounts')
+  assert.not.match(stdout, 'the variable')
+})
+
+test.run()
