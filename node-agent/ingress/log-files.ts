@@ -10,6 +10,8 @@ import type { LogLine } from '../../lib/agent-api/journal-entry.ts'
 
 export const MAX_FILE_BYTES = 2 * 1_024 * 1_024
 const TIME_DIGITS = 16
+/** A power cut can leave zeros in place of the last lines. */
+const LINE_END = /[\n\0]+/
 const FAILED_REQUESTS = /^\d{16} \S{1,50} 5\d\d .*\n/gm
 
 /** Empty if the file cannot be read. `end` is inclusive. */
@@ -55,7 +57,7 @@ async function readFirstUs(path: string): Promise<number> {
 export function parseLines(content: Buffer): LogLine[] {
   return content
     .toString()
-    .split('\n')
+    .split(LINE_END)
     .flatMap((line) => {
       if (!/^\d{16} /.test(line)) return []
       const timestampUs = Number(line.slice(0, TIME_DIGITS))

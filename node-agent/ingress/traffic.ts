@@ -100,11 +100,14 @@ export class Traffic {
     const { uid } = entry
     if (uid === undefined) return
     const path = join(this.#directory, uid)
+    let text = ''
     if (entry.lastUs === undefined) {
       await mkdir(this.#directory, { recursive: true, mode: 0o700 })
-      entry.lastUs = parseLines(await readFrom(path)).at(-1)?.timestampUs ?? 0
+      const stored = await readFrom(path)
+      entry.lastUs = parseLines(stored).at(-1)?.timestampUs ?? 0
+      // A power cut may have truncated the last line.
+      if (stored.length > 0 && !stored.includes('\n', -1)) text = '\n'
     }
-    let text = ''
     for (const { timestampUs, message } of requests) {
       // The previous agent has stored a part of HAProxy's buffer.
       if (timestampUs < this.#startedUs && timestampUs <= entry.lastUs) continue

@@ -55,7 +55,8 @@ export async function sendLog(
     for await (const piece of pieces) {
       if (signal.aborted) return
       alive.saw(piece)
-      if (!writeTogether(response, piece)) await once(response, 'drain', { signal })
+      // Node.js batches the writes of one tick. Do not cork the response: in Node.js 24, `end` then loses them.
+      if (!response.write(piece)) await once(response, 'drain', { signal })
     }
     response.end()
   } finally {
@@ -86,15 +87,6 @@ async function* asText(
   options: JournalOptions,
 ): AsyncGenerator<Uint8Array> {
   for await (const line of driver.journal(unitName, options)) yield Buffer.from(renderLine(line))
-}
-
-/** Batches the writes of one event loop tick: a TLS record per line would cost more than reading it. */
-function writeTogether(response: ServerResponse, piece: Uint8Array): boolean {
-  if (response.writableCorked === 0) {
-    response.cork()
-    process.nextTick(() => response.uncork())
-  }
-  return response.write(piece)
 }
 
 /** Keepalives let each end detect that the other is gone; an idle stream would otherwise stay open forever. */

@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { readdirSync, statSync } from 'node:fs'
+import { appendFileSync, readdirSync, statSync } from 'node:fs'
 import { createServer, get } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -78,6 +78,7 @@ test('a follower gets each line once across a rotation', async () => {
 /** Reads the log as the CLI does, from the agent's HTTP handler. */
 async function readSince(traffic: Traffic, at: number) {
   await using server = createServer(({ url = '' }, response) => {
+    response.cork = () => assert.unreachable('Node.js 24 loses the corked end of a response')
     void ingressLogHandler(traffic, new URL(url, 'http://agent'))?.(response, signal)
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -93,6 +94,15 @@ async function readSince(traffic: Traffic, at: number) {
     times.push(...lines.map(({ timestampUs }) => timestampUs - PAST_US))
   return { times, notice: notices.join('\n') }
 }
+
+test('the zeros and the truncated line that power cuts leave hide no other request', async () => {
+  const directory = tempDir()
+  await (await open(directory)).record([requestAt(1)])
+  appendFileSync(join(directory, 'ingress-logs/web'), `\0\0\0${PAST_US + 2} 2\n170`)
+  const traffic = await open(directory)
+  await traffic.record([requestAt(3)])
+  assert.equal((await readSince(traffic, 0)).times, [1, 2, 3])
+})
 
 test('failed requests outlast the others within a bound, and the reader learns what is missing', async () => {
   const traffic = await open(tempDir())
