@@ -35,7 +35,7 @@ export interface LogArchive extends Runnable {
   keep(container: Container): Promise<void>
   /** Applies the limits now, which empties the archive if its disk is under pressure. Waits like `keep`. */
   prune(): Promise<void>
-  segments(isWanted: (key: WorkloadKey) => boolean): Promise<Segment[]>
+  segments(isWanted: (key: WorkloadKey) => boolean): Promise<(Segment & WorkloadKey)[]>
   discards(): readonly Discard[]
 }
 

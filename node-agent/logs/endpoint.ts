@@ -24,8 +24,12 @@ interface Options {
   readonly machineName: string
   readonly archive: LogArchive
   readonly identities: Pick<PodIdentities, 'get' | 'count'>
-  /** The latest listing of Docker's containers, and Docker's state. */
-  readonly runtime: () => { readonly pods: readonly ObservedPod[]; readonly docker?: EngineState | undefined }
+  /** The latest listing of Docker's containers, Docker's state, and when the host booted after each crash. */
+  readonly runtime: () => {
+    readonly pods: readonly ObservedPod[]
+    readonly docker?: EngineState | undefined
+    readonly crashesMs?: readonly number[] | undefined
+  }
 }
 
 class TooManySearchesError extends Error {}
@@ -34,6 +38,10 @@ class TooManySearchesError extends Error {}
 const MAX_WAITING = 16
 /** A client that stops reading must not hold its slot and its files forever. */
 const MAX_STALL_MS = 600_000
+/** Linux writes cached data to disk within about 35 s by default. */
+const WRITEBACK_MS = 60_000
+/** A log that begins this soon after a boot may have had a predecessor that was lost entirely. */
+const RESTART_MS = 300_000
 const UNREADABLE = 'some log files are damaged, or were deleted during the search'
 const UNLISTED = 'the agent has not listed all current containers yet; retry later'
 
@@ -80,6 +88,9 @@ async function sendResults(
   const segments = new Map([...live, ...archived].map((segment) => [segment.id, segment]))
   for (const discard of archive.discards())
     if (query.concerns(discard) && isInPeriod(discard, query)) warn(describeDiscard(discard))
+  const selected = [...live, ...archived.filter(query.concerns)]
+  for (const bootMs of options.runtime().crashesMs ?? [])
+    if (isAffectedByCrash(bootMs, selected, query)) warn(describeCrash(bootMs))
   for await (const batch of searchSegments([...segments.values()], { ...query, onDamage, signal })) {
     const hasRoom = write(batch.map((match) => toRecord(match, machine)))
     if (!hasRoom) await withDeadline(signal, MAX_STALL_MS, (stop) => once(response, 'drain', { signal: stop }))
@@ -117,6 +128,18 @@ async function listLiveSegments(
 
 function isInPeriod({ lastMs }: Discard, { period }: Query): boolean {
   return lastMs >= Date.parse(period.since)
+}
+
+/** The time of the crash is unknown, but lies between the last stored line and the boot. */
+function isAffectedByCrash(bootMs: number, segments: readonly Segment[], { period }: Query): boolean {
+  if (!segments.some(({ firstMs }) => firstMs < bootMs + RESTART_MS)) return false
+  const lastStoredMs = segments.reduce((last, { lastMs }) => (lastMs < bootMs ? Math.max(last, lastMs) : last), 0)
+  return Date.parse(period.since) < bootMs && Date.parse(period.until) > lastStoredMs - WRITEBACK_MS
+}
+
+function describeCrash(bootMs: number): string {
+  const boot = `${formatTime(bootMs).slice(0, 19)}Z`
+  return `it crashed or lost power before its boot at ${boot}, which loses about the last 30 s of each log`
 }
 
 function describeDiscard({ workload, lastMs }: Discard): string {

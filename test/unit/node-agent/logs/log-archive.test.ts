@@ -27,12 +27,12 @@ const at = (second: number): string => new Date(START_MS + second * 1_000).toISO
 const record = (second: number, message = `${second}\n`, stream = 'stdout'): string =>
   `${JSON.stringify({ log: message, stream, time: at(second).replace(/\.?0{0,3}Z/, 'Z') })}\n`
 
-async function openMachine(dataDir = tempDir()) {
+async function openMachine(dataDir = tempDir(), crashesMs: readonly number[] = []) {
   const known = new Map<string, PodIdentity>()
   const containers = new Set<Container>()
   const identities = { get: (uid: string) => known.get(uid), count: () => known.size }
   const archive = await openLogArchive({ dataDir, identities, log })
-  const runtime = () => ({ pods: [...observedPods([...containers]).values()] })
+  const runtime = () => ({ pods: [...observedPods([...containers]).values()], crashesMs })
   const handle = createLogSearch({ machineName: 'm1', archive, identities, runtime })
   const server = createServer((request, response) => {
     const query = new URLSearchParams(request.url?.slice(1))
@@ -160,6 +160,16 @@ test('the zeros that a power cut leaves hide no other line, before or after arch
   await check()
   await machine.remove(container)
   await check()
+})
+
+test('a search warns of a power cut only if it may have lost selected lines', async () => {
+  await using machine = await openMachine(tempDir(), [Date.parse(at(5_000))])
+  await machine.remove(machine.run('web-0', [record(1) + record(1_000)]))
+  machine.run('db-0', [record(9_000)])
+  for (const query of [{}, { since: at(1_010), until: at(1_020) }])
+    assert.match((await machine.search(query)).warnings, `lost power before its boot at ${at(5_000).slice(0, 19)}Z`)
+  for (const query of [{ since: at(5_001) }, { until: at(500) }, { kind: 'Pod', name: 'db-0' }, { namespaceUid: 'x' }])
+    assert.is((await machine.search(query)).warnings, '')
 })
 
 test('lines stay text, and a pattern matches across the parts of a long one', async () => {
