@@ -86,7 +86,15 @@ function describe(subject: ObjectRef, summary: string, cause: Cause): StoredDesc
   // Clients add the machine.
   const suffix = ` on ${machine}`
   const brief = summary.endsWith(suffix) ? summary.slice(0, -suffix.length) : summary
-  return { reason, summary: brief, cause: origin + fact, machine, quotes }
+  return { reason, summary: withoutAges(brief), cause: origin + withoutAges(fact), machine, quotes }
+}
+
+/** An entry is read later, so its text must not be relative to the present. */
+function withoutAges(text: string): string {
+  return text
+    .replace(', most recently a few seconds ago', '')
+    .replace(/\b\d\w* ago, at /g, 'at ')
+    .replace(/ ago\b/g, ' earlier')
 }
 
 function toOutage({ object, message }: Notice): Finding {
@@ -190,6 +198,6 @@ export class OnsetTracker {
   }
 }
 
-function isTask({ spec, status }: Unit): boolean {
+export function isTask({ spec, status }: Unit): boolean {
   return status?.trigger !== undefined || parseValidUnit(spec)?.last('Service', 'Type') === 'oneshot'
 }

@@ -30,7 +30,7 @@ export function findGap({ feed }: Registry, nowMs: number): NewEntry | undefined
     start: toTime(lastMs),
     end: toTime(nowMs),
     reason: 'NotRecorded',
-    summary: 'was not recorded',
+    summary: 'has no record of this time',
     cause: 'no server was available, or the store was restored from a backup',
   }
 }

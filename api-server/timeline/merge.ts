@@ -6,7 +6,7 @@ import { formatRef } from '../../lib/diagnosis/report.ts'
 import type { TimelineEntry } from '../../lib/timeline/api.ts'
 import { findPauses, observedIntervals } from '../../lib/timeline/periods.ts'
 import { groupBy } from '../../lib/util/group-by.ts'
-import { MERGE_MS, UNAVAILABLE } from './plan.ts'
+import { MERGE_MS, REBOOTED, UNAVAILABLE } from './plan.ts'
 import { byStart } from './retention.ts'
 import { CRASHED, JOB_FAILED, OOM_KILLED } from './sources/crashes.ts'
 import { isInterruption } from './visibility.ts'
@@ -49,7 +49,10 @@ export function mergeEntries(entries: readonly TimelineEntry[], nowMs: number): 
     mergeInterruptions(group)
   const identifyObject = ({ object }: TimelineEntry): string => formatRef(object)
   const deployments = spans.filter(({ entry }) => entry.type === 'Deployment')
-  for (const group of groupUnmerged(problems, identifyObject)) mergeReplacements(group)
+  for (const group of groupUnmerged(problems, identifyObject)) {
+    mergeReboots(group)
+    mergeReplacements(group)
+  }
   for (const group of groupUnmerged(problems, identifyCause)) mergeDependents(group)
   for (const group of groupUnmerged([...problems, ...deployments], identifyObject)) mergeFailures(group, nowMs)
   return spans.flatMap(({ entry, isMerged }) => (isMerged ? [] : [entry])).sort(byStart)
@@ -98,9 +101,20 @@ function mergeInterruptions(spans: readonly Span[]): void {
   }
 }
 
+/** The diagnosis may have seen a part of the outage that a reboot caused. */
+function mergeReboots(spans: readonly Span[]): void {
+  for (const reboot of spans.filter(({ entry }) => entry.reason === REBOOTED)) {
+    const concurrent = spans.filter((span) => span.entry.isDown && !span.isMerged && overlaps(span, reboot))
+    const [first, ...rest] = ['MachineNotReady', REBOOTED, UNAVAILABLE].flatMap((reason) =>
+      concurrent.filter(({ entry }) => entry.reason === reason),
+    )
+    if (first) absorb(first, ...rest)
+  }
+}
+
 /** The replacement of a pod that needs a lost machine cannot be scheduled until the machine returns. */
 function mergeReplacements(spans: readonly Span[]): void {
-  const losses = spans.filter(({ entry }) => entry.reason === 'MachineNotReady')
+  const losses = spans.filter(({ entry, isMerged }) => entry.reason === 'MachineNotReady' && !isMerged)
   for (const span of spans.filter(({ entry }) => entry.reason === 'Unschedulable' && entry.end)) {
     const loss = losses.find((each) => covers(each, span) && each.entry.isDown === span.entry.isDown)
     if (loss) absorb(loss, span)

@@ -19,6 +19,8 @@ export interface DatedFinding extends Finding {
 
 /** The reason of an object that is down, but still within the grace period after which the diagnosis names a cause. */
 export const UNAVAILABLE = 'Unavailable'
+/** The reason of an outage that was reconstructed after a reboot. */
+export const REBOOTED = 'MachineRebooted'
 /** A problem that returns within this time is the same one. */
 export const MERGE_MS = 120_000
 /** Bounds the size of an entry. A problem that returns more often continues in a new one. */

@@ -11,6 +11,7 @@ import type { Registry } from '../registry/registry.ts'
 import { attributeToCronJobs, listFindings, OnsetTracker, SERVING_KINDS } from './findings.ts'
 import { findScope, listPages, markStart, namespaceOf, OPEN, type Page, type StoredEntry, writePage } from './pages.ts'
 import { type DatedFinding, isSameProblem, planProblems } from './plan.ts'
+import { RebootOutages } from './reboot-outages.ts'
 import { prune, readEntries, saveEntries } from './retention.ts'
 import { tenantPermissions } from './visibility.ts'
 
@@ -33,6 +34,7 @@ const TENANT_DELAY_MS = 20 * 60_000
 export async function runRecorder(deps: RecorderDeps, isRecording: () => boolean, signal: AbortSignal): Promise<void> {
   const { registry, log } = deps
   let tracker: OnsetTracker | undefined
+  const reboots = new RebootOutages(registry)
   let pruneAtMs = 0
   const reconcile = async (): Promise<Result> => {
     if (!isRecording()) {
@@ -47,6 +49,7 @@ export async function runRecorder(deps: RecorderDeps, isRecording: () => boolean
     }
     const startMs = performance.now()
     const isSettled = await recordProblems(deps, tracker)
+    await reboots.record(Date.now())
     await sleep(systemClock, Math.min((performance.now() - startMs) * REST.factor, REST.maxMs), signal)
     return { requeueAfterMs: isSettled ? POLL.idleMs : POLL.unsettledMs }
   }

@@ -31,6 +31,8 @@ export function formatTimeline(report: TimelineReport, { sinceMs, nowMs }: Times
 
   const problems = entries.filter(({ type }) => type === 'Problem')
   lines.push(summarize(problems, omitted))
+  if (entries.some(({ type }) => type === 'Gap'))
+    lines.push(paint('warn', 'the record has a gap, so problems may be missing'))
   if (omitted > 0) lines.push(paint('warn', `${omitted} older entries are not shown; use --all, or an earlier --until`))
   const recordedMs = Date.parse(recordedSince)
   if (recordedMs > sinceMs) lines.push(paint('warn', `the record is complete only since ${formatMinute(recordedMs)}`))

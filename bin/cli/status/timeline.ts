@@ -29,7 +29,7 @@ const OWNED_KINDS = ['Pod', 'ReplicaSet', 'Job']
 const DEFAULT_LIMIT = 200
 const MAX_LIMIT = 5_000
 
-/** With `check`, returns 1 if the period had a problem. */
+/** With `check`, returns 1 if the period had a problem, or a gap that may hide one. */
 export async function showTimeline(
   session: Session,
   words: readonly string[],
@@ -54,7 +54,7 @@ export async function showTimeline(
   if (!mentionsObjects(report)) await verifyScope(session, scope)
   if (output === 'json') await out.json(report)
   else await out.line(formatTimeline(report, { sinceMs, nowMs }, out.paint).join('\n'))
-  return Number(check === true && report.entries.some(({ type }) => type === 'Problem'))
+  return Number(check === true && report.entries.some(({ type }) => type === 'Problem' || type === 'Gap'))
 }
 
 async function readReport({ api, signal }: Session, request: TimelineQuery): Promise<TimelineReport> {

@@ -200,11 +200,12 @@ test('a unit in a crash loop is down only until its restart', async () => {
     spec: { content: '[Service]\nExecStart=/bin/false', machineName: 'm1' },
   })
   const object = { kind: Unit.kind, group: Unit.group, name }
-  const cause = { object, reason: 'CrashLoop', message: '', machine: 'm1' }
+  const cause = { object, reason: 'CrashLoop', message: 'restarted 3m ago, at 03:00', machine: 'm1' }
   const problems = [{ object, summary: 'keeps restarting on m1', cause, isDown: true }]
   const report = { problems, progressing: [] } as unknown as FleetReport
   const observe = () => new OnsetTracker(server.registry, Date.now()).observe(report, Date.now())[0]
   assert.equal([observe()?.isDown, observe()?.description.summary], [true, 'keeps restarting'])
+  assert.is(observe()?.description.cause, 'restarted at 03:00')
 
   const lastTransitionTime = '2026-01-01T00:00:00Z'
   const condition = { status: 'True', reason: 'Running', message: '', observedGeneration: 1, lastTransitionTime }

@@ -104,4 +104,9 @@ test('a replica that keeps crashing is not hidden by a short outage', () => {
   expectMerged([problem('Deployment Crashed 0-900'), ...problems], problems)
 })
 
+test('the observed end of an outage joins its reconstructed start', () => {
+  const entries = ['MachineRebooted 0-80', 'Unavailable 70-82'].map((text) => problem(`Deployment ${text}`, DOWN))
+  expectMerged(entries, [problem('Deployment MachineRebooted 0-82', DOWN)])
+})
+
 test.run()
