@@ -38,11 +38,18 @@ interface Downtime {
   readonly cause: string
 }
 
+interface Reboot extends Downtime {
+  readonly reportedMs: number
+  /** Whether the agent has had the time to report its units too. */
+  readonly hasReportedUnits: boolean
+}
+
 /** By the name of the machine. */
-type Reboots = ReadonlyMap<string, Downtime>
+type Reboots = ReadonlyMap<string, Reboot>
 
 /** A workload that is still down this long after the boot has another problem, which the diagnosis reports. */
 const WINDOW_MS = 10 * 60_000
+const REPORT_MS = 30_000
 const NEVER = Number.POSITIVE_INFINITY
 
 export class RebootOutages {
@@ -60,7 +67,7 @@ export class RebootOutages {
 
   async record(nowMs: number): Promise<void> {
     const fleet = createRelatedLookup(this.#registry, undefined)
-    const reboots = listReboots(fleet, nowMs)
+    const reboots = listReboots(fleet, this.#reboots, nowMs)
     const hasNewReboot = [...reboots].some(([name, { endMs }]) => this.#reboots.get(name)?.endMs !== endMs)
     this.#reboots = reboots
     if (hasNewReboot || reboots.size === 0) this.#settled.clear()
@@ -115,9 +122,10 @@ export class RebootOutages {
     return downtimes.every((each) => each !== 'unknown') ? intersect(downtimes) : 'unknown'
   }
 
-  #findDowntime({ machine: name, servingMs = 0 }: Instance, latest: Downtime): Downtime | 'unknown' | undefined {
+  #findDowntime(instance: Instance, latest: Downtime): Downtime | 'unknown' | undefined {
+    const name = instance.machine
     const reboot = this.#reboots.get(name)
-    if (reboot) return { ...reboot, endMs: servingMs >= reboot.endMs ? servingMs : NEVER }
+    if (reboot) return { ...reboot, endMs: findReturnMs(instance, reboot) }
     const lease = read<Lease>(this.#registry, { kind: Lease, namespace: MACHINE_LEASES, name })
     const heartbeatMs = Date.parse(lease?.spec?.renewTime ?? '') || 0
     if (heartbeatMs > latest.endMs) return undefined
@@ -145,17 +153,31 @@ export class RebootOutages {
   }
 }
 
-function listReboots(fleet: RelatedObjects, nowMs: number): Reboots {
-  const reboots = new Map<string, Downtime>()
+function listReboots(fleet: RelatedObjects, known: Reboots, nowMs: number): Reboots {
+  const reboots = new Map<string, Reboot>()
   for (const { metadata, status } of fleet.list(Machine) as Machine[]) {
     if (status?.lastReboot === undefined) continue
     const { bootTime, downTime = bootTime } = status.lastReboot
     const [startMs, endMs] = [Date.parse(downTime), Date.parse(bootTime)]
     const cause = `machine/${metadata.name}: it ${summarizeReboot(status.lastReboot)}`
+    const before = known.get(metadata.name)
+    const reportedMs = before?.endMs === endMs ? before.reportedMs : nowMs
     if (startMs <= endMs && endMs <= nowMs && nowMs - endMs < WINDOW_MS)
-      reboots.set(metadata.name, { startMs, endMs, cause })
+      reboots.set(metadata.name, {
+        startMs,
+        endMs,
+        cause,
+        reportedMs,
+        hasReportedUnits: nowMs - reportedMs >= REPORT_MS,
+      })
   }
   return reboots
+}
+
+function findReturnMs({ object, servingMs = NEVER }: Instance, reboot: Reboot): number {
+  if (servingMs >= reboot.endMs) return servingMs
+  // The conditions of a unit do not change if it is active again in the agent's first report.
+  return object.kind === Unit.kind && reboot.hasReportedUnits ? reboot.reportedMs : NEVER
 }
 
 function listPods(related: RelatedObjects): Instance[] {

@@ -5,7 +5,7 @@ import { FLEET_SCOPE, toTime } from '../../../api-server/timeline/pages.ts'
 import { queryTimeline } from '../../../api-server/timeline/query.ts'
 import { RebootOutages } from '../../../api-server/timeline/reboot-outages.ts'
 import { saveEntries } from '../../../api-server/timeline/retention.ts'
-import { Machine, Pod, Service, StatefulSet } from '../../../crds/index.ts'
+import { Machine, Pod, Service, StatefulSet, Unit } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { formatTime } from '../../../lib/time/format.ts'
@@ -56,6 +56,11 @@ test('a workload, its Service and its Ingress are down while all replicas are', 
     await setStatus(Pod, name, { phase: 'Running', ...readyAt(-100) })
   }
 
+  const spec = { content: '[Service]\nExecStart=/bin/cat', machineName: 'm1' }
+  await create(Unit, { metadata: { name: 'a.service' }, spec })
+  const conditions = [{ ...readyAt(-100).conditions[0], type: 'Active', reason: 'Running', observedGeneration: 1 }]
+  await setStatus(Unit, 'a.service', { observedGeneration: 1, machineName: 'm1', currentState: 'launched', conditions })
+
   const recorder = new RebootOutages(registry)
   const kinds = ['StatefulSet', 'Service', 'Ingress']
   await reboot('m1', 0)
@@ -66,6 +71,10 @@ test('a workload, its Service and its Ingress are down while all replicas are', 
   assert.equal(await record(recorder, 90), [...kinds, 2, 80])
   await setStatus(Pod, 'm1', readyAt(200))
   for (const each of [recorder, new RebootOutages(registry)]) assert.equal(await record(each, 210), [...kinds, 2, 80])
+
+  const { entries } = await queryTimeline(registry, { canRead: () => true, canSeeServers: true }, { since: at(0) })
+  const unit = entries.find(({ object }) => object.kind === Unit.kind)
+  assert.is(unit?.end, toTime(cutMs + 50_000), 'a unit whose status never changed returned with its agent')
 })
 
 test('--check fails for a period with a gap', async () => {
