@@ -9,7 +9,8 @@ interface OpenFile {
   /** Keeps a deleted file readable, and prevents the reuse of its inode. */
   readonly handle: FileHandle
   readonly inode: number
-  /** When it was opened. */
+  /** Its path and size when it was opened. */
+  readonly path: string
   readonly size: number
   position: number
   followsGap: boolean
@@ -63,7 +64,11 @@ export class RotatingLog {
       file.position += bytesRead
       if (bytesRead > 0) yield decoder.write(this.#buffer.subarray(0, bytesRead))
       else if (this.#files.length > 1) return
-      else {
+      else if ((await file.handle.stat()).size < file.position) {
+        // An administrator or logrotate has truncated it.
+        file.position = 0
+        file.followsGap = true
+      } else {
         // After a rotation, this file is read once more, because it may have grown just before.
         if ((await inodeOf(this.#path)) !== file.inode) await this.#openNewerFiles()
         if (this.#files.length === 1 && !(await waitForMore())) return
@@ -77,8 +82,10 @@ export class RotatingLog {
     const current = this.#files.at(-1)
     const index = files.findIndex(({ inode }) => inode === current?.inode)
     const isDeleted = current !== undefined && index < 0
-    // While Docker removes the container, the remaining files can be older than the current one.
-    const newer = isDeleted && files.length < paths.length ? [] : files.splice(index + 1)
+    // Unless a rotation has deleted the current file, the remaining rotated ones can be older than it.
+    const isOrderKnown = !isDeleted || files.length === paths.length
+    const rotatedCount = files.filter(({ path }) => path !== this.#path).length
+    const newer = files.splice(isOrderKnown ? index + 1 : rotatedCount)
     if (newer[0]) newer[0].followsGap = isDeleted
     this.#files.push(...newer)
     await Promise.all(files.map(({ handle }) => handle.close()))
@@ -112,7 +119,7 @@ async function openTogether(paths: readonly string[]): Promise<OpenFile[]> {
         if (handle === undefined) continue
         handles.push(handle)
         const { ino, size } = await handle.stat()
-        files.set(path, { handle, inode: ino, size, position: 0, followsGap: false })
+        files.set(path, { handle, inode: ino, path, size, position: 0, followsGap: false })
       }
       const inodes = await Promise.all(paths.map(inodeOf))
       isConsistent = paths.every((path, index) => files.get(path)?.inode === inodes[index])

@@ -66,8 +66,8 @@ const MAX_PROCESSES = 16_384
 const MAX_ARGUMENT_LENGTH = 128 * 1_024
 /** The most that the kernel takes for all of them together, whatever the stack limit. */
 const MAX_EXEC_LENGTH = 6 * 2 ** 20
-/** The kubelet's log rotation defaults. */
-const LOG_FILES = { 'max-size': String(10 * 2 ** 20), 'max-file': '5' }
+/** The kubelet's log rotation defaults. The agent reads the files, so daemon.json must not enable compression. */
+const LOG_FILES = { 'max-size': String(10 * 2 ** 20), 'max-file': '5', compress: 'false' }
 export const MAX_LOG_FILES = Number(LOG_FILES['max-file'])
 /** runc passes these to systemd, which then sets `memory.oom.group`. Docker before 24 ignores annotations. */
 const OOM_POLICY_ANNOTATIONS = {

@@ -28,9 +28,11 @@ export interface ContainerRoutes {
 export function createContainerRoutes(socketPath: string | undefined): ContainerRoutes {
   const find = async (id: string): Promise<FoundContainer | undefined> => {
     const container = (await openEngine(socketPath)).docker.getContainer(id)
-    const { Config, State, LogPath } = await container.inspect().catch(ignoreNotFound)
+    const { Config, HostConfig, State, LogPath = '' } = await container.inspect().catch(ignoreNotFound)
     if (!Config?.Labels?.[LABEL.uid]) return undefined
-    return { container, config: Config, logPath: LogPath ?? '', pid: State?.Running ? State.Pid : 0 }
+    // A container that an older agent created may have inherited compression from daemon.json.
+    const logPath = HostConfig?.LogConfig?.Config?.compress === 'true' ? '' : LogPath
+    return { container, config: Config, logPath, pid: State?.Running ? State.Pid : 0 }
   }
   return {
     logHandler: (url) => {

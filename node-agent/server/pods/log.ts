@@ -4,6 +4,7 @@ import { access, constants } from 'node:fs/promises'
 import type { ServerResponse } from 'node:http'
 import { dirname } from 'node:path'
 import type { Readable } from 'node:stream'
+import { finished } from 'node:stream/promises'
 import type Dockerode from 'dockerode'
 import { isTrue } from '../../../lib/http/query.ts'
 import { followLog } from '../../logs/follow.ts'
@@ -22,7 +23,7 @@ export interface LogRequest {
 interface LoggedContainer {
   readonly container: Dockerode.Container
   readonly config: { readonly Tty: boolean }
-  /** Empty until the container has started. */
+  /** Empty until the container has started, and if only Docker can decode the files. */
   readonly logPath: string
 }
 
@@ -69,9 +70,9 @@ export async function sendLog(
   const isRaw = readsFiles || config.Tty
   const framed = createDemultiplexer()
   let left = request.limitBytes
-  response.writeHead(200, { 'content-type': 'text/plain' })
   // With tailLines=0, a client that has received the headers must get every later line.
   if ('next' in log) await log.next()
+  response.writeHead(200, { 'content-type': 'text/plain' })
   response.flushHeaders()
   for await (const chunk of log) {
     const pieces = isRaw ? [chunk as Buffer] : framed(chunk as Buffer).map(({ bytes }) => bytes)
@@ -92,16 +93,20 @@ async function isReadable(logPath: string): Promise<boolean> {
   )
 }
 
-async function waitForExit(container: Dockerode.Container, abortSignal: AbortSignal): Promise<void> {
-  await container.wait({ abortSignal }).catch((error: unknown) => {
+/** Bypasses dockerode, whose `wait` never settles if Docker stops after it has sent the headers. */
+async function waitForExit(container: Dockerode.Container, signal: AbortSignal): Promise<void> {
+  try {
+    const body = await openStream(container, 'POST', 'wait?', signal)
+    await finished(body.resume())
+  } catch (error) {
     // The container may have been removed already.
     if (!isRefusal(error)) throw error
-  })
+  }
 }
 
 /** Bypasses dockerode, which would buffer the whole log unless it is followed. */
 function openLog(
-  { id, modem }: Dockerode.Container,
+  container: Dockerode.Container,
   { follow, timestamps, tail, since }: LogRequest,
   signal: AbortSignal,
 ): Promise<Readable> {
@@ -110,10 +115,19 @@ function openLog(
   if (timestamps) query.set('timestamps', 'true')
   if (tail !== undefined) query.set('tail', String(tail))
   if (since !== undefined) query.set('since', since)
+  return openStream(container, 'GET', `logs?${query}&`, signal)
+}
+
+function openStream(
+  { id, modem }: Dockerode.Container,
+  method: string,
+  path: string,
+  signal: AbortSignal,
+): Promise<Readable> {
   return new Promise((resolve, reject) => {
     const options = {
-      path: `/containers/${id}/logs?${query}&`,
-      method: 'GET',
+      path: `/containers/${id}/${path}`,
+      method,
       isStream: true,
       abortSignal: signal,
       statusCodes: { 200: true, 404: 'no such container', 409: 'container is being removed', 500: 'server error' },

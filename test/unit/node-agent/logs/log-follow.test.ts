@@ -78,6 +78,21 @@ test('the removal of the container repeats no line', async () => {
   assert.is(await log.finish(), '1\n2\n3\n')
 })
 
+test('a log continues after it was truncated to free space', async () => {
+  const log = await follow({ tail: 0 })
+  appendFileSync(log.path, record(4))
+  await log.chunks.next()
+  writeFileSync(log.path, record(5))
+  assert.is(await log.finish(), `${GAP_MARKER}5\n`)
+})
+
+test('a log continues after its rotated files were deleted', async () => {
+  const log = await follow({ tail: 0 })
+  log.rotate(record(4))
+  rmSync(`${log.path}.1`)
+  assert.is(await log.finish(), `${GAP_MARKER}4\n`)
+})
+
 test('a quiet log is closed when its client disconnects', async () => {
   const log = await follow({ tail: 0 })
   const next = log.chunks.next().catch((error: Error) => error.name)
