@@ -96,9 +96,9 @@ function assessRecordedRun(cronJob: Readonly<CronJob>): Assessment | undefined {
   const message = `job/${run.job} failed and has been deleted: ${run.reason}: ${run.message}`
   const advice =
     run.reason === 'Replaced'
-      ? 'run it less often, or set concurrencyPolicy to Forbid'
-      : 'to keep the logs of the next failure, raise ttlSecondsAfterFinished and failedJobsHistoryLimit'
-  const next = [`${advice}: kubectl edit cronjob ${name} -n ${namespace}`]
+      ? `run it less often, or set concurrencyPolicy to Forbid: kubectl edit cronjob ${name} -n ${namespace}`
+      : `flotilla logs job/${namespace}/${run.job} --since 7d`
+  const next = [advice]
   return toBriefAssessment(
     cronJob,
     'has a failed run',

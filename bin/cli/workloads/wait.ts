@@ -118,7 +118,7 @@ async function withJobResult({ signal }: Session, target: WaitTarget, assessment
   if (result?.isComplete)
     return { target, assessment: { ...assessment, verdict: 'has completed', health: 'healthy', cause: undefined } }
   const [verdict, message] = result
-    ? [`has failed: ${result.reason}`, 'its logs were deleted with it; raise ttlSecondsAfterFinished to keep them']
+    ? [`has failed: ${result.reason}`, `it has been deleted; run "flotilla logs ${formatReference(target)} --since 1h"`]
     : ['was deleted', 'it was not seen to complete; following a Job that expires takes the permission to watch it']
   return { target, assessment: { ...assessment, verdict, cause: { ...cause, message } } }
 }
