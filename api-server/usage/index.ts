@@ -1,8 +1,10 @@
 /** Starts this server's usage history. See docs/design/usage-history.md. */
+
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { Machine } from '../../crds/index.ts'
 import { STATS_USAGE } from '../../lib/agent-api/stats-usage.ts'
+import { settlesWithin } from '../../lib/async/settles-within.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { UsageStore } from '../../lib/usage/store.ts'
 import { listPublishedServers } from '../reconcilers/endpoint-reconciler.ts'
@@ -46,6 +48,8 @@ export function startUsageHistory(deps: UsageDeps, cleanups: Cleanup[]): UsageHi
     },
     connect: (url) => connectPeer(url, clientTls(), scaledTimeout(TIMEOUT_MS)),
   }
-  cleanups.push(startInBackground((signal) => runCollector(collector, peers, signal)))
+  const stop = startInBackground((signal) => runCollector(collector, peers, signal))
+  // A disk that hangs must not block the shutdown. The unsaved points are copied again after the restart.
+  cleanups.push(() => settlesWithin(stop(), scaledTimeout(TIMEOUT_MS)).then(() => undefined))
   return new UsageHistory(registry, store, collector.missingHours)
 }
