@@ -88,8 +88,10 @@ export interface ApiServerOptions extends LegacyApiOptions, NewFleetOptions {
   readonly pki?: Pki
   /** Lifetime of issued certificates, for tests. Defaults to one year. */
   readonly certificateDays?: number
-  /** `false` keeps problems and changes out of the timeline, for tests. */
+  /** `false` keeps the diagnosis out of the timeline, for tests. */
   readonly recordsProblems?: boolean
+  /** The same for deployments, crashes, reboots and failovers. Defaults to `recordsProblems`. */
+  readonly recordsChanges?: boolean
   /** Client timeouts, for tests. */
   readonly limits?: Partial<Limits>
   readonly log: Logger
@@ -160,7 +162,8 @@ async function startComponents(
     certificates: trackUserCertificates(running.registry, pki, log, cleanups),
   }
   const timeline = new Timeline({ ...running, diagnosis: services.diagnosis, log })
-  if (options.recordsProblems !== false) cleanups.push(startSources({ ...services, ...running, sink: timeline, log }))
+  if (options.recordsChanges ?? options.recordsProblems ?? true)
+    cleanups.push(startSources({ ...services, ...running, sink: timeline, log }))
   const { limits, advertise, advertiseHost, tlsSan = [], allowedHosts = [] } = options
   const names = [advertise, advertiseHost, ...tlsSan].filter((name) => name !== undefined)
   const legacy = { ...options, allowedHosts: [...allowedHosts, ...names] }

@@ -27,7 +27,7 @@ function generateEntries(object: ObjectRef, timeMs: number): StoredEntry[] {
   const tag = Math.round(timeMs).toString(36)
   const cause = `pod/${object.name}-${tag}: container app exited with code 1, and has restarted 3 times`
   const problem = { reason: 'CrashLoopBackOff', summary: 'has 1 of 2 pods available', cause, quotes: { kind: 'Pod' } }
-  const deployment = { reason: 'Deployed', summary: `was deployed with the image app:${tag}`, user: 'ann' }
+  const deployment = { reason: 'Deployed', summary: `was deployed with the image app:${tag}`, user: 'ci' }
   const end = toTime(timeMs + PROBLEM_MS)
   return [
     { id: `deployment ${tag}`, type: 'Deployment', object, start, end: start, ...deployment },

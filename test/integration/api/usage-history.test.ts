@@ -35,8 +35,8 @@ test.before(async () => {
   const other = await server.admin.create(Namespace, { metadata: { name: 'other' } })
   await server.admin.create(Machine, { metadata: { name: 'm1' } })
   const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'ClusterRole', name: 'view' }
-  const subjects = [{ apiGroup: roleRef.apiGroup, kind: 'User', name: 'vera' }]
-  await server.admin.create(RoleBinding, { metadata: { name: 'vera', namespace: 'shop' }, roleRef, subjects })
+  const subjects = [{ apiGroup: roleRef.apiGroup, kind: 'User', name: 'viewer' }]
+  await server.admin.create(RoleBinding, { metadata: { name: 'viewer', namespace: 'shop' }, roleRef, subjects })
   const store = new UsageStore(join(server.dataDir, USAGE_DIRECTORY), log)
   const lastMs = Math.floor(Date.now() / HOUR_MS) * HOUR_MS - 1
   for (const bucket of [0, 1]) {
@@ -57,8 +57,11 @@ test.before(async () => {
   admin = openApi({ kubeconfig: server.kubeconfig }, {})
   const { url, pki } = server
   const kubeconfig = join(tempDir(), 'kubeconfig')
-  const pair = await pki.issueClient({ commonName: 'vera' })
-  writeFileSync(kubeconfig, renderKubeconfig({ server: url, user: 'vera', caCertificate: pki.caCertificate, ...pair }))
+  const pair = await pki.issueClient({ commonName: 'viewer' })
+  writeFileSync(
+    kubeconfig,
+    renderKubeconfig({ server: url, user: 'viewer', caCertificate: pki.caCertificate, ...pair }),
+  )
   tenantConfig = kubeconfig
   tenant = openApi({ kubeconfig }, {})
 })

@@ -16,7 +16,7 @@ const test = suite('flotilla status --since')
 let server: TestServer
 
 test.before(async () => {
-  server = await startTestServer({ recordsProblems: true })
+  server = await startTestServer({ recordsChanges: true })
 })
 test.after(() => server[Symbol.asyncDispose]())
 

@@ -12,7 +12,7 @@ import { createTenantProject } from './deployed-project.ts'
 const test = suiteOf('changes of a Compose service', { needs: ['compose'] })
 
 test('changed variables and files are named, but only to users who may read Secrets', async () => {
-  await using fleet = await startControlPlane({ recordsProblems: true })
+  await using fleet = await startControlPlane({ recordsChanges: true })
   await using _pods = simulatePods(fleet.admin)
   const project = await createTenantProject(fleet, 'shop', { 'conf/same': 'same' })
   for (const version of ['1', '2']) {
@@ -33,7 +33,7 @@ test('changed variables and files are named, but only to users who may read Secr
   assert.match((await project.flotilla('undo deployment/app --dry-run')).stdout, `\nchanges ${names}`)
   assert.match((await project.flotilla('compose -p shop rollback --dry-run')).stderr, `service app: changes ${names}`)
 
-  const created = await runCommand('user create vera --role view -n shop'.split(' '), fleet)
+  const created = await runCommand('user create viewer --role view -n shop'.split(' '), fleet)
   writeFiles(project.directory, { viewer: created.stdout })
   const viewer = { kubeconfig: join(project.directory, 'viewer') }
   const { stdout } = await runCommand('status -n shop --since 1h -o json'.split(' '), viewer)

@@ -42,7 +42,7 @@ async function expose(app: string, port: number): Promise<void> {
 
 /** Like a bare token or an OIDC login, it names no namespace. */
 async function createTenantKubeconfig(): Promise<string> {
-  const { stdout } = await runCommand('user create ana --role edit -n shop'.split(' '), server)
+  const { stdout } = await runCommand('user create owner --role edit -n shop'.split(' '), server)
   const path = join(tempDir(), 'kubeconfig')
   writeFileSync(path, stdout.replace(/^ *namespace: .*\n/m, ''), { mode: 0o600 })
   return path

@@ -29,7 +29,7 @@ const timeMsOf = (minute: number): number => nowMs - (DAY_MINUTES - minute) * MI
 const during = (first: number, last = first) => ({ start: toTime(timeMsOf(first)), end: toTime(timeMsOf(last)) })
 
 export async function storeExampleTimeline(registry: Registry, cause: string): Promise<void> {
-  const deployment = { type: 'Deployment', object: WEB, user: 'ana' } as const
+  const deployment = { type: 'Deployment', object: WEB, user: 'ci' } as const
   const leak = { type: 'Problem', object: { ...WEB, name: 'worker' }, reason: 'OOMKilled', machine: 'm2' } as const
   const outage = { type: 'Problem', object: WEB, reason: 'CrashLoopBackOff', cause, isDown: true } as const
   const entries: StoredEntry[] = [

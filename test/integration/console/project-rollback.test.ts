@@ -66,7 +66,7 @@ test('a tenant with a bare token rolls back all services, which invalidates an e
     await preview(adminPage)
     assert.is(await readVersions(), 'added=2 web=2')
 
-    const { stdout } = await runCommand('user create ana --role edit -n shop'.split(' '), fleet)
+    const { stdout } = await runCommand('user create owner --role edit -n shop'.split(' '), fleet)
     const page = await browser.newPage({ ignoreHTTPSErrors: true })
     await page.goto(shared.url)
     await page.locator('input').fill(/token: "?([^\s"]+)/.exec(stdout)?.[1] ?? '')
@@ -76,7 +76,7 @@ test('a tenant with a bare token rolls back all services, which invalidates an e
     await page.getByRole('button', { name: 'Roll back shop' }).click()
     await page.getByRole('dialog').waitFor({ state: 'detached' })
     assert.is(await readVersions(), 'web=1')
-    assert.match((await project.flotilla('history deployment/web')).stdout, /\bana\b/)
+    assert.match((await project.flotilla('history deployment/web')).stdout, /\bowner\b/)
 
     await adminPage.getByRole('button', { name: 'Roll back shop' }).click()
     await adminPage.getByText('has changed since the preview').waitFor()

@@ -77,13 +77,15 @@ test('the server validates a query, and authorizes it as pods/log', async () => 
   const metadata = { name: 'one-log' }
   const rules = [{ apiGroups: [''], resources: ['pods/log'], resourceNames: ['quiet'], verbs: ['get'] }]
   const roleRef = { apiGroup: 'rbac.authorization.k8s.io', kind: 'Role', name: metadata.name }
-  const subjects = [{ apiGroup: roleRef.apiGroup, kind: 'User', name: 'ann' }]
+  const subjects = [{ apiGroup: roleRef.apiGroup, kind: 'User', name: 'reader' }]
   await machine.server.request('POST', `${rbac}/roles`, { body: { metadata, rules } })
   await machine.server.request('POST', `${rbac}/rolebindings`, { body: { metadata, roleRef, subjects } })
-  const ann = { 'impersonate-user': 'ann' }
-  await until(async () => (await statusOf('namespace=default&kind=Pod&name=quiet', ann)) === 200, { what: 'the role' })
+  const reader = { 'impersonate-user': 'reader' }
+  await until(async () => (await statusOf('namespace=default&kind=Pod&name=quiet', reader)) === 200, {
+    what: 'the role',
+  })
   for (const denied of ['default', 'default&kind=Job&name=quiet', 'kube-system&kind=Pod&name=quiet', 'missing'])
-    assert.is(await statusOf(`namespace=${denied}`, ann), 403, denied)
+    assert.is(await statusOf(`namespace=${denied}`, reader), 403, denied)
 })
 
 test.run()

@@ -18,7 +18,7 @@ test('kubectl logs -f prints each line once, and ends with the container', async
   const spec = { nodeName: 'm1', restartPolicy: 'Never', containers: [shell(script)] } as Pod['spec']
   await machine.admin.create(Pod, { metadata: { name: 'noisy' }, spec }, { namespace: 'default' })
   await machine.waitForPod('noisy', isReady)
-  const options = { kubeconfig: machine.server.kubeconfigPath }
+  const options = { kubeconfig: machine.server.kubeconfigPath, timeoutMs: 90_000 }
   const [followed] = await Promise.all([
     kubectl?.run(['logs', '-f', 'noisy'], options),
     kubectl?.run(['exec', 'noisy', '--', 'touch', '/go'], options),

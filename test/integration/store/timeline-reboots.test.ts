@@ -1,4 +1,5 @@
 /** The timeline of a power cut that no server has observed. */
+
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FLEET_SCOPE, toTime } from '../../../api-server/timeline/pages.ts'
@@ -9,6 +10,7 @@ import { Machine, Pod, Service, StatefulSet, Unit } from '../../../crds/index.ts
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { formatTime } from '../../../lib/time/format.ts'
+import { HOUR_MS, hourOf } from '../../../lib/usage/points.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
 import { startTestServer } from '../../support/api-server.ts'
 import { runCommand } from '../../support/cli.ts'
@@ -24,8 +26,8 @@ test('a workload, its Service and its Ingress are down while all replicas are', 
     admin.create(kind, object as never, scopeOf(kind)) as Promise<ApiObject>
   const setStatus = (kind: Kind, name: string, status: object) =>
     admin.patch(kind, name, { ...scopeOf(kind), type: 'merge', subresource: 'status', body: { status } })
-  // The power cut is in the future, so that the objects predate it.
-  const cutMs = Date.parse(formatTime(new Date())) + 3_600_000
+  // The power cut is in the future, so that the objects predate it, and never near midnight.
+  const cutMs = (hourOf(Date.now()) + 1.5) * HOUR_MS
   const at = (seconds: number) => formatTime(new Date(cutMs + seconds * 1_000))
   const readyAt = (seconds: number) => ({
     conditions: [{ type: 'Ready', status: 'True', reason: 'Ready', message: '', lastTransitionTime: at(seconds) }],

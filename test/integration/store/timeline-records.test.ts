@@ -144,7 +144,7 @@ test('busy namespaces displace the entries of neither a quiet one nor the machin
   for (let index = 0; index < 10; index++) await saveEntries(store, `busy/${index}`, full)
   await saveEntries(store, FLEET_SCOPE, full)
   await saveEntries(store, 'quiet/0', full.slice(0, 200))
-  await prune(store, Date.now())
+  await prune(store, Date.parse(day))
   const count = async (scope: string) => readEntries(await getPage(store, day, scope)).length
   assert.equal(await Promise.all(['busy/0', 'quiet/0', FLEET_SCOPE].map(count)), [280, 200, MAX_PAGE_ENTRIES])
 })
@@ -167,7 +167,13 @@ test("a tenant finds a run's pod on a lost machine under its CronJob, from the p
   const cronSpec = { schedule: '@yearly', jobTemplate: { spec: { template: { spec } } } }
   await admin.create(CronJob, { metadata: { name: 'report' }, spec: cronSpec }, { namespace })
   const ownerReferences = [
-    { apiVersion: 'batch/v1', kind: 'Job', name: 'report-29980241', uid: 'gone', controller: true },
+    {
+      apiVersion: 'batch/v1',
+      kind: 'Job',
+      name: `report-${Math.floor(Date.now() / 60_000)}`,
+      uid: 'gone',
+      controller: true,
+    },
   ]
   const pod = await admin.create(Pod, { metadata: { name: 'run', ownerReferences }, spec }, { namespace })
   const status = { conditions: [{ type: 'Ready', status: 'False', reason: 'NodeLost' }] }
