@@ -1,5 +1,5 @@
 /** Answers a query from the store, one day at a time, so that every server gives the same answer and caches nothing. */
-import type { TimelineEntry, TimelineQuery, TimelineReport } from '../../lib/timeline/api.ts'
+import { MAX_LIMIT, type TimelineEntry, type TimelineQuery, type TimelineReport } from '../../lib/timeline/api.ts'
 import type { Permissions } from '../diagnosis/diagnosis-service.ts'
 import { forEachYielding } from '../diagnosis/object-index.ts'
 import { withStoreTimeout } from '../notifications/storage.ts'
@@ -10,7 +10,6 @@ import { byStart, RETENTION_MS, readEntries } from './retention.ts'
 import { isInterruption, Visibility } from './visibility.ts'
 
 const DEFAULT_LIMIT = 1_000
-const MAX_LIMIT = 5_000
 
 export async function queryTimeline(
   registry: Registry,

@@ -2,6 +2,7 @@
  * Reconstructs the outages that reboots have caused. The diagnosis misses them if the servers were off too, or if the
  * machine returned before its Lease expired.
  */
+
 import { MACHINE_LEASES } from '../../crds/group.ts'
 import { type Deployment, Lease, Machine, Namespace, Pod, Service, Unit } from '../../crds/index.ts'
 import type { ApiObject, RelatedObjects } from '../../crds/kind/kind.ts'
@@ -13,6 +14,8 @@ import { groupBy } from '../../lib/util/group-by.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { isPodAvailable, isTerminal } from '../../lib/workloads/pod-state.ts'
 import { isUnitAvailable } from '../../lib/workloads/unit-state.ts'
+import { createdMs } from '../diagnosis/health/job.ts'
+import { latestMs } from '../diagnosis/health/result.ts'
 import { read } from '../notifications/storage.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
@@ -239,14 +242,6 @@ function intersect(downtimes: readonly (Downtime | undefined)[]): Downtime | und
 
 function findLatest(downtimes: readonly Downtime[]): Downtime | undefined {
   return downtimes.toSorted((one, other) => one.startMs - other.startMs).at(-1)
-}
-
-function latestMs(times: readonly (string | null | undefined)[]): number {
-  return Math.max(0, ...times.map((time) => Date.parse(time ?? '') || 0))
-}
-
-function createdMs({ metadata }: Readonly<ApiObject>): number {
-  return Date.parse(metadata.creationTimestamp ?? '')
 }
 
 function toEntry(object: Readonly<ApiObject>, { startMs, endMs, cause }: Downtime, nowMs: number): StoredEntry {

@@ -3,6 +3,7 @@ import type { ObjectRef } from '../diagnosis/report.ts'
 
 /** GET takes a `TimelineQuery` as URL parameters, and returns a `TimelineReport`. */
 export const TIMELINE_PATH = '/flotilla.dev/timeline'
+export const MAX_LIMIT = 5_000
 
 export interface TimelineQuery {
   /** In RFC 3339 format. Entries that began earlier and lasted into the period are included. */

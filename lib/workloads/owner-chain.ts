@@ -6,6 +6,8 @@ export interface Owner {
   readonly name: string
 }
 
+/** The kinds that can be below the top of a chain. */
+export const OWNED_KINDS: readonly string[] = ['Pod', 'ReplicaSet', 'Job']
 /** The annotation that names the CronJob of a Job's pod. */
 export const CRON_JOB_NAME = 'flotilla.dev/cronjob-name'
 

@@ -1,6 +1,8 @@
 /** Turns an `AgentLogQuery` into the filters of a search. */
+
 import { matchesLabels, parseRequirements } from '../../crds/kubernetes/selector-syntax.ts'
 import { compilePattern } from '../../lib/logs/pattern.ts'
+import { OWNED_KINDS } from '../../lib/workloads/owner-chain.ts'
 import { type WorkloadKey, workloadName } from './archive-files.ts'
 import { ANY_WORKLOAD } from './retention.ts'
 import type { Search } from './search.ts'
@@ -13,9 +15,6 @@ export interface Query extends Pick<Search, 'period' | 'tail' | 'selects' | 'mat
   /** Whether the workload's discarded logs deserve a warning. Their pods are unknown, so this goes by names. */
   readonly concerns: (key: WorkloadKey) => boolean
 }
-
-/** The kinds that can be below the top of an owner chain. */
-const OWNED_KINDS = ['Pod', 'ReplicaSet', 'Job']
 
 /** Rejects if the query is invalid. */
 export async function parseQuery(parameters: URLSearchParams): Promise<Query> {

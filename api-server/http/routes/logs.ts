@@ -1,4 +1,5 @@
 /** `/flotilla.dev/logs`: searches the logs of a namespace's current and deleted pods. Authorized as `pods/log`. */
+
 import { setMaxListeners } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import type { FastifyInstance } from 'fastify'
@@ -7,7 +8,7 @@ import { Namespace, Pod } from '../../../crds/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { type AgentLogQuery, LOG_SEARCH_PATH } from '../../../lib/agent-api/log-search.ts'
 import { drained } from '../../../lib/async/drained.ts'
-import { LOGS_PATH, type LogQuery, type LogRecord, MAX_TAIL } from '../../../lib/logs/api.ts'
+import { LOGS_PATH, type LogRecord, MAX_TAIL } from '../../../lib/logs/api.ts'
 import { compilePattern, PatternError } from '../../../lib/logs/pattern.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { objectOf } from '../../registry/entry.ts'
@@ -19,6 +20,7 @@ import type { Access } from '../filters/access.ts'
 import { searchFleet } from '../log-search/fleet.ts'
 import { addRoute } from '../server/route.ts'
 import type { AgentProxy } from '../subresources/agent-proxy.ts'
+import { parseHistoryQuery, readParameters, Time } from './history-query.ts'
 
 /** Each search holds a connection and a buffer for every machine. */
 const MAX_SEARCHES_PER_NAMESPACE = 8
@@ -26,7 +28,6 @@ const MAX_SEARCHES_PER_NAMESPACE = 8
 const STALLED_MS = 600_000
 
 const Name = z.string().max(253)
-const Time = z.iso.datetime({ offset: true }).max(40)
 const Query = z
   .object({
     namespace: Name,
@@ -54,12 +55,13 @@ export async function logRoutes(app: FastifyInstance, options: LogOptions): Prom
     method: 'GET',
     url: LOGS_PATH,
     authorize: ({ raw, record }): AgentLogQuery => {
-      const parameters = Object.fromEntries([...record.query].filter(([, value]) => value !== ''))
+      const parameters = readParameters(record.query)
       const name = parameters.kind === Pod.kind ? parameters.name : undefined
       const resource = { group: Pod.group, resource: Pod.plural, subresource: 'log' }
       access.authorizeVirtual(raw, { verb: 'get', ...resource, namespace: parameters.namespace, name })
       record.isLongRunning = true
-      const query = parseQuery(parameters)
+      const query = parseHistoryQuery('log', Query, record.query)
+      parseLabelSelector(query.labelSelector ?? '')
       // Read together with the authorization, because the namespace may be recreated while the request is queued.
       const { metadata } = objectOf(registry.get({ kind: Namespace, namespace: undefined, name: query.namespace }))
       return { ...query, namespaceUid: metadata.uid ?? '' }
@@ -75,13 +77,6 @@ export async function logRoutes(app: FastifyInstance, options: LogOptions): Prom
       await sendResults(options, query, reply.hijack().raw).finally(() => running.delete(query))
     },
   })
-}
-
-function parseQuery(parameters: Readonly<Record<string, string>>): LogQuery {
-  const { data, error } = Query.safeParse(parameters)
-  if (!data) throw badRequest(`invalid log query: ${z.prettifyError(error)}`)
-  parseLabelSelector(data.labelSelector ?? '')
-  return data
 }
 
 async function sendResults(

@@ -1,19 +1,20 @@
 /** `/flotilla.dev/timeline`: open to every authenticated user, because it lists only what the caller may read. */
+
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
 import { ANONYMOUS } from '../../../crds/access/identity.ts'
 import { DeadlineError } from '../../../lib/time/deadline.ts'
-import { TIMELINE_PATH, type TimelineQuery } from '../../../lib/timeline/api.ts'
+import { TIMELINE_PATH } from '../../../lib/timeline/api.ts'
 import { runScan } from '../../../lib/util/scans.ts'
-import { badRequest, methodNotAllowed, unauthorized, unavailable } from '../../registry/errors.ts'
+import { methodNotAllowed, unauthorized, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { queryTimeline } from '../../timeline/query.ts'
 import type { Access } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 import { permissionsOf } from './diagnosis.ts'
+import { parseHistoryQuery, Time } from './history-query.ts'
 
-const Time = z.iso.datetime({ offset: true, error: 'must be a time in RFC 3339 format' })
 const Query = z.object({
   since: Time,
   until: Time.optional(),
@@ -42,7 +43,7 @@ export async function timelineRoutes(app: FastifyInstance, { access, registry }:
       return permissionsOf(identity, access)
     },
     serve: async (request, reply, permissions) => {
-      const query = parseQuery(request.record.query)
+      const query = parseHistoryQuery('timeline', Query, request.record.query)
       const report = await runScan(() => queryTimeline(registry, permissions, query)).catch((error) => {
         throw error instanceof DeadlineError
           ? unavailable('cannot read the timeline: the store does not answer')
@@ -51,11 +52,4 @@ export async function timelineRoutes(app: FastifyInstance, { access, registry }:
       sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
     },
   })
-}
-
-function parseQuery(parameters: URLSearchParams): TimelineQuery {
-  const { data, error } = Query.safeParse(Object.fromEntries(parameters))
-  if (data) return data
-  const [issue] = error.issues
-  throw badRequest(`invalid timeline query: ${issue?.path.join('.')}: ${issue?.message}`)
 }

@@ -1,28 +1,31 @@
 /** `/flotilla.dev/usage`. A query is authorized by the resources whose usage it selects, not by its path. */
+
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
 import { ANONYMOUS } from '../../../crds/access/identity.ts'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
-import { USAGE_PATH, type UsageQuery } from '../../../lib/usage/api.ts'
+import { USAGE_PATH } from '../../../lib/usage/api.ts'
 import { runScan } from '../../../lib/util/scans.ts'
-import { badRequest, tooManyRequests, unauthorized } from '../../registry/errors.ts'
+import { tooManyRequests, unauthorized } from '../../registry/errors.ts'
 import type { UsageHistory } from '../../usage/history.ts'
 import { BLOCKS_PATH } from '../../usage/peers.ts'
 import type { Access } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 import { permissionsOf } from './diagnosis.ts'
+import { parseHistoryQuery, Time } from './history-query.ts'
 
 const Name = z.string().max(256).optional()
-const Time = z.iso.datetime({ offset: true, error: 'must be an RFC 3339 time such as 2026-01-01T10:00:00Z' })
-const Query = z.object({
-  kind: Name,
-  namespace: Name,
-  name: Name,
-  since: Time,
-  until: Time.optional(),
-  points: z.coerce.number().int().min(1).optional(),
-})
+const Query = z
+  .object({
+    kind: Name,
+    namespace: Name,
+    name: Name,
+    since: Time,
+    until: Time.optional(),
+    points: z.coerce.number().int().min(1).optional(),
+  })
+  .refine(({ since, until = since }) => !(Date.parse(until) < Date.parse(since)), 'until is before since')
 
 interface UsageOptions {
   readonly access: Access
@@ -40,7 +43,7 @@ export async function usageRoutes(app: FastifyInstance, { access, usage }: Usage
       return identity
     },
     serve: async (request, reply, identity) => {
-      const query = parseQuery(request.record.query)
+      const query = parseHistoryQuery('usage', Query, request.record.query)
       const { canRead } = permissionsOf(identity, access)
       const report = await queue(identity.user, () => runScan(() => usage.query(query, canRead)))
       sendBytes(reply, 200, JSON.stringify(report), { 'cache-control': 'no-store' })
@@ -51,12 +54,4 @@ export async function usageRoutes(app: FastifyInstance, { access, usage }: Usage
     url: BLOCKS_PATH,
     serve: async ({ record }, reply) => sendBytes(reply, 200, JSON.stringify(await usage.exportBlocks(record.query))),
   })
-}
-
-function parseQuery(parameters: URLSearchParams): UsageQuery {
-  const { data, error } = Query.safeParse(Object.fromEntries([...parameters].filter(([, value]) => value !== '')))
-  if (error) throw badRequest(`invalid usage query: ${error.issues[0]?.path.join('.')}: ${error.issues[0]?.message}`)
-  if (data.until !== undefined && Date.parse(data.until) < Date.parse(data.since))
-    throw badRequest('invalid usage query: until is before since')
-  return data
 }

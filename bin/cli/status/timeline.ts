@@ -1,8 +1,10 @@
 /** `flotilla status --since`: the problems of a period, between the deployments, reboots and failovers. */
+
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { NAMESPACES, PODS, type ResourceType } from '../../../lib/client/resources.ts'
 import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
-import { TIMELINE_PATH, type TimelineQuery, type TimelineReport } from '../../../lib/timeline/api.ts'
+import { MAX_LIMIT, TIMELINE_PATH, type TimelineQuery, type TimelineReport } from '../../../lib/timeline/api.ts'
+import { OWNED_KINDS } from '../../../lib/workloads/owner-chain.ts'
 import { requireFeature } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import { readObject } from '../client/objects.ts'
@@ -25,9 +27,7 @@ interface Scope extends Pick<TimelineQuery, 'namespace' | 'kind' | 'name'> {
   readonly type?: ResourceType
 }
 
-const OWNED_KINDS = ['Pod', 'ReplicaSet', 'Job']
 const DEFAULT_LIMIT = 200
-const MAX_LIMIT = 5_000
 
 /** With `check`, returns 1 if the period had a problem, or a gap that may hide one. */
 export async function showTimeline(

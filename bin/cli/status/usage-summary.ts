@@ -76,7 +76,7 @@ export const GAP = '·'
 const SPARKLINE_WIDTH = 12
 
 /** Each character shows the peak of its steps. Only zero gets the lowest bar. */
-export function sparkline(values: Values): string {
+function sparkline(values: Values): string {
   const width = Math.min(SPARKLINE_WIDTH, values.length)
   const peak = Math.max(0, ...measured(values)) || 1
   const startOf = (index: number): number => Math.floor((index * values.length) / width)
