@@ -23,7 +23,8 @@ const TIMEOUT_MS = 30 * 60_000
 export class ProjectRollbacks {
   readonly #upstream: Upstream
   readonly #program: string
-  readonly #busyNamespaces = new Set<string>()
+  /** The user of each running rollback, by namespace. The loopback console's only user has no name. */
+  readonly #running = new Map<string, string | undefined>()
   readonly #closed = new AbortController()
 
   constructor(upstream: Upstream, program: string) {
@@ -36,15 +37,16 @@ export class ProjectRollbacks {
     if (typeof namespace !== 'string' || namespaceName(namespace) !== namespace)
       throw new HttpError(400, '"namespace" must be the namespace of a Compose project')
     const { project, version } = await this.#readProject(user, namespace)
-    if (this.#busyNamespaces.has(namespace) || this.#busyNamespaces.size >= MAX_RUNNING)
+    const isUserBusy = user.name !== undefined && [...this.#running.values()].includes(user.name)
+    if (isUserBusy || this.#running.has(namespace) || this.#running.size >= MAX_RUNNING)
       throw new HttpError(429, 'Another rollback is being checked or is in progress. Try again when it has finished.')
     // A repeated rollback would bring back the deployment that the first one reverted.
     if (confirmed !== undefined && confirmed !== version)
       throw new HttpError(409, 'The project has changed since the preview. Close this dialog and review it again.')
 
     const args = ['compose', '-p', project, 'rollback', confirmed === undefined ? '--dry-run' : '--wait']
-    this.#busyNamespaces.add(namespace)
-    const { code, stdout, stderr } = await this.#runAs(user, args).finally(() => this.#busyNamespaces.delete(namespace))
+    this.#running.set(namespace, user.name)
+    const { code, stdout, stderr } = await this.#runAs(user, args).finally(() => this.#running.delete(namespace))
     if (code !== 0) throw new HttpError(422, stderr.trim() || `The rollback failed with exit code ${code}.`)
     return { version, output: stderr + stdout }
   }
