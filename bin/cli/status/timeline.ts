@@ -5,6 +5,7 @@ import { NAMESPACES, PODS, type ResourceType } from '../../../lib/client/resourc
 import { CONTROL_PLANE } from '../../../lib/diagnosis/report.ts'
 import { MAX_LIMIT, TIMELINE_PATH, type TimelineQuery, type TimelineReport } from '../../../lib/timeline/api.ts'
 import { OWNED_KINDS } from '../../../lib/workloads/owner-chain.ts'
+import { assess } from '../client/diagnosis.ts'
 import { requireFeature } from '../client/fleet-info.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
 import { readObject } from '../client/objects.ts'
@@ -51,7 +52,8 @@ export async function showTimeline(
     until: untilMs === undefined ? undefined : new Date(untilMs).toISOString(),
     limit: all || check || output === 'json' ? MAX_LIMIT : DEFAULT_LIMIT,
   })
-  if (!mentionsObjects(report)) await verifyScope(session, scope)
+  if (scope.kind === CONTROL_PLANE) await verifyCheck(session, scope.name ?? '', report)
+  else if (!mentionsObjects(report)) await verifyScope(session, scope)
   if (output === 'json') await out.json(report)
   else await out.line(formatTimeline(report, { sinceMs, nowMs }, out.paint).join('\n'))
   return Number(check === true && report.entries.some(({ type }) => type === 'Problem' || type === 'Gap'))
@@ -86,6 +88,13 @@ async function verifyScope(session: Session, scope: Scope): Promise<void> {
     const hasExisted = mentionsObjects(await readReport(session, { ...scope, since: new Date(0).toISOString() }))
     if (!hasExisted) throw error
   }
+}
+
+/** The same for a check of the control plane. */
+async function verifyCheck(session: Session, name: string, { entries }: TimelineReport): Promise<void> {
+  if (entries.some(({ object }) => object.name === name)) return
+  const [assessment] = await assess(session, [{ kind: CONTROL_PLANE, name }])
+  if (assessment?.cause?.reason === 'NotFound') throw new Error(`controlplane/${name} ${assessment.verdict}`)
 }
 
 /** The object may have been deleted. */

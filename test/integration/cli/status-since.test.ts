@@ -63,6 +63,7 @@ test('a misspelled name is an error, unlike a quiet period of a deleted object',
     assert.equal([code, stdout], [1, ''], scope)
     assert.match(stderr, 'not found')
   }
+  assert.match((await check('controlplane/stoer')).stderr, 'is not among the checks')
   for (const scope of ['deployment/web', '-n default']) assert.is((await check(scope)).code, 0, scope)
   await awaitLines('namespace/default', 'deployment/default/web was deleted')
 })
