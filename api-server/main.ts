@@ -11,11 +11,11 @@ import type { Logger } from 'pino'
 import { listenError } from '../lib/http/serve.ts'
 import { writeDurable } from '../lib/os/durable-file.ts'
 import { type Address, addressText, parseListen } from './address.ts'
-import { type AuditLog, type AuditOptions, openAuditLog } from './audit/log.ts'
+import { type AuditLog, openAuditLog } from './audit/log.ts'
 import { createAccountTokens } from './auth/account-tokens.ts'
-import { createIdTokens, type IdTokens, type OidcOptions } from './auth/oidc/id-tokens.ts'
+import { createIdTokens, type IdTokens } from './auth/oidc/id-tokens.ts'
 import { createUpgradeBackups } from './backups/before-upgrade.ts'
-import { type BackupSchedule, startBackups } from './backups/index.ts'
+import { startBackups } from './backups/index.ts'
 import { RepositoryManager } from './backups/repository.ts'
 import { ClientConfigService } from './client-config.ts'
 import { createDiagnosisService } from './diagnosis/diagnosis-service.ts'
@@ -23,16 +23,16 @@ import { createLazyPredictor } from './dry-run/index.ts'
 import { type OldCaClients, trackOldCaClients } from './http/filters/old-ca-clients.ts'
 import { createPriority } from './http/filters/priority.ts'
 import type { TokenIssuers } from './http/filters/token-authenticator.ts'
-import type { ControlPlane } from './http/routes/control-plane.ts'
 import type { LegacyApi } from './http/routes/legacy-routes.ts'
 import type { HealthCheck } from './http/routes/non-resource-routes.ts'
 import { createApp, type Services } from './http/server/app.ts'
 import { createMetrics, type Metrics } from './http/server/metrics.ts'
 import type { Limits } from './http/server/tls-server.ts'
 import { controllersKubeconfig, maintainCredentials } from './kubeconfigs.ts'
-import { type LegacyApiOptions, openLegacyApis } from './legacy-apis.ts'
+import { openLegacyApis } from './legacy-apis.ts'
 import { certificateNames, publishedAddress, urlOf, withHost } from './listen-addresses.ts'
 import { startNotifications } from './notifications/index.ts'
+import type { ApiServerOptions } from './options.ts'
 import { applyPendingCaRotation, type RotationParticipants, startCaRotation } from './pki/ca-rotation.ts'
 import { openPki, type Pki } from './pki/files.ts'
 import { startSigner } from './pki/signer.ts'
@@ -50,52 +50,15 @@ import { startTokenSecrets } from './reconcilers/token-secrets.ts'
 import { startInBackground } from './registry/reconciler.ts'
 import type { Registry } from './registry/registry.ts'
 import { type Backends, startBackends } from './running-backends.ts'
-import { type Cleanup, type NewFleetOptions, type RunningRegistry, startRegistry } from './running-registry.ts'
+import { type Cleanup, type RunningRegistry, startRegistry } from './running-registry.ts'
 import { type EncryptedStore, withEncryption } from './store/encryption/sealed.ts'
-import { type OpenOptions, openStore } from './store/open.ts'
+import { openStore } from './store/open.ts'
 import { Timeline } from './timeline/index.ts'
 import { startSources } from './timeline/sources/index.ts'
 import { startUsageHistory } from './usage/index.ts'
 import { startUserRevocation } from './users/revocation.ts'
 
-export interface ApiServerOptions extends LegacyApiOptions, NewFleetOptions {
-  readonly dataDir: string
-  /** `HOST:PORT`. Port 0 selects a free port. */
-  readonly listen: string
-  /** Additional TLS listen addresses, for example on the machines' underlay network. */
-  readonly additionalListen?: readonly string[]
-  readonly store?: 'embedded' | 'etcd' | 'memory'
-  /** Connection settings for the `etcd` store. */
-  readonly etcd?: OpenOptions['etcd']
-  /** Administration of the etcd member that this server manages. */
-  readonly controlPlane?: ControlPlane
-  /** Host to announce to the other servers and the agents. Enables announcing. */
-  readonly advertise?: string
-  /** Host in the admin kubeconfig. Defaults to the listen address. */
-  readonly advertiseHost?: string
-  /** Additional subject alternative names for the serving certificate. */
-  readonly tlsSan?: readonly string[]
-  readonly oidc?: OidcOptions
-  /** `false` disables the audit log. Defaults to `audit.log` in the data directory. */
-  readonly audit?: Partial<AuditOptions> | false
-  /** Enables scheduled backups. */
-  readonly backups?: BackupSchedule | undefined
-  /** The operator's own key for the backup repository. */
-  readonly backupKeyFile?: string | undefined
-  /** The participants of a CA rotation, if the servers manage their own etcd. */
-  readonly servers?: RotationParticipants
-  /** An already opened PKI. Defaults to the one in the data directory. */
-  readonly pki?: Pki
-  /** Lifetime of issued certificates, for tests. Defaults to one year. */
-  readonly certificateDays?: number
-  /** `false` keeps the diagnosis out of the timeline, for tests. */
-  readonly recordsProblems?: boolean
-  /** The same for deployments, crashes, reboots and failovers. Defaults to `recordsProblems`. */
-  readonly recordsChanges?: boolean
-  /** Client timeouts, for tests. */
-  readonly limits?: Partial<Limits>
-  readonly log: Logger
-}
+export type { ApiServerOptions }
 
 export interface ApiServer {
   /** `https://127.0.0.1:6443` */

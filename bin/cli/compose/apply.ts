@@ -1,6 +1,7 @@
 /** `flotilla apply -f compose.yaml` and `flotilla compose up`: checks a whole project, and then rolls it out. */
 
 import { isDeepStrictEqual } from 'node:util'
+import { namespaceName } from '../../../lib/compose/names.ts'
 import type { Session } from '../client/session.ts'
 import { isDryRun } from '../objects/apply.ts'
 import { executePlan, type ReviewedPlan } from './deploy/execute.ts'
@@ -11,7 +12,6 @@ import { selectServices, withScale } from './deploy/selection.ts'
 import { ProjectError } from './error.ts'
 import { type PreparedImages, prepareImages } from './images/index.ts'
 import { readPins, toPinnedReferences } from './images/pin-record.ts'
-import { namespaceName } from './mapping/names.ts'
 import { loadSelectedProject } from './options.ts'
 import type { ComposeProject } from './schema.ts'
 

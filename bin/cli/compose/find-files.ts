@@ -3,9 +3,9 @@
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, relative, resolve } from 'node:path'
+import { isWithin } from '../../../lib/compose/names.ts'
 import { readVariables } from './config.ts'
 import { ProjectError } from './error.ts'
-import { isWithin } from './mapping/names.ts'
 import type { ComposeCommand } from './program.ts'
 
 export interface FileOptions {

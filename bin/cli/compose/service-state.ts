@@ -2,6 +2,7 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import type { Job, Pod } from '../../../crds/kubernetes/index.ts'
+import { SERVICE_LABEL } from '../../../lib/compose/names.ts'
 import { specOf } from '../../../lib/history/content.ts'
 import { findDisruptionTarget } from '../../../lib/workloads/disruption-target.ts'
 import {
@@ -15,7 +16,6 @@ import {
 import { isActive, isOnLostMachine, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { resultOf } from '../objects/atomic/targets.ts'
 import { printable } from '../terminal/output.ts'
-import { SERVICE_LABEL } from './mapping/names.ts'
 
 export interface ServiceContainer {
   /** A task that a rollback or revert has restored without running it. */

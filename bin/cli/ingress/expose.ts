@@ -19,10 +19,10 @@ import {
   STATEFUL_SETS,
   UNITS,
 } from '../../../lib/client/resources.ts'
+import { workloadName } from '../../../lib/compose/names.ts'
 import { applyObject } from '../../../lib/manifests/apply-object.ts'
 import { readObject, renderObjects } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
-import { workloadName } from '../compose/mapping/names.ts'
 import { asUnit, unitNameOf } from '../units/units.ts'
 import { type Target, toDnsLabel, UNIT_NAMESPACE, unitTarget, type Workload, workloadTarget } from './expose-target.ts'
 import { findObject, type Routing, readRouting } from './objects.ts'

@@ -3,9 +3,9 @@
 
 import * as assert from 'uvu/assert'
 import { MOUNT_RECORD } from '../../../bin/cli/compose/deploy/state.ts'
-import { PROJECT_LABEL } from '../../../bin/cli/compose/mapping/names.ts'
 import { ConfigMap } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
+import { PROJECT_LABEL } from '../../../lib/compose/names.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'

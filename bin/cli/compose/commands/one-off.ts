@@ -4,12 +4,12 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { ONE_OFF_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import { OWN_NAMES, RESTART_POLICY, START_ON_ATTACH } from '../../../../crds/kubernetes/docker-annotations.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
+import { SERVICE_LABEL } from '../../../../lib/compose/names.ts'
 import { specOf } from '../../../../lib/history/content.ts'
 import { CONFIG_HASH } from '../deploy/config-hash.ts'
 import type { ServicePlan } from '../deploy/plan.ts'
 import { podTemplate, serviceName } from '../deploy/state.ts'
 import { ProjectError } from '../error.ts'
-import { SERVICE_LABEL } from '../mapping/names.ts'
 import type { ComposeMount, ComposeProject, ComposeService } from '../schema.ts'
 
 export interface Overrides {

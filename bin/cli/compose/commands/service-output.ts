@@ -1,7 +1,8 @@
 /** Names services and volumes in the output that `apply` and `delete` have in common with kubectl. */
+
+import { PUBLISHED_SUFFIX } from '../../../../lib/compose/names.ts'
 import type { Session } from '../../client/session.ts'
 import { formatOutcome, type ObjectOutcome, type Subject } from '../../client/wording.ts'
-import { PUBLISHED_SUFFIX } from '../mapping/names.ts'
 import { createReporter } from '../report.ts'
 import type { ProjectFlags } from './project-name.ts'
 

@@ -4,8 +4,8 @@
  */
 import { relative } from 'node:path'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { isWithin } from '../../../../lib/compose/names.ts'
 import { abbreviateList } from '../../../../lib/util/text.ts'
-import { isWithin } from '../mapping/names.ts'
 import type { ComposeProject } from '../schema.ts'
 import { isIsolationPolicy } from './directory-record.ts'
 import type { ProjectState } from './state.ts'

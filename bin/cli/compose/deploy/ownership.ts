@@ -4,9 +4,15 @@ import { basename } from 'node:path'
 import { MACHINE_LEASES } from '../../../../crds/group.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordsAt } from '../../../../crds/kind/record.ts'
+import {
+  namespaceName,
+  PROJECT_LABEL,
+  SERVICE_LABEL,
+  serviceLabels,
+  toObjectName,
+} from '../../../../lib/compose/names.ts'
 import { abbreviateList } from '../../../../lib/util/text.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
-import { namespaceName, PROJECT_LABEL, SERVICE_LABEL, serviceLabels, toObjectName } from '../mapping/names.ts'
 import type { ComposeProject } from '../schema.ts'
 import { listRecordedDirectories } from './directory-record.ts'
 import { isServiceWorkload, type ProjectState, podTemplate, serviceName } from './state.ts'

@@ -2,8 +2,8 @@
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { ENFORCE_LABEL } from '../../../../crds/kubernetes/pod-security.ts'
+import { isWithin } from '../../../../lib/compose/names.ts'
 import type { RolloutProblem } from '../../../../lib/server-api/rollout-review.ts'
-import { isWithin } from '../mapping/names.ts'
 import { podTemplate, serviceName } from './state.ts'
 
 const TIME_ZONE_PATHS = ['/etc/localtime', '/etc/timezone', '/usr/share/zoneinfo']

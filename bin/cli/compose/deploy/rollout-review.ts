@@ -4,6 +4,7 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { STAND_IN_NAMESPACE } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { CLAIMS, PODS } from '../../../../lib/client/resources.ts'
+import { type Labels, PROJECT_LABEL, SERVICE_LABEL } from '../../../../lib/compose/names.ts'
 import {
   type Rollout,
   type RolloutQuery,
@@ -16,7 +17,6 @@ import { hasFeature } from '../../client/fleet-info.ts'
 import type { Transaction } from '../../objects/atomic/transaction.ts'
 import type { Client } from '../../workloads/members.ts'
 import { ProjectError } from '../error.ts'
-import { type Labels, PROJECT_LABEL, SERVICE_LABEL } from '../mapping/names.ts'
 import { countReplicas, listServicePods } from '../service-state.ts'
 import { readConfigHash } from './config-hash.ts'
 import { checkExternalSecrets } from './external-secrets.ts'

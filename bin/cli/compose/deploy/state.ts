@@ -20,11 +20,17 @@ import {
   STATEFUL_SETS,
   TRANSFERS,
 } from '../../../../lib/client/resources.ts'
+import {
+  type Labels,
+  namespaceName,
+  PROJECT_LABEL,
+  projectLabels,
+  SERVICE_LABEL,
+} from '../../../../lib/compose/names.ts'
 import { hasSameContent } from '../../../../lib/history/content.ts'
 import { listObjects, readObjectIfExists } from '../../client/objects.ts'
 import type { Listed } from '../../objects/atomic/references.ts'
 import type { Client } from '../../workloads/members.ts'
-import { type Labels, namespaceName, PROJECT_LABEL, projectLabels, SERVICE_LABEL } from '../mapping/names.ts'
 
 export interface ProjectState {
   readonly namespace: string

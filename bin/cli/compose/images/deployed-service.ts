@@ -3,8 +3,8 @@ import { normalizeReference } from '../../../../crds/image/reference.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { PODS } from '../../../../lib/client/resources.ts'
+import { workloadName } from '../../../../lib/compose/names.ts'
 import { isServiceWorkload, objectsOf, type ProjectState, podTemplate } from '../deploy/state.ts'
-import { workloadName } from '../mapping/names.ts'
 import { listServicePods } from '../service-state.ts'
 
 export interface RunningImage {

@@ -2,11 +2,11 @@
 
 import { toNamespaceReference } from '../../../../crds/image/reference.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
+import { namespaceName } from '../../../../lib/compose/names.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import { openProjectStore } from '../../images/index.ts'
 import { isServiceWorkload, type ProjectState } from '../deploy/state.ts'
 import { collectProblems, ProjectError } from '../error.ts'
-import { namespaceName } from '../mapping/names.ts'
 import type { ComposeOptions } from '../options.ts'
 import type { ComposeProject } from '../project.ts'
 import { matchArchitectures } from './architecture.ts'

@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto'
 import * as z from 'zod'
 import { BUILD_REGISTRY, splitReference } from '../../../../crds/image/reference.ts'
+import { namespaceName, toObjectName } from '../../../../lib/compose/names.ts'
 import { classifyOrigin } from '../../../../lib/images/origin.ts'
-import { namespaceName, toObjectName } from '../mapping/names.ts'
 
 /** The output of `docker image inspect`. */
 export const LocalImage = z.object({

@@ -1,9 +1,9 @@
 /** Builds the project's PersistentVolumeClaims. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { SAME_MACHINE_AS } from '../../../../crds/machine/volume-directories.ts'
+import { namespaceName, projectLabels, toObjectName } from '../../../../lib/compose/names.ts'
 import type { Findings } from './findings.ts'
 import type { MappingInput } from './input.ts'
-import { namespaceName, projectLabels, toObjectName } from './names.ts'
 import { findGroups, listClaimNames, type MountedService } from './placement.ts'
 import { type ClaimStorage, listClaims } from './storage.ts'
 

@@ -2,11 +2,11 @@
 import type * as z from 'zod'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { PodSpec } from '../../../../crds/kubernetes/pod/spec.ts'
+import { type Labels, namespaceName, serviceLabels, workloadName } from '../../../../lib/compose/names.ts'
 import type { ComposeService } from '../schema.ts'
 import { readServiceExtension, type ServiceExtension } from './extension.ts'
 import type { Findings, Reporter } from './findings.ts'
 import type { MappingInput } from './input.ts'
-import { type Labels, namespaceName, serviceLabels, workloadName } from './names.ts'
 
 export type PodFields = Partial<z.input<typeof PodSpec>>
 export type ContainerFields = Partial<NonNullable<PodFields['containers']>[number]>

@@ -10,8 +10,8 @@ import {
 } from '../../../../crds/kubernetes/docker-annotations.ts'
 import { checkSubdomain } from '../../../../crds/kubernetes/shared/names.ts'
 import { SHARED_NETWORKS } from '../../../../crds/kubernetes/shared-networks.ts'
+import { workloadName } from '../../../../lib/compose/names.ts'
 import { objectMetadata, type PodFields, type ServiceContext, type ServicePart } from './context.ts'
-import { workloadName } from './names.ts'
 import { formatSharedNetworks, listNetworks } from './network-members.ts'
 
 /** The kernel's limit. */

@@ -1,6 +1,7 @@
 /** Maps a Compose project to ordinary objects. Pure and deterministic. */
 
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { namespaceName } from '../../../../lib/compose/names.ts'
 import type { ComposeProject } from '../schema.ts'
 import { checkKeys } from './check-keys.ts'
 import { buildClaims } from './claims.ts'
@@ -11,7 +12,6 @@ import { mapInit, mapMountAnnotations } from './docker-containers.ts'
 import { createFindings, type Findings } from './findings.ts'
 import { mapHttps } from './https.ts'
 import type { MappingInput } from './input.ts'
-import { namespaceName } from './names.ts'
 import { namespaceLabels } from './network-members.ts'
 import { mapMembership, mapNetworks } from './networks.ts'
 import { type MountedService, mapNodeSelector, type Placement, planPlacements } from './placement.ts'

@@ -1,7 +1,7 @@
 /** Lists the mounts of a service as Docker would create them. Pure. */
 import { posix } from 'node:path'
+import { isWithin } from '../../../../lib/compose/names.ts'
 import type { ComposeConfig, ComposeMount, ComposeVolume } from '../schema.ts'
-import { isWithin } from './names.ts'
 
 type Definitions = Pick<ComposeConfig, 'services' | 'volumes'>
 

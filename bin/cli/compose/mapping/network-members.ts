@@ -4,9 +4,9 @@
  */
 import type { Selector } from '../../../../crds/kind/label-selector.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import { type Labels, namespaceName, projectLabels, toObjectName } from '../../../../lib/compose/names.ts'
 import type { ComposeProject } from '../schema.ts'
 import { listNetworkProjects } from './extension.ts'
-import { type Labels, namespaceName, projectLabels, toObjectName } from './names.ts'
 
 const NAMESPACE_NAME_LABEL = 'kubernetes.io/metadata.name'
 

@@ -1,10 +1,10 @@
 /** Isolates a project's networks with a pod label and a NetworkPolicy for each. Pure. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { type Labels, namespaceName, projectLabels, toObjectName } from '../../../../lib/compose/names.ts'
 import type { ComposeProject, ComposeService } from '../schema.ts'
 import { objectMetadata, type ServiceContext, type ServicePart, sortedEntries } from './context.ts'
 import { EXTENSION, readNetworkExtension } from './extension.ts'
 import type { Findings } from './findings.ts'
-import { type Labels, namespaceName, projectLabels, toObjectName } from './names.ts'
 import { listNetworks, memberLabels, ownMemberLabel, readNetwork, selectMembers } from './network-members.ts'
 
 export const ISOLATION_POLICY = 'compose.isolation'

@@ -1,10 +1,10 @@
 /** Keeps services that share volumes on one machine, and a service that uses a machine's files on that machine. Pure. */
 
 import { architecture } from '../../../../crds/kubernetes/node-labels.ts'
+import { isWithin } from '../../../../lib/compose/names.ts'
 import type { ServiceContext, ServicePart } from './context.ts'
 import { EXTENSION } from './extension.ts'
 import { isMachineSpecific } from './mounts.ts'
-import { isWithin } from './names.ts'
 import { listClaims, type ResolvedMount } from './storage.ts'
 
 export interface MountedService {

@@ -2,11 +2,11 @@
 
 import { isIPv6 } from 'node:net'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import { PUBLISHED_SUFFIX } from '../../../../lib/compose/names.ts'
 import { buildOpenPortsPolicy } from '../../ingress/route.ts'
 import type { ComposePort, ComposeService } from '../schema.ts'
 import { objectMetadata, type ServiceContext, type ServicePart } from './context.ts'
 import { EXTENSION, hasExtensionKey } from './extension.ts'
-import { PUBLISHED_SUFFIX } from './names.ts'
 import { isCutOff } from './networks.ts'
 
 export interface ContainerPort {

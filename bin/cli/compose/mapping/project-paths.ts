@@ -1,9 +1,9 @@
 /** Decides whether a mounted path of the project is uploaded or becomes a claim. Pure. */
 import { basename, dirname, relative } from 'node:path'
+import { isWithin, namespaceName, toObjectName } from '../../../../lib/compose/names.ts'
 import type { Reporter } from './findings.ts'
 import type { LocalFile, LocalPath, MappingInput } from './input.ts'
 import { type ListedMount, listMounts } from './mounts.ts'
-import { isWithin, namespaceName, toObjectName } from './names.ts'
 import { hasOnlyPlaceholders } from './placeholders.ts'
 import { quoteForShell } from './process.ts'
 

@@ -1,6 +1,7 @@
 /** Resolves each mount of a service to the storage behind it. Pure. */
 import { posix } from 'node:path'
 import { isTmpfsOption, TUN_DEVICE } from '../../../../crds/kubernetes/docker-mounts.ts'
+import { toObjectName } from '../../../../lib/compose/names.ts'
 import type { ComposeFileReference, ComposeVolume } from '../schema.ts'
 import type { ServiceContext } from './context.ts'
 import { readVolumeExtension } from './extension.ts'
@@ -8,7 +9,6 @@ import { type Owners, planDeclaredAccess, planUpload } from './file-access.ts'
 import type { Findings } from './findings.ts'
 import type { LocalFile } from './input.ts'
 import { type ListedMount, listMounts } from './mounts.ts'
-import { toObjectName } from './names.ts'
 import { displayPath, planProjectPath } from './project-paths.ts'
 
 export interface ClaimStorage {

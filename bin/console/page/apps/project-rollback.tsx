@@ -1,7 +1,11 @@
 /** The button that returns a whole Compose project to its previous deployment. */
 import { useState } from 'preact/hooks'
 import { HISTORY_SECRET } from '../../../../crds/kubernetes/compose-labels.ts'
-import { ROLLBACK_PATH, type RollbackRequest, type RollbackResult } from '../../rollback-api.ts'
+import {
+  ROLLBACK_PATH,
+  type RollbackRequest,
+  type RollbackResult,
+} from '../../../../lib/server-api/project-rollback.ts'
 import { Confirm } from '../components/confirm.tsx'
 import { call } from '../data/api.ts'
 import { useLoaded } from '../data/loaded.ts'

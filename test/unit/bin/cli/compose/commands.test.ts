@@ -3,12 +3,12 @@ import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { containerPath } from '../../../../../api-server/http/subresources/pod-streams.ts'
 import { repeatsServer, withOverrides } from '../../../../../bin/cli/compose/commands/one-off.ts'
-import { projectLabels } from '../../../../../bin/cli/compose/mapping/names.ts'
 import type { ComposeProject } from '../../../../../bin/cli/compose/schema.ts'
 import { createProgram } from '../../../../../bin/program.ts'
 import { wasInterrupted } from '../../../../../controllers/workloads/job/compose.ts'
 import { ONE_OFF_LABEL } from '../../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../../crds/kubernetes/index.ts'
+import { projectLabels } from '../../../../../lib/compose/names.ts'
 import { createLineParser } from '../../../../support/commands/parse.ts'
 
 const parse = (line: string) => createLineParser(createProgram())(`compose ${line}`)

@@ -3,11 +3,11 @@ import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { describeTransfers } from '../../../../../bin/cli/compose/deploy/checks.ts'
 import { describeUnstoppable } from '../../../../../bin/cli/compose/lost-machines.ts'
-import { SERVICE_LABEL } from '../../../../../bin/cli/compose/mapping/names.ts'
 import { listContainers } from '../../../../../bin/cli/compose/service-state.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../../crds/kubernetes/index.ts'
 import { TRANSFERS } from '../../../../../lib/client/resources.ts'
+import { SERVICE_LABEL } from '../../../../../lib/compose/names.ts'
 
 const volumes = [{ name: 'data', persistentVolumeClaim: { claimName: 'data' } }]
 const FAILED_JOB = {

@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ProjectPlan } from '../../../../../bin/cli/compose/deploy/plan.ts'
 import { reviewPlan } from '../../../../../bin/cli/compose/deploy/rollout-review.ts'
-import { serviceLabels } from '../../../../../bin/cli/compose/mapping/names.ts'
 import type { Transaction } from '../../../../../bin/cli/objects/atomic/transaction.ts'
 import { DEPLOYMENTS } from '../../../../../lib/client/resources.ts'
+import { serviceLabels } from '../../../../../lib/compose/names.ts'
 import { FLEET_INFO_PATH } from '../../../../../lib/server-api/fleet-info.ts'
 
 const test = suite('the review of a Compose rollout')
