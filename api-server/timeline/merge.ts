@@ -52,6 +52,7 @@ export function mergeEntries(entries: readonly TimelineEntry[], nowMs: number): 
   for (const group of groupUnmerged(problems, identifyObject)) {
     mergeReboots(group)
     mergeReplacements(group)
+    mergeLostRuns(group)
   }
   for (const group of groupUnmerged(problems, identifyCause)) mergeDependents(group)
   for (const group of groupUnmerged([...problems, ...deployments], identifyObject)) mergeFailures(group, nowMs)
@@ -118,6 +119,21 @@ function mergeReplacements(spans: readonly Span[]): void {
   for (const span of spans.filter(({ entry }) => entry.reason === 'Unschedulable' && entry.end)) {
     const loss = losses.find((each) => covers(each, span) && each.entry.isDown === span.entry.isDown)
     if (loss) absorb(loss, span)
+  }
+}
+
+/** A run on a lost machine is evicted and fails, and the diagnosis reports that failure once its pod is gone. */
+function mergeLostRuns(spans: readonly Span[]): void {
+  const withReason = (reason: string): Span[] => spans.filter((span) => span.entry.reason === reason && !span.isMerged)
+  for (const loss of withReason('MachineNotReady')) {
+    const evictions = withReason('Evicted').filter((eviction) => covers(loss, eviction))
+    const failures = withReason(JOB_FAILED).filter((failure) => evictions.some((each) => covers(each, failure)))
+    if (failures.length === 0) continue
+    const later = withReason('BackoffLimitExceeded').filter(
+      (each) => each.startMs >= loss.startMs && overlaps(each, loss),
+    )
+    absorb(loss, ...evictions, ...later)
+    absorbFailures(loss, failures)
   }
 }
 
@@ -193,6 +209,14 @@ function identifyCause({ object, reason, cause = '' }: TimelineEntry): string {
   return `${object.namespace} ${reason} ${origin.replace(/^(pod\/.+)-(?:\w{5}|\d+)$/, '$1')}`
 }
 
+/** Unrelated workloads share a cause if their machine fails. Only a name, as in `web-http`, then identifies one. */
+function chooseBackend(name: string, candidates: readonly Span[]): Span | undefined {
+  const objects = new Set(candidates.map(({ entry }) => formatRef(entry.object)))
+  if (objects.size === 1) return candidates[0]
+  const matches = candidates.filter(({ entry }) => `${name}-`.startsWith(`${entry.object.name}-`))
+  return matches.sort((one, other) => other.entry.object.name.length - one.entry.object.name.length)[0]
+}
+
 /** Lists the Services and Ingresses under the workload that failed for the same cause. */
 function mergeDependents(spans: readonly Span[]): void {
   let targets = spans.filter(({ entry }) => !DEPENDENT_KINDS.includes(entry.object.kind))
@@ -201,7 +225,7 @@ function mergeDependents(spans: readonly Span[]): void {
     for (const span of dependents) {
       const { object, isDown } = span.entry
       const candidates = targets.filter((each) => covers(each, span) && (each.entry.isDown || !isDown))
-      const target = candidates.find(({ entry }) => entry.object.name === object.name) ?? candidates[0]
+      const target = chooseBackend(object.name, candidates)
       if (target === undefined) continue
       const others = (target.entry.alsoAffected ?? []).filter((each) => each.kind !== kind || each.name !== object.name)
       target.entry = { ...target.entry, alsoAffected: [...others, object] }

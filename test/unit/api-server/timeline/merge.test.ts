@@ -109,4 +109,21 @@ test('the observed end of an outage joins its reconstructed start', () => {
   expectMerged(entries, [problem('Deployment MachineRebooted 0-82', DOWN)])
 })
 
+test('a Service is not listed under an unrelated workload of the same machine', () => {
+  const outage = (kind: string, name: string) =>
+    problem(`${kind} MachineRebooted 0-46`, { ...DOWN, object: { kind, name }, cause: 'machine/m1: it rebooted' })
+  const [tick, web] = [outage('DaemonSet', 'tick'), outage('Deployment', 'web')]
+  const dependents = [outage('Service', 'web-http'), outage('Ingress', 'web-http')]
+  const ambiguous = outage('Service', 'webmail')
+  const alsoAffected = dependents.map(({ object }) => object)
+  expectMerged([tick, web, ...dependents, ambiguous], [tick, { ...web, alsoAffected }, ambiguous])
+})
+
+test('a run that fails with its machine is one entry, apart from a later failure', () => {
+  const lost = ['MachineNotReady 0-116', 'Evicted 18-18', 'JobFailed 19-19', 'BackoffLimitExceeded 116-']
+  const later = problem('CronJob JobFailed 600-600')
+  const entries = lost.map((text) => problem(`CronJob ${text}`))
+  expectMerged([...entries, later], [problem('CronJob MachineNotReady 0-'), later])
+})
+
 test.run()
