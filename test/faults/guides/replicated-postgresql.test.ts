@@ -118,7 +118,8 @@ step('members that were restored beside each other separate when their host retu
   await until(isLost, { what: 'the lost host', timeoutMs: WAIT_TIMEOUT_MS })
   await fleet.run('flotilla volume restore statefulset/pg -n db')
   await kubectl('scale statefulset/pg --replicas=3')
-  await waitFor('statefulset/pg', 'jsonpath={.status.readyReplicas}=2')
+  // The first election waits two minutes for the third member.
+  await kubectl('wait statefulset/pg --for=jsonpath={.status.readyReplicas}=2 --timeout=5m')
   await host.start()
   await kubectl('rollout status statefulset/pg --timeout=5m')
   const member = await kubectl('get pods -l app=pg --field-selector spec.nodeName=host4 -o name')
