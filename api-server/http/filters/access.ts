@@ -352,3 +352,10 @@ function impersonationPermissions(
     ),
   ]
 }
+
+/** For routes that are open to every authenticated user. Throws 401 for an anonymous caller. */
+export function requireUser(access: Pick<Access, 'caller'>, request: IncomingMessage): Identity {
+  const { identity } = access.caller(request)
+  if (identity.user === ANONYMOUS.user) throw unauthorized()
+  return identity
+}

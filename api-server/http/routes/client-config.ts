@@ -2,7 +2,6 @@
 
 import type { TLSSocket } from 'node:tls'
 import type { FastifyInstance, FastifyRequest } from 'fastify'
-import { ANONYMOUS } from '../../../crds/access/identity.ts'
 import {
   CLIENT_CONFIG_PATH,
   type ClientConfig,
@@ -11,8 +10,7 @@ import {
 } from '../../../lib/server-api/client-config.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
 import type { UserCertificates } from '../../pki/user-certificates.ts'
-import { unauthorized } from '../../registry/errors.ts'
-import type { Access } from '../filters/access.ts'
+import { type Access, requireUser } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 
@@ -31,7 +29,7 @@ export async function clientConfigRoutes(
   { source, certificates, access }: Options,
 ): Promise<void> {
   const authorize = ({ raw }: FastifyRequest): void => {
-    if (access.caller(raw).identity.user === ANONYMOUS.user) throw unauthorized()
+    requireUser(access, raw)
   }
   addRoute(app, {
     url: CLIENT_CONFIG_PATH,

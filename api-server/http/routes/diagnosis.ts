@@ -2,16 +2,16 @@
 
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import * as z from 'zod'
-import { ANONYMOUS, type Identity } from '../../../crds/access/identity.ts'
+import type { Identity } from '../../../crds/access/identity.ts'
 import { Machine } from '../../../crds/index.ts'
 import { sortByUrgency } from '../../../lib/diagnosis/availability.ts'
 import { DIAGNOSIS_PATH, MAX_QUERIED_OBJECTS, type Notice, type ObjectQuery } from '../../../lib/diagnosis/report.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
 import type { Attributes } from '../../auth/authorize.ts'
 import type { DiagnosisService, Permissions } from '../../diagnosis/diagnosis-service.ts'
-import { badRequest, methodNotAllowed, unauthorized } from '../../registry/errors.ts'
+import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
 import { decodeBody } from '../body.ts'
-import type { Access } from '../filters/access.ts'
+import { type Access, requireUser } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 
@@ -38,8 +38,7 @@ export async function diagnosisRoutes(app: FastifyInstance, { access, ...sources
     method: 'ALL',
     url: DIAGNOSIS_PATH,
     authorize: ({ raw, method }) => {
-      const { identity } = access.caller(raw)
-      if (identity.user === ANONYMOUS.user) throw unauthorized()
+      const identity = requireUser(access, raw)
       if (method !== 'GET' && method !== 'POST') throw methodNotAllowed()
       return permissionsOf(identity, access)
     },

@@ -1,6 +1,5 @@
 /** `/flotilla.dev/fleet-info`: the server's features and the public facts about the fleet, served from the caches. */
 import type { FastifyInstance } from 'fastify'
-import { ANONYMOUS } from '../../../crds/access/identity.ts'
 import { IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import type * as ingress from '../../../lib/ingress/class.ts'
@@ -12,10 +11,9 @@ import {
 } from '../../../lib/server-api/fleet-info.ts'
 import { toMachineInfo, toPublicClass } from '../../../lib/server-api/public-facts.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
-import { unauthorized } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
-import type { Access } from '../filters/access.ts'
+import { type Access, requireUser } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 
@@ -38,7 +36,7 @@ export async function fleetInfoRoutes(app: FastifyInstance, { registry, access }
   addRoute(app, {
     url: FLEET_INFO_PATH,
     authorize: ({ raw }) => {
-      if (access.caller(raw).identity.user === ANONYMOUS.user) throw unauthorized()
+      requireUser(access, raw)
     },
     serve: (_request, reply) => {
       const info: FleetInfo = {

@@ -2,14 +2,13 @@
 
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
-import { ANONYMOUS } from '../../../crds/access/identity.ts'
 import { DeadlineError } from '../../../lib/time/deadline.ts'
 import { TIMELINE_PATH } from '../../../lib/timeline/api.ts'
 import { runScan } from '../../../lib/util/scans.ts'
-import { methodNotAllowed, unauthorized, unavailable } from '../../registry/errors.ts'
+import { methodNotAllowed, unavailable } from '../../registry/errors.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { queryTimeline } from '../../timeline/query.ts'
-import type { Access } from '../filters/access.ts'
+import { type Access, requireUser } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 import { permissionsOf } from './diagnosis.ts'
@@ -37,8 +36,7 @@ export async function timelineRoutes(app: FastifyInstance, { access, registry }:
     method: 'ALL',
     url: TIMELINE_PATH,
     authorize: ({ raw, method }) => {
-      const { identity } = access.caller(raw)
-      if (identity.user === ANONYMOUS.user) throw unauthorized()
+      const identity = requireUser(access, raw)
       if (method !== 'GET') throw methodNotAllowed()
       return permissionsOf(identity, access)
     },

@@ -2,14 +2,13 @@
 
 import type { FastifyInstance } from 'fastify'
 import * as z from 'zod'
-import { ANONYMOUS } from '../../../crds/access/identity.ts'
 import { keyedLimiter } from '../../../lib/async/limiter.ts'
 import { USAGE_PATH } from '../../../lib/usage/api.ts'
 import { runScan } from '../../../lib/util/scans.ts'
-import { tooManyRequests, unauthorized } from '../../registry/errors.ts'
+import { tooManyRequests } from '../../registry/errors.ts'
 import type { UsageHistory } from '../../usage/history.ts'
 import { BLOCKS_PATH } from '../../usage/peers.ts'
-import type { Access } from '../filters/access.ts'
+import { type Access, requireUser } from '../filters/access.ts'
 import { sendBytes } from '../reply.ts'
 import { addRoute } from '../server/route.ts'
 import { permissionsOf } from './diagnosis.ts'
@@ -37,11 +36,7 @@ export async function usageRoutes(app: FastifyInstance, { access, usage }: Usage
   const queue = keyedLimiter(1, { maxWaiting: 32, overflowError: tooManyRequests })
   addRoute(app, {
     url: USAGE_PATH,
-    authorize: ({ raw }) => {
-      const { identity } = access.caller(raw)
-      if (identity.user === ANONYMOUS.user) throw unauthorized()
-      return identity
-    },
+    authorize: ({ raw }) => requireUser(access, raw),
     serve: async (request, reply, identity) => {
       const query = parseHistoryQuery('usage', Query, request.record.query)
       const { canRead } = permissionsOf(identity, access)
