@@ -13,6 +13,9 @@ export const DOCKER_SESSIONS = 'DockerSessions'
 /** Follows LoadedImages, and copies them from other machines. */
 export const IMAGE_SHARING = 'ImageSharing'
 
+/** Reports its layers, loads and exports archives that omit some, and copies an image on request. */
+export const IMAGE_LAYERS = 'ImageLayers'
+
 /** Resolves and pulls an image on request, before a pod needs it. */
 export const IMAGE_PULLS = 'ImagePulls'
 

@@ -10,6 +10,10 @@ export const IMAGE_LOAD_PATH = '/images'
 export const RECORDED_LOAD = 'recorded'
 /** A parameter of a load: the namespace for which the server has checked the archive. */
 export const LOAD_NAMESPACE = 'namespace'
+/** A parameter of a load: the archive omits layers that the machine has reported; see lib/images/layer-offer.ts. */
+export const PARTIAL_LOAD = 'partial'
+/** A parameter that replaces the archive of a load: the name of a LoadedImage to copy from a machine that reports it. */
+export const COPY_IMAGE = 'copy'
 /** The failure of a load that the client should repeat. Clients match this text. */
 export const RESEND_ARCHIVE = 'its copy of the image was damaged and has been removed; load the archive again'
 /** Writes the archive of the loaded image with the ID in the parameter `id` to stdout. */

@@ -25,11 +25,13 @@ export const LoadRequest = z.object({
   images: z.array(z.object({ id: z.string(), references: z.array(z.string()).min(1).readonly() })).min(1),
   /** Images that the client is about to use, and that must not be removed to make room. */
   keep: z.array(z.string()).readonly().default([]),
+  /** For each image that omits layers, the chain ID of the highest one; see lib/images/layer-offer.ts. */
+  omitted: z.array(z.string()).readonly().optional(),
 })
 export type LoadRequest = z.infer<typeof LoadRequest>
 
 /** The parameter `offer`, as JSON: images that the client could send. The server names those that the fleet has. */
-export const ImageOffer = LoadRequest.omit({ architecture: true }).extend({ dryRun: z.boolean().default(false) })
+export const ImageOffer = LoadRequest.pick({ images: true, keep: true }).extend({ dryRun: z.boolean().default(false) })
 export type ImageOffer = z.infer<typeof ImageOffer>
 
 /** The stdout of an offer, as JSON. */

@@ -1,4 +1,5 @@
 /** The layers of the containerd image store. It syncs the blobs, but not the snapshots that it unpacks from them. */
+
 import { createHash } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
 import { basename, join, posix } from 'node:path'
@@ -6,12 +7,12 @@ import { pipeline } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { createGunzip } from 'node:zlib'
 import { limiter } from '../../../lib/async/limiter.ts'
+import { computeChainIds } from '../../../lib/images/layer-offer.ts'
 import { NotTarError, readTar } from '../../../lib/images/tar.ts'
 import { type CommandResult, run } from '../../../lib/os/command.ts'
 import { readTextIfExists } from '../../../lib/os/files.ts'
 import {
   type Checksum,
-  computeChainIds,
   computeChecksum,
   DamagedIndexError,
   type ExpectedFile,

@@ -1,5 +1,4 @@
 /** Compares the unpacked files of an image layer with what Docker recorded about them. Only reads. */
-import { createHash } from 'node:crypto'
 import { createReadStream, type Stats } from 'node:fs'
 import { lstat } from 'node:fs/promises'
 import { join, posix } from 'node:path'
@@ -69,15 +68,6 @@ const DISK_ERRNOS = [-5, -74, -117]
 export function isDiskError(error: unknown): boolean {
   const { errno = 0, syscall } = error as NodeJS.ErrnoException
   return syscall !== undefined && DISK_ERRNOS.includes(errno)
-}
-
-export function computeChainIds(diffIds: readonly string[]): string[] {
-  const chainIds: string[] = []
-  for (const diffId of diffIds) {
-    const parent = chainIds.at(-1)
-    chainIds.push(parent ? `sha256:${createHash('sha256').update(`${parent} ${diffId}`).digest('hex')}` : diffId)
-  }
-  return chainIds
 }
 
 export function toHex(digest: string): string {

@@ -2,13 +2,15 @@
  * Moves aside the overlay2 records that Docker skipped at its start, which its API cannot remove. A skipped layer fails
  * each load with "file exists", and the configuration of its image makes a pull fetch nothing.
  */
+
 import { existsSync } from 'node:fs'
 import { mkdir, rename } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
+import { computeChainIds } from '../../../lib/images/layer-offer.ts'
 import { listIfExists, readTextIfExists } from '../../../lib/os/files.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
-import { computeChainIds, toHex } from './layer.ts'
+import { toHex } from './layer.ts'
 
 const LAYERS = 'layerdb/sha256'
 const CONFIGS = 'imagedb/content/sha256'
