@@ -27,6 +27,7 @@ import {
   UNITS,
   VOLUME_BACKUPS,
 } from '../../../lib/client/resources.ts'
+import { USER_CONTEXT_PATH, type UserContext } from '../../../lib/server-api/user-context.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
 import { listObjects, readObject } from '../client/objects.ts'
 import { parseReference } from '../client/reference.ts'
@@ -39,7 +40,8 @@ export interface ListOptions {
   readonly output?: string
 }
 
-const POLL_MS = 250
+/** The interval is a share of the time waited so far, so that polling adds little to a short backup. */
+const POLL = { share: 0.02, minMs: 50, maxMs: 250 }
 /** How long the controllers may take to import the backups of a new namespace, or to accept a backup. */
 export const CONTROLLER_WAIT_MS = 45_000
 
@@ -99,6 +101,7 @@ export async function backUp(session: Session, word: string, options: ListOption
   const source = await resolveSource(session, word, options.namespace)
   const { namespace, kind, name } = source
   await readObject(api, kind === 'Unit' ? UNITS : CLAIMS, name, { namespace, signal })
+  await requireRepository(session)
   const metadata = { generateName: backupNamePrefix(source) }
   const body = {
     apiVersion: VolumeBackup.apiVersion,
@@ -122,19 +125,27 @@ export async function backUp(session: Session, word: string, options: ListOption
   for (const warning of backup.status?.warnings ?? []) out.note(printable(`warning: ${warning}`))
 }
 
+/** Avoids the record of a backup that can only fail. On a server without this route, the controller gives the reason. */
+async function requireRepository({ api, signal }: Session): Promise<void> {
+  const response = await api.request('GET', USER_CONTEXT_PATH, { signal }).catch(ignoreApiError(403, 404))
+  const refusal = (response?.value as UserContext | undefined)?.backupRefusal
+  if (refusal !== undefined) throw new Error(printable(refusal))
+}
+
 /** Prints the progress, and resolves with the finished backup. */
 async function follow({ api, out, signal }: Session, created: VolumeBackup): Promise<VolumeBackup> {
   const { name, namespace } = created.metadata
   const read = () => readObject(api, VOLUME_BACKUPS, name, { namespace, signal })
-  const untilMs = performance.now() + CONTROLLER_WAIT_MS
+  const startMs = performance.now()
   let backup = created
   let shown = ''
   while (!isFinished(backup)) {
     const { message = '', phase } = backup.status ?? {}
-    if (!phase && performance.now() > untilMs) throw new Error('the backup has not started; check "flotilla status"')
+    const waitedMs = performance.now() - startMs
+    if (!phase && waitedMs > CONTROLLER_WAIT_MS) throw new Error('the backup has not started; check "flotilla status"')
     if (message !== shown) out.note(printable(`${sourceKey(sourceOf(backup))}: ${message}`))
     shown = message
-    await delay(POLL_MS, undefined, { signal })
+    await delay(Math.min(Math.max(waitedMs * POLL.share, POLL.minMs), POLL.maxMs), undefined, { signal })
     backup = (await retryTransient(signal, read)) as VolumeBackup
   }
   return backup

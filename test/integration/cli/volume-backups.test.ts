@@ -72,7 +72,7 @@ step('status notes a volume without a backup, and a backup names the command tha
   const notes = async () => /data: has no backup; run "flotilla backups enable"/.test((await flotilla('status')).stdout)
   await until(notes, { what: 'the notice', ...SLOW })
   assert.match((await flotilla('volume backup pvc/data -n shop')).stderr, 'backups are not enabled')
-  await fleet.admin.delete(VolumeBackup, (await fleet.admin.list(VolumeBackup)).items[0]?.metadata.name ?? '', SHOP)
+  assert.equal((await fleet.admin.list(VolumeBackup)).items, [])
 })
 
 step('bad settings are refused and not stored', async () => {
