@@ -87,6 +87,8 @@ const LOCK_WAIT_MS = 25_000
 const RETRY_LIMIT_MS = 15_000
 const STALL = { ms: 45_000, bytes: 64 * 1024 }
 const STOP_GRACE_MS = 3_000
+/** In an exclude file, it makes restic remove its lock and exit before it reads any file. */
+const INVALID_PATTERN = '[\n'
 const MAX_OUTPUT_CHARS = 64 * 1024 * 1024
 const MAX_ERROR_LINES = 8
 
@@ -151,8 +153,9 @@ async function runOnce(repository: Repository, args: readonly string[], director
     const handle = await waitFor(tryOpen, { timeoutMs: 600_000, what: 'restic', signal: stopping.signal })
     output.isWaitingForCaller = true
     await onOpen?.(child.pid ?? 0).catch(stop)
-    if (stopping.signal.aborted) child.kill('SIGKILL')
+    if (stopping.signal.aborted) await handle.write(INVALID_PATTERN).catch(() => child.kill('SIGKILL'))
     await handle.close()
+    if (stopping.signal.aborted) return
     await feed?.(child.stdin, stopping.signal)
     child.stdin.end()
     output.isWaitingForCaller = false

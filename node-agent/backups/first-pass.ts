@@ -1,6 +1,6 @@
 /** Uploads a volume while its application runs, so that the pause has to cover only the files that change meanwhile. */
 import type { Job, Member } from './job.ts'
-import { runPass } from './pass.ts'
+import { openPass } from './pass.ts'
 import { syncForFirstPass, touchChanged } from './walk.ts'
 
 export interface FirstPass {
@@ -21,13 +21,16 @@ export async function runFirstPass(
 ): Promise<FirstPass> {
   const { directories } = member.target
   const runOnce = async (): Promise<FirstPass> => {
-    const startMs = await syncForFirstPass(directories, job.signal)
-    await onStart?.(startMs)
+    const opened = openPass(job, member, { kind: 'FirstPass', step: 'copying' })
+    let startMs: number | undefined
     try {
-      const { snapshotID } = await runPass(job, member, { kind: 'FirstPass', step: 'copying' })
+      startMs = await syncForFirstPass(directories, job.signal)
+      await onStart?.(startMs)
+      const { snapshotID } = await opened.run()
       return { snapshotID, startMs, endMs: Date.now() }
     } finally {
-      await touchChanged(directories, startMs)
+      await opened.close()
+      if (startMs !== undefined) await touchChanged(directories, startMs)
     }
   }
   const pass = await runOnce()

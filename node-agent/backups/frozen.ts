@@ -12,7 +12,7 @@ import { type Pass, parentOptions, runPass } from './pass.ts'
 import { OutsideWriteError, PauseLimitError, withPause } from './pause.ts'
 import { checkRoom, type Scratch, withScratch } from './staging/scratch.ts'
 import { MismatchError, Stage } from './staging/stage.ts'
-import { checkCanMount, uploadStages } from './staging/upload.ts'
+import { checkCanMount, Upload } from './staging/upload.ts'
 import { findChange, type Survey, syncFileSystems } from './walk.ts'
 
 interface FrozenJob extends Job {
@@ -71,23 +71,30 @@ async function saveStaged(job: FrozenJob, scratches: readonly Scratch[], isRetry
   const idle = await saveIfIdle(job)
   if (idle) return idle
 
-  job.onProgress('preparing the local copy')
-  for (const stage of stages) await stage.createPlaceholders(signal)
-  // A clone would otherwise write the dirty pages of its file during the pause.
-  const cloned = scratches.filter(({ cloning }) => cloning !== 'none').map(({ source }) => source)
-  if (cloned.length > 0) await syncFileSystems(cloned, signal)
-  const pause = await withPause(job, async (begin, limit) => {
-    await begin()
-    const demands = await Promise.all(stages.map((stage) => stage.findChanges(isRetry, limit)))
-    await checkRoom(demands)
-    await Promise.all(stages.map((stage) => stage.copyChanges(limit)))
-  })
-  const saved: Saved[] = []
-  for (const [member, own] of stagesByMember) {
-    const { snapshotID, totalBytes } = await uploadStages(job, member, own, firstPasses.get(member))
-    saved.push({ member, method: 'Freeze', snapshotID, totalBytes, ...pause })
+  const uploads = [...stagesByMember].map(([member, own]) => new Upload(job, member, own, firstPasses.get(member)))
+  try {
+    // Only one, because each waiting restic takes memory.
+    await uploads[0]?.open()
+    job.onProgress('preparing the local copy')
+    for (const stage of stages) await stage.createPlaceholders(signal)
+    // A clone would otherwise write the dirty pages of its file during the pause.
+    const cloned = scratches.filter(({ cloning }) => cloning !== 'none').map(({ source }) => source)
+    if (cloned.length > 0) await syncFileSystems(cloned, signal)
+    const pause = await withPause(job, async (begin, limit) => {
+      await begin()
+      const demands = await Promise.all(stages.map((stage) => stage.findChanges(isRetry, limit)))
+      await checkRoom(demands)
+      await Promise.all(stages.map((stage) => stage.copyChanges(limit)))
+    })
+    const saved: Saved[] = []
+    for (const upload of uploads) {
+      const { snapshotID, totalBytes } = await upload.run()
+      saved.push({ member: upload.member, method: 'Freeze', snapshotID, totalBytes, ...pause })
+    }
+    return saved
+  } finally {
+    for (const upload of uploads) await upload.close()
   }
-  return saved
 }
 
 /** Files that do not change from before the first pass until after the final one need neither a pause nor a copy. */

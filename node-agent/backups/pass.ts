@@ -27,6 +27,13 @@ export interface PassResult {
   readonly readFiles: number
 }
 
+/** A restic process that opens the repository, but reads no file before `run`. */
+export interface OpenPass {
+  run(): Promise<PassResult>
+  /** Must always be called. Waits for restic to exit, which saves no snapshot unless `run` came first. */
+  close(): Promise<void>
+}
+
 const Message = z.object({
   message_type: z.string(),
   item: z.string().default('/'),
@@ -43,7 +50,36 @@ export function parentOptions(parentID: string | undefined): string[] {
   return parentID === undefined ? ['--force'] : ['--parent', parentID]
 }
 
-export async function runPass(job: Job, member: Member, pass: Pass): Promise<PassResult> {
+export function runPass(job: Job, member: Member, pass: Pass): Promise<PassResult> {
+  job.onProgress(pass.step)
+  return runRestic(job, member, pass)
+}
+
+/** restic needs more than half a second to derive its key and lock the repository. The caller can use that time. */
+export function openPass(job: Job, member: Member, pass: Omit<Pass, 'onOpen'>): OpenPass {
+  let decide: (shouldRun: boolean) => void
+  const decision = new Promise<boolean>((resolve) => {
+    decide = resolve
+  })
+  const onOpen = async (): Promise<void> => {
+    if (!(await decision)) throw new Error('the pass was canceled')
+  }
+  const result = runRestic(job, member, { ...pass, onOpen })
+  const exited = Promise.allSettled([result])
+  return {
+    run: () => {
+      job.onProgress(pass.step)
+      decide(true)
+      return result
+    },
+    close: async () => {
+      decide(false)
+      await exited
+    },
+  }
+}
+
+async function runRestic(job: Job, member: Member, pass: Pass): Promise<PassResult> {
   const { host, signal } = job
   const { kind, step, args = [], wrapper = [], isUrgent, ...hooks } = pass
   let result: PassResult | undefined
@@ -68,7 +104,6 @@ export async function runPass(job: Job, member: Member, pass: Pass): Promise<Pas
     kind === 'Dump' ? ['--stdin', '--stdin-filename', DUMP_FILE] : ['--one-file-system', ...member.target.directories]
   const command = ['backup', '--json', ...labelOptions(job, member, kind), ...args, ...input]
   const prefix = [...wrapper, ...(isUrgent ? [] : lowPriority(host.driver.kind === 'system'))]
-  job.onProgress(step)
   try {
     await restic(job.repository, command, { ...hooks, cacheDir: resticCacheDir(host.dataDir), prefix, onLine, signal })
   } catch (error) {

@@ -65,7 +65,9 @@ export async function syncFileSystems(directories: readonly string[], signal: Ab
 /** Returns a time such that every file that changes from now on has a later ctime. */
 export async function syncForFirstPass(directories: readonly string[], signal: AbortSignal): Promise<number> {
   // Some file systems store whole seconds.
-  const startMs = Math.floor((Date.now() - TICK_MS) / 1_000) * 1_000 - 1
+  const stats = await Promise.all(directories.map((directory) => stat(directory)))
+  const resolutionMs = stats.some(({ ctimeMs }) => Number.isInteger(ctimeMs)) ? 1_000 : 1
+  const startMs = Math.floor((Date.now() - TICK_MS) / resolutionMs) * resolutionMs - 1
   // A write through mmap updates the timestamps only if the page was clean. After this sync, a file that changes
   // therefore has a newer ctime, but further writes may not advance it.
   await syncFileSystems(directories, signal)

@@ -5,14 +5,14 @@
  * The scratch directory has the listings `baseline`, `frozen` and `changed`, the files in `placeholders/` and `copies/`,
  * and all other entries in `structure.tar`. After the thaw, they are combined in `tree/`.
  */
-import { type FileHandle, link, mkdir, open, rename, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
+import { type FileHandle, link, mkdir, rename, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { run, toolEnv } from '../../../lib/os/command.ts'
 import { changedSince, WALK_TIMEOUT_MS } from '../walk.ts'
 import { selectChangedFiles } from './changes.ts'
 import { anonymousPath, openAnonymousFile } from './clones.ts'
 import { type Entry, LISTING_FUNCTIONS, readListing, resolveEntry } from './listing.ts'
+import { createSparseFiles, moveFiles } from './placeholders.ts'
 import type { Demand, Scratch } from './scratch.ts'
 
 /** The tree, or what restic has made of it, differs from the directory. Another attempt may succeed. */
@@ -32,8 +32,6 @@ const COPY_CONTENT = `${ignoreSymlinks('"$PWD"')}; cd "$PWD" || exit; ${copyTree
 const TAR = `tar --numeric-owner --xattrs --xattrs-include='*' --file "$SCRATCH/structure.tar"`
 /** Each takes a process and a file descriptor, so only the largest files get one. */
 const ANONYMOUS_CLONES = { minBytes: 8 * 1024 * 1024, maxCount: 256 }
-/** Leaves half of Node's thread pool to the rest of the agent. */
-const AT_ONCE = 2
 const MAX_ERROR_CHARS = 300
 
 /** Call the methods in their order here. Without `listBaseline`, every file is copied. */
@@ -69,11 +67,7 @@ export class Stage {
     await this.#createDirectories()
     if (!this.#hasBaseline) return await writeFile(this.#path('baseline'), '')
     const root = this.#path('placeholders')
-    await this.#forEach('baseline', 'f', signal, async ({ path, size }) => {
-      await mkdir(resolveEntry(root, dirname(path)), { recursive: true })
-      const file = await open(resolveEntry(root, path), 'w')
-      await file.truncate(size).finally(() => file.close())
-    })
+    await createSparseFiles(this.#listUnchangedFiles('baseline', signal), root, signal)
     // cp also fails for entries that change meanwhile, whose placeholders are not used. `complete` checks the others.
     await this.#shell('unshare --mount --propagation slave sh -c "$@"', signal, [COPY_ATTRIBUTES, root])
   }
@@ -112,16 +106,10 @@ export class Stage {
 
   /** After the thaw. Puts the directories and the unchanged files into the tree, and returns the number of files. */
   async addPlaceholders(signal: AbortSignal): Promise<number> {
-    await this.#forEach('frozen', 'd', signal, async ({ path }) => {
-      await mkdir(resolveEntry(this.tree, path), { recursive: true })
-    })
-    let count = 0
-    await this.#forEach('frozen', 'f', signal, async ({ path }) => {
-      if (this.#changed.has(path)) return
-      count++
-      await rename(resolveEntry(this.#path('placeholders'), path), resolveEntry(this.tree, path))
-    })
-    return count
+    const createDirectories = `cd "$SCRATCH/tree"
+      grep -az '^d' "$SCRATCH/frozen" | cut -z -d ' ' -f 10- | xargs -0 mkdir -p`
+    await this.#shell(createDirectories, signal)
+    return await moveFiles(this.#listUnchangedFiles('frozen', signal), this.#path('placeholders'), this.tree, signal)
   }
 
   /** Adds the rest, and compares the tree with the listing from the pause. */
@@ -142,7 +130,7 @@ export class Stage {
   }
 
   async #createDirectories(): Promise<void> {
-    for (const name of ['placeholders', 'copies', 'tree']) await mkdir(this.#path(name))
+    for (const name of ['placeholders', 'copies', 'tree']) await mkdir(this.#path(name), { recursive: true })
   }
 
   async #cloneAnonymously(signal: AbortSignal): Promise<void> {
@@ -170,16 +158,9 @@ export class Stage {
     return this.#path('fetched')
   }
 
-  async #forEach(
-    listing: string,
-    type: Entry['type'],
-    signal: AbortSignal,
-    visit: (entry: Entry) => Promise<void>,
-  ): Promise<void> {
-    for await (const batch of readListing(this.#path(listing), signal)) {
-      const entries = batch.filter((entry) => entry.type === type)
-      await forEachConcurrently(entries, AT_ONCE, visit)
-    }
+  async *#listUnchangedFiles(listing: string, signal: AbortSignal): AsyncGenerator<Entry[]> {
+    for await (const batch of readListing(this.#path(listing), signal))
+      yield batch.filter(({ type, path }) => type === 'f' && !this.#changed.has(path))
   }
 
   /** Runs a script in the source directory, and returns its output. */

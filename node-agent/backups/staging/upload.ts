@@ -1,8 +1,9 @@
 /** Uploads staged trees under the paths of their sources, and checks that restic read every copy and no placeholder. */
+import { mkdir } from 'node:fs/promises'
 import { run } from '../../../lib/os/command.ts'
 import type { FirstPass } from '../first-pass.ts'
 import type { Job, Member } from '../job.ts'
-import { type PassResult, parentOptions, runPass } from '../pass.ts'
+import { type OpenPass, openPass, type Pass, type PassResult, parentOptions, runPass } from '../pass.ts'
 import type { Entry } from './listing.ts'
 import { MismatchError, type Stage } from './stage.ts'
 
@@ -15,32 +16,77 @@ export async function checkCanMount(signal: AbortSignal): Promise<void> {
   if (code !== 0) throw new Error('the agent cannot create a mount namespace; run it as root')
 }
 
-export async function uploadStages(
-  job: Job,
-  member: Member,
-  stages: readonly Stage[],
-  firstPass: FirstPass | undefined,
-): Promise<PassResult> {
-  const mounts = stages.flatMap(({ tree, source }) => [tree, source])
-  const wrapper = ['unshare', ...NEW_NAMESPACE, 'sh', '-c', BIND_AND_RUN, 'bind', ...mounts, '--']
-  const copies = stages.flatMap((stage) => stage.changedFiles)
-  let placeholders = 0
-  for (const stage of stages) placeholders += await stage.addPlaceholders(job.signal)
+/** The upload of one member. */
+export class Upload {
+  readonly member: Member
+  readonly #job: Job
+  readonly #stages: readonly Stage[]
+  readonly #firstPass: FirstPass | undefined
+  #opened: OpenPass | undefined
 
-  let parentID = placeholders > 0 ? firstPass?.snapshotID : undefined
-  const upload = async (kind: 'Placeholders' | 'Freeze', expectedReads: number): Promise<PassResult> => {
-    const args = ['--ignore-inode', ...parentOptions(parentID)]
-    const result = await runPass(job, member, { kind, step: 'uploading', args, wrapper })
-    if (result.readFiles === expectedReads && result.unreadFiles === placeholders) return result
-    throw new MismatchError(
-      `restic read ${result.readFiles} files and skipped ${result.unreadFiles}, not ${expectedReads} and ${placeholders}`,
-    )
+  constructor(job: Job, member: Member, stages: readonly Stage[], firstPass: FirstPass | undefined) {
+    this.member = member
+    this.#job = job
+    this.#stages = stages
+    this.#firstPass = firstPass
   }
-  // restic skips a copy that has the size and mtime of the file in the parent. A parent without those files prevents it.
-  if (firstPass && placeholders > 0 && !copies.every((file) => wasWrittenAfter(file, firstPass.endMs)))
-    parentID = (await upload('Placeholders', 0)).snapshotID
-  for (const stage of stages) await stage.complete(job.signal)
-  return await upload('Freeze', copies.length)
+
+  /** Optional. Lets restic open the repository while the trees are staged. */
+  async open(): Promise<void> {
+    for (const { tree } of this.#stages) await mkdir(tree, { recursive: true })
+    this.#openFinalPass(this.#firstPass?.snapshotID)
+  }
+
+  /** After the thaw. */
+  async run(): Promise<PassResult> {
+    const { signal } = this.#job
+    const firstPass = this.#firstPass
+    const copies = this.#stages.flatMap((stage) => stage.changedFiles)
+    let placeholders = 0
+    for (const stage of this.#stages) placeholders += await stage.addPlaceholders(signal)
+
+    let parentID = firstPass?.snapshotID
+    // restic skips a copy that has the size and mtime of the file in the parent. A parent without those files prevents it.
+    if (firstPass && !copies.every((file) => wasWrittenAfter(file, firstPass.endMs))) {
+      await this.close()
+      parentID = placeholders > 0 ? await this.#savePlaceholders(firstPass, placeholders) : undefined
+    }
+    const finalPass = this.#opened ?? this.#openFinalPass(parentID)
+    for (const stage of this.#stages) await stage.complete(signal)
+    const result = await finalPass.run()
+    checkCounts(result, copies.length, placeholders)
+    return result
+  }
+
+  /** Must be called before the trees are removed. */
+  async close(): Promise<void> {
+    await this.#opened?.close()
+    this.#opened = undefined
+  }
+
+  async #savePlaceholders({ snapshotID }: FirstPass, placeholders: number): Promise<string> {
+    const result = await runPass(this.#job, this.member, this.#describePass('Placeholders', snapshotID))
+    checkCounts(result, 0, placeholders)
+    return result.snapshotID
+  }
+
+  #openFinalPass(parentID: string | undefined): OpenPass {
+    this.#opened = openPass(this.#job, this.member, this.#describePass('Freeze', parentID))
+    return this.#opened
+  }
+
+  #describePass(kind: Pass['kind'], parentID: string | undefined): Pass {
+    const mounts = this.#stages.flatMap(({ tree, source }) => [tree, source])
+    const wrapper = ['unshare', ...NEW_NAMESPACE, 'sh', '-c', BIND_AND_RUN, 'bind', ...mounts, '--']
+    return { kind, step: 'uploading', args: ['--ignore-inode', ...parentOptions(parentID)], wrapper }
+  }
+}
+
+function checkCounts({ readFiles, unreadFiles }: PassResult, copies: number, placeholders: number): void {
+  if (readFiles === copies && unreadFiles === placeholders) return
+  throw new MismatchError(
+    `restic read ${readFiles} files and skipped ${unreadFiles}, not ${copies} and ${placeholders}`,
+  )
 }
 
 /** An application can set any mtime, but the ctime then differs from it. */

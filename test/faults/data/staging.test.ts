@@ -6,7 +6,9 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { Repository } from '../../../lib/restic/repository.ts'
 import { restic } from '../../../lib/restic/run.ts'
+import { listSnapshots } from '../../../lib/restic/snapshots.ts'
 import { withScratch } from '../../../node-agent/backups/staging/scratch.ts'
+import { TICK_MS } from '../../../node-agent/backups/walk.ts'
 import { backUpDirectory, type JobOptions } from '../../support/backup-job.ts'
 import { type Storage, startRestServer } from '../../support/backup-repository.ts'
 import { changeTree, DESCRIBE_TREE } from '../../support/changing-tree.ts'
@@ -28,9 +30,9 @@ let repository: Repository
 const sh = (cwd: string, script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'utf8' })
 
 async function backUpAndCompare(directory: string, options: JobOptions = {}) {
-  // Files from the second in which a backup starts count as changed.
-  const nextSecondMs = Math.ceil(Date.now() / 1_000) * 1_000 + 50
-  await until(() => Date.now() > nextSecondMs, { what: 'the next second' })
+  // Files from the tick in which a backup starts count as changed.
+  const settledMs = Date.now() + 2 * TICK_MS
+  await until(() => Date.now() > settledMs, { what: 'the next tick' })
   let expected = sh(directory, DESCRIBE)
   let pauses = 0
   const beforePause = () => {
@@ -96,6 +98,22 @@ test('changes that keep size and mtime are saved, as are attributes and links', 
   const result = await backUpAndCompare(directory, { onProgress, beforePause: () => sh(directory, change) })
   assert.equal(result, { warnings: '', pauses: 1 })
 })
+
+for (const [when, step, methods] of [
+  ['after the first pass needs no further pass', 'preparing the local copy', ['Freeze', 'FirstPass']],
+  ['during the first pass cancels the waiting restic cleanly', 'copying', ['Freeze', 'FirstPass', 'FirstPass']],
+] as const) {
+  test(`a write ${when}`, async () => {
+    const directory = tempDir()
+    sh(directory, ADD_BALLAST)
+    const onProgress = atSteps(directory, { copying: 'mkdir busy', [step]: 'sleep 0.05; echo new >log' })
+    assert.equal(await backUpAndCompare(directory, { onProgress }), { warnings: '', pauses: 1 })
+    const snapshots = await listSnapshots(repository, { signal })
+    const saved = snapshots.filter(({ paths }) => paths.includes(directory)).map(({ method }) => method)
+    assert.equal(saved, methods)
+    assert.is(await restic(repository, ['list', 'locks', '--no-lock', '--quiet'], { signal }), '')
+  })
+}
 
 test('a directory that is absent only during the first pass is not saved as zeros', async () => {
   const directory = tempDir()
