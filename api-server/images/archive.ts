@@ -1,15 +1,20 @@
 /**
  * Rewrites the archive of a namespace while it streams to the machines. Only layers pass, and an image may use only
- * those. The archive's own manifests and file names are ignored, so they can neither set a tag nor claim a digest.
+ * those, on top of a base that the server has approved. The archive's own manifests and file names are ignored, so they
+ * can neither set a tag nor claim a digest.
  */
-import { createHash, randomUUID } from 'node:crypto'
+
+import { randomUUID } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
 import { shortImageId } from '../../crds/image/reference.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
-import { END_OF_ARCHIVE, readTar, tarHeader, tarPadding } from '../../lib/images/tar.ts'
+import { computeDigest, OMITTED_LAYER } from '../../lib/images/archive.ts'
+import { computeChainIds } from '../../lib/images/layer-offer.ts'
+import { END_OF_ARCHIVE, MIN_FILE_BYTES, packFile, peek, readTar, tarHeader, tarPadding } from '../../lib/images/tar.ts'
 import { ImageRestrictionError, type LoadRequest } from '../../lib/server-api/namespace-images.ts'
+import type { UploadPlan } from './base-layers.ts'
 import { addOwner, ImageConfig } from './config.ts'
-import { detectLayerFormat, MIN_FILE_BYTES, measureLayer, peek } from './layer.ts'
+import { detectLayerFormat, measureLayer } from './layer.ts'
 import { type ImageLimits, requireWithin } from './limits.ts'
 
 export interface CheckedImage {
@@ -47,6 +52,7 @@ export async function checkArchive(
   request: LoadRequest,
   limits: ImageLimits,
   write: Write,
+  baseSizes: UploadPlan['baseSizes'] = new Map(),
 ): Promise<CheckedArchive> {
   const contents = await forwardLayers(input, request, limits, write)
   const images: CheckedImage[] = []
@@ -57,18 +63,23 @@ export async function checkArchive(
     const config = ImageConfig.safeParse(tryParseObject(contents.configs.get(originalId)?.toString() ?? '')).data
     if (config?.architecture !== request.architecture)
       throw new Error(`the archive has no valid configuration of ${name} for linux/${request.architecture}`)
-    const layers = (config.rootfs.diff_ids ?? []).map((diffId) => {
+    const diffIds = config.rootfs.diff_ids ?? []
+    const chainIds = computeChainIds(diffIds)
+    const omittedCount = chainIds.findLastIndex((chainId) => baseSizes.has(chainId)) + 1
+    const baseBytes = baseSizes.get(chainIds[omittedCount - 1] ?? '') ?? 0
+    const layers = diffIds.slice(omittedCount).map((diffId) => {
       const layer = contents.layers.get(diffId)
       if (layer) return layer
       throw new Error(`the archive lacks the layer ${shortImageId(diffId)} of ${name}; create it with "docker save"`)
     })
     const labeled = Buffer.from(JSON.stringify(addOwner(config, limits.namespace)))
-    const sizeBytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, labeled.length)
+    const sizeBytes = layers.reduce((sum, layer) => sum + layer.sizeBytes, baseBytes + labeled.length)
     requireWithin(limits, 'imageBytes', sizeBytes, `the image ${name}`)
     const configName = uniqueName('json')
     images.push({ id: computeDigest(labeled), originalId, references, sizeBytes })
     configFiles.push(packFile(configName, labeled))
-    manifest.push({ Config: configName, RepoTags: references, Layers: layers.map(({ file }) => file) })
+    const paths = [...diffIds.slice(0, omittedCount).map(() => OMITTED_LAYER), ...layers.map(({ file }) => file)]
+    manifest.push({ Config: configName, RepoTags: references, Layers: paths })
   }
   const manifestFile = packFile('manifest.json', Buffer.from(JSON.stringify(manifest)))
   return { images, trailer: Buffer.concat([...configFiles, manifestFile, END_OF_ARCHIVE]) }
@@ -142,12 +153,4 @@ async function collectConfig(
 /** containerd locks and resumes a partial import by its file name, so no two loads may share one. */
 function uniqueName(extension: string): string {
   return `${randomUUID()}.${extension}`
-}
-
-function computeDigest(content: Buffer): string {
-  return `sha256:${createHash('sha256').update(content).digest('hex')}`
-}
-
-function packFile(name: string, content: Buffer): Buffer {
-  return Buffer.concat([tarHeader(name, content.length, FILE_MODE), content, tarPadding(content.length)])
 }

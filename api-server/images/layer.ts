@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
-import { BLOCK_BYTES, readTar } from '../../lib/images/tar.ts'
+import { BLOCK_BYTES, MIN_FILE_BYTES, peek, readTar } from '../../lib/images/tar.ts'
 import { ImageRestrictionError } from '../../lib/server-api/namespace-images.ts'
 
 export interface MeasuredLayer {
@@ -11,32 +11,8 @@ export interface MeasuredLayer {
   readonly sizeBytes: number
 }
 
-interface Peeked {
-  readonly head: Buffer
-  /** Begins with `head`. */
-  readonly content: AsyncIterable<Buffer>
-}
-
-/** Even an empty directory occupies a block of the file system. */
-export const MIN_FILE_BYTES = 4096
 /** bzip2, xz, zstd and its skippable frames, which Docker also unpacks. */
 const OTHER_COMPRESSION = /^(?:425a68|fd377a585a00|28b52ffd|5.2a4d18)/
-
-/** Reads enough of a file for `detectLayerFormat`. */
-export async function peek(chunks: AsyncIterable<Buffer>): Promise<Peeked> {
-  const iterator = chunks[Symbol.asyncIterator]()
-  let head: Buffer = Buffer.alloc(0)
-  while (head.length < BLOCK_BYTES) {
-    const next = await iterator.next()
-    if (next.done) break
-    head = Buffer.concat([head, next.value])
-  }
-  async function* replay(): AsyncGenerator<Buffer> {
-    yield head
-    yield* { [Symbol.asyncIterator]: () => iterator }
-  }
-  return { head, content: replay() }
-}
 
 /** Undefined for a file that is not a layer. Throws for a layer that cannot be measured. */
 export function detectLayerFormat(head: Buffer): 'gzip' | 'tar' | undefined {

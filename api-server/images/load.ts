@@ -1,10 +1,12 @@
 /** Loads an archive for a namespace: checks it on its way to the machines, and then records its images. */
+
 import { DEFAULT_COPIES, LoadedImage, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
 import { hasAgentFeature, NAMESPACE_IMAGES } from '../../crds/machine/agent-features.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { childController } from '../../lib/async/abort.ts'
 import { waitFor } from '../../lib/async/wait-for.ts'
 import { holdsImage, lacksDocker } from '../../lib/images/holders.ts'
+import { recordName } from '../../lib/images/record-name.ts'
 import type { LoadRequest, LoadResult } from '../../lib/server-api/namespace-images.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { deleteLoadedImages, writeLoadedImage } from '../registry/loaded-images.ts'
@@ -12,8 +14,9 @@ import { requireNamespace } from '../registry/namespaces.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
 import { checkArchive } from './archive.ts'
+import { planUpload } from './base-layers.ts'
 import { lockLoads } from './lock.ts'
-import { type OpenAgentSocket, openReceivers, rankMachines } from './receivers.ts'
+import { type OpenAgentSocket, openReceivers, requestCopies } from './receivers.ts'
 import { listMachines, listRemovalWarnings, planRecords, qualifyNames, readLimits } from './records.ts'
 
 export interface Load {
@@ -25,7 +28,7 @@ export interface Load {
 }
 
 const CONFIRMATION_TIMEOUT_MS = 30_000
-const POLL_MS = 100
+const POLL_MS = 20
 
 /** The caller aborts `signal` afterwards, which closes the sessions of a load that has failed. */
 export async function loadForNamespace(
@@ -42,13 +45,22 @@ export async function loadForNamespace(
   requireNamespace(registry, LoadedImage, namespace, names.join())
   const limits = readLimits(registry, namespace)
 
-  const candidates = rankMachines(listMachines(registry), architecture)
+  const { candidates, copiers, baseSizes } = await planUpload(
+    { registry, openSocket, namespace },
+    request,
+    load.disconnected,
+  )
   // A machine that has stopped reading must not keep the lock after the client has given up.
   const sessions = childController(signal)
   const cancel = (): void => sessions.abort()
   load.disconnected.addEventListener('abort', cancel)
-  const receivers = await openReceivers(openSocket, candidates, namespace, sessions.signal)
-  const { images, trailer } = await checkArchive(load.archive, request, limits, receivers.write)
+  const receivers = await openReceivers(
+    openSocket,
+    candidates,
+    { namespace, isPartial: baseSizes.size > 0 },
+    sessions.signal,
+  )
+  const { images, trailer } = await checkArchive(load.archive, request, limits, receivers.write, baseSizes)
   load.disconnected.removeEventListener('abort', cancel)
   const common = { namespace, architecture, loadedAt: new Date().toISOString(), copies: DEFAULT_COPIES }
   const records = images.flatMap(({ references, originalId, ...image }) =>
@@ -66,13 +78,20 @@ export async function loadForNamespace(
   for (const { spec, originalId } of records) await writeLoadedImage(registry, spec, originalId)
 
   const confirmed = await awaitConfirmation(registry, machines, specs)
-  const unconfirmed = machines
+  const unreachable = receivers.unreachable.map(({ machine }) => machine)
+  const others = copiers.filter((machine) => !machines.includes(machine) && !unreachable.includes(machine))
+  const copying = others.slice(0, DEFAULT_COPIES - machines.length)
+  const failedCopies = await requestCopies(openSocket, copying, specs.map(recordName), load.disconnected)
+  const copied = copying.filter((name) => !failedCopies.some(({ machine }) => machine === name))
+  confirmed.push(...(await awaitConfirmation(registry, copied, specs)))
+  const failedLoads = receivers.failed.filter(({ machine }) => !copying.includes(machine))
+  const unconfirmed = [...machines, ...copied]
     .filter((machine) => !confirmed.includes(machine))
     .map((machine) => ({ machine, reason: "it received the archive, but has not confirmed the image's ID" }))
   return {
-    loaded: confirmed.map((machine) => ({ machine, names })),
+    loaded: confirmed.toSorted().map((machine) => ({ machine, names })),
     skipped: receivers.unreachable,
-    failed: [...receivers.failed, ...unconfirmed],
+    failed: [...failedLoads, ...failedCopies, ...unconfirmed],
     replaced,
     warnings: listWarnings(removed, listMachines(registry)),
   }

@@ -42,7 +42,7 @@ export async function answerOffer(
 }
 
 /** An ID does not prove that the client has the content, so the images of other namespaces are treated as absent. */
-function listReusableImages(registry: Registry, namespace: string): LoadedImage[] {
+export function listReusableImages(registry: Registry, namespace: string): LoadedImage[] {
   const machines = listMachines(registry)
   return listLoadedImages(registry)
     .filter(({ spec }) => spec.namespace === undefined || spec.namespace === namespace)

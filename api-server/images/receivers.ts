@@ -1,12 +1,21 @@
 /** Streams one archive to several machines. A machine that fails does not stop the others. */
+
 import { PassThrough } from 'node:stream'
 import type WebSocket from 'ws'
 import { DEFAULT_COPIES } from '../../crds/image/loaded-image.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
-import { attachImageSession, IMAGE_LOAD_PATH, LOAD_NAMESPACE, RECORDED_LOAD } from '../../lib/agent-api/images.ts'
+import {
+  attachImageSession,
+  COPY_IMAGE,
+  IMAGE_LOAD_PATH,
+  LOAD_NAMESPACE,
+  PARTIAL_LOAD,
+  RECORDED_LOAD,
+} from '../../lib/agent-api/images.ts'
 import { drained } from '../../lib/async/drained.ts'
 import { captureOutput } from '../../lib/client/exec.ts'
 import { canReceiveCopy, canRun, isLastingHolder, lacksDocker } from '../../lib/images/holders.ts'
+import { MISSING_LAYERS } from '../../lib/images/layer-offer.ts'
 import type { MachineProblem } from '../../lib/server-api/namespace-images.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
@@ -40,10 +49,12 @@ export function rankMachines(machines: readonly Machine[], architecture: string)
 export async function openReceivers(
   openSocket: OpenAgentSocket,
   candidates: readonly string[],
-  namespace: string,
+  { namespace, isPartial }: { readonly namespace: string; readonly isPartial: boolean },
   signal: AbortSignal,
 ): Promise<Receivers> {
-  const path = `${IMAGE_LOAD_PATH}?${new URLSearchParams({ [RECORDED_LOAD]: 'true', [LOAD_NAMESPACE]: namespace })}`
+  const query = new URLSearchParams({ [RECORDED_LOAD]: 'true', [LOAD_NAMESPACE]: namespace })
+  if (isPartial) query.set(PARTIAL_LOAD, 'true')
+  const path = `${IMAGE_LOAD_PATH}?${query}`
   const inputs = new Map<string, PassThrough>()
   const sessions: Promise<void>[] = []
   const unreachable: MachineProblem[] = []
@@ -62,6 +73,8 @@ export async function openReceivers(
   const requireReceiver = (): void => {
     if (inputs.size > 0) return
     const reasons = [...failed, ...unreachable].map(({ machine, reason }) => `${machine}: ${reason}`)
+    // Machines without the omitted layers may still be able to load the whole image.
+    if (isPartial) reasons.push(MISSING_LAYERS)
     throw new Error(['no machine received the image:', ...reasons].join('\n  '))
   }
   for (const machine of candidates) {
@@ -86,4 +99,27 @@ export async function openReceivers(
       return [...inputs.keys()].toSorted()
     },
   }
+}
+
+/** Has each machine copy the LoadedImages with these names. Resolves with the failures. */
+export async function requestCopies(
+  openSocket: OpenAgentSocket,
+  machines: readonly string[],
+  recordNames: readonly string[],
+  signal: AbortSignal,
+): Promise<MachineProblem[]> {
+  const failed: MachineProblem[] = []
+  const copy = async (machine: string): Promise<void> => {
+    try {
+      // One at a time, so that a layer that the images share is copied once.
+      for (const name of recordNames) {
+        const socket = await openSocket(machine, `${IMAGE_LOAD_PATH}?${COPY_IMAGE}=${name}`, signal)
+        await captureOutput((output) => attachImageSession(socket, output, signal))
+      }
+    } catch (error) {
+      failed.push({ machine, reason: errorMessage(error) })
+    }
+  }
+  await Promise.all(machines.map(copy))
+  return failed
 }

@@ -17,6 +17,15 @@ export function normalizeReference(reference: string): string {
   return hasTag ? name : `${name}:latest`
 }
 
+/** The form that containerd stores: `web` becomes `docker.io/library/web:latest`. */
+export function qualifyReference(name: string): string {
+  const reference = normalizeReference(name)
+  if (!reference.includes('/')) return `docker.io/${OFFICIAL_PREFIX}${reference}`
+  const [first = ''] = reference.split('/')
+  const isHost = first === 'localhost' || /[.:A-Z]/.test(first)
+  return isHost ? reference : `docker.io/${reference}`
+}
+
 /** Takes a normalized reference. */
 export function splitReference(reference: string): { readonly repository: string; readonly tag: string } {
   const colon = reference.lastIndexOf(':')

@@ -19,6 +19,15 @@ export const RESEND_ARCHIVE = 'its copy of the image was damaged and has been re
 /** Writes the archive of the loaded image with the ID in the parameter `id` to stdout. */
 export const IMAGE_EXPORT_PATH = '/images/export'
 
+/** The other parameters of an export. An agent or a server of release 0.4.0 ignores them, and sends a plain archive. */
+export interface ExportQuery {
+  /** `config` selects only the image's configuration, and `gzip` a compressed archive. */
+  readonly format?: 'config' | 'gzip'
+  /** The number of lowest layers to leave out. */
+  readonly omit?: `${number}`
+}
+export const EXPORT_PARAMETERS: readonly (keyof ExportQuery)[] = ['format', 'omit']
+
 /** An agent sends a ping every 15 s while Docker is working. */
 const SILENCE_MS = 60_000
 

@@ -6,7 +6,7 @@ import * as z from 'zod'
 import { normalizeReference, shortImageId } from '../../crds/image/reference.ts'
 import { tryParseObject } from '../encoding/json.ts'
 import { type Build, blobPath, listBuilds } from './oci-layout.ts'
-import { END_OF_ARCHIVE, NotTarError, readTar, type TarEntry, tarHeader, tarPadding } from './tar.ts'
+import { END_OF_ARCHIVE, NotTarError, packFile, readTar, type TarEntry, tarHeader, tarPadding } from './tar.ts'
 
 export interface ArchivedImage {
   /** The digest of the image's configuration. */
@@ -25,8 +25,10 @@ export interface ArchiveContents {
   describe(build: Build): ArchivedImage
 }
 
-const MANIFEST = 'manifest.json'
-const MAX_JSON_BYTES = 4 * 1024 * 1024
+/** The path in a manifest of a layer that the archive omits. */
+export const OMITTED_LAYER = 'omitted'
+export const MANIFEST = 'manifest.json'
+export const MAX_JSON_BYTES = 4 * 1024 * 1024
 const MAX_ENTRIES = 50_000
 const MAX_PATH_LENGTH = 1_024
 const FILE_MODE = 0o644
@@ -96,12 +98,14 @@ export async function* extractBuilds(chunks: AsyncIterable<Buffer>, builds: read
 /**
  * Rewrites an archive from an untrusted source, so that loading it can add only the image with this ID, and no name but
  * `reference`. Only layers and configurations pass. Docker loads nothing without the manifest, which is written last and
- * only if the configuration has the right digest; Docker then checks the layers against that configuration.
+ * only if the configuration has the right digest; Docker then checks the layers against that configuration. The
+ * archive need not have the lowest `omittedCount` layers.
  */
 export async function* restrictArchive(
   chunks: AsyncIterable<Buffer>,
   id: string,
   reference?: string,
+  omittedCount = 0,
 ): AsyncGenerator<Buffer> {
   const index = createIndex()
   for await (const entry of readTar(chunks)) {
@@ -113,19 +117,21 @@ export async function* restrictArchive(
   }
   const image = index.manifest?.find(({ Config }) => index.files.get(resolvePath(Config, index))?.digest === id)
   if (image === undefined) throw new Error(`the archive does not contain the image ${shortImageId(id)}`)
-  const [config = '', ...layers] = [image.Config, ...(image.Layers ?? [])].map((path) => {
+  const requireFile = (path: string): string => {
     const resolved = resolvePath(path, index)
     if (!BLOB_NAME.test(resolved) || !index.files.has(resolved))
       throw new Error('the archive lacks a file of the image')
     return resolved
-  })
-  yield finishArchive([{ Config: config, RepoTags: reference ? [reference] : null, Layers: layers }])
+  }
+  const layers = (image.Layers ?? []).map((path, position) =>
+    position < omittedCount ? OMITTED_LAYER : requireFile(path),
+  )
+  yield finishArchive([{ Config: requireFile(image.Config), RepoTags: reference ? [reference] : null, Layers: layers }])
 }
 
-function finishArchive(entries: readonly ManifestEntry[]): Buffer {
+export function finishArchive(entries: readonly ManifestEntry[]): Buffer {
   const manifest = Buffer.from(JSON.stringify(entries))
-  const header = tarHeader(MANIFEST, manifest.length, FILE_MODE)
-  return Buffer.concat([header, manifest, tarPadding(manifest.length), END_OF_ARCHIVE])
+  return Buffer.concat([packFile(MANIFEST, manifest), END_OF_ARCHIVE])
 }
 
 function toManifestEntry({ id, reference, layers }: Build): ManifestEntry {
@@ -161,13 +167,13 @@ async function addToIndex(entry: TarEntry, index: ArchiveIndex): Promise<Buffer 
   if (size > MAX_JSON_BYTES) return undefined
   const content = await buffer(entry.content)
   if (name === MANIFEST) index.manifest = parseManifest(content)
-  const digest = `sha256:${createHash('sha256').update(content).digest('hex')}`
+  const digest = computeDigest(content)
   const architecture = readArchitecture(content)
   index.files.set(name, { size, digest, ...(architecture && { architecture }) })
   return content
 }
 
-function parseManifest(content: Buffer): z.infer<typeof Manifest> {
+export function parseManifest(content: Buffer): z.infer<typeof Manifest> {
   try {
     return Manifest.parse(JSON.parse(content.toString()))
   } catch (cause) {
@@ -189,4 +195,8 @@ function readArchitecture(content: Buffer): string | undefined {
 function resolvePath(path: string, { links }: ArchiveIndex): string {
   const name = posix.normalize(path)
   return links.get(name) ?? name
+}
+
+export function computeDigest(content: Buffer): string {
+  return `sha256:${createHash('sha256').update(content).digest('hex')}`
 }

@@ -8,12 +8,15 @@
  * - For the fleet, offer at `machines/NAME/images` of the agents with the feature `IMAGE_LAYERS`, and upload to one of
  *   them with `PARTIAL_LOAD`. Once it reports the recorded images, the others fetch what they lack with `COPY_IMAGE`.
  */
+
 import { createHash } from 'node:crypto'
 import { Readable } from 'node:stream'
 import type WebSocket from 'ws'
 import * as z from 'zod'
 import { attachImageSession } from '../agent-api/images.ts'
 import { captureOutput } from '../client/exec.ts'
+import { tryParseObject } from '../encoding/json.ts'
+import { readResponseBody } from '../http/response-body.ts'
 
 /** The parameter that selects the session. The offer is its stdin, because it can exceed the size of a URL. */
 export const LAYER_OFFER = 'layers'
@@ -27,17 +30,47 @@ export const LayerOffer = z.object({
 })
 export type LayerOffer = z.infer<typeof LayerOffer>
 
+/** What the server adds for a namespace. */
+export const MachineLayerOffer = LayerOffer.extend({
+  /** Limits the report to the loaded images with these IDs, and to images that were pulled without a login. */
+  permittedIds: z.array(z.string()).optional(),
+  withSizes: z.boolean().optional(),
+})
+export type MachineLayerOffer = z.infer<typeof MachineLayerOffer>
+
+const MAX_OFFER_BYTES = 1024 * 1024
+
 export const LayerReport = z.object({
   /** The offered chain IDs that the upload may omit. */
   present: z.array(z.string()),
+  /** By chain ID: the unpacked size of a layer together with those below it. */
+  sizes: z.record(z.string(), z.int().min(0)).optional(),
 })
 export type LayerReport = z.infer<typeof LayerReport>
 
 /** `socket` was opened with the parameter `LAYER_OFFER`. */
-export async function offerLayers(socket: WebSocket, offer: LayerOffer, signal: AbortSignal): Promise<LayerReport> {
+export async function offerLayers(
+  socket: WebSocket,
+  offer: MachineLayerOffer,
+  signal: AbortSignal,
+): Promise<LayerReport> {
   const stdin = Readable.from([Buffer.from(JSON.stringify(offer))], { objectMode: false })
   const { stdout } = await captureOutput((output) => attachImageSession(socket, { ...output, stdin }, signal))
   return LayerReport.parse(JSON.parse(stdout))
+}
+
+/** Reads the stdin of the session. */
+export async function readLayerOffer<T>(stdin: AsyncIterable<Buffer>, schema: z.ZodType<T>): Promise<T> {
+  const body = await readResponseBody(stdin, MAX_OFFER_BYTES, () => new Error('the offer has too many layers'))
+  const offer = schema.safeParse(tryParseObject(body.toString())).data
+  if (offer === undefined) throw new Error('the offer must list the chain IDs of the layers, and their architecture')
+  return offer
+}
+
+/** Empty if the image's configuration is corrupt. */
+export function readDiffIds(config: Buffer | string): string[] {
+  const parsed: { rootfs?: { diff_ids?: string[] } } | undefined = tryParseObject(config.toString())
+  return parsed?.rootfs?.diff_ids ?? []
 }
 
 /** `diffIds` are the digests of the uncompressed layers, lowest first. */

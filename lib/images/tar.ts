@@ -3,6 +3,8 @@ import { buffer } from 'node:stream/consumers'
 
 export const BLOCK_BYTES = 512
 export const END_OF_ARCHIVE = Buffer.alloc(2 * BLOCK_BYTES)
+/** Even an empty directory occupies a block of the file system. */
+export const MIN_FILE_BYTES = 4096
 const MAX_EXTENDED_HEADER_BYTES = 64 * 1024
 /** The largest size that fits the eleven octal digits of a header. */
 const MAX_OCTAL_SIZE = 8 ** 11 - 1
@@ -78,6 +80,11 @@ export function tarHeader(name: string, size: number, mode: number): Buffer {
   return header
 }
 
+/** A whole entry. */
+export function packFile(name: string, content: Buffer): Buffer {
+  return Buffer.concat([tarHeader(name, content.length, 0o644), content, tarPadding(content.length)])
+}
+
 /** The zeros that follow content of this size. */
 export function tarPadding(size: number): Buffer {
   return Buffer.alloc((BLOCK_BYTES - (size % BLOCK_BYTES)) % BLOCK_BYTES)
@@ -126,6 +133,28 @@ function parseExtendedHeader(content: Buffer): Map<string, string> {
     if (equals > 0) fields.set(line.slice(line.indexOf(' ') + 1, equals), line.slice(equals + 1))
   }
   return fields
+}
+
+interface Peeked {
+  readonly head: Buffer
+  /** Begins with `head`. */
+  readonly content: AsyncIterable<Buffer>
+}
+
+/** Reads enough of a file to detect its format. */
+export async function peek(chunks: AsyncIterable<Buffer>): Promise<Peeked> {
+  const iterator = chunks[Symbol.asyncIterator]()
+  let head: Buffer = Buffer.alloc(0)
+  while (head.length < BLOCK_BYTES) {
+    const next = await iterator.next()
+    if (next.done) break
+    head = Buffer.concat([head, next.value])
+  }
+  async function* replay(): AsyncGenerator<Buffer> {
+    yield head
+    yield* { [Symbol.asyncIterator]: () => iterator }
+  }
+  return { head, content: replay() }
 }
 
 interface ByteReader {

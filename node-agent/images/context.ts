@@ -11,6 +11,7 @@ import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { LogArchive } from '../logs/archive.ts'
 import { type Engine, type ImageInfo, openEngine } from '../pods/engine.ts'
+import { type AnonymousPulls, openAnonymousPulls } from './anonymous-pulls.ts'
 import { copyImage } from './copy.ts'
 import { createImageIntegrity, type ImageIntegrity } from './integrity/index.ts'
 import type { Inventory } from './inventory.ts'
@@ -34,6 +35,7 @@ export interface CopiedImage {
 }
 
 export interface ImageContext extends Pick<ContextOptions, 'client' | 'machineName' | 'dataDir' | 'log'> {
+  readonly anonymousPulls: AnonymousPulls
   readonly reservations: Reservations
   readonly integrity: ImageIntegrity
   readonly inventory: Inventory
@@ -75,10 +77,10 @@ export function createImageContext(
     const previousId = inventory.findByReference(image.spec.reference)?.localId
     const damagedId = previousId && integrity.knownDamage(previousId) ? previousId : undefined
     let source = ''
-    const localId = await integrity.acquire(async () => {
-      const copied = await copyImage(image, { client, machineName, engine: store.engine }, signal)
+    const localId = await integrity.acquire(async (isRepair) => {
+      const copied = await copyImage(image, { client, machineName, store, isRepair, log }, signal)
       source = copied.source
-      return copied.localId
+      return copied
     }, damagedId)
     await serialize(() => addPending(store, image.spec.id, localId))
     log.info({ image: image.spec.reference, source }, 'copied a loaded image')
@@ -89,6 +91,7 @@ export function createImageContext(
     machineName,
     dataDir,
     log,
+    anonymousPulls: openAnonymousPulls(dataDir, log),
     reservations: createReservations(client, machineName),
     inventory,
     integrity,

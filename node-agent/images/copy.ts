@@ -1,27 +1,41 @@
 /** Copies a loaded image from another machine, through the API server. */
 
 import type { Readable } from 'node:stream'
+import type { Logger } from 'pino'
 import type { LoadedImage } from '../../crds/image/loaded-image.ts'
+import { hasAgentFeature, IMAGE_LAYERS } from '../../crds/machine/agent-features.ts'
 import { Machine } from '../../crds/machine/machine.ts'
+import { isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { holdsImage, lacksDocker } from '../../lib/images/holders.ts'
-import { machineSource, transferImage } from '../../lib/images/transfer.ts'
+import { computeChainIds, readDiffIds } from '../../lib/images/layer-offer.ts'
+import { fetchConfig, machineSource, transferImage } from '../../lib/images/transfer.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isMachineWritable } from '../../lib/workloads/machine-state.ts'
-import type { Engine } from '../pods/engine.ts'
-import { TRANSFER_TIMEOUT_MS } from './local-store.ts'
+import type { Fetched } from './integrity/index.ts'
+import { hasLayer, listLocalImages } from './local-layers.ts'
+import { type LocalStore, TRANSFER_TIMEOUT_MS } from './local-store.ts'
+import { type LoadedArchive, loadPartial } from './partial-load.ts'
 
 interface CopyOptions {
   readonly client: ApiClient
-  readonly engine: Engine
+  readonly store: LocalStore
   readonly machineName: string
+  readonly isRepair: boolean
+  readonly log: Logger
 }
 
-export interface CopyResult {
+interface LayerRequest {
+  readonly machine: string
+  readonly image: Readonly<LoadedImage>
+  /** The number of lowest layers that this machine has. */
+  readonly omittedCount: number
+}
+
+/** The image has no name yet. */
+export interface CopyResult extends Fetched {
   readonly source: string
-  /** Docker's ID for the image, which has no name yet. */
-  readonly localId: string
 }
 
 /** The API server was reachable, but no machine delivered the image. */
@@ -40,10 +54,11 @@ export async function copyImage(
   )
   if (holders.length === 0) throw new NoSourceError('no machine has it any more')
   const failures: string[] = []
-  for (const source of orderSources(holders)) {
+  for (const holder of orderSources(holders)) {
+    const source = holder.metadata.name
     try {
-      const receive = (deadline: AbortSignal): Promise<string> => receiveFrom(source, image, options, deadline)
-      return { source, localId: await withDeadline(signal, TRANSFER_TIMEOUT_MS, receive) }
+      const receive = (deadline: AbortSignal): Promise<Fetched> => receiveFrom(holder, image, options, deadline)
+      return { source, ...(await withDeadline(signal, TRANSFER_TIMEOUT_MS, receive)) }
     } catch (error) {
       signal.throwIfAborted()
       failures.push(`${source}: ${errorMessage(error)}`)
@@ -53,23 +68,55 @@ export async function copyImage(
 }
 
 /** Healthy machines first, and in random order to spread the load. */
-function orderSources(holders: readonly Readonly<Machine>[]): string[] {
+function orderSources(holders: readonly Readonly<Machine>[]): Readonly<Machine>[] {
   const ranked = holders.map((machine) => ({
-    name: machine.metadata.name,
+    machine,
     rank: (isMachineWritable(machine) && !lacksDocker(machine) ? 0 : 1) + Math.random(),
   }))
-  return ranked.toSorted((a, b) => a.rank - b.rank).map(({ name }) => name)
+  return ranked.toSorted((a, b) => a.rank - b.rank).map(({ machine }) => machine)
 }
 
+/** Fetches only the missing layers if it can, and otherwise all of them. */
 async function receiveFrom(
+  holder: Readonly<Machine>,
+  image: Readonly<LoadedImage>,
+  options: CopyOptions,
+  signal: AbortSignal,
+): Promise<Fetched> {
+  const machine = holder.metadata.name
+  if (!options.isRepair && hasAgentFeature(holder, IMAGE_LAYERS)) {
+    try {
+      const omittedCount = await countPresentLayers(machine, image, options, signal)
+      if (omittedCount > 0) return await receiveLayers({ machine, image, omittedCount }, options, signal)
+    } catch (err) {
+      if (signal.aborted || isApiError(err, 503)) throw err
+      options.log.info({ err, image: image.spec.reference, source: machine }, 'copying all layers of the image')
+    }
+  }
+  return receiveLayers({ machine, image, omittedCount: 0 }, options, signal)
+}
+
+async function countPresentLayers(
   machine: string,
   image: Readonly<LoadedImage>,
-  { client, engine }: CopyOptions,
+  { client, store }: CopyOptions,
   signal: AbortSignal,
-): Promise<string> {
-  const source = machineSource(client, machine, image)
-  const consume = (archive: Readable): Promise<readonly string[]> => engine.load(archive, signal)
-  const [localId] = await transferImage({ id: image.spec.id, source, consume }, signal)
+): Promise<number> {
+  const [config, localImages] = await Promise.all([fetchConfig(client, machine, image, signal), listLocalImages(store)])
+  const chainIds = computeChainIds(readDiffIds(config))
+  return chainIds.findLastIndex((chainId) => localImages.some((local) => hasLayer(local, chainId))) + 1
+}
+
+async function receiveLayers(
+  { machine, image, omittedCount }: LayerRequest,
+  { client, store }: CopyOptions,
+  signal: AbortSignal,
+): Promise<Fetched> {
+  const source = machineSource(client, machine, image, { format: 'gzip', omit: `${omittedCount}` })
+  const consume = async (archive: Readable): Promise<LoadedArchive> =>
+    omittedCount > 0 ? loadPartial(store, archive, signal) : { names: await store.engine.load(archive, signal) }
+  const { names, reusedLayers } = await transferImage({ id: image.spec.id, omittedCount, source, consume }, signal)
+  const [localId] = names
   if (localId === undefined) throw new Error('Docker loaded no image')
-  return localId
+  return { localId, reusedLayers }
 }

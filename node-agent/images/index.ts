@@ -15,14 +15,17 @@ import { createInformer } from '../../lib/client/informer.ts'
 import { DONE, type Result } from '../../lib/controller/controller.ts'
 import { AGAIN, createLoop, type Loop } from '../../lib/controller/loop.ts'
 import type { Runnable } from '../../lib/controller/runnable.ts'
+import type { LayerReport, MachineLayerOffer } from '../../lib/images/layer-offer.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import type { ImageResolver } from '../pods/images.ts'
 import { type ContextOptions, createImageContext, type ImageContext } from './context.ts'
 import { RepairError } from './integrity/index.ts'
-import { openInventory } from './inventory.ts'
+import type { ImageContent } from './integrity/layer.ts'
+import { openInventory, type StoredImage } from './inventory.ts'
+import { reportLayers } from './local-layers.ts'
 import { removeReplacedBuilds, saveImage } from './local-store.ts'
 import { type PullOptions, pullAhead } from './pull-ahead.ts'
-import { type LoadOptions, receiveArchive } from './receive.ts'
+import { type LoadOptions, receiveArchive, receiveCopy } from './receive.ts'
 import { syncImages } from './reconciler.ts'
 import { resolveLoadedImage } from './resolve.ts'
 
@@ -42,6 +45,11 @@ export interface LoadedImages extends Runnable, ImageResolver {
   onMachineChange(machine: Readonly<Machine>): void
   /** See `receiveArchive`. */
   receive(archive: Readable, load: LoadOptions, signal: AbortSignal): Promise<readonly string[]>
+  /** See `receiveCopy`. */
+  copy(recordName: string, signal: AbortSignal): Promise<string>
+  reportLayers(offer: MachineLayerOffer): Promise<LayerReport>
+  /** For a partial export. Rejects unless the image was loaded or copied to this machine. */
+  read(id: string): Promise<ImageContent>
   /** Rejects unless the image was loaded or copied to this machine, and is intact. */
   export(id: string): Promise<Readable>
   /** Frees the disk space of all builds that no workload or rollback needs. */
@@ -109,9 +117,16 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
     },
     resolve: (name, recordEvent, mode) => resolveLoadedImage(context, name, recordEvent, mode),
     receive: (archive, load, signal) => receiveArchive(context, archive, load, signal),
+    copy: (recordName, signal) => receiveCopy(context, recordName, signal),
+    reportLayers: (offer) => reportLayers(context, offer),
+    recordAnonymousPull: context.anonymousPulls.add,
+    read: async (id) => {
+      const content = await integrity.readImage(requireHeld(listHeld(), id).localId)
+      if (content === undefined) throw new Error('it can send only the whole image')
+      return content
+    },
     export: async (id) => {
-      const held = listHeld().find((image) => image.id === id)
-      if (held === undefined) throw new Error('it does not have the image')
+      const held = requireHeld(listHeld(), id)
       await integrity.check(held.localId, 'now')
       if (!integrity.isExportable(held.localId)) throw new Error('its copy is damaged')
       return saveImage((await context.openStore()).engine, held.localId).catch((error: unknown) => {
@@ -129,6 +144,12 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
     },
   }
   return images
+}
+
+function requireHeld(images: readonly StoredImage[], id: string): StoredImage {
+  const held = images.find((image) => image.id === id)
+  if (held === undefined) throw new Error('it does not have the image')
+  return held
 }
 
 async function reconcile(context: ImageContext, state: ReconcileState, signal: AbortSignal): Promise<void> {

@@ -1,15 +1,27 @@
 /** The sessions that carry image archives to and from this machine, and that make it pull an image. */
+
 import type { IncomingHttpHeaders } from 'node:http'
+import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { IMAGE_PULL_PATH, LOGINS_HEADER, PULL_PARAMETER, PullRequest } from '../../lib/agent-api/image-pulls.ts'
-import { IMAGE_EXPORT_PATH, IMAGE_LOAD_PATH, LOAD_NAMESPACE, RECORDED_LOAD } from '../../lib/agent-api/images.ts'
+import {
+  COPY_IMAGE,
+  IMAGE_EXPORT_PATH,
+  IMAGE_LOAD_PATH,
+  LOAD_NAMESPACE,
+  PARTIAL_LOAD,
+  RECORDED_LOAD,
+} from '../../lib/agent-api/images.ts'
 import { keyedLimiter, type QueueBound } from '../../lib/async/limiter.ts'
 import { splitUrl } from '../../lib/http/query.ts'
+import { compressBlocks } from '../../lib/images/compression.ts'
+import { LAYER_OFFER, MachineLayerOffer, readLayerOffer } from '../../lib/images/layer-offer.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { exitStatus, failureStatus } from '../server/channels.ts'
 import { acceptClient, type CommandClient, type RequestedStreams } from '../server/pods/client.ts'
 import type { UpgradeHandler } from '../server/server.ts'
 import type { LoadedImages } from './index.ts'
+import { exportPartial } from './partial-export.ts'
 
 type Session = (client: CommandClient, query: URLSearchParams, headers: IncomingHttpHeaders) => Promise<void>
 
@@ -23,13 +35,35 @@ const PULL_QUEUE: QueueBound = {
 export function createImageSessions(images: LoadedImages): ReadonlyMap<string, UpgradeHandler> {
   const limitPulls = keyedLimiter(PULLS_PER_NAMESPACE, PULL_QUEUE)
   const load: Session = async ({ stdin, stdout, disconnected }, query) => {
-    if (stdin === undefined) return
-    const options = { isRecorded: query.has(RECORDED_LOAD), namespace: query.get(LOAD_NAMESPACE) ?? undefined }
-    const names = await images.receive(stdin, options, disconnected)
-    stdout?.write(names.map((name) => `${name}\n`).join(''))
+    if (stdin === undefined || stdout === undefined) return
+    if (query.has(LAYER_OFFER)) {
+      const report = await images.reportLayers(await readLayerOffer(stdin, MachineLayerOffer))
+      return pipeline([JSON.stringify(report)], stdout)
+    }
+    const options = {
+      isRecorded: query.has(RECORDED_LOAD),
+      isPartial: query.has(PARTIAL_LOAD),
+      namespace: query.get(LOAD_NAMESPACE) ?? undefined,
+    }
+    const recordName = query.get(COPY_IMAGE)
+    const names = recordName
+      ? [await images.copy(recordName, disconnected)]
+      : await images.receive(stdin, options, disconnected)
+    stdout.write(names.map((name) => `${name}\n`).join(''))
   }
-  const send: Session = async ({ stdout, disconnected }, query) => {
-    if (stdout) await pipeline(await images.export(query.get('id') ?? ''), stdout, { signal: disconnected })
+  const send: Session = async ({ stdout, disconnected: signal }, query) => {
+    if (stdout === undefined) return
+    const id = query.get('id') ?? ''
+    const format = query.get('format')
+    if (format === 'config') return pipeline([(await images.read(id)).config], stdout, { signal })
+    const omittedCount = Number(query.get('omit'))
+    const archive: Readable =
+      omittedCount > 0
+        ? Readable.from(exportPartial(await images.read(id), omittedCount, signal))
+        : await images.export(id)
+    await (format === 'gzip'
+      ? pipeline(archive, compressBlocks, stdout, { signal })
+      : pipeline(archive, stdout, { signal }))
   }
   const pull: Session = async ({ stdout, stderr, disconnected }, query, headers) => {
     const options = {

@@ -27,6 +27,9 @@ export async function load(docker: Dockerode, archive: Readable, signal: AbortSi
     // Docker keeps a partial archive for as long as the request is open.
     const options = { quiet: true, abortSignal: signal }
     const progressEvents = await awaitProgress(docker, await docker.loadImage(archive, options))
+    // The containerd store reports a layer that it cannot unpack only as progress.
+    const failure = progressEvents.find(({ stream }) => stream?.startsWith('Error unpacking image'))?.stream
+    if (failure) throw new Error(failure.trim())
     return progressEvents.flatMap(({ stream = '' }) => /^Loaded image(?: ID)?: (.+)$/m.exec(stream)?.[1] ?? [])
   } finally {
     signal.removeEventListener('abort', stop)

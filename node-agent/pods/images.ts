@@ -6,7 +6,7 @@ import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import type { CheckMode } from '../images/integrity/checker.ts'
-import { describeDamage, type ImageIntegrity, RepairError } from '../images/integrity/index.ts'
+import { describeDamage, type Fetched, type ImageIntegrity, RepairError } from '../images/integrity/index.ts'
 import { findImageId, isFromRegistry } from '../images/integrity/names.ts'
 import type { RecordImageEvent } from '../images/resolve.ts'
 import { machineArchitecture } from '../machine/facts.ts'
@@ -27,6 +27,8 @@ type ImageUse = Pick<PodContainer, 'image' | 'imagePullPolicy'>
 export interface ImageResolver {
   /** Also covers the images that are not loaded ones. */
   readonly integrity: ImageIntegrity
+  /** Notes that a registry has served the image without a login. Takes Docker's ID. */
+  recordAnonymousPull(localId: string): void
   /** Returns a function that reports whether this name has since been given to another build, or was repaired. */
   trackName(name: string): () => boolean
   /** See `resolveLoadedImage`. Rejects with a ContainerError if the image is unavailable. */
@@ -130,14 +132,15 @@ async function pullImage(
   const integrity = loadedImages?.integrity
   recordEvent('Normal', 'Pulling', `Pulling image "${image}"`)
   const begunMs = performance.now()
-  const pull = async (): Promise<string> => {
+  const pull = async (): Promise<Fetched> => {
     await withDeadline(signal, PULL_MS, (stop) =>
       tryEachLogin(logins, stop, (login) => engine.pull(image, login, stop, onProgress)),
     )
     const id = await findImageId(engine, image)
     if (id === undefined) throw new Error(`"${image}" was pulled, but Docker does not have it`)
     if (id !== presentId || problem) onPulled(id)
-    return id
+    if (logins.length === 0) loadedImages?.recordAnonymousPull(id)
+    return { localId: id }
   }
   try {
     await (integrity ? integrity.acquire(pull, presentId) : pull())
@@ -176,13 +179,13 @@ export async function ensureIntactSandboxImage(
   if (integrity === undefined) return
   const presentId = await findImageId(engine, SANDBOX_IMAGE)
   if (presentId && !(await integrity.check(presentId, mode))) return
-  const build = async (): Promise<string> => {
+  const build = async (): Promise<Fetched> => {
     const existingId = await findImageId(engine, SANDBOX_IMAGE)
-    if (existingId && !integrity.knownDamage(existingId)) return existingId
+    if (existingId && !integrity.knownDamage(existingId)) return { localId: existingId }
     await call(() => importSandboxImage(engine.docker), PULL_MS)
     // Docker refuses this while a sandbox uses the image.
     if (existingId) await call(() => engine.docker.getImage(existingId).remove()).catch(() => undefined)
-    return (await requireImage(engine, SANDBOX_IMAGE)).id
+    return { localId: (await requireImage(engine, SANDBOX_IMAGE)).id }
   }
   await serializeSandboxBuilds(async () => integrity.acquire(build, await findImageId(engine, SANDBOX_IMAGE)))
 }

@@ -1,9 +1,11 @@
 /** The WebSocket session of `namespaces/NAME/images`. The client sees a command that reads the archive from stdin. */
+import { setMaxListeners } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { createWebSocketStream, type WebSocket, WebSocketServer } from 'ws'
 import { CLOSE, STATUS, STDERR, STDIN, STDOUT } from '../../../lib/client/exec.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
+import { LAYER_OFFER, LayerOffer, readLayerOffer } from '../../../lib/images/layer-offer.ts'
 import {
   ImageOffer,
   ImageRestrictionError,
@@ -12,6 +14,7 @@ import {
 } from '../../../lib/server-api/namespace-images.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
+import { answerLayerOffer } from '../../images/base-layers.ts'
 import { type Load, loadForNamespace } from '../../images/load.ts'
 import { answerOffer } from '../../images/offer.ts'
 import type { OpenAgentSocket } from '../../images/receivers.ts'
@@ -55,6 +58,9 @@ export async function acceptImageUpload(
 }
 
 function parseOperation({ registry, openSocket, namespace, query }: Upload): Operation {
+  if (query.has(LAYER_OFFER))
+    return async ({ archive: stdin, disconnected }) =>
+      answerLayerOffer({ registry, openSocket, namespace }, await readLayerOffer(stdin, LayerOffer), disconnected)
   if (query.has('offer')) {
     const offer = ImageOffer.safeParse(tryParseObject(query.get('offer') ?? '')).data
     if (offer === undefined) throw badRequest('the parameter "offer" must list the IDs and names of the images')
@@ -69,6 +75,8 @@ function parseOperation({ registry, openSocket, namespace, query }: Upload): Ope
 async function serveUpload(operation: Operation, client: WebSocket): Promise<void> {
   const connection = new AbortController()
   const session = new AbortController()
+  // A request to each machine listens to the signal.
+  setMaxListeners(0, connection.signal)
   client.once('close', () => connection.abort())
   const messages = createWebSocketStream(client, { readableObjectMode: true }).on('error', () => client.terminate())
   const send = (channel: number, text: string): void =>

@@ -4,7 +4,7 @@ import { withDeadline } from '../../../lib/time/deadline.ts'
 import { EngineUnavailableError } from '../../pods/engine.ts'
 import type { Damage } from './layer.ts'
 import type { ImageStorage } from './storage.ts'
-import { openLayerVerifier, type VerifyOptions } from './verifier.ts'
+import { type LayerVerifier, openLayerVerifier, type VerifyOptions } from './verifier.ts'
 
 /**
  * Each mode waits for the first verification of an image since the agent started. After that, `once` does nothing,
@@ -18,6 +18,7 @@ export interface ImageChecker {
   check(localId: string, mode: CheckMode): Promise<Damage | undefined>
   /** Unlike `check` and `knownDamage`, also reports damage that is limited to an index. */
   verify(localId: string, options: VerifyOptions): Promise<Damage | undefined>
+  measureLayer: LayerVerifier['measure']
   knownDamage(localId: string): Damage | undefined
   isExportable(localId: string): boolean
   markDamaged(localId: string, damage: Damage): Promise<void>
@@ -90,6 +91,7 @@ export function createImageChecker(options: CheckerOptions, signal: AbortSignal)
   }
   return {
     verify,
+    measureLayer: verifier.measure,
     knownDamage,
     isExportable: (localId) => !damages.has(localId),
     markDamaged: setDamage,

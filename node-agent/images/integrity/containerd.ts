@@ -2,21 +2,26 @@
 
 import { createHash } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
+import { readFile, stat } from 'node:fs/promises'
 import { basename, join, posix } from 'node:path'
 import { pipeline } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { createGunzip } from 'node:zlib'
 import { limiter } from '../../../lib/async/limiter.ts'
+import { computeDigest } from '../../../lib/images/archive.ts'
 import { computeChainIds } from '../../../lib/images/layer-offer.ts'
 import { NotTarError, readTar } from '../../../lib/images/tar.ts'
 import { type CommandResult, run } from '../../../lib/os/command.ts'
 import { readTextIfExists } from '../../../lib/os/files.ts'
 import {
+  type BlobDescriptor,
   type Checksum,
   computeChecksum,
   DamagedIndexError,
   type ExpectedFile,
+  type ImageContent,
   type Layer,
+  type LayerArchive,
   type LayerStore,
   toHex,
 } from './layer.ts'
@@ -27,15 +32,12 @@ export interface ContainerdLocation {
   readonly namespace: string
 }
 
-interface Descriptor {
-  readonly digest: string
-}
-
 /** An OCI index, manifest or configuration. */
 interface Document {
-  readonly manifests?: readonly Descriptor[]
-  readonly config?: Descriptor
-  readonly layers?: readonly Descriptor[]
+  readonly manifests?: readonly BlobDescriptor[]
+  readonly config?: BlobDescriptor
+  readonly layers?: readonly BlobDescriptor[]
+  readonly os?: string
   readonly rootfs?: { readonly diff_ids?: readonly string[] }
 }
 
@@ -53,6 +55,10 @@ const serializeViews = limiter(1)
 
 export function openContainerdStore(location: ContainerdLocation): LayerStore {
   return {
+    readImage: async (localId) => {
+      const builds = await readBuilds(location, localId)
+      return builds.length === 1 ? builds[0] : undefined
+    },
     listLayers: (localId) => listLayers(location, localId),
     // The lease of an interrupted pull keeps its snapshots. containerd refuses to remove one that a container uses.
     discard: async (layers) => {
@@ -60,6 +66,36 @@ export function openContainerdStore(location: ContainerdLocation): LayerStore {
         if (existsSync(directory)) await run('ctr', snapshotArguments(location, 'rm', chainId))
     },
   }
+}
+
+/** Leaves out attestations, and the platforms that lack a blob. */
+async function readBuilds(location: ContainerdLocation, digest: string): Promise<ImageContent[]> {
+  const { manifests = [], config: descriptor, layers: blobs = [] } = await readDocument(location, digest)
+  if (descriptor === undefined) {
+    const builds: ImageContent[] = []
+    for (const manifest of manifests) builds.push(...(await readBuilds(location, manifest.digest)))
+    return builds
+  }
+  if (![descriptor, ...blobs].every((blob) => existsSync(blobPath(location, blob.digest)))) return []
+  const config = await readFile(blobPath(location, descriptor.digest))
+  const { os, rootfs }: Document = JSON.parse(config.toString())
+  const diffIds = rootfs?.diff_ids ?? []
+  if (os !== 'linux' || diffIds.length !== blobs.length || computeDigest(config) !== descriptor.digest) return []
+  const chainIds = computeChainIds(diffIds)
+  const layers = blobs.map((blob, position) => ({
+    diffId: diffIds[position] ?? '',
+    chainId: chainIds[position] ?? '',
+    blob: { mediaType: blob.mediaType, digest: blob.digest, size: blob.size },
+    open: (signal: AbortSignal) => openBlob(blobPath(location, blob.digest), signal),
+  }))
+  return [{ id: descriptor.digest, config, layers }]
+}
+
+async function openBlob(path: string, signal: AbortSignal): Promise<LayerArchive> {
+  async function* read(): AsyncGenerator<Buffer> {
+    yield* createReadStream(path, { signal })
+  }
+  return { sizeBytes: (await stat(path)).size, content: read() }
 }
 
 /** Of an image for several platforms, the one that is unpacked. */

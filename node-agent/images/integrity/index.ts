@@ -9,13 +9,17 @@ import type { Engine } from '../../pods/engine.ts'
 import { listPulledImages } from '../../pods/image-cleaner.ts'
 import type { Inventory } from '../inventory.ts'
 import { createImageChecker, type ImageChecker } from './checker.ts'
-import type { Damage } from './layer.ts'
+import type { Damage, ImageContent, Layer } from './layer.ts'
 import { describeImage, listImages, listTags, restoreTags } from './names.ts'
 import { findLayerUsers, findObstacle, removeLayerUsers } from './removal.ts'
 import { type ImageStorage, openImageStorage } from './storage.ts'
 
 /** All IDs are Docker's. */
-export interface ImageIntegrity extends Pick<ImageChecker, 'check' | 'knownDamage' | 'isExportable'> {
+export interface ImageIntegrity extends Pick<ImageChecker, 'check' | 'verify' | 'knownDamage' | 'isExportable'> {
+  /** Undefined if the store's files cannot be read, as with a storage driver other than overlay2. */
+  readImage(localId: string): Promise<ImageContent | undefined>
+  /** The size of the image's layers up to this one. Undefined if they are not unpacked. */
+  measure(localId: string, chainId: string): Promise<number | undefined>
   /** Moves aside the corrupt records that would make Docker fail or skip a load or pull. */
   prepare(): Promise<void>
   /**
@@ -24,13 +28,19 @@ export interface ImageIntegrity extends Pick<ImageChecker, 'check' | 'knownDamag
    */
   commit(arrival: Arrival): Promise<boolean>
   /**
-   * Repeats `fetch`, which resolves with the image's ID, until `commit` accepts the image.
+   * Repeats `fetch` until `commit` accepts the image. For a repair, it must fetch all layers.
    * `presentId` is the image that Docker has under its name, which the caller has checked.
    */
-  acquire(fetch: () => Promise<string>, presentId?: string): Promise<string>
+  acquire(fetch: (isRepair: boolean) => Promise<Fetched>, presentId?: string): Promise<string>
 }
 
-interface Arrival {
+export interface Fetched {
+  readonly localId: string
+  /** The chain IDs of the layers that the machine already had, and verified for this image. */
+  readonly reusedLayers?: readonly string[] | undefined
+}
+
+interface Arrival extends Pick<Fetched, 'reusedLayers'> {
   readonly localIds: readonly string[]
   /** The images that had their names before. */
   readonly supersededIds: readonly string[]
@@ -56,6 +66,7 @@ export class RepairError extends Error {}
 const MAX_FETCHES = 3
 /** Docker is slow to describe its storage, which changes only with its configuration. */
 const STORAGE_CACHE_MS = 60_000
+const COMPARE_DELAY_MS = 60_000
 
 export function createImageIntegrity(options: IntegrityOptions, signal: AbortSignal): ImageIntegrity {
   const { machineName, dataDir, inventory, log, openEngine } = options
@@ -90,11 +101,12 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
     const { images, containers } = await findLayerUsers(await openEngine(), await openStorage(), damage)
     return containers.length === 0 && images.every(({ image }) => arrivedIds.includes(image.Id))
   }
-  const commit: ImageIntegrity['commit'] = async ({ localIds, supersededIds, begunMs }) => {
+  const commit: ImageIntegrity['commit'] = async ({ localIds, supersededIds, begunMs, reusedLayers = [] }) => {
     await (await openStorage()).flush()
     const damages: Damage[] = []
     for (const localId of localIds) {
-      const damage = await checker.verify(localId, { isThorough: true, unpackedSinceMs: begunMs })
+      const damage = await checker.verify(localId, { isThorough: true, unpackedSinceMs: begunMs, reusedLayers })
+      if (reusedLayers.length > 0) compareLater(checker, localId)
       if (damage && (await shouldRepair(damage, localIds))) {
         damages.push(damage)
         for (const id of [localId, ...supersededIds]) replaceableIds.add(id)
@@ -108,26 +120,60 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
   }
   return {
     check: checker.check,
+    verify: checker.verify,
+    readImage: async (localId) => (await openStorage()).readImage?.(localId).catch(() => undefined),
+    measure: async (localId, chainId) =>
+      measureUpTo(checker, await (await openStorage()).listLayers(localId), chainId, signal),
     knownDamage: checker.knownDamage,
     isExportable: checker.isExportable,
     prepare,
     commit,
     acquire: async (fetch, presentId) => {
-      const supersededIds = presentId === undefined ? [] : [presentId]
-      const wasIntact = presentId !== undefined && !checker.knownDamage(presentId)
+      const isDamaged = presentId !== undefined && checker.knownDamage(presentId) !== undefined
       await prepare()
-      for (let count = 0; count < MAX_FETCHES; count++) {
-        const begunMs = Date.now()
-        const localId = await fetch()
-        // A pull that found nothing new has written nothing.
-        if (wasIntact && localId === presentId) return localId
-        if (await commit({ localIds: [localId], supersededIds, begunMs })) return localId
-      }
+      const localId = await fetchUntilIntact(fetch, commit, presentId, isDamaged)
+      if (localId !== undefined) return localId
       throw new RepairError(
         `Docker on ${machineName} does not release a damaged layer of the image; check the disk, and run "systemctl restart docker" on that machine`,
       )
     },
   }
+}
+
+async function fetchUntilIntact(
+  fetch: (isRepair: boolean) => Promise<Fetched>,
+  commit: ImageIntegrity['commit'],
+  presentId: string | undefined,
+  isDamaged: boolean,
+): Promise<string | undefined> {
+  const supersededIds = presentId === undefined ? [] : [presentId]
+  for (let count = 0; count < MAX_FETCHES; count++) {
+    const begunMs = Date.now()
+    const { localId, reusedLayers } = await fetch(isDamaged || count > 0)
+    // A pull that found nothing new has written nothing.
+    if (!isDamaged && localId === presentId) return localId
+    if (await commit({ localIds: [localId], supersededIds, begunMs, reusedLayers })) return localId
+  }
+  return undefined
+}
+
+/** Reading the reused files that appear unchanged takes as long as a full load, so it follows the rollout. */
+function compareLater(checker: ImageChecker, localId: string): void {
+  setTimeout(() => void checker.check(localId, 'thorough').catch(() => undefined), COMPARE_DELAY_MS).unref()
+}
+
+async function measureUpTo(
+  checker: ImageChecker,
+  layers: readonly Layer[],
+  chainId: string,
+  signal: AbortSignal,
+): Promise<number | undefined> {
+  let sizeBytes = 0
+  for (const layer of layers) {
+    sizeBytes += await checker.measureLayer(layer, signal)
+    if (layer.chainId === chainId) return sizeBytes
+  }
+  return undefined
 }
 
 /** A failure is only logged, because the image that is about to arrive may not need these records. */

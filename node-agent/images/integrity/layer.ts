@@ -1,8 +1,10 @@
 /** Compares the unpacked files of an image layer with what Docker recorded about them. Only reads. */
+
 import { createReadStream, type Stats } from 'node:fs'
 import { lstat } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
+import { BLOCK_BYTES, MIN_FILE_BYTES } from '../../../lib/images/tar.ts'
 import { listIfExists } from '../../../lib/os/files.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 
@@ -31,7 +33,38 @@ export interface Layer {
   checkMetadata?(): Promise<string | undefined>
 }
 
+export interface BlobDescriptor {
+  readonly mediaType: string
+  readonly digest: string
+  readonly size: number
+}
+
+export interface LayerArchive {
+  readonly sizeBytes: number
+  /** Opens no file until it is read. */
+  readonly content: AsyncIterable<Buffer>
+}
+
+export interface LayerContent {
+  readonly diffId: string
+  readonly chainId: string
+  /** Only in the containerd store, which keeps a layer as it arrived, often compressed. */
+  readonly blob?: BlobDescriptor
+  /** The blob, or else the plain tar archive. Rejects if the layer is gone. */
+  open(signal: AbortSignal): Promise<LayerArchive>
+}
+
+export interface ImageContent {
+  /** The digest of `config`. */
+  readonly id: string
+  readonly config: Buffer
+  /** Lowest first. */
+  readonly layers: readonly LayerContent[]
+}
+
 export interface LayerStore {
+  /** Reads only metadata. Undefined unless the store has exactly one complete build of the image. */
+  readImage?(localId: string): Promise<ImageContent | undefined>
   /** Lowest first. Empty if the image is absent or not unpacked. */
   listLayers(localId: string): Promise<Layer[]>
   /** Moves aside the records that Docker cannot load, except those of the listed images. Resolves with their paths. */
@@ -55,6 +88,8 @@ export interface LayerSurvey {
   readonly sizes: ReadonlyMap<string, number>
   /** Changes if a file is written, truncated, added or removed. */
   readonly fingerprint: string
+  /** Estimates the size that the server measures in an upload. */
+  readonly sizeBytes: number
 }
 
 export class DamagedIndexError extends Error {}
@@ -83,6 +118,8 @@ export async function surveyLayer({ directory, index }: Layer, signal: AbortSign
     totalBytes += stats.size
     changedAtMs = Math.max(changedAtMs, stats.ctimeMs)
   }
+  const linkedInodes = new Set<number>()
+  let sizeBytes = 0
   const directories = ['/']
   for (const parent of directories) {
     signal.throwIfAborted()
@@ -90,6 +127,8 @@ export async function surveyLayer({ directory, index }: Layer, signal: AbortSign
       const path = join(parent, name)
       const stats = await statIfExists(join(directory, path))
       if (stats === undefined) return
+      sizeBytes += BLOCK_BYTES + Math.max(linkedInodes.has(stats.ino) ? 0 : stats.size, MIN_FILE_BYTES)
+      if (stats.nlink > 1) linkedInodes.add(stats.ino)
       if (stats.isDirectory()) return void directories.push(path)
       sizes.set(path, stats.isFile() ? stats.size : 0)
       count(stats)
@@ -97,7 +136,8 @@ export async function surveyLayer({ directory, index }: Layer, signal: AbortSign
   }
   const indexStats = index === undefined ? undefined : await statIfExists(index)
   if (indexStats) count(indexStats)
-  return { sizes, fingerprint: `${sizes.size}:${totalBytes}:${changedAtMs}` }
+  sizeBytes = Math.max(sizeBytes, indexStats?.size ?? 0, MIN_FILE_BYTES)
+  return { sizes, sizeBytes, fingerprint: `${sizes.size}:${totalBytes}:${changedAtMs}` }
 }
 
 export function statIfExists(path: string): Promise<Stats | undefined> {

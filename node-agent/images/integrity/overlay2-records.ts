@@ -4,10 +4,10 @@
  */
 
 import { existsSync } from 'node:fs'
-import { mkdir, rename } from 'node:fs/promises'
+import { mkdir, readFile, rename } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
-import { computeChainIds } from '../../../lib/images/layer-offer.ts'
+import { computeChainIds, readDiffIds } from '../../../lib/images/layer-offer.ts'
 import { listIfExists, readTextIfExists } from '../../../lib/os/files.ts'
 import { ignoreErrno } from '../../../lib/util/errors.ts'
 import { toHex } from './layer.ts'
@@ -20,9 +20,11 @@ const DIGEST = /^sha256:[0-9a-f]{64}$/
 
 /** Lowest first. Empty if the image's configuration is absent or corrupt; Docker then overwrites it. */
 export async function readChainIds(database: string, localId: string): Promise<string[]> {
-  const text = await readTextIfExists(join(database, CONFIGS, toHex(localId)))
-  const config: { rootfs?: { diff_ids?: string[] } } | undefined = tryParseObject(text ?? '')
-  return computeChainIds(config?.rootfs?.diff_ids ?? [])
+  return computeChainIds(readDiffIds((await readConfig(database, localId)) ?? ''))
+}
+
+export function readConfig(database: string, localId: string): Promise<Buffer | undefined> {
+  return readFile(join(database, CONFIGS, toHex(localId))).catch(ignoreErrno('ENOENT'))
 }
 
 /** Resolves with the former paths. The unpacked files stay, because a running container may have them mounted. */

@@ -1,38 +1,51 @@
 /** The layers of Docker's overlay2 driver. Docker syncs the layer database, but nothing under overlay2/. */
-import { createReadStream } from 'node:fs'
-import { join, posix } from 'node:path'
-import { pipeline } from 'node:stream'
-import { createGunzip } from 'node:zlib'
+import { join } from 'node:path'
+import { computeDigest } from '../../../lib/images/archive.ts'
+import { computeChainIds, readDiffIds } from '../../../lib/images/layer-offer.ts'
 import { readTextIfExists } from '../../../lib/os/files.ts'
 import { createCrc64 } from './crc64.ts'
-import { type ExpectedFile, type Layer, type LayerStore, statIfExists, toHex } from './layer.ts'
-import { quarantineRecords, readChainIds } from './overlay2-records.ts'
-
-/** A line of tar-split.json.gz. Only a file with content has a size, and its payload is its checksum. */
-interface TarSplitEntry {
-  readonly name?: string
-  readonly size?: number
-  readonly payload: string
-}
+import { type Layer, type LayerArchive, type LayerStore, statIfExists, toHex } from './layer.ts'
+import { quarantineRecords, readChainIds, readConfig } from './overlay2-records.ts'
+import { assembleLayer, listExpectedFiles } from './tar-split.ts'
 
 /** Reads Docker's files, because its API cannot inspect an image whose layers are damaged. */
 export function openOverlay2Store(dataRoot: string): LayerStore {
   const database = join(dataRoot, 'image', 'overlay2')
+  const locate = async (chainId: string): Promise<{ home: string; index: string } | undefined> => {
+    const record = join(database, 'layerdb', 'sha256', toHex(chainId))
+    const cacheId = await readTextIfExists(join(record, 'cache-id'))
+    if (!cacheId) return undefined
+    return { home: join(dataRoot, 'overlay2', cacheId.trim()), index: join(record, 'tar-split.json.gz') }
+  }
+  const openLayer = async (chainId: string, signal: AbortSignal): Promise<LayerArchive> => {
+    const paths = await locate(chainId)
+    if (paths === undefined) throw new Error(`the layer ${chainId} has been removed`)
+    return assembleLayer(paths.index, join(paths.home, 'diff'), signal)
+  }
   return {
+    readImage: async (localId) => {
+      const config = await readConfig(database, localId)
+      if (config === undefined || computeDigest(config) !== localId) return undefined
+      const diffIds = readDiffIds(config)
+      const layers = computeChainIds(diffIds).map((chainId, position) => ({
+        diffId: diffIds[position] ?? '',
+        chainId,
+        open: (signal: AbortSignal) => openLayer(chainId, signal),
+      }))
+      return { id: localId, config, layers }
+    },
     quarantineRecords: (listImageIds) => quarantineRecords(database, listImageIds),
     listLayers: async (localId) => {
       const layers: Layer[] = []
       for (const [position, chainId] of (await readChainIds(database, localId)).entries()) {
-        const record = join(database, 'layerdb', 'sha256', toHex(chainId))
-        const cacheId = await readTextIfExists(join(record, 'cache-id'))
-        if (!cacheId) return []
-        const home = join(dataRoot, 'overlay2', cacheId.trim())
-        const index = join(record, 'tar-split.json.gz')
+        const paths = await locate(chainId)
+        if (paths === undefined) return []
+        const { home, index } = paths
         layers.push({
           chainId,
           directory: join(home, 'diff'),
           index,
-          readIndex: (signal) => readTarSplit(index, signal),
+          readIndex: (signal) => listExpectedFiles(index, signal),
           createChecksum: createCrc64,
           checkMetadata: () => checkLinks(home, position > 0),
         })
@@ -51,22 +64,4 @@ async function checkLinks(home: string, hasParent: boolean): Promise<string | un
     if (!isValid) return 'a layer has lost its overlay2 links'
   }
   return undefined
-}
-
-async function readTarSplit(path: string, signal: AbortSignal): Promise<Map<string, ExpectedFile>> {
-  const files = new Map<string, ExpectedFile>()
-  const text = pipeline(createReadStream(path, { signal }), createGunzip(), () => {}).setEncoding('utf8')
-  let partialLine = ''
-  for await (const chunk of text as AsyncIterable<string>) {
-    const lines = chunk.split('\n')
-    lines[0] = partialLine + lines[0]
-    partialLine = lines.pop() ?? ''
-    for (const line of lines) {
-      const { name, size, payload }: TarSplitEntry = JSON.parse(line)
-      if (name && size) files.set(posix.resolve('/', name), { size, checksum: payload })
-      // A later entry replaces an earlier one.
-      else if (name) files.delete(posix.resolve('/', name))
-    }
-  }
-  return files
 }

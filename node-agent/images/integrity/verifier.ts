@@ -16,11 +16,15 @@ export interface VerifyOptions {
   readonly isSizeOnly?: boolean
   /** Docker has checked the digests of the layers that it unpacked since this time. */
   readonly unpackedSinceMs?: number
+  /** The chain IDs of layers to skip, because they have just been verified. */
+  readonly reusedLayers?: readonly string[]
 }
 
 export interface LayerVerifier {
   /** Resolves with the damage of the lowest damaged layer. Damaged files take precedence over a damaged index. */
   verify(layers: readonly Layer[], options: VerifyOptions, signal: AbortSignal): Promise<Damage | undefined>
+  /** See `LayerSurvey.sizeBytes`. */
+  measure(layer: Layer, signal: AbortSignal): Promise<number>
   /** Writes new results, if any. A result holds after a power cut only if `flush` has put the layer on disk first. */
   save(flush: () => Promise<void>): Promise<void>
 }
@@ -29,6 +33,8 @@ interface LayerResult {
   readonly directory: string
   readonly index: string | undefined
   readonly fingerprint: string
+  /** Absent in the results of release 0.4.0. */
+  readonly sizeBytes?: number
   readonly comparedAtMs: number
   readonly damage: Damage | undefined
 }
@@ -55,7 +61,8 @@ export function openLayerVerifier(dataDir: string): LayerVerifier {
     if (options.isSizeOnly) return compareFiles(layer, survey, true, signal)
     const isNew = known === undefined && (await wasJustUnpacked(layer, options))
     const damage = isNew ? undefined : await compareFiles(layer, survey, false, signal)
-    results.set(keyOf(layer), { directory, index, fingerprint: survey.fingerprint, comparedAtMs: Date.now(), damage })
+    const { fingerprint, sizeBytes } = survey
+    results.set(keyOf(layer), { directory, index, fingerprint, sizeBytes, comparedAtMs: Date.now(), damage })
     hasUnsavedResults = true
     return damage
   }
@@ -72,6 +79,7 @@ export function openLayerVerifier(dataDir: string): LayerVerifier {
     verify: async (layers, options, signal) => {
       let indexDamage: Damage | undefined
       for (const layer of layers) {
+        if (options.reusedLayers?.includes(layer.chainId)) continue
         const lock = locks.get(keyOf(layer)) ?? limiter(1)
         locks.set(keyOf(layer), lock)
         const run = (): Promise<Damage | undefined> => verifyLayer(layer, options, signal)
@@ -81,6 +89,8 @@ export function openLayerVerifier(dataDir: string): LayerVerifier {
       }
       return indexDamage
     },
+    measure: async (layer, signal) =>
+      results.get(keyOf(layer))?.sizeBytes ?? (await surveyLayer(layer, signal)).sizeBytes,
     save: (flush) =>
       serializeSaves(async () => {
         if (!hasUnsavedResults) return

@@ -1,0 +1,93 @@
+/** Finds the layers that a namespace may omit from an upload, and the machines that have them. */
+import { hasAgentFeature, IMAGE_LAYERS } from '../../crds/machine/agent-features.ts'
+import { IMAGE_LOAD_PATH } from '../../lib/agent-api/images.ts'
+import { forEachConcurrently } from '../../lib/async/concurrently.ts'
+import { keyedLimiter } from '../../lib/async/limiter.ts'
+import {
+  LAYER_OFFER,
+  type LayerOffer,
+  type LayerReport,
+  type MachineLayerOffer,
+  MISSING_LAYERS,
+  offerLayers,
+} from '../../lib/images/layer-offer.ts'
+import type { LoadRequest } from '../../lib/server-api/namespace-images.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import type { Registry } from '../registry/registry.ts'
+import { listReusableImages } from './offer.ts'
+import { type OpenAgentSocket, rankMachines } from './receivers.ts'
+import { listMachines } from './records.ts'
+
+interface Scope {
+  readonly registry: Registry
+  readonly openSocket: OpenAgentSocket
+  readonly namespace: string
+}
+
+/** The machines are ranked, best first. */
+export interface UploadPlan {
+  /** The machines that have all omitted layers. */
+  readonly candidates: readonly string[]
+  /** The machines that can copy the images afterwards, if too few have received them. */
+  readonly copiers: readonly string[]
+  /** By the chain ID of an omitted layer: its size together with the layers below it. */
+  readonly baseSizes: ReadonlyMap<string, number>
+}
+
+type MachineReport = LayerReport & { readonly machine: string }
+
+const REPORT_TIMEOUT_MS = 10_000
+const CONCURRENT_REPORTS = 32
+
+/** One offer causes a request to every machine. */
+const limitOffers = keyedLimiter(2, {
+  maxWaiting: 32,
+  overflowError: () => new Error('too many uploads of this namespace are waiting; try again later'),
+})
+
+/** Reports the layers of the machine that has the most, because one machine must be able to load the whole upload. */
+export async function answerLayerOffer(scope: Scope, offer: LayerOffer, signal: AbortSignal): Promise<LayerReport> {
+  const reports = await limitOffers(scope.namespace, () => collectReports(scope, offer, signal))
+  const [best] = reports.toSorted((a, b) => b.present.length - a.present.length)
+  return { present: best?.present ?? [] }
+}
+
+/** Does not rely on an earlier offer. A layer that the namespace may not use fails like one that no machine has. */
+export async function planUpload(scope: Scope, request: LoadRequest, signal: AbortSignal): Promise<UploadPlan> {
+  const { architecture, omitted = [] } = request
+  if (omitted.length === 0)
+    return { candidates: rankMachines(listMachines(scope.registry), architecture), copiers: [], baseSizes: new Map() }
+  const reports = await collectReports(scope, { architecture, chainIds: omitted, withSizes: true }, signal)
+  const holders = reports.filter(({ sizes = {} }) => omitted.every((chainId) => Object.hasOwn(sizes, chainId)))
+  if (holders.length === 0) throw new Error(MISSING_LAYERS)
+  const findSize = (chainId: string): number => Math.max(...holders.map(({ sizes }) => sizes?.[chainId] ?? 0))
+  return {
+    candidates: holders.map(({ machine }) => machine),
+    copiers: [...new Set([...holders, ...reports])].map(({ machine }) => machine),
+    baseSizes: new Map(omitted.map((chainId) => [chainId, findSize(chainId)])),
+  }
+}
+
+/** In the order of `rankMachines`, without the machines that do not respond. */
+async function collectReports(scope: Scope, offer: MachineLayerOffer, signal: AbortSignal): Promise<MachineReport[]> {
+  const { registry, openSocket, namespace } = scope
+  await registry.cacheSync.ensure()
+  const permittedIds = listReusableImages(registry, namespace).map(({ spec }) => spec.id)
+  const machines = listMachines(registry)
+  const capable = machines
+    .filter((machine) => hasAgentFeature(machine, IMAGE_LAYERS))
+    .map(({ metadata }) => metadata.name)
+  const ranked = rankMachines(machines, offer.architecture).filter((machine) => capable.includes(machine))
+  const reports = new Map<string, MachineReport>()
+  await forEachConcurrently(ranked, CONCURRENT_REPORTS, async (machine) => {
+    const query = async (deadline: AbortSignal): Promise<LayerReport> => {
+      const socket = await openSocket(machine, `${IMAGE_LOAD_PATH}?${LAYER_OFFER}=true`, deadline)
+      return offerLayers(socket, { ...offer, permittedIds }, deadline)
+    }
+    const report = await withDeadline(signal, scaledTimeout(REPORT_TIMEOUT_MS), query).catch(() => undefined)
+    if (report) reports.set(machine, { ...report, machine })
+  })
+  signal.throwIfAborted()
+  return ranked.flatMap((machine) => reports.get(machine) ?? [])
+}

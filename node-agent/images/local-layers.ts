@@ -1,0 +1,80 @@
+/** Finds the layers that this machine need not receive again. */
+import { createHash } from 'node:crypto'
+import { decompressIfGzipped } from '../../lib/images/compression.ts'
+import type { LayerReport, MachineLayerOffer } from '../../lib/images/layer-offer.ts'
+import type { ImageContext } from './context.ts'
+import type { ImageContent, LayerContent } from './integrity/layer.ts'
+import { listImages } from './integrity/names.ts'
+import type { LocalStore } from './local-store.ts'
+
+export interface LocalImage extends ImageContent {
+  readonly localId: string
+  readonly isLoaded: boolean
+}
+
+/** Keeps the report within the output that a client captures. */
+const MAX_REPORTED_LAYERS = 800
+
+/** The images that are not known to be damaged, loaded ones first. `permitted` has Docker's IDs; default: all. */
+export async function listLocalImages(store: LocalStore, permitted?: ReadonlySet<string>): Promise<LocalImage[]> {
+  const { engine, inventory, integrity } = store
+  if (permitted?.size === 0) return []
+  const presentIds = new Set((await listImages(engine)).map(({ Id }) => Id))
+  const loadedIds = inventory.list().map(({ localId }) => localId)
+  const images: LocalImage[] = []
+  for (const localId of new Set([...loadedIds, ...presentIds])) {
+    if (!presentIds.has(localId) || permitted?.has(localId) === false || !integrity.isExportable(localId)) continue
+    const content = await integrity.readImage(localId)
+    if (content) images.push({ ...content, localId, isLoaded: loadedIds.includes(localId) })
+  }
+  return images
+}
+
+export function hasLayer({ layers }: ImageContent, chainId: string | undefined): boolean {
+  return layers.some((layer) => layer.chainId === chainId)
+}
+
+export async function reportLayers(context: ImageContext, offer: MachineLayerOffer): Promise<LayerReport> {
+  const { inventory, integrity, anonymousPulls } = context
+  const { permittedIds } = offer
+  const loadedIds = permittedIds?.flatMap((id) => inventory.findById(id)?.localId ?? [])
+  const permitted = loadedIds && new Set([...loadedIds, ...anonymousPulls.list()])
+  const images = await listLocalImages(await context.openStore(), permitted)
+  const owners = new Map(
+    images.toReversed().flatMap(({ layers, localId }) => layers.map(({ chainId }) => [chainId, localId])),
+  )
+  const present = [...new Set(offer.chainIds)].filter((chainId) => owners.has(chainId)).slice(0, MAX_REPORTED_LAYERS)
+  if (!offer.withSizes) return { present }
+  const sizes: Record<string, number> = {}
+  for (const chainId of present) {
+    const sizeBytes = await integrity.measure(owners.get(chainId) ?? '', chainId)
+    if (sizeBytes !== undefined) sizes[chainId] = sizeBytes
+  }
+  return { present, sizes }
+}
+
+/** Verifies and returns the layers up to `chainId`, for the image `id`. Rejects if they are absent or damaged. */
+export async function verifyBase(
+  { integrity }: LocalStore,
+  images: readonly LocalImage[],
+  { id, chainId }: { readonly id: string; readonly chainId: string },
+  signal: AbortSignal,
+): Promise<readonly LayerContent[]> {
+  const candidates = images.filter((image) => hasLayer(image, chainId))
+  const source = candidates.find((image) => image.id === id) ?? candidates[0]
+  if (source === undefined) throw new Error('no intact image on the machine has it')
+  // Loading an image again is how a user repairs it.
+  const damage = await integrity.verify(source.localId, { isThorough: source.id === id })
+  if (damage) throw new Error(damage.description)
+  const layers = source.layers.slice(0, source.layers.findIndex((layer) => layer.chainId === chainId) + 1)
+  // containerd does not read the blob of a layer that is already unpacked, so a registry could have named any other.
+  if (!source.isLoaded) for (const layer of layers) if (layer.blob) await requireDiffId(layer, signal)
+  return layers
+}
+
+async function requireDiffId(layer: LayerContent, signal: AbortSignal): Promise<void> {
+  const hash = createHash('sha256')
+  const { content } = await layer.open(signal)
+  for await (const chunk of decompressIfGzipped(content)) hash.update(chunk)
+  if (`sha256:${hash.digest('hex')}` !== layer.diffId) throw new Error('a pulled layer cannot be verified')
+}
