@@ -1,5 +1,6 @@
 /** Copies a loaded image from another machine, through the API server. */
 
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { Readable } from 'node:stream'
 import type { Logger } from 'pino'
 import type { LoadedImage } from '../../crds/image/loaded-image.ts'
@@ -10,7 +11,7 @@ import type { ApiClient } from '../../lib/client/client.ts'
 import { holdsImage, lacksDocker } from '../../lib/images/holders.ts'
 import { computeChainIds, readDiffIds } from '../../lib/images/layer-offer.ts'
 import { fetchConfig, machineSource, transferImage } from '../../lib/images/transfer.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
+import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import type { Fetched } from './integrity/index.ts'
@@ -37,6 +38,8 @@ interface LayerRequest {
 export interface CopyResult extends Fetched {
   readonly source: string
 }
+
+const CONFIG_TIMEOUT_MS = 45_000
 
 /** The API server was reachable, but no machine delivered the image. */
 export class NoSourceError extends Error {}
@@ -86,10 +89,12 @@ async function receiveFrom(
   const machine = holder.metadata.name
   if (!options.isRepair && hasAgentFeature(holder, IMAGE_LAYERS)) {
     try {
-      const omittedCount = await countPresentLayers(machine, image, options, signal)
+      const count = (deadline: AbortSignal): Promise<number> => countPresentLayers(machine, image, options, deadline)
+      const omittedCount = await withDeadline(signal, scaledTimeout(CONFIG_TIMEOUT_MS), count)
       if (omittedCount > 0) return await receiveLayers({ machine, image, omittedCount }, options, signal)
     } catch (err) {
-      if (signal.aborted || isApiError(err, 503)) throw err
+      const isUnreachable = isApiError(err, 503) || err instanceof DeadlineError
+      if (signal.aborted || isUnreachable) throw err
       options.log.info({ err, image: image.spec.reference, source: machine }, 'copying all layers of the image')
     }
   }

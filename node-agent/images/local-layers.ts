@@ -65,7 +65,8 @@ export async function verifyBase(
   if (source === undefined) throw new Error('no intact image on the machine has it')
   // Loading an image again is how a user repairs it.
   const damage = await integrity.verify(source.localId, { isThorough: source.id === id })
-  if (damage) throw new Error(damage.description)
+  // The description could name a file of another namespace.
+  if (damage) throw new Error("the machine's copy is damaged")
   const layers = source.layers.slice(0, source.layers.findIndex((layer) => layer.chainId === chainId) + 1)
   // containerd does not read the blob of a layer that is already unpacked, so a registry could have named any other.
   if (!source.isLoaded) for (const layer of layers) if (layer.blob) await requireDiffId(layer, signal)

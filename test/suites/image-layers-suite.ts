@@ -1,0 +1,148 @@
+/** Uploads and copies that omit layers. m1 has the image store under test, and m2 the classic one. */
+import { truncateSync } from 'node:fs'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { gzipSync } from 'node:zlib'
+import * as assert from 'uvu/assert'
+import { Machine, Namespace } from '../../crds/index.ts'
+import { attachImageSession } from '../../lib/agent-api/images.ts'
+import { type Captured, captureOutput } from '../../lib/client/exec.ts'
+import { computeDigest, listArchivedImages } from '../../lib/images/archive.ts'
+import { computeChainIds, MISSING_LAYERS, offerLayers } from '../../lib/images/layer-offer.ts'
+import { type LoadResult, namespaceImagesPath } from '../../lib/server-api/namespace-images.ts'
+import { errorMessage } from '../../lib/util/errors.ts'
+import { openImageStorage } from '../../node-agent/images/integrity/storage.ts'
+import { saveImage } from '../../node-agent/images/local-store.ts'
+import { machineArchitecture } from '../../node-agent/machine/facts.ts'
+import { ensureImage } from '../../node-agent/pods/images.ts'
+import { sandboxImage } from '../../node-agent/pods/sandbox-image.ts'
+import type { DockerdOptions } from '../support/pods/dockerd.ts'
+import { packFiles } from '../support/pods/image-archive.ts'
+import { startImageRegistry } from '../support/pods/image-registry.ts'
+import { type ExtraMachine, type PodMachine, startPodMachine } from '../support/pods/pod-machine.ts'
+import { suiteOf } from '../support/requirements.ts'
+
+const test = suiteOf('omitted image layers', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
+const { signal } = new AbortController()
+const architecture = machineArchitecture()
+let m1: PodMachine
+let m2: ExtraMachine
+let fullExportCount = 0
+
+/** Needs a network namespace of its own. */
+export function runImageLayersSuite(options: DockerdOptions = {}): void {
+  test.before(async () => {
+    m1 = await startPodMachine({ ...options, network: 'shared' })
+    m2 = await m1.addMachine('m2')
+    for (const name of ['red', 'blue']) await m1.admin.create(Namespace, { metadata: { name } })
+    for (const { loadedImages } of [m1, m2]) {
+      const exportAll = loadedImages.export
+      loadedImages.export = (id) => {
+        fullExportCount += 1
+        return exportAll(id)
+      }
+    }
+  })
+  test.after(async () => {
+    await m2?.[Symbol.asyncDispose]()
+    await m1?.[Symbol.asyncDispose]()
+  })
+  test.run()
+}
+
+function layer(text: string, sizeBytes = 100): Buffer {
+  return packFiles({ [text]: Buffer.alloc(sizeBytes, text) })
+}
+
+async function countPresent(namespace: string, layers: readonly Buffer[]): Promise<number> {
+  const socket = await m1.admin.openSocket(`${namespaceImagesPath(namespace)}?layers=true`, signal)
+  const chainIds = computeChainIds(layers.map(computeDigest))
+  return (await offerLayers(socket, { chainIds, architecture }, signal)).present.length
+}
+
+/** `name` is `NAMESPACE/IMAGE`. */
+async function upload(name: string, layers: readonly Buffer[], omittedCount: number): Promise<Captured> {
+  const [namespace = '', reference] = name.split('/')
+  const diffIds = layers.map(computeDigest)
+  const config = Buffer.from(JSON.stringify({ architecture, os: 'linux', rootfs: { type: 'layers', diff_ids: diffIds } }))
+  const omitted = computeChainIds(diffIds).slice(0, omittedCount).slice(-1)
+  const request = JSON.stringify({ architecture, omitted, images: [{ id: computeDigest(config), references: [reference] }] })
+  const files = Object.fromEntries(layers.slice(omittedCount).map((bytes, position) => [position, gzipSync(bytes)]))
+  const stdin = Readable.from([packFiles({ ...files, config })])
+  const socket = await m1.admin.openSocket(`${namespaceImagesPath(namespace)}?${new URLSearchParams({ request })}`, signal)
+  return captureOutput((output) => attachImageSession(socket, { ...output, stdin }, signal))
+}
+
+/** Resolves with the machines that have the image, after Docker has exported all of its layers on each. */
+async function load(name: string, layers: readonly Buffer[], omittedCount: number): Promise<string[]> {
+  const { loaded, failed }: LoadResult = JSON.parse((await upload(name, layers, omittedCount)).stdout)
+  assert.equal(failed, [])
+  for (const { machine } of loaded) {
+    const archive = await saveImage((machine === 'm1' ? m1 : m2).dockerd.engine, `flotilla.invalid/${name}`)
+    assert.is((await listArchivedImages(archive).finally(() => archive.destroy()))?.length, 1)
+  }
+  return loaded.map(({ machine }) => machine)
+}
+
+async function setArchitecture(machine: string, value: string): Promise<void> {
+  const body = { status: { architecture: value } }
+  await m1.admin.patch(Machine, machine, { type: 'merge', subresource: 'status', body })
+}
+
+async function truncateFile({ dockerd: { engine } }: ExtraMachine, name: string, file: string): Promise<void> {
+  const image = await engine.image(`flotilla.invalid/${name}`)
+  const [lowest] = await (await openImageStorage(engine, signal)).listLayers(image?.id ?? '')
+  assert.ok(lowest)
+  truncateSync(join(lowest.directory, file))
+}
+
+for (const behind of ['m1', 'm2'])
+  test(`${behind} copies only the layers that it lacks after missing a build`, async () => {
+    const [base, libraries] = [layer(behind), layer('libraries', 3_000_000)]
+    await load(`red/${behind}:1`, [base, layer('v1')], 0)
+    await setArchitecture(behind, 's390x')
+    assert.is((await load(`red/${behind}:2`, [base, libraries, layer('v2')], 1)).length, 1)
+    await setArchitecture(behind, architecture)
+    const layers = [base, libraries, layer('v3'), layer('v3')]
+    assert.is(await countPresent('red', layers), 2)
+    assert.equal(await load(`red/${behind}:3`, layers, 2), ['m1', 'm2'])
+    assert.is(fullExportCount, 0)
+  })
+
+test("another namespace's layer is treated like an unknown one", async () => {
+  await load('red/secret:1', [layer('secret')], 0)
+  for (const base of [layer('secret'), layer('unknown')]) {
+    assert.is(await countPresent('blue', [base]), 0)
+    assert.is(await upload('blue/web:1', [base, layer('v1')], 1).catch(errorMessage), MISSING_LAYERS)
+  }
+})
+
+test('a pulled layer may be omitted only if the registry has served it without a login', async () => {
+  await using closed = await startImageRegistry('app:right')
+  await using open = await startImageRegistry()
+  const layers = [sandboxImage().archive, layer('v1')]
+  const callbacks = { loadedImages: m1.loadedImages, onPulled: () => {}, recordEvent: () => {} }
+  const login = { serveraddress: closed.host, username: 'app', password: 'right' }
+  await ensureImage(m1.dockerd.engine, { image: `${closed.host}/private:1`, imagePullPolicy: 'Always' }, [login], callbacks, signal)
+  assert.is(await countPresent('blue', layers), 0)
+  await ensureImage(m1.dockerd.engine, { image: `${open.host}/public:1`, imagePullPolicy: 'Always' }, [], callbacks, signal)
+  assert.is(await countPresent('blue', layers), 1)
+  assert.equal(await load('blue/based:1', layers, 1), ['m1', 'm2'])
+})
+
+test('omitted layers count toward the size limit', async () => {
+  const annotations = { 'flotilla.dev/max-image-size': '1M' }
+  await m1.admin.create(Namespace, { metadata: { name: 'small', annotations } })
+  const base = layer('large', 600_000)
+  await load('small/web:1', [base], 0)
+  assert.match((await upload('small/web:2', [base, layer('more', 600_000)], 1)).stderr, "exceeds the namespace's limit")
+})
+
+test('a damaged base is replaced from another machine, or else requested from the client', async () => {
+  const base = layer('fragile')
+  await load('red/fragile:1', [base, layer('v1')], 0)
+  await truncateFile(m1, 'red/fragile:1', 'fragile')
+  assert.equal(await load('red/fragile:1', [base, layer('v2')], 1), ['m1', 'm2'])
+  for (const machine of [m1, m2]) await truncateFile(machine, 'red/fragile:1', 'fragile')
+  assert.match(String(await upload('red/fragile:1', [base, layer('v3')], 1).catch(errorMessage)), MISSING_LAYERS)
+})

@@ -1,0 +1,23 @@
+import { randomBytes } from 'node:crypto'
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { test } from 'uvu'
+import * as assert from 'uvu/assert'
+import { compressBlocks, decompressIfGzipped } from '../../../../lib/images/compression.ts'
+
+const MIB = 1024 * 1024
+
+test('compressible and incompressible blocks form one gzip stream', async () => {
+  const chunks = [randomBytes(MIB), Buffer.alloc(2 * MIB, 'text'), randomBytes(MIB), Buffer.from('end')]
+  const compressed = await buffer(compressBlocks(Readable.from(chunks)))
+  assert.ok(compressed.length < 2.1 * MIB)
+  const restored = await buffer(decompressIfGzipped(compressBlocks(Readable.from(chunks))))
+  assert.ok(restored.equals(Buffer.concat(chunks)))
+})
+
+test('the plain archive of an older agent passes unchanged', async () => {
+  const plain = Buffer.alloc(2_000, 'tar')
+  assert.ok((await buffer(decompressIfGzipped(Readable.from([plain])))).equals(plain))
+})
+
+test.run()
