@@ -40,7 +40,7 @@ type MachineReport = LayerReport & { readonly machine: string }
 const REPORT_TIMEOUT_MS = 10_000
 const CONCURRENT_REPORTS = 32
 
-/** One offer causes a request to every machine. */
+/** Each offer causes a request to every machine. */
 const limitOffers = keyedLimiter(2, {
   maxWaiting: 32,
   overflowError: () => new Error('too many uploads of this namespace are waiting; try again later'),

@@ -4,6 +4,6 @@ import { runImageLayersSuite } from '../suites/image-layers-suite.ts'
 import { NEWEST_DOCKER, overlayPackages } from '../support/lab/debian-packages.ts'
 import { moveToOwnNetwork } from '../support/lab/own-namespaces.ts'
 
-moveToOwnNetwork()
 overlayPackages(NEWEST_DOCKER)
+moveToOwnNetwork()
 runImageLayersSuite({ options: ['--feature', 'containerd-snapshotter=true'] })
