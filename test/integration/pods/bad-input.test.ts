@@ -19,7 +19,7 @@ let disk: SmallDisk
 let machine: PodMachine
 
 /** Docker and the agent share one small disk. */
-test.before(async () => {
+async function startMachine() {
   disk = await smallTmpfs(192)
   machine = await startPodMachine({
     network: 'shared',
@@ -28,11 +28,15 @@ test.before(async () => {
   })
   await machine.createPod('well', { containers: [shell(STAYS)] })
   await machine.waitForPod('well', isReady)
-})
-test.after(async () => {
+}
+
+async function stopMachine() {
   await machine?.[Symbol.asyncDispose]()
   await disk?.[Symbol.asyncDispose]()
-})
+}
+
+test.before(startMachine)
+test.after(stopMachine)
 
 async function containerOf(name: string) {
   const { status } = await machine.admin.get(Pod, name, NAMESPACE)
@@ -82,6 +86,9 @@ test('a container that ignores SIGTERM is killed after the grace period', async 
 })
 
 test('a new pod reports a full disk and starts once there is space, while other pods stay managed', async () => {
+  // The agent would make room by deleting the archived logs of earlier pods.
+  await stopMachine()
+  await startMachine()
   const probe = { exec: { command: ['test', '-e', '/tmp/ready'] }, periodSeconds: 1, failureThreshold: 1 }
   await machine.createPod('probed', { containers: [shell(`touch /tmp/ready; ${STAYS}`, { readinessProbe: probe })] })
   await machine.waitForPod('probed', isReady)
