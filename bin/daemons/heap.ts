@@ -18,6 +18,14 @@ const GROWTH_PERCENT = 30
 const BUSY_GROWTH_PERCENT = 60
 /** The most garbage that the higher percentage may allow. A large heap has enough room with the lower one. */
 const BUSY_GROWTH_BYTES = 48 * MIB
+/** V8 11's default. With many requests in flight, fewer objects survive a young generation of this size. */
+const SUSTAINED_SEMI_SPACE_MIB = 16
+
+interface Options {
+  readonly maxSemiSpaceMiB: number
+  readonly isSustained?: () => boolean
+  readonly startupMs?: number
+}
 
 interface HeapSize {
   readonly usedBytes: number
@@ -54,22 +62,30 @@ export function planHeapGrowth({ isBusy, usedBytes, semiSpaceBytes }: HeapState,
  * Adjusts the growth factors after each collection. By default, V8 13 lets the young generation reach 128 MiB, and the
  * old generation four times its live size.
  */
-export function limitHeapGrowth(maxSemiSpaceMiB: number, startupMs = STARTUP_MS): void {
+export function limitHeapGrowth({ maxSemiSpaceMiB, isSustained, startupMs = STARTUP_MS }: Options): void {
   const isSizedByUser = hasUserFlag('max-semi-space-size')
   const isBusy = createLoadMeter()
   const apply = ({ youngFactor, oldPercent }: HeapGrowth): void => {
     if (!isSizedByUser) setDefaultFlag('semi-space-growth-factor', youngFactor)
     setDefaultFlag('heap-growing-percent', oldPercent)
   }
-  apply(STARTUP_GROWTH)
-  const observer = new PerformanceObserver(() => {
-    const state = { isBusy: isBusy(), ...measureHeap() }
-    apply(planHeapGrowth(state, maxSemiSpaceMiB))
-  })
+  let isStarting = true
+  const plan = (): HeapGrowth => {
+    if (isSustained?.()) return planHeapGrowth({ isBusy: true, ...measureHeap() }, SUSTAINED_SEMI_SPACE_MIB)
+    if (isStarting) return STARTUP_GROWTH
+    return planHeapGrowth({ isBusy: isBusy(), ...measureHeap() }, maxSemiSpaceMiB)
+  }
+  afterEachCollection(() => apply(plan()))
   setTimeout(() => {
-    apply(IDLE_GROWTH)
-    observer.observe({ type: 'gc' })
+    isStarting = false
+    apply(plan())
   }, startupMs).unref()
+}
+
+/** Calls `adjust` now and after each garbage collection. Unlike a timer, that does not wake an idle process. */
+export function afterEachCollection(adjust: () => void): void {
+  adjust()
+  new PerformanceObserver(adjust).observe({ type: 'gc' })
 }
 
 export function measureHeap(): HeapSize {

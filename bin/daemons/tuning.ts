@@ -1,5 +1,6 @@
 /** The V8 settings of each kind of process; see docs/design/memory.md. */
-import { limitHeapGrowth } from './heap.ts'
+import { afterEachCollection, limitHeapGrowth } from './heap.ts'
+import { watchRequestLoad } from './request-load.ts'
 import { setDefaultFlag } from './v8-flags.ts'
 
 /** The daemons that run on every machine take their memory from its workloads, so they keep the initial size. */
@@ -18,10 +19,12 @@ export function tuneV8(command: string): void {
   if (command !== 'dns' && process.features.cached_builtins) preloadBuiltins()
   skipWasmOptimization()
   if (!isDaemon(command)) return
-  limitHeapGrowth(MAX_SEMI_SPACE_MIB[command])
+  const servesApi = command === 'up' || command === 'server'
+  const isSustained = servesApi ? watchRequestLoad() : () => false
+  limitHeapGrowth({ maxSemiSpaceMiB: MAX_SEMI_SPACE_MIB[command], isSustained })
   // Helper threads cost more to wake than they save on a small young generation.
   setDefaultFlag('parallel-scavenge', false)
-  delayOptimization()
+  afterEachCollection(() => setOptimizationThreshold(isSustained()))
 }
 
 /**
@@ -43,9 +46,9 @@ function skipWasmOptimization(): void {
 
 /**
  * Optimizes only code that stays hot. By default, V8 spends more time optimizing for a burst of requests than that
- * saves. The flag differs in V8 11, that of Node.js 20.
+ * saves. Sustained load repays it, and gets V8's defaults. The flag differs in V8 11, that of Node.js 20.
  */
-function delayOptimization(): void {
-  if (process.versions.v8.startsWith('11.')) setDefaultFlag('interrupt-budget', 1_000_000)
-  else setDefaultFlag('invocation-count-for-turbofan', 20_000)
+function setOptimizationThreshold(isSustained: boolean): void {
+  if (process.versions.v8.startsWith('11.')) setDefaultFlag('interrupt-budget', isSustained ? 67_584 : 1_000_000)
+  else setDefaultFlag('invocation-count-for-turbofan', isSustained ? 3_000 : 20_000)
 }

@@ -7,7 +7,7 @@ const oldBytes = () =>
   getHeapSpaceStatistics().find(({ space_name }) => space_name === 'old_space')?.space_used_size ?? 0
 const create = () => new Array(200).fill(0)
 
-limitHeapGrowth(2, 0)
+limitHeapGrowth({ maxSemiSpaceMiB: 2, startupMs: 0 })
 // Timers run in order, so this one follows the end of startup.
 await new Promise((resolve) => setTimeout(resolve, 0))
 const live = Array.from({ length: OBJECTS }, create)

@@ -6,7 +6,7 @@ const LIMIT_MIB = 8
 /** Enough for V8 to double the young generation again. */
 const ROUNDS_AT_LIMIT = 200
 
-limitHeapGrowth(LIMIT_MIB, 0)
+limitHeapGrowth({ maxSemiSpaceMiB: LIMIT_MIB, startupMs: 0 })
 const live: number[][] = []
 let peakMiB = 0
 let roundsAtLimit = 0
