@@ -15,6 +15,7 @@ import {
 import { isPeerCertificateExpired } from '../../lib/http/serve.ts'
 import { keyHash } from '../../lib/pki/certificates.ts'
 import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
+import { readSubject } from '../../lib/pki/subject.ts'
 
 export interface AuthenticationDeps {
   /** `status.keyHashes` of the named Machine, or undefined if it does not exist. Must not block. */
@@ -52,7 +53,7 @@ function parsePeerCertificate(socket: TLSSocket): Credential | 'refused' {
   // Checked before `authorized`, which Node.js also sets on a resumed TLS 1.3 session without a certificate.
   if (!certificate) return { identity: ANONYMOUS }
   if (!socket.authorized) return 'refused'
-  const identity = parseIdentity(socket.getPeerCertificate().subject)
+  const identity = parseIdentity(readSubject(certificate))
   if (!identity) return 'refused'
   if (!claimsToBeMachine(identity)) return { identity }
   const name = machineOf(identity)
@@ -60,7 +61,7 @@ function parsePeerCertificate(socket: TLSSocket): Credential | 'refused' {
 }
 
 /** As in Kubernetes, CN is the user and O the groups. Multiple common names are ambiguous and rejected. */
-export function parseIdentity(subject: PeerCertificate['subject']): Identity | undefined {
+export function parseIdentity(subject: Partial<PeerCertificate['subject']>): Identity | undefined {
   const { CN, O }: { CN?: string | readonly string[]; O?: string | readonly string[] } = subject
   if (typeof CN !== 'string' || CN === '') return undefined
   return { user: CN, groups: [...[O ?? []].flat(), AUTHENTICATED_GROUP] }

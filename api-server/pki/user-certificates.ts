@@ -18,6 +18,7 @@ import { describeExpiry, needsReplacement } from '../../lib/pki/expiry.ts'
 import { readPeerCertificate } from '../../lib/pki/peer-certificate.ts'
 import { readSubject } from '../../lib/pki/subject.ts'
 import type { CredentialStatus } from '../../lib/server-api/client-config.ts'
+import { memoize, memoizeByObject } from '../../lib/util/memoize.ts'
 import { parseAddress } from '../address.ts'
 import { objectOf } from '../registry/entry.ts'
 import { forbidden, ignoreStatus } from '../registry/errors.ts'
@@ -49,6 +50,18 @@ const MIN_LIFETIME_MS = 7 * DAY_MS
 /** Before 0.3.0, servers backdated certificates by five minutes. */
 const LEGACY_LIFETIME_MS = LEAF_DAYS * DAY_MS + 300_000
 const RECORD_INTERVAL_MS = 3_600_000
+const MAX_CACHED_BUNDLE_LENGTH = 16_384
+
+// Every new connection needs these results, which take public-key operations.
+const recordNameOf = memoizeByObject(
+  ({ publicKey }: X509Certificate) => CREDENTIAL_PREFIX + keyHash(publicKey).slice(-12),
+)
+const createSignatureCheck = memoize((caBundle) => {
+  const [newestCa] = parseCertificates(caBundle)
+  return memoizeByObject(
+    (certificate: X509Certificate) => newestCa !== undefined && certificate.verify(newestCa.publicKey),
+  )
+}, MAX_CACHED_BUNDLE_LENGTH)
 
 /** Every method takes the connection of an authenticated request. */
 export class UserCertificates {
@@ -117,15 +130,15 @@ export class UserCertificates {
     if (Date.parse(validTo) - Date.parse(validFrom) < MIN_LIFETIME_MS) return undefined
     const source = socket.remoteAddress?.replace(/^::ffff:/, '') ?? ''
     const record = { user, issuer, validFrom, validTo, source, isRenewable: this.#isRenewable(certificate) }
-    return { certificate, record, name: CREDENTIAL_PREFIX + keyHash(certificate.publicKey).slice(-12), recordedMs: 0 }
+    return { certificate, record, name: recordNameOf(certificate), recordedMs: 0 }
   }
 
   /** A rotation revokes the certificates of the old CA, so they must not be exchanged for new ones. */
   #isRenewable(certificate: X509Certificate): boolean {
     const { CN, O } = readSubject(certificate)
     if (CN !== ADMIN.commonName || O !== MASTERS_GROUP || !hasDefaultLifetime(certificate)) return false
-    const [newestCa] = parseCertificates(this.#deps.pki.caCertificate)
-    return newestCa !== undefined && certificate.verify(newestCa.publicKey)
+    const isSignedByNewestCa = createSignatureCheck(this.#deps.pki.caCertificate)
+    return isSignedByNewestCa(certificate)
   }
 
   /** A server renews the kubeconfig in its data directory. Until then, that file and its copies are identical. */

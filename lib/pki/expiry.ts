@@ -1,5 +1,7 @@
 /** When and how an approaching expiry is reported. Pure. */
+
 import { formatTime } from '../time/format.ts'
+import { memoize } from '../util/memoize.ts'
 import { parseCertificates } from './certificates.ts'
 
 const DAY_MS = 86_400_000
@@ -14,16 +16,20 @@ interface ValidityPeriod {
   readonly validTo: string
 }
 
+/** The API server checks a user's certificate on every request. */
+const parseTime = memoize(Date.parse)
+
 /**
  * Whether the owner of a certificate should replace it now. Renewal tools act with a third of the lifetime left, so the
  * warning starts at a quarter. Unless such a tool is known to be in use, it starts at least two weeks ahead, but not in
  * the first half of the lifetime.
  */
 export function needsReplacement({ validFrom, validTo }: ValidityPeriod, nowMs: number, isAutomated = false): boolean {
-  const lifetimeMs = Date.parse(validTo) - Date.parse(validFrom)
+  const expiryMs = parseTime(validTo)
+  const lifetimeMs = expiryMs - parseTime(validFrom)
   const minimumMs = isAutomated ? 0 : Math.min(MIN_WARNING_MS, lifetimeMs / 2)
   const warningMs = Math.max(minimumMs, Math.min(lifetimeMs / 4, MAX_WARNING_MS))
-  return Date.parse(validTo) - nowMs <= warningMs
+  return expiryMs - nowMs <= warningMs
 }
 
 /** When the last CA of a PEM bundle expires, in Unix milliseconds. Infinite if it has none. */
