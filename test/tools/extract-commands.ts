@@ -3,12 +3,12 @@
  * `test/fixtures/commands/0.3.0.json`. There is a line for each command, alias, argument count, flag and choice, with the
  * names of the options that the release's own parser read from it.
  */
-import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Command, Option } from 'commander'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { createLineParser, isGroup, listCommands } from '../support/commands/parse.ts'
+import { extractCommit } from '../support/commit-tree.ts'
 import { RELEASE_COMMITS } from '../support/requirements.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
@@ -99,19 +99,11 @@ function recordLines(program: Command): Record<string, string[]> {
 const release = process.argv[2] as keyof typeof RELEASE_COMMITS
 if (!Object.hasOwn(RELEASE_COMMITS, release))
   throw new Error(`name a release: ${Object.keys(RELEASE_COMMITS).join(', ')}`)
-const source = mkdtempSync(join(tmpdir(), 'flotilla-release-'))
-try {
-  const archive = join(source, 'source.tar')
-  await runOrThrow('git', ['-C', ROOT, 'archive', '--output', archive, RELEASE_COMMITS[release]])
-  await runOrThrow('tar', ['-x', '-f', archive, '-C', source])
-  symlinkSync(join(ROOT, 'node_modules'), join(source, 'node_modules'))
-  const { createProgram } = await import(join(source, 'bin/program.ts'))
-  const fixture = join(ROOT, 'test/fixtures/commands', `${release}.json`)
-  const entries = Object.entries(recordLines(createProgram()))
-  const rows = entries.map(([line, options]) => `${JSON.stringify(line)}: ${JSON.stringify(options)}`)
-  writeFileSync(fixture, `{\n${rows.join(',\n')}\n}\n`)
-  await runOrThrow(join(ROOT, 'node_modules/.bin/biome'), ['format', '--write', fixture], { cwd: ROOT })
-  console.log(`${fixture}: ${entries.length} command lines`)
-} finally {
-  rmSync(source, { recursive: true })
-}
+const source = await extractCommit(RELEASE_COMMITS[release])
+const { createProgram } = await import(join(source, 'bin/program.ts'))
+const fixture = join(ROOT, 'test/fixtures/commands', `${release}.json`)
+const entries = Object.entries(recordLines(createProgram()))
+const rows = entries.map(([line, options]) => `${JSON.stringify(line)}: ${JSON.stringify(options)}`)
+writeFileSync(fixture, `{\n${rows.join(',\n')}\n}\n`)
+await runOrThrow(join(ROOT, 'node_modules/.bin/biome'), ['format', '--write', fixture], { cwd: ROOT })
+console.log(`${fixture}: ${entries.length} command lines`)

@@ -11,12 +11,30 @@ const CACHE = join(ROOT, 'node_modules/.cache')
 /** Gives `flotilla up` the store, the processes and the log level of an installed server. */
 export const INSTALLED_FLAGS = ['--store=etcd', '--controllers=separate', '--log-level=info'] as const
 
-let copied: string | undefined
+export const DEFAULT_DIST = process.env.FLOTILLA_BENCH_DIST ?? join(ROOT, 'dist')
+
+const copies = new Map<string, string>()
+let selected = { dist: DEFAULT_DIST, isUsed: false }
 
 /** Path of the program to measure. FLOTILLA_BENCH_DIST selects another build directory. */
 export function bundle(): string {
-  copied ??= copyOf(process.env.FLOTILLA_BENCH_DIST ?? join(ROOT, 'dist'))
-  return join(copied, 'dist/flotilla.js')
+  const copy = copies.get(selected.dist) ?? copyOf(selected.dist)
+  copies.set(selected.dist, copy)
+  selected.isUsed = true
+  return join(copy, 'dist/flotilla.js')
+}
+
+/** Runs a measurement on the build in `dist`. Throws if it did not use that build. */
+export async function withBuild<T>(dist: string, measure: () => Promise<T>): Promise<T> {
+  const previous = selected
+  selected = { dist, isUsed: false }
+  try {
+    const result = await measure()
+    if (!selected.isUsed) throw new Error("the benchmark runs this checkout's source instead of a build")
+    return result
+  } finally {
+    selected = previous
+  }
 }
 
 function copyOf(dist: string): string {

@@ -18,6 +18,8 @@ export interface Figure {
   /** One value per run. The median is reported. */
   readonly runs: readonly number[]
   readonly bar?: Goal
+  /** Set on a ratio to an earlier build if this build is notably worse. */
+  readonly lossPercent?: number
 }
 
 /** A published figure that was not measured in this run. */
@@ -52,8 +54,9 @@ export interface Benchmark {
 export const atMost = (value: number): Goal => ({ at: 'most', value })
 export const atLeast = (value: number): Goal => ({ at: 'least', value })
 
-/** Returns `met`, or the percentage by which the median misses the target. */
-export function verdict({ runs, bar }: Figure): string | undefined {
+/** Returns `met`, or the percentage by which the median misses the target or falls behind an earlier build. */
+export function verdict({ runs, bar, lossPercent }: Figure): string | undefined {
+  if (lossPercent !== undefined) return `LOSS of ${lossPercent} %`
   if (bar === undefined) return undefined
   const value = median(runs)
   if (bar.at === 'most' ? value <= bar.value : value >= bar.value) return 'met'

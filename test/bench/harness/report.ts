@@ -1,5 +1,6 @@
 /** Formats results as a table or as JSON. */
 
+import { MAX_LOSS_PERCENT } from './compare-builds.ts'
 import { type BenchmarkOutput, type Figure, type Unit, verdict } from './figure.ts'
 import type { BenchHost } from './host.ts'
 import { median } from './statistics.ts'
@@ -75,6 +76,14 @@ export function resultText(result: Result): string {
     ...notes.map((note) => `  note: ${note}`),
     `  took ${seconds.toFixed(0)} s; load average before: ${loadBefore.toFixed(2)}\n`,
   ].join('\n')
+}
+
+/** Repeats the marked ratios of a comparison with an earlier build. */
+export function formatLosses(results: readonly Result[]): string {
+  const compared = results.flatMap(({ figures }) => figures).filter(({ unit }) => unit === '×')
+  const losses = compared.filter(({ lossPercent }) => lossPercent !== undefined)
+  const heading = `${losses.length} of ${compared.length} figures are more than ${MAX_LOSS_PERCENT} % worse`
+  return [heading, ...table(losses.map(row))].join('\n  ')
 }
 
 export function resultJson(host: BenchHost, results: readonly Result[]): string {

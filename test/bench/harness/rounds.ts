@@ -25,11 +25,29 @@ export function collector(): Collector {
 
 export type Round = (collect: Collector, round: number) => Promise<void>
 
+let isSingleRound = false
+
+/** For a caller that repeats the whole benchmark itself. */
+export async function withSingleRound<T>(measure: () => Promise<T>): Promise<T> {
+  isSingleRound = true
+  try {
+    return await measure()
+  } finally {
+    isSingleRound = false
+  }
+}
+
+/** FLOTILLA_BENCH_ROUNDS sets the number of rounds of every repeated measurement. */
+export function countRounds(preferred: number): number {
+  if (isSingleRound || preferred === 1) return 1
+  return Number(process.env.FLOTILLA_BENCH_ROUNDS ?? preferred)
+}
+
 /** Runs `warmups` unrecorded rounds, then `count` recorded ones. */
 export async function rounds(count: number, warmups: number, round: Round): Promise<Figure[]> {
   const thrownAway = collector()
   for (let i = 0; i < warmups; i++) await round(thrownAway, i)
   const collect = collector()
-  for (let i = 0; i < count; i++) await round(collect, warmups + i)
+  for (let i = 0; i < countRounds(count); i++) await round(collect, warmups + i)
   return collect.figures()
 }

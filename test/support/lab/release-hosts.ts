@@ -1,9 +1,11 @@
 /** Lab hosts that run an earlier release, built from this repository's history, and are upgraded to this build. */
-import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+
+import { mkdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type Lab, type Machine, openLab } from '../../../bin/lab/index.ts'
 import { AGENT_FEATURES } from '../../../crds/machine/agent-features.ts'
+import { extractCommit } from '../commit-tree.ts'
 import { runProcess } from '../process.ts'
 import { commandPath, RELEASE_COMMITS } from '../requirements.ts'
 import { tempDir } from '../temp-dir.ts'
@@ -47,9 +49,7 @@ chmod +x "$OUT/flotilla/flotilla"
 tar -C "$OUT" -cf "$OUT/flotilla.tar" flotilla`
 
 async function buildArchives(shared: string, version: ReleaseVersion, { isPackaged }: Fleet): Promise<void> {
-  const old = tempDir()
-  await here(`git archive ${RELEASE_COMMITS[version]} | tar -x -C ${old}`, ROOT)
-  symlinkSync(join(ROOT, 'node_modules'), join(old, 'node_modules'))
+  const old = await extractCommit(RELEASE_COMMITS[version])
   for (const [name, tree] of Object.entries({ old, new: ROOT })) {
     mkdirSync(join(shared, name))
     const env = { FAST: '1', OUT: join(shared, name), NODE_LICENSE: join(ROOT, 'LICENSE') }
