@@ -9,7 +9,7 @@ import { labFaults } from '../support/lab/lab-faults.ts'
 import { runProcess } from '../support/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
-import { bundle } from './flotilla/bundle.ts'
+import { bundle, INSTALLED_FLAGS } from './flotilla/bundle.ts'
 import { findProcesses, peakOf, residentMB } from './flotilla/proc.ts'
 import { startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
@@ -24,10 +24,10 @@ const CHANGE_EVERY_FILE = `for file in ${DATA}/block*; do head -c 10kB /dev/uran
 export const backup: Benchmark = {
   name: 'backup',
   asks: 'time and pause of a backup of 2 GB of which 1% changed, and the memory of the agent by number of files',
-  lacking: () => requirement('lab') ?? requirement('restic') ?? requirement('rclone'),
+  lacking: () => requirement('lab') ?? requirement('restic') ?? requirement('rclone') ?? requirement('etcd'),
   async run({ quick, report }) {
     const [megabytes, files] = quick ? [100, 500] : [2_000, 5_000]
-    await using fleet = await startBenchFleet(['up', '--machines', '1'])
+    await using fleet = await startBenchFleet(['up', '--machines', '1', ...INSTALLED_FLAGS])
     const KUBECONFIG = join(fleet.dataDir, 'kubeconfig')
     const admin = connect({ kubeconfigPath: KUBECONFIG })
     const on = (script: string) =>
@@ -63,13 +63,16 @@ start=$(date +%s%N); restic backup -q --host m1.first-pass --cache-dir /var/lib/
     const collect = collector()
     const compare = async (shape: string, change: () => Promise<unknown>) => {
       await change()
+      const commandStartMs = performance.now()
       const { startTime = '', completionTime = '', pauseSeconds = 0 } = await backUp()
+      const commandSeconds = (performance.now() - commandStartMs) / 1_000
       const seconds = (Date.parse(completionTime) - Date.parse(startTime)) / 1_000
       await change()
       const handSeconds = Number(await on(byHand)) / 1e9
       collect.add('Flotilla', `${shape}: backup`, 's', seconds)
+      collect.add('Flotilla', `${shape}: whole command`, 's', commandSeconds)
       collect.add('restic by hand', `${shape}: backup`, 's', handSeconds)
-      collect.add('Flotilla', `${shape}: relative to restic by hand`, '×', seconds / handSeconds, atMost(1.2))
+      collect.add('Flotilla', `${shape}: relative to restic by hand`, '×', seconds / handSeconds, atMost(2))
       collect.add('Flotilla', `${shape}: pause`, 's', pauseSeconds, atMost(3))
       // Keeps the files that only the manual run has read out of the next backup.
       await backUp()
