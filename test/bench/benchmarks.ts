@@ -7,6 +7,7 @@ import { containers } from './containers.ts'
 import { controlPlane } from './control-plane.ts'
 import { creates } from './creates.ts'
 import { databasePause } from './database-pause.ts'
+import { deploy } from './deploy.ts'
 import { diagnosis } from './diagnosis.ts'
 import { etcdLeader } from './etcd-leader.ts'
 import { etcdV2 } from './etcd-v2.ts'
@@ -42,6 +43,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   pods,
   containers,
   compose,
+  deploy,
   failover,
   etcdLeader,
   creates,

@@ -1,12 +1,11 @@
 /** `flotilla apply` of a Compose project: its time beside Compose's, the cost of no change, and its memory. */
-import { startUserDocker } from '../support/compose.ts'
 import { COMPOSE_FLEET_REQUIREMENTS } from '../support/compose-fleet.ts'
 import { requirement } from '../support/requirements.ts'
-import { openBenchContext } from './compose/context.ts'
+import { openBenchContext, startBenchDocker } from './compose/context.ts'
 import { measureMemory } from './compose/memory.ts'
 import { installImage, measureStartup } from './compose/startup.ts'
 import { INSTALLED_FLAGS } from './flotilla/bundle.ts'
-import { openFixtures, startBenchFleet } from './flotilla/running.ts'
+import { startBenchFleet } from './flotilla/running.ts'
 import type { Benchmark } from './harness/figure.ts'
 import { rounds } from './harness/rounds.ts'
 
@@ -19,9 +18,7 @@ export const compose: Benchmark = {
   lacking: () => COMPOSE_FLEET_REQUIREMENTS.map(requirement).find((reason) => reason !== undefined),
   async run({ quick, report }) {
     const { FLOTILLA_BENCH_ROUNDS = quick ? 1 : 3 } = process.env
-    await using user = await startUserDocker()
-    openFixtures.add(user)
-    await using _ = { [Symbol.asyncDispose]: async () => void openFixtures.delete(user) }
+    await using user = await startBenchDocker()
     await using fleet = await startBenchFleet(['up', '--machines', '2', ...INSTALLED_FLAGS])
     await using context = await openBenchContext(fleet, user)
     await installImage(context)

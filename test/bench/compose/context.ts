@@ -1,4 +1,4 @@
-/** Runs and observes the commands of the `compose` benchmark. */
+/** Runs and observes the commands of the `compose` and `deploy` benchmarks. */
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net'
@@ -6,20 +6,26 @@ import { join } from 'node:path'
 import { Pod } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { isReady } from '../../../lib/workloads/pod-state.ts'
-import type { UserDocker } from '../../support/compose.ts'
+import { startUserDocker, type UserDocker } from '../../support/compose.ts'
 import { recordWrites } from '../../support/compose-fleet.ts'
-import { type RunningProcess, startProcess } from '../../support/process.ts'
+import { type RunningProcess, runProcess, startProcess } from '../../support/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 import { bundle } from '../flotilla/bundle.ts'
-import type { BenchFleet } from '../flotilla/running.ts'
+import { type BenchFleet, openFixtures } from '../flotilla/running.ts'
 import { atMost } from '../harness/figure.ts'
 import type { Collector } from '../harness/rounds.ts'
 
 const COMMAND_TIMEOUT_MS = 300_000
 /** Like Compose, it returns once the services are up, and does not watch them afterward. */
 export const APPLY = ['apply', '-f', 'compose.yaml', '--wait', '--min-ready=0']
+const UNCHANGED_SECONDS = atMost(2)
+
+export interface Cost {
+  readonly seconds: number
+  readonly bytesSent: number
+}
 
 export interface BenchContext extends AsyncDisposable {
   readonly fleet: BenchFleet
@@ -27,6 +33,7 @@ export interface BenchContext extends AsyncDisposable {
   start(args: readonly string[], cwd?: string): Promise<RunningProcess>
   /** Rejects if the command fails. */
   run(args: readonly string[], cwd?: string): Promise<void>
+  measureApply(cwd: string): Promise<Cost>
   /** Applies a project that is already up, and records what that costs. */
   measureUnchanged(collect: Collector, what: string, cwd: string): Promise<void>
   countReadyPods(project: string): Promise<number>
@@ -39,8 +46,33 @@ export async function expectSuccess(command: RunningProcess): Promise<void> {
   if (code !== 0) throw new Error(`the command exited with ${code}:\n${command.lines.join('\n')}`)
 }
 
-/** Runs `action` with a kubeconfig that leads through a relay, and returns the bytes that clients sent. */
-async function countBytesSent(fleet: BenchFleet, action: (kubeconfig: string) => Promise<void>): Promise<number> {
+export async function timeSeconds(action: () => Promise<unknown>): Promise<number> {
+  const startMs = performance.now()
+  await action()
+  return (performance.now() - startMs) / 1_000
+}
+
+export async function writeRandomFile(path: string, sizeMiB: number): Promise<void> {
+  const fill = ['dd', 'if=/dev/urandom', `of=${path}`, 'bs=1M', `count=${sizeMiB}`]
+  const { code, stderr } = await runProcess(fill, { timeoutMs: COMMAND_TIMEOUT_MS })
+  if (code !== 0) throw new Error(stderr)
+}
+
+/** It is also stopped if the benchmark is interrupted. */
+export async function startBenchDocker(): Promise<UserDocker> {
+  const docker = await startUserDocker()
+  openFixtures.add(docker)
+  return {
+    ...docker,
+    async [Symbol.asyncDispose]() {
+      openFixtures.delete(docker)
+      await docker[Symbol.asyncDispose]()
+    },
+  }
+}
+
+/** Runs `action` with a kubeconfig that leads through a relay, which counts the bytes that clients sent. */
+async function measureCost(fleet: BenchFleet, action: (kubeconfig: string) => Promise<void>): Promise<Cost> {
   const { host, port } = fleet.api
   const clients: Socket[] = []
   const relay = createServer({ noDelay: true }, (client) => {
@@ -55,36 +87,33 @@ async function countBytesSent(fleet: BenchFleet, action: (kubeconfig: string) =>
   const kubeconfig = join(tempDir(), 'kubeconfig')
   const original = readFileSync(join(fleet.dataDir, 'kubeconfig'), 'utf8')
   writeFileSync(kubeconfig, original.replaceAll(`${host}:${port}`, `${host}:${relayPort}`), { mode: 0o600 })
-  try {
-    await action(kubeconfig)
-  } finally {
+  const seconds = await timeSeconds(() => action(kubeconfig)).finally(() => {
     relay.close()
     for (const client of clients) client.destroy()
-  }
+  })
   if (clients.length === 0) throw new Error('the command did not use the relay')
-  return clients.reduce((total, { bytesRead }) => total + bytesRead, 0)
+  return { seconds, bytesSent: clients.reduce((total, { bytesRead }) => total + bytesRead, 0) }
 }
 
 export async function openBenchContext(fleet: BenchFleet, user: UserDocker): Promise<BenchContext> {
   const kubeconfigPath = join(fleet.dataDir, 'kubeconfig')
   const admin = connect({ kubeconfigPath })
+  const XDG_CACHE_HOME = tempDir()
   const start = (args: readonly string[], cwd = fleet.dataDir, KUBECONFIG = kubeconfigPath) =>
-    startProcess([process.execPath, bundle(), ...args], { cwd, env: { ...user.env, KUBECONFIG } })
+    startProcess([process.execPath, bundle(), ...args], { cwd, env: { ...user.env, KUBECONFIG, XDG_CACHE_HOME } })
   const run = async (...command: Parameters<typeof start>) => expectSuccess(await start(...command))
+  const measureApply = (cwd: string) => measureCost(fleet, (kubeconfig) => run(APPLY, cwd, kubeconfig))
   return {
     fleet,
     user,
     start,
     run,
+    measureApply,
     async measureUnchanged(collect, what, cwd) {
-      const apply = async (kubeconfig: string) => {
-        const startMs = performance.now()
-        await run(APPLY, cwd, kubeconfig)
-        collect.add('flotilla', `${what}, unchanged: time`, 's', (performance.now() - startMs) / 1_000)
-      }
-      const { result: bytes, writes } = await recordWrites(admin, fleet.dataDir, () => countBytesSent(fleet, apply))
+      const { result, writes } = await recordWrites(admin, fleet.dataDir, () => measureApply(cwd))
+      collect.add('flotilla', `${what}, unchanged: time`, 's', result.seconds, UNCHANGED_SECONDS)
       collect.add('flotilla', `${what}, unchanged: writes`, 'events', writes.length, atMost(0))
-      collect.add('flotilla', `${what}, unchanged: sent`, 'KB', bytes / 1_000)
+      collect.add('flotilla', `${what}, unchanged: sent`, 'KB', result.bytesSent / 1_000)
     },
     countReadyPods: async (namespace) => (await admin.list(Pod, { namespace })).items.filter(isReady).length,
     async remove(namespace, cwd) {

@@ -2,10 +2,9 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { writeProject } from '../../support/compose.ts'
-import { runProcess } from '../../support/process.ts'
 import { agentPid } from '../flotilla/machines.ts'
 import type { Collector } from '../harness/rounds.ts'
-import { APPLY, type BenchContext, expectSuccess } from './context.ts'
+import { APPLY, type BenchContext, expectSuccess, writeRandomFile } from './context.ts'
 import { IMAGE } from './startup.ts'
 
 const MACHINES = ['m1', 'm2']
@@ -45,9 +44,7 @@ async function writeLargeProject(name: string, sizeMiB: number): Promise<string>
     'compose.yaml': 'services:\n  app:\n    build: app\n',
     'app/Dockerfile': `FROM ${IMAGE}\nCOPY data /data\n`,
   })
-  const fill = ['dd', 'if=/dev/urandom', `of=${join(directory, 'app/data')}`, 'bs=1M', `count=${sizeMiB}`]
-  const { code, stderr } = await runProcess(fill, { timeoutMs: 120_000 })
-  if (code !== 0) throw new Error(stderr)
+  await writeRandomFile(join(directory, 'app/data'), sizeMiB)
   return directory
 }
 
@@ -61,7 +58,6 @@ export async function measureMemory(context: BenchContext, collect: Collector, s
       for (const [who, peakMB] of Object.entries(peaks)) collect.add(who, `${what}: peak memory`, 'MB', peakMB)
     }
     await record(`image of ${sizeMiB} MiB`, APPLY)
-    await context.measureUnchanged(collect, `image of ${sizeMiB} MiB`, directory)
     await record(`import of ${sizeMiB} MiB`, ['volume', 'import', 'pvc/data', '-n', project, '--from', 'app'])
     await context.remove(project, directory)
   }

@@ -3,7 +3,7 @@ import { writeProject } from '../../support/compose.ts'
 import { writeImageArchive } from '../../support/image-archive.ts'
 import { atMost } from '../harness/figure.ts'
 import type { Collector } from '../harness/rounds.ts'
-import { APPLY, type BenchContext } from './context.ts'
+import { APPLY, type BenchContext, timeSeconds } from './context.ts'
 
 export const IMAGE = 'bench/service:1'
 const BESIDE_COMPOSE = atMost(1.5)
@@ -64,12 +64,6 @@ export async function installImage({ user, run }: BenchContext): Promise<void> {
   const { path } = writeImageArchive([{ name: IMAGE, files: { '/bin/server': SERVER }, config }])
   await user.docker(['load', '--input', path])
   await run(['image', 'load', path])
-}
-
-async function timeSeconds(action: () => Promise<unknown>): Promise<number> {
-  const startMs = performance.now()
-  await action()
-  return (performance.now() - startMs) / 1_000
 }
 
 export async function measureStartup(context: BenchContext, collect: Collector, round: number): Promise<void> {
