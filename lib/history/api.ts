@@ -40,6 +40,8 @@ export interface Revision extends Authorship {
   readonly summary: string
   /** Relative to the previous revision. Empty for a creation, a deletion and the oldest revision. */
   readonly changes: readonly FieldChange[]
+  /** For a Compose service, the changes in the terms of its file. */
+  readonly composeSummary?: string | undefined
   /** Whether undo accepts it as a target. False for the current revision and for a deletion. */
   readonly restorable: boolean
   /** Only if one revision was requested. The values of a Secret are replaced by placeholders. */

@@ -3,11 +3,13 @@ import * as z from 'zod'
 import { Secret } from '../../../crds/index.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { REVISIONS, UNDO } from '../../../lib/history/api.ts'
+import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
 import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
 import { describeHistory } from '../../registry/history/describe.ts'
 import { openTimeline } from '../../registry/history/timeline.ts'
 import { revisionNotKept, undo } from '../../registry/history/undo.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
+import { createRelatedLookup } from '../../registry/related-objects.ts'
 import { type Call, objectRefOf } from '../call.ts'
 import { bodyOf, recordWrite, requesterOf } from '../handlers/write.ts'
 import { parseDryRun } from '../parameters.ts'
@@ -33,8 +35,18 @@ export async function getRevisions(call: Call): Promise<void> {
   const timeline = await openTimeline(call.registry, place)
   const stamps = timeline.stamps.filter((stamp) => revision === undefined || stamp.revision === revision)
   if (revision !== undefined && stamps.length === 0) throw revisionNotKept(place, timeline, revision)
-  const history = await describeHistory(place.kind, timeline, stamps.slice(-(limit ?? 0)), revision !== undefined)
+  const selected = stamps.slice(-(limit ?? 0))
+  const history = await describeHistory(place.kind, timeline, selected, revision !== undefined, secretLookupOf(call))
   sendBytes(call.reply, 200, toJson(history), NO_STORE)
+}
+
+/** Undefined unless the caller may list the Secrets of the object's namespace. */
+function secretLookupOf(call: Call): FindSecret | undefined {
+  const { registry, access, request } = call
+  const { namespace } = objectRefOf(call)
+  if (!permissionsOf(access.caller(request.raw).identity, access).canRead(Secret, namespace)) return undefined
+  const related = createRelatedLookup(registry, namespace)
+  return (name) => related.find(Secret, name)
 }
 
 function positiveInteger(query: URLSearchParams, name: string): number | undefined {
@@ -64,8 +76,7 @@ export async function postUndo(call: Call): Promise<void> {
     return { ...requesterOf(call), guard, dryRun, ownership: updatedBy({ manager: 'flotilla-undo' }) }
   }
   const place = objectRefOf(call)
-  const canListSecrets = permissionsOf(access.caller(request.raw).identity, access).canRead(Secret, place.namespace)
-  const { result, written } = await undo(registry, { ...body.data, place, authorize, canListSecrets })
+  const { result, written } = await undo(registry, { ...body.data, place, authorize, findSecret: secretLookupOf(call) })
   if (written) recordWrite(call, written)
   sendBytes(call.reply, 200, toJson(result), NO_STORE)
 }

@@ -1,9 +1,11 @@
 /** Turns stored revisions into what clients see. Secret values never leave this module. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
+import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import { type DiffLine, diffLines } from '../../../lib/encoding/line-diff.ts'
 import type { FieldChange, History, Revision } from '../../../lib/history/api.ts'
+import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
 import { editableContent } from '../../../lib/history/content.ts'
 import {
   diffFields,
@@ -11,6 +13,7 @@ import {
   summarizeDifferences,
   withoutComposeCommands,
 } from '../../../lib/history/field-differences.ts'
+import { describeWorkloadChange, diffSpecs } from '../../../lib/history/workload-changes.ts'
 import { objectOf } from '../entry.ts'
 import type { Stamp } from './records.ts'
 import { defaultTarget, type Timeline } from './timeline.ts'
@@ -29,12 +32,13 @@ const HIDDEN = '(hidden)'
 
 const isSecret = ({ group, kind }: Kind) => group === '' && kind === 'Secret'
 
-/** `stamps` selects the revisions. */
+/** `stamps` selects the revisions. `findSecret` is only for users who may list Secrets. */
 export async function describeHistory(
   kind: Kind,
   timeline: Timeline,
   stamps: readonly Stamp[],
   withObject: boolean,
+  findSecret?: FindSecret,
 ): Promise<History> {
   const objectAt = async (revision: number) => {
     const entry = await timeline.read(revision)
@@ -47,6 +51,7 @@ export async function describeHistory(
     revisions.push({
       ...stamp,
       ...(before && after ? await describeChanges(kind, before, after) : NO_CHANGES),
+      composeSummary: before && after && summarizeService(before, after, findSecret, 'changed'),
       restorable: after !== undefined && stamp.revision !== timeline.current,
       ...(withObject && after && { object: visibleContent(kind, after) }),
     })
@@ -55,6 +60,18 @@ export async function describeHistory(
   const target = defaultTarget(timeline)
   const canUndo = target !== undefined && timeline.state !== 'Terminating' && (await timeline.read(target))
   return { state: timeline.state, ...(canUndo && { undoTo: target }), revisions }
+}
+
+/** The fields of a Compose service show only the hashes of its variables and files. */
+export function summarizeService(
+  before: ApiObject,
+  after: ApiObject,
+  findSecret: FindSecret | undefined,
+  verb: 'changed' | 'changes',
+): string | undefined {
+  const isService = isComposeObject(after) && after.apiVersion === 'apps/v1'
+  if (!isService || diffSpecs(before, after).length === 0) return undefined
+  return describeWorkloadChange(before, after, { findSecret, verb })
 }
 
 /** Tools copy a Secret's manifest into annotations, so their values are hidden as well. */

@@ -1,23 +1,20 @@
 /** Restores a revision with an ordinary create or update, so that authorization, admission and validation apply. */
-import { Secret } from '../../../crds/index.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../crds/kind/record.ts'
-import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { cloneJson } from '../../../lib/encoding/clone-json.ts'
 import type { UndoRequest, UndoResult } from '../../../lib/history/api.ts'
 import { deletesClaims } from '../../../lib/history/claim-retention.ts'
+import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
 import { specOf, typeKeyOf } from '../../../lib/history/content.ts'
 import { hasSameContent, restoredObject, restoreNotes } from '../../../lib/history/restore.ts'
 import { revertFields } from '../../../lib/history/revert-fields.ts'
-import { describeWorkloadChange } from '../../../lib/history/workload-changes.ts'
 import { type Entry, managedFieldsOf, type ObjectLocation, objectOf } from '../entry.ts'
 import { conflict, StatusError } from '../errors.ts'
 import { type Ownership, sortEntries, storedEntries } from '../managed-fields/ownership.ts'
 import { requireNamespace } from '../namespaces.ts'
 import type { Registry } from '../registry.ts'
-import { createRelatedLookup } from '../related-objects.ts'
 import type { WriteOptions, WriteResult } from '../writes.ts'
-import { describeChanges, NO_CHANGES } from './describe.ts'
+import { describeChanges, NO_CHANGES, summarizeService } from './describe.ts'
 import { explainResizeUndo } from './resized-pod.ts'
 import { defaultTarget, openTimeline, subjectOf, type Timeline } from './timeline.ts'
 
@@ -25,7 +22,7 @@ export interface UndoTarget extends UndoRequest {
   readonly place: ObjectLocation
   /** Throws unless the caller may use the verb. */
   readonly authorize: (verb: 'create' | 'update') => WriteOptions
-  readonly canListSecrets: boolean
+  readonly findSecret: FindSecret | undefined
 }
 
 export interface UndoOutcome {
@@ -67,21 +64,8 @@ export async function undo(registry: Registry, request: UndoTarget): Promise<Und
     notes.push('A controller, such as an autoscaler, made the last change and may make it again.')
   const changes = live ? await describeChanges(place.kind, live, objectOf(written)) : NO_CHANGES
   const action = live ? 'Updated' : 'Recreated'
-  const composeSummary = live && summarizeService(registry, request, live, objectOf(written))
+  const composeSummary = live && summarizeService(live, objectOf(written), request.findSecret, 'changes')
   return { written, result: { action, to, ...changes, composeSummary, notes: [...notes, ...written.warnings] } }
-}
-
-/** The fields of a Compose service show only the hashes of its variables and files. */
-function summarizeService(
-  registry: Registry,
-  request: UndoTarget,
-  before: ApiObject,
-  after: ApiObject,
-): string | undefined {
-  if (!isComposeObject(after) || request.place.kind.group !== 'apps') return undefined
-  const related = createRelatedLookup(registry, request.place.namespace)
-  const findSecret = request.canListSecrets ? (name: string) => related.find(Secret, name) : undefined
-  return describeWorkloadChange(before, after, { findSecret, verb: 'changes' })
 }
 
 /** The state without one change: by default, the last by a user. Undefined if `target` is to be restored exactly. */

@@ -1,7 +1,7 @@
 /** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
 
 import { age } from '../../../crds/kind/age.ts'
-import { PROJECT_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { CONFIG_HASH, PROJECT_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
 import { DEPLOYMENTS, JOBS, NAMESPACES, objectPath, STATEFUL_SETS } from '../../../lib/client/resources.ts'
@@ -90,7 +90,7 @@ function formatUndoResult(subject: string, result: UndoResult, isDryRun: boolean
   const outcome = `${subject} ${effect}${isDryRun ? ' (dry run)' : ''}`
   const notes = result.notes.map((note) => `${paint('warn', 'Note:')} ${printable(note)}`)
   const summary = result.composeSummary ? [printable(result.composeSummary)] : []
-  return [outcome, ...summary, ...formatChanges(result.changes, paint), ...notes].join('\n')
+  return [outcome, ...summary, ...formatChanges(withoutHashes(result), paint), ...notes].join('\n')
 }
 
 const OUTCOMES: Readonly<Record<UndoResult['action'], string>> = {
@@ -119,12 +119,22 @@ function formatRevision(revision: Revision, now: Date, paint: Paint): string[] {
   const did = restored === undefined ? action.toLowerCase() : `restored to revision ${restored}`
   const who = `${user}${impersonatedBy ? ` (impersonated by ${impersonatedBy})` : ''}${client ? ` with ${client}` : ''}`
   const when = paint('dim', `${time} (${age(time, now)} ago)`)
+  const shown = withoutHashes(revision)
   const isUnexplained = action === 'Edited' && changes.length === 0
   return [
     `${paint('bold', `Revision ${revision.revision}`)}  ${when}  ${did} by ${printable(who)}`,
-    ...(isUnexplained ? [paint('dim', '  no earlier content to compare with')] : formatChanges(changes, paint)),
+    ...(revision.composeSummary ? [`  ${printable(revision.composeSummary)}`] : []),
+    ...(isUnexplained ? [paint('dim', '  no earlier content to compare with')] : formatChanges(shown, paint)),
     ...(object ? ['', ...toYaml(object).trimEnd().split('\n').map(printable)] : []),
   ]
+}
+
+/** The summary of a Compose service explains its new hash, and the new names of its generated Secrets. */
+function withoutHashes({ changes, composeSummary }: Revision | UndoResult): readonly FieldChange[] {
+  if (composeSummary === undefined) return changes
+  const namesSecret = (line: string): boolean => /-(?:env|files)-[0-9a-f]{10}$/.test(line)
+  const isHash = ({ field, lines }: FieldChange): boolean => field.endsWith(CONFIG_HASH) || lines.every(namesSecret)
+  return changes.filter((change) => !isHash(change))
 }
 
 function formatChanges(changes: readonly FieldChange[], paint: Paint): string[] {

@@ -1,4 +1,4 @@
-/** The timeline and the previews of a rollback describe a Compose service's changes without hashes or values. */
+/** The timeline, the history and the previews of a rollback describe a Compose service's changes without hashes or values. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { runCommand } from '../../support/cli.ts'
@@ -32,13 +32,18 @@ test('changed variables and files are named, but only to users who may read Secr
   await until(isListed, { what: 'the deployments' })
   assert.match((await project.flotilla('undo deployment/app --dry-run')).stdout, `\nchanges ${names}`)
   assert.match((await project.flotilla('compose -p shop rollback --dry-run')).stderr, `service app: changes ${names}`)
+  const { stdout: history } = await project.flotilla('history deployment/app')
+  assert.match(history, `  changed ${names}`)
+  assert.not.match(history, /[0-9a-f]{10}/, history)
 
   const created = await runCommand('user create viewer --role view -n shop'.split(' '), fleet)
   writeFiles(project.directory, { viewer: created.stdout })
   const viewer = { kubeconfig: join(project.directory, 'viewer') }
-  const { stdout } = await runCommand('status -n shop --since 1h -o json'.split(' '), viewer)
-  assert.match(stdout, 'changed the environment, the mounts')
-  assert.not.match(stdout, 'the variable')
+  for (const line of ['status --since 1h', 'history deployment/app']) {
+    const { stdout } = await runCommand(`${line} -n shop -o json`.split(' '), viewer)
+    assert.match(stdout, 'changed the environment, the mounts')
+    assert.not.match(stdout, 'the variable')
+  }
 })
 
 test.run()
