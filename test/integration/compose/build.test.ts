@@ -43,6 +43,7 @@ async function startServer(machineArchitecture: string): Promise<TestServer> {
 }
 
 test.before(async () => {
+  process.env.XDG_CACHE_HOME = tempDir()
   server = await startServer(architecture(process.arch))
   const options = HAS_CONTAINERD_STORE ? ['--feature', 'containerd-snapshotter=true'] : []
   dockerd = await startDockerd({ network: 'shared', options })
@@ -98,6 +99,35 @@ test("a build's reference changes only with its content, and services that name 
   assert.equal(await chooseImages(directory, '--no-build'), first)
   assert.is.not((await chooseImages(directory)).web, first.web)
 })
+
+if (!HAS_CONTAINERD_STORE)
+  test('the legacy builder runs only for the services whose inputs have changed', async () => {
+    process.env.DOCKER_BUILDKIT = '0'
+    using _builder = { [Symbol.dispose]: () => void delete process.env.DOCKER_BUILDKIT }
+    const tag = (source: string, repo: string) => dockerd.engine.docker.getImage(source).tag({ repo })
+    const files = { ...APP, 'top/Dockerfile': 'FROM skip-base\n' }
+    const directory = createProject('skip', { base: { build: 'app' } }, files)
+    const expectBuilt = async (expected: string | undefined): Promise<void> => {
+      const { code, stderr } = await dryRun(directory)
+      assert.equal([code, /^building (.*)/m.exec(stderr)?.[1]], [0, expected], stderr)
+    }
+    const writeServices = (args: object): void => {
+      const services = { base: { build: 'app' }, top: { build: { context: 'top', args } } }
+      writeFiles(directory, { 'compose.yaml': JSON.stringify({ services }) })
+    }
+    await expectBuilt('base')
+    writeServices({ MODE: '1' })
+    await expectBuilt('top')
+    await expectBuilt(undefined)
+    writeServices({ MODE: '2' })
+    await expectBuilt('top')
+    await tag('skip-base', 'skip-top')
+    await expectBuilt('top')
+    writeFiles(directory, { 'app/release': '2' })
+    await expectBuilt('base, top')
+    // The base image was replaced during that build.
+    await expectBuilt('top')
+  })
 
 test('a build reaches the machine once, and not in a dry run', async () => {
   await using machine = await startPodMachine()

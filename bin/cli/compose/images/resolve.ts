@@ -3,7 +3,8 @@
 import { limiter } from '../../../../lib/async/limiter.ts'
 import { ProjectError } from '../error.ts'
 import type { ComposeProject } from '../project.ts'
-import { buildServices, findDockerProblem, inspectImage, tryPull } from './docker.ts'
+import { type BuildRequest, buildImages, CONCURRENT_INSPECTIONS } from './build.ts'
+import { findDockerProblem, inspectImage, tryPull } from './docker.ts'
 import type { LocalImage } from './local-image.ts'
 import { addOrigin } from './origin.ts'
 import type { ImageContext } from './pins.ts'
@@ -25,8 +26,6 @@ export interface ResolvedImages {
   readonly warnings: readonly string[]
 }
 
-const CONCURRENT_INSPECTIONS = 4
-
 /** Rejects with all reasons, before the first build, if any image cannot be built. */
 export async function resolveImages(
   context: ImageContext,
@@ -45,7 +44,7 @@ export async function resolveImages(
       const local = dockerProblem === undefined ? await limit(() => inspect(image)) : undefined
       const situation = { projectName: project.name, noBuild, dockerProblem, local }
       const plan = planImage(image, situation)
-      return { image, plan, warnings: findPlanWarnings(image, plan, situation) }
+      return { image, local, plan, warnings: findPlanWarnings(image, plan, situation) }
     }),
   )
   const reasons = planned.flatMap(({ plan }) => (plan.source === 'none' ? plan.reason : []))
@@ -53,18 +52,18 @@ export async function resolveImages(
 
   const found: FoundImage[] = []
   const absent: ProjectImage[] = []
-  const unbuilt: ProjectImage[] = []
-  for (const { image, plan } of planned) {
+  const unbuilt: BuildRequest[] = []
+  for (const { image, local, plan } of planned) {
     if (plan.source === 'local') found.push({ ...image, local: plan.local })
     else if (plan.source === 'fleet') absent.push(image)
-    else if (plan.source === 'build') unbuilt.push(image)
-    else if (plan.source === 'pull-or-build' && !(await pull(context, image))) unbuilt.push(image)
+    else if (plan.source === 'build') unbuilt.push({ image, local })
+    else if (plan.source === 'pull-or-build' && !(await pull(context, image))) unbuilt.push({ image, local })
     else if (image.settings.build !== undefined && !noBuild)
       context.report.note(
         `${image.service} uses ${image.name} from its registry; to build it, set "pull_policy: build"`,
       )
   }
-  found.push(...(await build(context, project, unbuilt)))
+  found.push(...(await buildImages(context, project, unbuilt)))
   return { found, absent, warnings: planned.flatMap(({ warnings }) => warnings) }
 }
 
@@ -78,26 +77,4 @@ async function pull(
   const failure = await report.step(`pulling ${name}`, () => tryPull(name, settings.platform, signal))
   if (failure !== undefined) report.note(`${name} is built instead, because it cannot be pulled: ${failure}`)
   return failure === undefined
-}
-
-async function build(
-  { session: { io, signal }, report }: ImageContext,
-  project: ComposeProject,
-  images: readonly ProjectImage[],
-): Promise<FoundImage[]> {
-  if (images.length === 0) return []
-  const services = images.map(({ service }) => service)
-  report.note(`building ${services.join(', ')}`)
-  await buildServices(project, services, io.stderr, signal)
-  const built: FoundImage[] = []
-  for (const image of images) {
-    const local = await inspectImage(image.name, signal)
-    if (local === undefined)
-      throw new ProjectError(
-        `Compose built service ${image.service}, but Docker has no image ${image.name}; ` +
-          'choose a builder that loads its results, with "docker buildx use default"',
-      )
-    built.push({ ...image, local })
-  }
-  return built
 }
