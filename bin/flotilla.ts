@@ -1,25 +1,8 @@
 #!/usr/bin/env node
 /** Entry point of the `flotilla` command. */
-import { failWith } from './cli/terminal/failure.ts'
-import { isDaemon, tuneV8 } from './daemons/tuning.ts'
-import { createProgram } from './program.ts'
+import { findBundle } from './precompiled/bundles.ts'
+import { runBundle } from './precompiled/load.ts'
 
-const EXIT_GRACE_MS = 5_000
-
-let command = ''
-
-createProgram()
-  .hook('preAction', (_program, action) => {
-    command = action.name()
-    tuneV8(command)
-  })
-  .parseAsync()
-  .then(() => {
-    // The server has closed its store by now. A leftover connection would make systemd wait 90 s and kill it.
-    if (command === 'server') setTimeout(() => process.exit(), EXIT_GRACE_MS).unref()
-  })
-  .catch((error: unknown) => {
-    failWith(error)
-    // An open socket or a child process must not keep a failed daemon alive, because systemd would not restart it.
-    if (isDaemon(command)) setTimeout(() => process.exit(), EXIT_GRACE_MS).unref()
-  })
+const bundle = findBundle(process.argv.slice(2))
+if (bundle === undefined) await import('./main.ts')
+else runBundle(import.meta.dirname, bundle)

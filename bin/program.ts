@@ -1,12 +1,9 @@
 /** Defines every command. Implementations are imported only when they run, to keep startup fast. */
 
-import { Command } from 'commander'
-import { configureTimeouts } from '../lib/time/timeouts.ts'
+import type { Command } from 'commander'
 import packageFile from '../package.json' with { type: 'json' }
 import { addCaCommands } from './cli/access/authority-commands.ts'
 import { addAccessCommands } from './cli/access/commands.ts'
-import { addReferenceRules } from './cli/client/reference-arguments.ts'
-import { acceptBeforeVerb } from './cli/client/session.ts'
 import { addStoreCommands } from './cli/cluster/commands.ts'
 import { addCompletion } from './cli/completion/commands.ts'
 import { addComposeCommands } from './cli/compose/commands/index.ts'
@@ -20,18 +17,14 @@ import { addNotifyCommands } from './cli/notify/commands.ts'
 import { addObjectCommands } from './cli/objects/commands.ts'
 import { addSetCommands } from './cli/set/commands.ts'
 import { addStatusCommand, addVersionCommand } from './cli/status/commands.ts'
-import { addEquivalents } from './cli/terminal/equivalents.ts'
 import { addHelp } from './cli/terminal/help.ts'
 import { type Io, processIo } from './cli/terminal/io.ts'
-import { protectArguments } from './cli/terminal/option-values.ts'
-import { addVerbAliases } from './cli/terminal/verbs.ts'
 import { addUnitCommands } from './cli/units/commands.ts'
 import { addUpdateCommands } from './cli/update/commands.ts'
 import { addUpgradeCommands } from './cli/upgrade/commands.ts'
 import { addVolumeCommands } from './cli/volumes/commands.ts'
 import { addConsoleCommand } from './console/commands.ts'
 import { addDaemonCommands } from './daemons/commands.ts'
-import { configuredLeaseMs } from './daemons/flags.ts'
 import { addOneshotCommands, takeBackup } from './daemons/oneshot/commands.ts'
 import { addBootstrapCommand } from './install/bootstrap/commands.ts'
 import { addCloudConfigCommands } from './install/cloud-config-commands.ts'
@@ -41,17 +34,16 @@ import { addMachineSetupCommands } from './install/remote/commands.ts'
 import { addOsCommands } from './os/commands.ts'
 import { addUpdateHostCommands } from './os/host/commands.ts'
 import { addAutoUpdatesCommand, checkProduction } from './production/commands.ts'
+import { createRootCommand } from './root-command.ts'
 import { addUpCommands } from './up/commands.ts'
 
 export { showAllCommands } from './cli/terminal/help.ts'
 
 export function createProgram(io: Io = processIo): Command {
-  const program = acceptBeforeVerb(new Command('flotilla'))
-    .description('Runs systemd units and pods across a fleet of Linux machines, through the Kubernetes API.')
-    .version(packageFile.version)
-    .enablePositionalOptions()
-    .hook('preAction', (_, command) => configureTimeouts(configuredLeaseMs(command.opts(), process.env)))
-    .showHelpAfterError('(add --help for usage)')
+  return createRootCommand(io, addAllCommands)
+}
+
+function addAllCommands(program: Command, io: Io): void {
   addUpCommands(program)
   addDaemonCommands(program)
   addOneshotCommands(program, io)
@@ -88,9 +80,4 @@ export function createProgram(io: Io = processIo): Command {
   addCompletion(program, io)
   addVersionCommand(program, io, packageFile.version)
   addHelp(program)
-  addVerbAliases(program)
-  addEquivalents(program)
-  protectArguments(program)
-  addReferenceRules(program, io)
-  return program
 }

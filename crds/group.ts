@@ -10,6 +10,9 @@ export const CONTROLLERS_LEASE = 'flotilla-controllers'
 /** The namespace in which kubectl looks for the Events of cluster-scoped objects. */
 export const EVENT_NAMESPACE = 'default'
 
+/** Units are cluster-scoped; budgets in this namespace cover them. */
+export const UNITS_NAMESPACE = 'default'
+
 /** The source component of Events that record user actions. Stored Events and scripts depend on this spelling. */
 export const USER_ACTION_SOURCE = 'people'
 

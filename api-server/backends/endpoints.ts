@@ -3,12 +3,12 @@
  * addresses in them are never dialed: they only name a pod or a unit, whose agent knows where it listens.
  */
 
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import { EndpointSlice, Pod, Service, Unit } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import type { TunnelTarget } from '../../lib/agent-api/tunnel.ts'
-import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { objectOf } from '../registry/entry.ts'
 import { badRequest, StatusError, unavailable } from '../registry/errors.ts'
 import type { Registry } from '../registry/registry.ts'

@@ -1,11 +1,11 @@
 /** Lists the objects that name images, and their earlier revisions that `flotilla undo` can restore. */
 
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import { Unit } from '../../crds/index.ts'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { HISTORY_SECRET, ROLLBACK_IMAGES } from '../../crds/kubernetes/compose-labels.ts'
 import { APPS, ConfigMap, CronJob, Job, Pod, Secret } from '../../crds/kubernetes/index.ts'
 import { type ImageUser, resolveConfigMaps, toImageUser } from '../../lib/images/usage.ts'
-import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { type Entry, kindPrefix, objectOf } from './entry.ts'
 import { contentKey, type Log } from './history/records.ts'
 import type { Registry } from './registry.ts'

@@ -39,7 +39,7 @@ function preloadBuiltins(): void {
  * Keeps the client's HTTP parser, which is WebAssembly, on the baseline compiler. Optimizing it takes a third of a short
  * command's CPU time, and the C library keeps much of the memory.
  */
-function skipWasmOptimization(): void {
+export function skipWasmOptimization(): void {
   setDefaultFlag('wasm-dynamic-tiering', false)
   setDefaultFlag('wasm-tier-up', false)
 }

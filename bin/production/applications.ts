@@ -1,6 +1,7 @@
 /** One view of the long-running workloads: Deployments, StatefulSets, DaemonSets and service Units. Pure. */
 
 import { hasDurableState } from '../../crds/backup/state-directories.ts'
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import type { DaemonSet, Deployment, Pod, StatefulSet, Unit } from '../../crds/index.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { podLevelResources } from '../../crds/kubernetes/pod/pod-resources.ts'
@@ -9,7 +10,6 @@ import { isMirror } from '../../crds/machine/mirror.ts'
 import { isGlobal, isParent, parentUid } from '../../crds/unit/unit-set.ts'
 import { parseValidUnit } from '../../crds/unit/unit-trigger.ts'
 import { formatRef, type ObjectRef } from '../../lib/diagnosis/report.ts'
-import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { isActive } from '../../lib/workloads/pod-state.ts'
 import { selectsPrimary } from '../../lib/workloads/primary-service.ts'
 import { isPinnedToMachine, mayLeaveState } from '../../lib/workloads/unit-failover.ts'

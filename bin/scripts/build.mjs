@@ -5,6 +5,7 @@
  * everything that an agent needs. lmdb's native addon, which only the API server uses, is stored in prebuilds/ next to
  * dist/, where lmdb searches for it.
  */
+import { execFileSync } from 'node:child_process'
 import {
   cpSync,
   existsSync,
@@ -19,6 +20,7 @@ import {
 import { basename, join, resolve } from 'node:path'
 import { build } from 'esbuild'
 import { buildPage } from '../console/build.mjs'
+import { buildPrecompiled } from './build-precompiled.mjs'
 import { omitUnused } from './omit-unused.mjs'
 
 const root = resolve(import.meta.dirname, '../..')
@@ -78,16 +80,12 @@ function licencesOf(inputs) {
     .join('')
 }
 
-const { metafile } = await build({
+const common = {
   absWorkingDir: root,
-  entryPoints: [entry],
   outdir: out,
   bundle: true,
-  splitting: true,
-  format: 'esm',
   platform: 'node',
   target: 'node20',
-  chunkNames: '[name]-[hash]',
   // Prefers ES module builds: a dynamic import() of a CommonJS package exposes only its default export.
   mainFields: ['module', 'main'],
   external: EXTERNAL,
@@ -95,15 +93,23 @@ const { metafile } = await build({
   // Cuts the size to a third and speeds up startup. Identifiers are kept for readable stack traces.
   minifyWhitespace: true,
   minifySyntax: true,
+  metafile: true,
+  logLevel: 'warning',
+}
+const { metafile } = await build({
+  ...common,
+  entryPoints: [entry],
+  splitting: true,
+  format: 'esm',
+  chunkNames: '[name]-[hash]',
   banner: { js: bannerOf(readFileSync(entry, 'utf8')) },
   sourcemap: 'linked',
   sourcesContent: false,
   legalComments: 'linked',
-  metafile: true,
-  logLevel: 'warning',
 }).catch(() => process.exit(1)) // esbuild has printed the errors
 const page = await buildPage(root, out).catch(() => process.exit(1))
-const written = Object.keys(metafile.outputs)
+const precompiled = await buildPrecompiled(common).catch(() => process.exit(1))
+const written = [metafile, ...precompiled].flatMap(({ outputs }) => Object.keys(outputs))
 // An isolated machine has only dist/, so no other package.json declares these files as ES modules.
 writeFileSync(join(out, 'package.json'), '{"type":"module"}\n')
 writeFileSync(join(out, LICENCES), licencesOf([metafile, page].flatMap(({ inputs }) => Object.keys(inputs))))
@@ -111,6 +117,8 @@ removeStale(written)
 // With dist/ on the PATH, the command has its usual name.
 symlinkSync('flotilla.js', join(out, 'flotilla'))
 copyStoreAddon()
+// In a process of its own, because the caches depend on V8's flags.
+execFileSync(process.execPath, [join(out, 'write-code-caches.js')], { stdio: 'inherit' })
 // Backdated to the start of the build, so that a source file saved during the build triggers a rebuild.
 utimesSync(join(out, 'flotilla.js'), startedAt, startedAt)
 

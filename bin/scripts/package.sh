@@ -91,14 +91,12 @@ fill_lib_directory() {
   else
     echo "warning: $strip (binutils) is not installed, so the packages are larger" >&2
   fi
-  # The caller's Node.js settings are meant for another installation.
-  cat >"$lib/flotilla" <<'SH'
-#!/bin/sh
-unset NODE_OPTIONS NODE_EXTRA_CA_CERTS NODE_PATH
-here=$(dirname "$(readlink -f "$0")")
-exec "$here/node" --use-bundled-ca "$here/dist/flotilla.js" "$@"
-SH
-  chmod 755 "$lib/flotilla"
+  # Only the embedded Node.js can create its snapshot, and the host may upgrade Debian's libnode.
+  if [[ -z $libnode && $arch == "$(dpkg --print-architecture)" ]]; then
+    bash bin/scripts/add-launcher.sh "$lib"
+  else
+    bash bin/scripts/add-launcher.sh "$lib" --without-snapshot
+  fi
 }
 
 # "flotilla upgrade" compares the formats of two packages to learn whether a server can roll back.

@@ -3,6 +3,7 @@
  * of its replicas, and resizes the target (plan.ts).
  */
 import { isDeepStrictEqual } from 'node:util'
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import { activationCommand, isInactive } from '../../crds/kind/inactive.ts'
 import type { Condition } from '../../crds/kind/metadata.ts'
 import { HorizontalPodAutoscaler } from '../../crds/kubernetes/autoscaling.ts'
@@ -15,7 +16,6 @@ import { type NewCondition, setCondition } from '../../lib/controller/conditions
 import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { type Clock, systemClock } from '../../lib/time/clock.ts'
-import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { type History, initialHistory, recordHistory } from './behavior.ts'
 import { condition, plan } from './plan.ts'
 import type { MetricFailure, Replica } from './recommend.ts'

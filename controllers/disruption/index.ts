@@ -3,6 +3,8 @@
  * server and the drain controller also record disruptions there, so every write is conditional on the version that it
  * was computed from. A change to a pod or unit reconciles only the budgets that select it.
  */
+
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import { type Pod, PodDisruptionBudget } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isIsolated } from '../../crds/machine/network-isolation.ts'
@@ -13,7 +15,6 @@ import { createInformer, distinctChanges, type Informer, keyOf } from '../../lib
 import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, systemClock } from '../../lib/time/clock.ts'
-import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { createSelectorIndex, type SelectorIndex } from '../selector-index.ts'
 import { type BudgetSources, createOwnerLookup } from './context.ts'
 import { plan } from './plan.ts'

@@ -1,4 +1,6 @@
 /** Finds the limits on disrupting a unit or pod in the informers, for drains and volume moves. */
+
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { type Pod, type PodDisruptionBudget, ReplicaSet, StatefulSet } from '../../crds/kubernetes/index.ts'
@@ -7,7 +9,7 @@ import type { Unit } from '../../crds/unit/unit.ts'
 import { parentName, parentUid } from '../../crds/unit/unit-set.ts'
 import type { Informer } from '../../lib/client/informer.ts'
 import { findLabelCandidates } from '../../lib/client/label-index.ts'
-import { type BudgetContext, scaleFor, UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
+import { type BudgetContext, scaleFor } from '../../lib/workloads/disruption.ts'
 import { listExits } from '../../lib/workloads/exits.ts'
 import { createSelectorIndex } from '../selector-index.ts'
 import type { BudgetLookups } from './budget.ts'

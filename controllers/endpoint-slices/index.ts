@@ -4,6 +4,7 @@
  * size. Concurrent instances are safe, because every write is conditional on the version that it was decided on.
  */
 
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import { selectsComposePods } from '../../crds/kubernetes/compose-labels.ts'
 import type { EndpointSlice, Endpoints, Pod, Service } from '../../crds/kubernetes/index.ts'
 import { zoneOf } from '../../crds/kubernetes/node-labels.ts'
@@ -17,7 +18,6 @@ import { createBatching } from '../../lib/controller/batching.ts'
 import { type ControllerDeps, createController, createTrigger } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { aborted, systemClock } from '../../lib/time/clock.ts'
-import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { machineOfPod } from '../../lib/workloads/pod-state.ts'
 import { createMutationCache } from '../mutation-cache.ts'

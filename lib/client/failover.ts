@@ -3,6 +3,7 @@
  * loop, so it races a health check before its first request, and repeats the check while it runs.
  */
 import { setMaxListeners } from 'node:events'
+import { setImmediate } from 'node:timers/promises'
 import type { KubeConfig } from '@kubernetes/client-node'
 import { childController } from '../async/abort.ts'
 import { retry } from '../async/retry.ts'
@@ -96,6 +97,8 @@ export class Failover {
     const { isRepeatable, signal, timeoutMs = scaledTimeout(COMMAND_TIMEOUT_MS) } = options
     const check = (): Promise<unknown> => withDeadline(signal, timeoutMs, () => this.check())
     if (!this.#hasSelected) await check()
+    // undici releases a connection one iteration of the event loop after its response, and would open another until then.
+    await setImmediate()
     let used = this.#current
     const attempt = (): Promise<T> => {
       used = this.#current

@@ -38,9 +38,9 @@ export async function discover(
   api: Requests,
   options: { signal?: AbortSignal; timeoutMs?: number } = {},
 ): Promise<ResourceType[]> {
-  const answers = await Promise.all(
-    ['/api', '/apis'].map((path) => api.request('GET', path, { accept: ACCEPT, ...options })),
-  )
+  const read = (path: string) => api.request('GET', path, { accept: ACCEPT, ...options })
+  // In sequence, because opening a second connection takes longer than a request.
+  const answers = [await read('/api'), await read('/apis')]
   return answers.flatMap(({ value }) => ((value as { items?: GroupDiscovery[] }).items ?? []).flatMap(typesOf))
 }
 
@@ -213,6 +213,16 @@ export function parseTargets(types: readonly ResourceType[], words: readonly str
   if (rest.length === 0) return found.map((type) => ({ type }))
   if (found.length > 1) throw new Error(`names require a single kind, but "${first}" matches ${found.length}`)
   return found.flatMap((type) => rest.map((name) => ({ type, name })))
+}
+
+/** Like `parseTargets`, with the server's types. The most common kinds need no discovery. */
+export async function resolveTargets(api: Requests, words: readonly string[], signal: AbortSignal): Promise<Target[]> {
+  try {
+    return parseTargets([...KNOWN_TYPES, NAMESPACES, CONFIG_MAPS, SECRETS, EVENTS], words)
+  } catch {
+    // Invalid arguments fail again.
+    return parseTargets(await discover(api, { signal }), words)
+  }
 }
 
 function pairOf(types: readonly ResourceType[], word: string): Target {

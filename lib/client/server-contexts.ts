@@ -57,6 +57,8 @@ const SHARED_FIELDS = ['certificate-authority', 'certificate-authority-data', 'p
 
 /** Undefined if the cluster's address was edited since its last use, because it may now lead to a restored copy. */
 export function readSavedServers(text: string, clusterName: string): SavedServers | undefined {
+  // Avoids loading the YAML parser.
+  if (!text.includes(EXTENSION)) return undefined
   const clusters = listClusters(parseDocument(text))
   const current = clusters.find(({ name }) => name === clusterName)
   if (current?.marker === undefined || isEdited(current)) return undefined

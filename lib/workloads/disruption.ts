@@ -3,6 +3,7 @@
  * in the budget with a version precondition, so concurrent disruptions see each other.
  */
 
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import type { ApiObject, Kind, RelatedObjects } from '../../crds/kind/kind.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { isRecord, recordAt, recordsAt } from '../../crds/kind/record.ts'
@@ -13,9 +14,6 @@ import { formatTime } from '../time/format.ts'
 import { isPodAvailable, isTerminal } from './pod-state.ts'
 import { type FindMachine, isPodCutOff, isUnitCutOff } from './reachability.ts'
 import { isUnitAvailable } from './unit-state.ts'
-
-/** Units are cluster-scoped; budgets in this namespace cover them. */
-export const UNITS_NAMESPACE = 'default'
 
 /** The objects that a budget is evaluated against. */
 export interface BudgetContext extends Pick<RelatedObjects, 'find'> {

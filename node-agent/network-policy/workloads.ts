@@ -1,11 +1,11 @@
 /** The workloads that NetworkPolicies can select: pods, and Units, which have their machine's addresses. Pure. */
 
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import type { Namespace, Pod } from '../../crds/kubernetes/index.ts'
 import { parseAddress } from '../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import { gatewayOf, readSubnets } from '../../crds/subnet/subnet-network.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { UNITS_NAMESPACE } from '../../lib/workloads/disruption.ts'
 import { uidOf } from '../bound-objects.ts'
 
 export type Labels = Readonly<Record<string, string>>

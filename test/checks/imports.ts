@@ -119,9 +119,13 @@ const MAY_USE: Readonly<Record<string, readonly string[]>> = {
     'bin/install',
     'bin/os',
     'bin/production',
+    'bin/root-command.ts',
     'bin/up',
   ],
-  'bin/flotilla.ts': ['lib', 'bin/cli/terminal', 'bin/daemons', 'bin/program.ts'],
+  'bin/root-command.ts': ['lib', 'bin/cli', 'bin/daemons'],
+  'bin/precompiled': ['bin/cli', 'bin/daemons', 'bin/production', 'bin/program.ts', 'bin/root-command.ts'],
+  'bin/flotilla.ts': ['bin/main.ts', 'bin/precompiled'],
+  'bin/main.ts': ['lib', 'bin/cli/terminal', 'bin/daemons', 'bin/program.ts'],
   // The reference pages are generated from the kinds, the metrics, the commands and the keys of Compose files.
   'bin/scripts': [
     'crds',

@@ -1,4 +1,6 @@
 /** What an object counts against a quota, and a namespace's total usage according to the watch cache. */
+
+import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import { PersistentVolumeClaim, Pod, Service, Unit } from '../../../crds/index.ts'
 import { type Amounts, amountOf, amountsOf, formatAmount, ONE } from '../../../crds/kind/amounts.ts'
 import { type ApiObject, type Kind, qualifiedResource } from '../../../crds/kind/kind.ts'
@@ -7,7 +9,6 @@ import { type Json, recordAt, recordsAt } from '../../../crds/kind/record.ts'
 import { podAffinityTerms } from '../../../crds/kubernetes/pod/affinity-terms.ts'
 import { podAmountsWithOverhead } from '../../../crds/kubernetes/pod/requests.ts'
 import { qosClass } from '../../../crds/kubernetes/pod/status.ts'
-import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { type Entry, objectOf } from '../../registry/entry.ts'
 import type { Feed } from '../../registry/feed.ts'
 

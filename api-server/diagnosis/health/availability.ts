@@ -1,10 +1,12 @@
 /** Marks unhealthy workloads as down or degraded. */
+
+import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import { Machine, Pod, PodDisruptionBudget, type StatefulSet, Unit } from '../../../crds/index.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { parseValidUnit } from '../../../crds/unit/unit-trigger.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { isStateful, judgeReplicas, type Replicas } from '../../../lib/workloads/availability.ts'
-import { budgetSelects, UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
+import { budgetSelects } from '../../../lib/workloads/disruption.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'

@@ -1,5 +1,6 @@
 /** The health of a Service, traced to the pods, units or workloads that it selects. */
 
+import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import {
   CronJob,
   DaemonSet,
@@ -26,7 +27,6 @@ import {
   listReadyEndpoints,
   type ReadyEndpoint,
 } from '../../../lib/diagnosis/report.ts'
-import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isTerminal, servingPorts } from '../../../lib/workloads/pod-state.ts'
 import { selectsPrimary } from '../../../lib/workloads/primary-service.ts'

@@ -1,5 +1,6 @@
 /** The health of units and unit sets. */
 
+import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import { ConfigMap, Machine, Secret, Unit } from '../../../crds/index.ts'
 import type { Condition } from '../../../crds/kind/metadata.ts'
 import { DISK_FAILURE } from '../../../crds/machine/machine-faults.ts'
@@ -15,7 +16,6 @@ import { isParent } from '../../../crds/unit/unit-set.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment, ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { restartOperation } from '../../../lib/diagnosis/restart.ts'
-import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { mayRunPeriodically } from '../../../lib/workloads/periodic-units.ts'
 import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
 import { describeExitedDaemon } from '../exited-daemon.ts'

@@ -1,5 +1,6 @@
 /** Pod eviction. Each eviction is recorded in the status of the PodDisruptionBudget before the pod is deleted. */
 
+import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import { Pod, PodDisruptionBudget } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { isRecord } from '../../../crds/kind/record.ts'
@@ -14,7 +15,6 @@ import {
   canIgnoreBudget,
   observeBudget,
   recordDisruptions,
-  UNITS_NAMESPACE,
   withBudgetStatus,
 } from '../../../lib/workloads/disruption.ts'
 import {

@@ -10,7 +10,6 @@ import {
   type MachineInfo,
   type ServerFeature,
 } from '../../../lib/server-api/fleet-info.ts'
-import { toMachineInfo, toPublicClass } from '../../../lib/server-api/public-facts.ts'
 import type { Api } from './api.ts'
 import { listObjects } from './objects.ts'
 import type { Session } from './session.ts'
@@ -21,6 +20,9 @@ type PublishedInfo = Pick<FleetInfo, 'features'> & Partial<FleetInfo>
 
 const VERSION_0_4_0: PublishedInfo = { features: [] }
 const cache = new WeakMap<Api, PublishedInfo>()
+
+/** Loads schemas, which only an older server makes necessary. */
+const loadPublicFacts = () => import('../../../lib/server-api/public-facts.ts')
 
 export async function readFleetInfo({ api, signal }: Reader): Promise<PublishedInfo> {
   const cached = cache.get(api)
@@ -60,12 +62,16 @@ export function explainOldServer(session: Reader): (error: unknown) => Promise<n
 
 export async function readMachineInfo(session: Reader): Promise<readonly MachineInfo[]> {
   const { machines } = await readFleetInfo(session)
-  return machines ?? (await listUnpublished<Machine>(session, MACHINES)).map(toMachineInfo)
+  if (machines !== undefined) return machines
+  const { toMachineInfo } = await loadPublicFacts()
+  return (await listUnpublished<Machine>(session, MACHINES)).map(toMachineInfo)
 }
 
 export async function readIngressClasses(session: Reader): Promise<readonly IngressClass[]> {
   const { ingressClasses } = await readFleetInfo(session)
-  return ingressClasses ?? (await listUnpublished<IngressClass>(session, INGRESS_CLASSES)).map(toPublicClass)
+  if (ingressClasses !== undefined) return ingressClasses
+  const { toPublicClass } = await loadPublicFacts()
+  return (await listUnpublished<IngressClass>(session, INGRESS_CLASSES)).map(toPublicClass)
 }
 
 async function listUnpublished<T>({ api, signal }: Reader, type: ResourceType): Promise<readonly T[]> {

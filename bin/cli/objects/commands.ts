@@ -10,7 +10,7 @@ export function addObjectCommands(program: Command, io: Io = processIo): void {
   addWatch(program, io)
 }
 
-function addApply(program: Command, io: Io): void {
+export function addApply(program: Command, io: Io): void {
   const command = withKubeconfig(
     program.command('apply').description('create or update objects from manifests, unit files or a Compose project'),
   )
@@ -53,7 +53,7 @@ function addApply(program: Command, io: Io): void {
   ])
 }
 
-function addGet(program: Command, io: Io): void {
+export function addGet(program: Command, io: Io): void {
   const command = addSelectionOptions(
     withKubeconfig(program.command('get').description('list or show objects, such as units, machines and events')),
   )
@@ -72,7 +72,7 @@ function addGet(program: Command, io: Io): void {
   ])
 }
 
-function addDelete(program: Command, io: Io): void {
+export function addDelete(program: Command, io: Io): void {
   const command = withKubeconfig(program.command('delete').description('delete objects and wait until they are gone'))
     .argument('[what...]', 'KIND NAME…, or KIND/NAME…')
     .option(
@@ -107,7 +107,7 @@ function addDelete(program: Command, io: Io): void {
   ])
 }
 
-function addWatch(program: Command, io: Io): void {
+export function addWatch(program: Command, io: Io): void {
   const command = addSelectionOptions(
     withKubeconfig(program.command('watch').description('print a line for each change (same as get -w)')),
   )

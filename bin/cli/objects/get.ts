@@ -1,7 +1,7 @@
 /** `flotilla get`: prints objects as tables, names, YAML or JSON, and optionally watches them. */
 
 import type { ApiObject, Metadata } from '../../../crds/kind/kind.ts'
-import { discover, parseTargets, qualifiedName, type ResourceType, type Target } from '../../../lib/client/resources.ts'
+import { qualifiedName, type ResourceType, resolveTargets, type Target } from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
 import { describeFailure } from '../client/api.ts'
 import {
@@ -33,7 +33,7 @@ export interface GetOptions extends WatchTargetOptions {
 export async function get(session: Session, words: readonly string[], options: GetOptions): Promise<number> {
   const { api, signal } = session
   checkOutput(options.output)
-  const targets = parseTargets(await discover(api, { signal }), words)
+  const targets = await resolveTargets(api, words, signal)
   const selection = selectionOf(session, targets, options)
   if (options.watch) return await watchTarget(session, onlyOne(targets), selection, options)
   if (options.output === 'yaml' || options.output === 'json')

@@ -1,4 +1,6 @@
 /** `flotilla set requests`, `probe`, `replicas`, `spread`, `failover` and `budget`. The server validates the values. */
+
+import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import { DaemonSet, Deployment, type Pod, PodDisruptionBudget, StatefulSet, Unit } from '../../../crds/index.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
@@ -7,7 +9,7 @@ import { readFailoverOptions } from '../../../crds/unit/x-fleet.ts'
 import { retryOnConflict, withResourceVersion } from '../../../lib/client/conflicts.ts'
 import { objectPath } from '../../../lib/client/resources.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
-import { budgetSelects, UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
+import { budgetSelects } from '../../../lib/workloads/disruption.ts'
 import { readObject } from '../client/objects.ts'
 import { formatReference, type Reference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'

@@ -1,12 +1,12 @@
 /** Finds the pods and units that run on behalf of an object. */
 
+import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { selectorText } from '../../../crds/kubernetes/shared/columns.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { JOBS, PODS, REPLICA_SETS, type ResourceType, UNITS, WORKLOAD_TYPES } from '../../../lib/client/resources.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
-import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { listObjects, readObject, readObjectIfExists, type Selection } from '../client/objects.ts'
 import { formatReference, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'

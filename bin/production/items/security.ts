@@ -1,6 +1,7 @@
 /** The items about encryption and access. */
 import { hasExpired } from '../../../crds/access/bootstrap-token.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, FLEET_V1_USER, isSystemName } from '../../../crds/access/identity.ts'
+import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import { type Namespace, Unit } from '../../../crds/index.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import type { PolicyRule, Subject } from '../../../crds/kubernetes/rbac.ts'
@@ -8,7 +9,6 @@ import { describeBackend, readPendingSwitch } from '../../../crds/subnet/backend
 import { readSubnets } from '../../../crds/subnet/subnet-network.ts'
 import { selectIngressPolicies } from '../../../lib/diagnosis/network-policy.ts'
 import { formatTime } from '../../../lib/time/format.ts'
-import { UNITS_NAMESPACE } from '../../../lib/workloads/disruption.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isActive } from '../../../lib/workloads/pod-state.ts'
 import { readProgress } from '../../cli/network/progress.ts'

@@ -6,7 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 export FAST=1 NODE_LICENSE=$PWD/LICENSE
 bash bin/scripts/ensure-built.sh >&2
 out=$PWD/node_modules/.cache/upgrade-packages
-inputs=$(find dist/*.js manifests/install bin/scripts/package.sh "${BASH_SOURCE[0]}" -type f -exec cat {} + | sha256sum)
+inputs=$(find dist/*.js manifests/install bin/scripts/{package,add-launcher}.sh "${BASH_SOURCE[0]}" -type f -exec cat {} + | sha256sum)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$out"

@@ -1,5 +1,6 @@
 /** Finds the units and workloads that read a ConfigMap or Secret, and so are affected when it changes. */
 
+import { UNITS_NAMESPACE } from '../../../../crds/group.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
@@ -7,7 +8,6 @@ import { CONTAINER_LISTS } from '../../../../crds/kubernetes/pod/spec.ts'
 import { parentUid } from '../../../../crds/unit/unit-set.ts'
 import { DAEMON_SETS, DEPLOYMENTS, STATEFUL_SETS, UNITS } from '../../../../lib/client/resources.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
-import { UNITS_NAMESPACE } from '../../../../lib/workloads/disruption.ts'
 import { warnIfForbidden } from '../../client/forbidden.ts'
 import { listObjects } from '../../client/objects.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'

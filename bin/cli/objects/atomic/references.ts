@@ -1,10 +1,11 @@
 /** Finds the objects that refer to an object, so that a revert does not delete what another client has begun to use. */
+
+import { UNITS_NAMESPACE } from '../../../../crds/group.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../../crds/kind/owners.ts'
 import { isRecord, recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
 import { discover, type ResourceType } from '../../../../lib/client/resources.ts'
-import { UNITS_NAMESPACE } from '../../../../lib/workloads/disruption.ts'
 import { listObjects } from '../../client/objects.ts'
 import type { Reference } from '../../client/reference.ts'
 import type { Client } from '../../workloads/members.ts'

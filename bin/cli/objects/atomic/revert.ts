@@ -1,5 +1,6 @@
 /** Takes back the writes of an apply. Every request is conditional on the version that it was planned against. */
 
+import { UNITS_NAMESPACE } from '../../../../crds/group.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../../crds/kind/owners.ts'
 import { recordAt } from '../../../../crds/kind/record.ts'
@@ -10,7 +11,6 @@ import { editableContent, specOf } from '../../../../lib/history/content.ts'
 import { diffFields, summarizeDifferences } from '../../../../lib/history/field-differences.ts'
 import { fieldManagerOf } from '../../../../lib/manifests/apply-object.ts'
 import { sleep, systemClock } from '../../../../lib/time/clock.ts'
-import { UNITS_NAMESPACE } from '../../../../lib/workloads/disruption.ts'
 import { describeFailure } from '../../client/api.ts'
 import { warnIfForbidden } from '../../client/forbidden.ts'
 import { listObjects, readObjectIfExists } from '../../client/objects.ts'
