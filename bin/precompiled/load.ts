@@ -22,7 +22,8 @@ export function writeCache(directory: string, name: string): void {
   const filename = bundlePath(directory, name)
   const source = readFileSync(filename)
   setFlagsFromString('--no-lazy')
-  const script = new Script(source.toString(), { filename })
+  // Stack traces show this name, and the package is built in a temporary directory.
+  const script = new Script(source.toString(), { filename: bundlePath('dist', name) })
   setFlagsFromString('--lazy')
   const bytecode = script.createCachedData()
   writeFileSync(cachePath(filename), Buffer.concat([checksumOf(source, bytecode), bytecode]))

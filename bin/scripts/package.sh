@@ -102,6 +102,17 @@ fill_lib_directory() {
 # "flotilla upgrade" compares the formats of two packages to learn whether a server can roll back.
 store_format() { grep -oP '^export const FORMAT = \K\d+' "api-server/store/$1"; }
 
+# The files in /usr/lib identify a build (installed-build.sh), but V8's output differs between runs.
+move_precompiled_code() {
+  local file target=$root/usr/libexec/flotilla
+  [[ -f $lib/node.snapshot ]] || return 0
+  mkdir -p "$target"
+  for file in "$lib/node.snapshot" "$lib"/dist/*.cache; do
+    mv "$file" "$target/"
+    ln -sr "$target/${file##*/}" "$file"
+  done
+}
+
 # Adds the Debian packaging. The lmdb addon determines the minimum libc version.
 # wireguard-tools recommends wireguard-modules, for which apt would install a kernel unless this package provided it.
 fill_package() {
@@ -139,6 +150,7 @@ CONTROL
 mkdir -p "$out"
 fill_lib_directory
 tar -C "$root/usr/lib" --owner=0 --group=0 --sort=name -c flotilla | gzip "$gzip" >"$out/flotilla-$version-$arch.tar.gz"
+move_precompiled_code
 fill_package
 dpkg-deb --build --root-owner-group "${deb[@]}" "$root" "$out/flotilla_${version}_$arch.deb" >/dev/null
 ls "$out/flotilla-$version-$arch.tar.gz" "$out/flotilla_${version}_$arch.deb"

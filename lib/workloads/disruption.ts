@@ -3,7 +3,6 @@
  * in the budget with a version precondition, so concurrent disruptions see each other.
  */
 
-import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import type { ApiObject, Kind, RelatedObjects } from '../../crds/kind/kind.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
 import { isRecord, recordAt, recordsAt } from '../../crds/kind/record.ts'

@@ -1,6 +1,7 @@
 /** All benchmarks, in the order in which they run. */
 import { backup } from './backup.ts'
 import { changeCost } from './change-cost.ts'
+import { commands } from './commands.ts'
 import { compose } from './compose.ts'
 import { console } from './console.ts'
 import { containers } from './containers.ts'
@@ -38,6 +39,7 @@ import { wireguard } from './wireguard.ts'
 
 export const BENCHMARKS: readonly Benchmark[] = [
   start,
+  commands,
   join,
   unitLatency,
   pods,

@@ -23,7 +23,7 @@ export function findProgram(deb: string | undefined): ProgramSource {
 /** Installs the files that the Debian package has. `work` is a directory for temporary files. */
 export async function installProgram(tree: string, source: ProgramSource, work: string, context: ToolContext) {
   const lib = source.kind === 'installed' ? source.path : await unpack(source, work, context)
-  await runTool(['cp', '-rT', '--preserve=mode,timestamps', lib, join(tree, LIB)], context)
+  await runTool(['cp', '-rTL', '--preserve=mode,timestamps', lib, join(tree, LIB)], context)
   await symlink('../lib/flotilla/flotilla', join(tree, 'usr/bin/flotilla'))
   const units = join(lib, 'manifests/install')
   for (const name of await readdir(units))

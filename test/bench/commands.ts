@@ -1,0 +1,73 @@
+/** Measures short commands from start to exit, as installed, beside kubectl with a warm discovery cache. */
+import { copyFileSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { recentKubectl } from '../support/kubectl.ts'
+import { createLauncher } from '../support/launcher.ts'
+import { runProcess } from '../support/process.ts'
+import { tempDir } from '../support/temp-dir.ts'
+import { bundle, INSTALLED_FLAGS } from './flotilla/bundle.ts'
+import { startBenchFleet } from './flotilla/running.ts'
+import { atMost, type Benchmark, type Goal } from './harness/figure.ts'
+import { type Collector, rounds } from './harness/rounds.ts'
+import { median } from './harness/statistics.ts'
+
+interface Case {
+  readonly line: string
+  readonly hasPeer?: boolean
+  /** For the ratio to kubectl. */
+  readonly goal?: Goal
+}
+
+const CASES: readonly Case[] = [
+  { line: 'apply -f settings.json', hasPeer: true },
+  { line: 'get namespaces', hasPeer: true, goal: atMost(2) },
+  // This kind needs discovery.
+  { line: 'get clusterroles', hasPeer: true, goal: atMost(2) },
+  { line: 'status' },
+  { line: '__complete -- get namespaces d' },
+  // It has no precompiled bundle.
+  { line: 'token list' },
+]
+
+const SETTINGS = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'settings' }, data: { color: 'blue' } }
+const CALLS_PER_ROUND = 5
+
+export const commands: Benchmark = {
+  name: 'commands',
+  asks: 'time of a short command, from start to exit',
+  async run({ quick }) {
+    const flotilla = await createLauncher(dirname(bundle()))
+    await using fleet = await startBenchFleet(['up', '--machines', '0', ...INSTALLED_FLAGS])
+    const home = tempDir()
+    // Commands maintain a user's copy, which is more work than reading the server's own file.
+    copyFileSync(join(fleet.dataDir, 'kubeconfig'), join(home, 'kubeconfig'))
+    writeFileSync(join(home, 'settings.json'), JSON.stringify(SETTINGS))
+    const figures = await rounds(quick ? 1 : 3, 1, async (collect) => {
+      for (const each of CASES) await measure(collect, each, flotilla, home)
+    })
+    return { figures, notes: [`each run is the median of ${CALLS_PER_ROUND} calls`] }
+  },
+}
+
+async function measure(collect: Collector, each: Case, flotilla: string, home: string): Promise<void> {
+  const { line, hasPeer, goal } = each
+  const kubectl = recentKubectl().path
+  const ownMs: number[] = []
+  const peerMs: number[] = []
+  for (let call = 0; call < CALLS_PER_ROUND; call++) {
+    ownMs.push(await timeCommand(flotilla, line, home))
+    if (hasPeer) peerMs.push(await timeCommand(kubectl, line, home))
+  }
+  collect.add('flotilla', line, 'ms', median(ownMs))
+  if (!hasPeer) return
+  collect.add('kubectl', line, 'ms', median(peerMs))
+  collect.add('flotilla ÷ kubectl', line, '×', median(ownMs) / median(peerMs), goal)
+}
+
+/** The shell takes the time, because forking this large process would add the same delay to both sides of a ratio. */
+async function timeCommand(program: string, line: string, home: string): Promise<number> {
+  const env = { HOME: home, KUBECONFIG: join(home, 'kubeconfig'), TIMEFORMAT: '%3R', LC_ALL: 'C' }
+  const { code, stderr } = await runProcess(['bash', '-c', `time "$0" ${line}`, program], { cwd: home, env })
+  if (code !== 0) throw new Error(`${program} ${line} exited with ${code}: ${stderr}`)
+  return Number(stderr.trim().split('\n').at(-1)) * 1_000
+}

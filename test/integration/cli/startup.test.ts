@@ -1,0 +1,107 @@
+// deadline: 60 s
+import { once } from 'node:events'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { dirname, join } from 'node:path'
+import { pipeline } from 'node:stream'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { parse } from 'yaml'
+import { BUNDLED_COMMANDS, findBundle } from '../../../bin/precompiled/bundles.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { createLauncher } from '../../support/launcher.ts'
+import { type Finished, runProcess } from '../../support/process.ts'
+import { BUNDLE } from '../../support/product.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+
+const test = suite('the start of a command')
+const GET = ['get', 'namespace', 'default', '-o', 'name']
+let server: TestServer
+let launcher: string
+
+async function run(argv: readonly string[], variables: Record<string, string> = {}): Promise<Finished> {
+  const env = { KUBECONFIG: server.kubeconfig, HOME: '/nonexistent', FLOTILLA_DEBUG: '1', ...variables }
+  const result = await runProcess(argv, { env, timeoutMs: 60_000 })
+  assert.is(result.code, 0, result.stderr)
+  return result
+}
+
+test.before(async () => {
+  server = await startTestServer()
+  launcher = await createLauncher(dirname(BUNDLE))
+})
+test.after(() => server[Symbol.asyncDispose]())
+
+test('the verb selects the bundle, also after options', () => {
+  assert.is(findBundle(['-n', 'get', '--kubeconfig=apply', 'logs', 'web']), 'status')
+  for (const words of [[], ['-n'], ['--help', 'get'], ['volume', 'get']]) assert.is(findBundle(words), undefined)
+})
+
+test('every bundled command starts from its code cache', async () => {
+  for (const verb of Object.values(BUNDLED_COMMANDS).flat()) {
+    const { stdout, stderr } = await run([launcher, verb, '--help'])
+    assert.match(stdout, new RegExp(`^Usage: flotilla \\S*${verb}`))
+    assert.is(stderr, '')
+  }
+})
+
+test('completion and commands without a bundle work from the snapshot', async () => {
+  assert.match((await run([launcher, '__complete', '--', 'get', 'namespace', 'def'])).stdout, /^default$/m)
+  assert.match((await run([launcher, 'version'])).stdout, /server/i)
+})
+
+test('get evaluates only the packages that it needs', async () => {
+  const directory = tempDir()
+  await run([process.execPath, BUNDLE, ...GET], { NODE_V8_COVERAGE: directory })
+  const coverage = readFileSync(join(directory, readdirSync(directory)[0] ?? ''), 'utf8')
+  const scripts: { functions: { functionName: string; ranges: { count: number }[] }[] }[] = JSON.parse(coverage).result
+  const called = scripts.flatMap(({ functions }) => functions).filter(({ ranges }) => ranges[0]?.count)
+  // esbuild wraps each module in a function that is named after its path.
+  const packages = new Set(called.flatMap(({ functionName }) => /node_modules\/([^/]+)/.exec(functionName)?.[1] ?? []))
+  // It maintains the list of servers in a user's kubeconfig.
+  packages.delete('yaml')
+  assert.equal([...packages].toSorted(), ['@kubernetes', 'commander', 'js-yaml', 'undici'])
+  assert.not.match(coverage, '"node:http2"')
+})
+
+test('get makes its requests on one connection, here through a SOCKS proxy that is loaded on demand', async () => {
+  const config = parse(readFileSync(server.kubeconfig, 'utf8'))
+  const { cluster } = config.clusters[0]
+  const { hostname, port } = new URL(cluster.server)
+  let connections = 0
+  // SOCKS5 without authentication: a greeting, then a request.
+  await using proxy = createServer(async (socket) => {
+    connections++
+    await once(socket, 'data')
+    socket.write(Buffer.from([5, 0]))
+    await once(socket, 'data')
+    socket.write(Buffer.from([5, 0, 0, 1, 0, 0, 0, 0, 0, 0]))
+    pipeline(socket, connect(Number(port), hostname), socket, () => undefined)
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  cluster['proxy-url'] = `socks5://127.0.0.1:${(proxy.address() as AddressInfo).port}`
+  const kubeconfig = join(tempDir(), 'kubeconfig')
+  writeFileSync(kubeconfig, JSON.stringify(config))
+  assert.match((await run([launcher, 'get', 'clusterroles'], { KUBECONFIG: kubeconfig })).stdout, 'cluster-admin')
+  assert.is(connections, 1)
+})
+
+test('a changed bundle, a damaged cache or a missing snapshot only costs time', async () => {
+  const own = await createLauncher(dirname(BUNDLE))
+  const bundle = join(own, '../dist/precompiled-get.js')
+  const source = readFileSync(bundle, 'utf8')
+  writeFileSync(bundle, source.replace('label selector', 'LABEL SELECTOR'))
+  assert.match((await run([own, 'get', '--help'])).stdout, 'LABEL SELECTOR')
+
+  writeFileSync(bundle, source)
+  const cache = `${bundle}.${process.version}-${process.arch}.cache`
+  writeFileSync(cache, readFileSync(cache).fill(0, 4096))
+  const { stdout, stderr } = await run([own, ...GET])
+  assert.is(stdout, 'namespace/default\n')
+  assert.match(stderr, 'has no valid code cache')
+
+  rmSync(join(own, '../node.snapshot'))
+  assert.is((await run([own, ...GET])).stdout, 'namespace/default\n')
+})
+
+test.run()
