@@ -17,6 +17,7 @@ import { jsonPatch } from '../../api-server/registry/patch/json.ts'
 import { mergePatch } from '../../api-server/registry/patch/merge.ts'
 import { mergeType, strategicPatch } from '../../api-server/registry/patch/strategic.ts'
 import { parseFieldSelector, parseLabelSelector } from '../../api-server/registry/selectors.ts'
+import { listBaseImages } from '../../bin/cli/compose/images/build-inputs.ts'
 import { parseSinceMs } from '../../bin/cli/journal/since.ts'
 import { isTaggedReference } from '../../crds/image/reference.ts'
 import { ConfigMap } from '../../crds/index.ts'
@@ -205,6 +206,7 @@ const PARSERS: Readonly<Record<string, Parser>> = {
     tokens: ['a', ' ', '"', '\\', ' ; ', '-', '\\x41'],
     parse: (text) => parseCommands(text, (word) => word),
   },
+  Dockerfiles: { tokens: ['\n', ' ', '\\\n', '#', 'a', 'FROM a§ AS b§\n', 'COPY --from='], parse: listBaseImages },
   'cloud-config': {
     prefix: '#cloud-config\n',
     tokens: YAML,

@@ -13,6 +13,12 @@ export interface BuildInputs {
   readonly baseIds: readonly string[]
 }
 
+interface Instruction {
+  readonly keyword: string
+  readonly flags: readonly string[]
+  readonly operands: readonly string[]
+}
+
 /** Other keys, such as `pull`, `no_cache` and `tags`, give a build further inputs or effects. */
 const PLAIN_KEYS = new Set(['context', 'dockerfile', 'args', 'target', 'labels', 'network', 'extra_hosts', 'shm_size'])
 const BUILDER_VARIABLES = ['DOCKER_BUILDKIT', 'DOCKER_DEFAULT_PLATFORM']
@@ -51,20 +57,29 @@ export async function readBuildInputs(
   }
 }
 
-/** Undefined if the Dockerfile may download or mount something, or computes a name. */
-export function listBaseImages(dockerfile: string): string[] | undefined {
+function parseInstructions(dockerfile: string): Instruction[] {
   const lines = dockerfile.split('\n').map((line) => line.trimEnd())
-  if (lines.some((line) => /^\s*#\s*escape\s*=/i.test(line))) return undefined
   const code = lines.filter((line) => line !== '' && !line.trimStart().startsWith('#'))
+  const joined = code.join('\n').replaceAll('\\\n', '')
+  return joined.split('\n').map((line) => {
+    const [first = '', ...words] = line.trim().split(/\s+/)
+    const flags = words.filter((word) => word.startsWith('--'))
+    return { keyword: first.toUpperCase(), flags, operands: words.filter((word) => !word.startsWith('--')) }
+  })
+}
+
+function hasUnknownInput({ keyword, flags, operands }: Instruction): boolean {
+  const mayDownload = keyword === 'ADD' && operands.some((operand) => /[:$\\]/.test(operand))
+  return mayDownload || keyword === 'ONBUILD' || flags.some((flag) => flag.startsWith('--mount='))
+}
+
+/** Undefined if the Dockerfile may download or mount something, computes a name, or sets its escape character. */
+export function listBaseImages(dockerfile: string): string[] | undefined {
+  const instructions = parseInstructions(dockerfile)
+  if (/#\s*escape\s*=/i.test(dockerfile) || instructions.some(hasUnknownInput)) return undefined
   const names = new Set<string>()
   const stages = new Set(['scratch'])
-  for (const instruction of code.join('\n').replaceAll('\\\n', '').split('\n')) {
-    const [first = '', ...words] = instruction.trim().split(/\s+/)
-    const keyword = first.toUpperCase()
-    const flags = words.filter((word) => word.startsWith('--'))
-    const operands = words.filter((word) => !word.startsWith('--'))
-    if (keyword === 'ONBUILD' || flags.some((flag) => flag.startsWith('--mount='))) return undefined
-    if (keyword === 'ADD' && operands.some((operand) => /[:$\\]/.test(operand))) return undefined
+  for (const { keyword, flags, operands } of instructions) {
     if (keyword === 'FROM') {
       const [base = '', , stage] = operands
       if (!stages.has(base.toLowerCase())) names.add(base)
