@@ -38,7 +38,7 @@ interface Scene {
   readonly directory: string
 }
 
-/** The registry is the only user of this Docker's loopback device. */
+/** Only the registry uses this Docker's loopback device while Compose deploys. */
 function readLoopbackBytes({ pid }: UserDocker): number {
   return Number(/\blo: *(\d+)/.exec(readFileSync(`/proc/${pid}/net/dev`, 'utf8'))?.[1])
 }

@@ -1,7 +1,4 @@
 /** Runs and observes the commands of the `compose` and `deploy` benchmarks. */
-import { once } from 'node:events'
-import { readFileSync, writeFileSync } from 'node:fs'
-import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { Pod } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
@@ -16,6 +13,7 @@ import { bundle } from '../flotilla/bundle.ts'
 import { type BenchFleet, openFixtures } from '../flotilla/running.ts'
 import { atMost } from '../harness/figure.ts'
 import type { Collector } from '../harness/rounds.ts'
+import { openUplink } from './uplink.ts'
 
 const COMMAND_TIMEOUT_MS = 300_000
 /** Like Compose, it returns once the services are up, and does not watch them afterward. */
@@ -71,38 +69,20 @@ export async function startBenchDocker(): Promise<UserDocker> {
   }
 }
 
-/** Runs `action` with a kubeconfig that leads through a relay, which counts the bytes that clients sent. */
-async function measureCost(fleet: BenchFleet, action: (kubeconfig: string) => Promise<void>): Promise<Cost> {
-  const { host, port } = fleet.api
-  const clients: Socket[] = []
-  const relay = createServer({ noDelay: true }, (client) => {
-    const server = connectTcp({ host, port, noDelay: true })
-    clients.push(client)
-    client.on('error', () => server.destroy()).on('close', () => server.destroy())
-    server.on('error', () => client.destroy())
-    client.pipe(server).pipe(client)
-  })
-  await once(relay.listen(0, host), 'listening')
-  const relayPort = (relay.address() as AddressInfo).port
-  const kubeconfig = join(tempDir(), 'kubeconfig')
-  const original = readFileSync(join(fleet.dataDir, 'kubeconfig'), 'utf8')
-  writeFileSync(kubeconfig, original.replaceAll(`${host}:${port}`, `${host}:${relayPort}`), { mode: 0o600 })
-  const seconds = await timeSeconds(() => action(kubeconfig)).finally(() => {
-    relay.close()
-    for (const client of clients) client.destroy()
-  })
-  if (clients.length === 0) throw new Error('the command did not use the relay')
-  return { seconds, bytesSent: clients.reduce((total, { bytesRead }) => total + bytesRead, 0) }
-}
-
 export async function openBenchContext(fleet: BenchFleet, user: UserDocker): Promise<BenchContext> {
   const kubeconfigPath = join(fleet.dataDir, 'kubeconfig')
   const admin = connect({ kubeconfigPath })
-  const XDG_CACHE_HOME = tempDir()
-  const start = (args: readonly string[], cwd = fleet.dataDir, KUBECONFIG = kubeconfigPath) =>
-    startProcess([process.execPath, bundle(), ...args], { cwd, env: { ...user.env, KUBECONFIG, XDG_CACHE_HOME } })
+  const uplink = await openUplink(fleet, user.pid)
+  const env = { ...user.env, KUBECONFIG: uplink.kubeconfig, XDG_CACHE_HOME: tempDir() }
+  // As on a workstation, the command and Docker share a loopback device.
+  const start = (args: readonly string[], cwd = fleet.dataDir) =>
+    startProcess(['nsenter', `--target=${user.pid}`, '--net', process.execPath, bundle(), ...args], { cwd, env })
   const run = async (...command: Parameters<typeof start>) => expectSuccess(await start(...command))
-  const measureApply = (cwd: string) => measureCost(fleet, (kubeconfig) => run(APPLY, cwd, kubeconfig))
+  const measureApply = async (cwd: string): Promise<Cost> => {
+    const bytesBefore = uplink.countBytesSent()
+    const seconds = await timeSeconds(() => run(APPLY, cwd))
+    return { seconds, bytesSent: uplink.countBytesSent() - bytesBefore }
+  }
   return {
     fleet,
     user,
@@ -121,6 +101,9 @@ export async function openBenchContext(fleet: BenchFleet, user: UserDocker): Pro
       const isEmpty = async () => (await admin.list(Pod, { namespace })).items.length === 0
       await until(isEmpty, { what: `the pods of ${namespace} are gone`, timeoutMs: 60_000 })
     },
-    [Symbol.asyncDispose]: () => admin.close(),
+    async [Symbol.asyncDispose]() {
+      uplink.close()
+      await admin.close()
+    },
   }
 }
