@@ -1,6 +1,5 @@
 /** Copies a loaded image from another machine, through the API server. */
 
-import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { Readable } from 'node:stream'
 import type { Logger } from 'pino'
 import type { LoadedImage } from '../../crds/image/loaded-image.ts'
@@ -12,6 +11,7 @@ import { holdsImage, lacksDocker } from '../../lib/images/holders.ts'
 import { computeChainIds, readDiffIds } from '../../lib/images/layer-offer.ts'
 import { fetchConfig, machineSource, transferImage } from '../../lib/images/transfer.ts'
 import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
+import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { isMachineWritable } from '../../lib/workloads/machine-state.ts'
 import type { Fetched } from './integrity/index.ts'

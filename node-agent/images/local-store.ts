@@ -106,13 +106,7 @@ async function tryDiscard(engine: Engine, image: ImageSummary): Promise<boolean>
 }
 
 /** The ID that a LoadedImage has for an image in Docker. The API of the containerd store reveals it only in an archive. */
-export async function readImageId(
-  { engine, integrity }: LocalStore,
-  localId: string,
-  signal: AbortSignal,
-): Promise<string> {
-  const content = await integrity.readImage(localId)
-  if (content) return content.id
+export async function readImageId(engine: Engine, localId: string, signal: AbortSignal): Promise<string> {
   if (!usesContainerdStore(await call(() => engine.docker.info()))) return localId
   return withDeadline(signal, TRANSFER_TIMEOUT_MS, async () => {
     const archive = await saveImage(engine, localId)

@@ -43,7 +43,8 @@ export async function receiveArchive(
     const builds = isRecorded ? [] : await context.lookUp(normalizeReference(name)).catch(() => [])
     const recorded = selectBuild(builds, machineArchitecture())
     if (!isRecorded && recorded === undefined) continue
-    const id = await readImageId(store, image.id, signal)
+    const content = await store.integrity.readImage(image.id)
+    const id = content?.id ?? (await readImageId(store.engine, image.id, signal))
     await context.serialize(() => addPending(store, id, image.id))
     if (recorded && recorded.spec.id !== id) conflicts.push(name)
   }

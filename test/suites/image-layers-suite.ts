@@ -64,12 +64,21 @@ async function countPresent(namespace: string, layers: readonly Buffer[]): Promi
 async function upload(name: string, layers: readonly Buffer[], omittedCount: number): Promise<Captured> {
   const [namespace = '', reference] = name.split('/')
   const diffIds = layers.map(computeDigest)
-  const config = Buffer.from(JSON.stringify({ architecture, os: 'linux', rootfs: { type: 'layers', diff_ids: diffIds } }))
+  const config = Buffer.from(
+    JSON.stringify({ architecture, os: 'linux', rootfs: { type: 'layers', diff_ids: diffIds } }),
+  )
   const omitted = computeChainIds(diffIds).slice(0, omittedCount).slice(-1)
-  const request = JSON.stringify({ architecture, omitted, images: [{ id: computeDigest(config), references: [reference] }] })
+  const request = JSON.stringify({
+    architecture,
+    omitted,
+    images: [{ id: computeDigest(config), references: [reference] }],
+  })
   const files = Object.fromEntries(layers.slice(omittedCount).map((bytes, position) => [position, gzipSync(bytes)]))
   const stdin = Readable.from([packFiles({ ...files, config })])
-  const socket = await m1.admin.openSocket(`${namespaceImagesPath(namespace)}?${new URLSearchParams({ request })}`, signal)
+  const socket = await m1.admin.openSocket(
+    `${namespaceImagesPath(namespace)}?${new URLSearchParams({ request })}`,
+    signal,
+  )
   return captureOutput((output) => attachImageSession(socket, { ...output, stdin }, signal))
 }
 
@@ -123,9 +132,21 @@ test('a pulled layer may be omitted only if the registry has served it without a
   const layers = [sandboxImage().archive, layer('v1')]
   const callbacks = { loadedImages: m1.loadedImages, onPulled: () => {}, recordEvent: () => {} }
   const login = { serveraddress: closed.host, username: 'app', password: 'right' }
-  await ensureImage(m1.dockerd.engine, { image: `${closed.host}/private:1`, imagePullPolicy: 'Always' }, [login], callbacks, signal)
+  await ensureImage(
+    m1.dockerd.engine,
+    { image: `${closed.host}/private:1`, imagePullPolicy: 'Always' },
+    [login],
+    callbacks,
+    signal,
+  )
   assert.is(await countPresent('blue', layers), 0)
-  await ensureImage(m1.dockerd.engine, { image: `${open.host}/public:1`, imagePullPolicy: 'Always' }, [], callbacks, signal)
+  await ensureImage(
+    m1.dockerd.engine,
+    { image: `${open.host}/public:1`, imagePullPolicy: 'Always' },
+    [],
+    callbacks,
+    signal,
+  )
   assert.is(await countPresent('blue', layers), 1)
   assert.equal(await load('blue/based:1', layers, 1), ['m1', 'm2'])
 })
