@@ -17,12 +17,12 @@ export interface ArchivedImage {
   readonly sizeBytes: number
 }
 
-export interface ArchiveContents {
-  /** The images in manifest.json, where the containerd store lists only the platform of the host that saved them. */
-  readonly listed: readonly ArchivedImage[]
-  /** The images in index.json, which Docker's classic store ignores. */
-  readonly builds: readonly Build[]
-  describe(build: Build): ArchivedImage
+export interface LocatedBuild extends ArchivedImage {
+  /** Equal for the builds of an image for several platforms. */
+  readonly image: string
+  readonly configFile: ArchivedFile
+  /** Lowest first. Undefined for a layer that the archive lacks. */
+  readonly layerFiles: readonly (ArchivedFile | undefined)[]
 }
 
 /** The path in a manifest of a layer that the archive omits. */
@@ -41,6 +41,7 @@ const Manifest = z.array(
 type ManifestEntry = z.infer<typeof Manifest>[number]
 
 interface ArchivedFile {
+  readonly offset: number
   readonly size: number
   /** Known for files that are small enough to be a configuration. */
   readonly digest?: string
@@ -68,31 +69,27 @@ export async function listArchivedImages(chunks: AsyncIterable<Buffer>): Promise
 }
 
 /** Keeps all JSON files in memory, so it is only for the user's own archives. Throws if the input is damaged. */
-export async function readContents(chunks: AsyncIterable<Buffer>): Promise<ArchiveContents> {
+export async function locateBuilds(chunks: AsyncIterable<Buffer>): Promise<LocatedBuild[]> {
   const index = createIndex()
   const documents = new Map<string, unknown>()
   for await (const entry of readTar(chunks)) {
     const content = await addToIndex(entry, index)
     if (content) documents.set(posix.normalize(entry.name), parseDocument(content))
   }
-  return {
-    listed: (index.manifest ?? []).map((entry) => describeImage(entry, index)),
-    builds: listBuilds({ documents, hasFile: (path) => index.files.has(path) }),
-    describe: (build) => describeImage(toManifestEntry(build), index),
-  }
-}
-
-/** Rewrites an archive in the OCI layout as one in Docker's format that has only these builds. */
-export async function* extractBuilds(chunks: AsyncIterable<Buffer>, builds: readonly Build[]): AsyncGenerator<Buffer> {
-  const paths = new Set(builds.flatMap(({ id, layers }) => [id, ...layers].map(blobPath)))
-  for await (const { name, size, content } of readTar(chunks)) {
-    const path = posix.normalize(name)
-    if (!paths.has(path)) continue
-    yield tarHeader(path, size, FILE_MODE)
-    yield* content
-    yield tarPadding(size)
-  }
-  yield finishArchive(builds.map(toManifestEntry))
+  const findFile = (path: string): ArchivedFile | undefined => index.files.get(resolvePath(path, index))
+  const locate = (entry: ManifestEntry, image: string): LocatedBuild => ({
+    ...describeImage(entry, index),
+    image,
+    configFile: findFile(entry.Config) as ArchivedFile,
+    layerFiles: (entry.Layers ?? []).map(findFile),
+  })
+  // In manifest.json, the containerd store lists only the platform of the host that saved the archive.
+  const listed = (index.manifest ?? []).map((entry, position) => locate(entry, String(position)))
+  const builds = listBuilds({ documents, hasFile: (path) => index.files.has(path) })
+  const hasUnlistedBuild = builds.some((build) => !listed.some(({ id }) => id === build.id))
+  const isMultiPlatform = new Set(builds.map(({ image }) => image)).size < builds.length
+  if (!hasUnlistedBuild && !isMultiPlatform) return listed
+  return builds.map((build) => locate(toManifestEntry(build), build.image))
 }
 
 /**
@@ -158,18 +155,18 @@ function createIndex(): ArchiveIndex {
 async function addToIndex(entry: TarEntry, index: ArchiveIndex): Promise<Buffer | undefined> {
   index.entryCount += 1
   if (index.entryCount > MAX_ENTRIES) throw new Error(`the archive has more than ${MAX_ENTRIES} files`)
-  const { type, size, linkTarget } = entry
+  const { type, offset, size, linkTarget } = entry
   if (entry.name.length + linkTarget.length > MAX_PATH_LENGTH) throw new Error('a path in the archive is too long')
   const name = posix.normalize(entry.name)
   if (type === 'symlink') index.links.set(name, posix.join(posix.dirname(name), linkTarget))
   if (type !== 'file') return undefined
-  index.files.set(name, { size })
+  index.files.set(name, { offset, size })
   if (size > MAX_JSON_BYTES) return undefined
   const content = await buffer(entry.content)
   if (name === MANIFEST) index.manifest = parseManifest(content)
   const digest = computeDigest(content)
   const architecture = readArchitecture(content)
-  index.files.set(name, { size, digest, ...(architecture && { architecture }) })
+  index.files.set(name, { offset, size, digest, ...(architecture && { architecture }) })
   return content
 }
 

@@ -55,10 +55,13 @@ export function listBuilds({ documents, hasFile }: Layout): Build[] {
 }
 
 /** For each image, the build that suits a machine best, if the machine can run any. */
-export function selectBuilds(builds: readonly Build[], architecture: string | undefined): Build[] {
+export function selectBuilds<T extends { readonly image: string; readonly architecture: string | undefined }>(
+  builds: readonly T[],
+  architecture: string | undefined,
+): T[] {
   const native = builds.filter((build) => build.architecture === architecture)
   const compatible = builds.filter((build) => canRun(architecture, build.architecture))
-  const selected = new Map<string, Build>()
+  const selected = new Map<string, T>()
   for (const build of [...native, ...compatible]) if (!selected.has(build.image)) selected.set(build.image, build)
   return [...selected.values()]
 }

@@ -14,6 +14,8 @@ export interface TarEntry {
   readonly type: 'file' | 'symlink' | 'other'
   readonly linkTarget: string
   readonly size: number
+  /** The position of the content in the archive. */
+  readonly offset: number
   /** Other readers may unpack more than `size`: the holes of a sparse file, or a link's content as further entries. */
   readonly mayExpand: boolean
   /** Valid until the next entry is requested, which skips what is unread. */
@@ -44,14 +46,18 @@ export async function* readTar(chunks: AsyncIterable<Buffer>): AsyncGenerator<Ta
     if (isExtension && size <= MAX_EXTENDED_HEADER_BYTES) {
       overrides = applyExtension(overrides, typeFlag, await input.readUpTo(size))
     } else {
-      yield { ...describeEntry(header, overrides, size), content: input.readExactly(size) }
+      yield { ...describeEntry(header, overrides, size), offset: input.position(), content: input.readExactly(size) }
       overrides = new Map()
     }
     await input.skip(endPosition - input.position())
   }
 }
 
-function describeEntry(header: Buffer, overrides: Map<string, string>, size: number): Omit<TarEntry, 'content'> {
+function describeEntry(
+  header: Buffer,
+  overrides: Map<string, string>,
+  size: number,
+): Omit<TarEntry, 'offset' | 'content'> {
   const typeFlag = readText(header, 156, 1)
   const name = overrides.get('path') ?? readName(header)
   const type = ENTRY_TYPES[typeFlag] ?? 'other'

@@ -7,14 +7,17 @@ import { jsonOutputOption } from '../terminal/options.ts'
 export function addImageCommands(program: Command, io: Io = processIo): void {
   const image = program.command('image').description('manage container images on the machines')
 
-  const load = withKubeconfig(image.command('load').description('load a "docker save" archive onto machines'))
-    .argument('<file>', 'tar archive, optionally gzipped, or - for standard input')
+  const load = withKubeconfig(
+    image.command('load').description('load an image or a "docker save" archive onto machines'),
+  )
+    .argument('<file>', 'tar archive, optionally gzipped; - for standard input; or the name of an image on your Docker')
     .option('-n, --namespace <name>', 'load it for this namespace only, as flotilla.invalid/NAMESPACE/IMAGE')
     .option('-m, --machine <name...>', 'send it only to these machines; others copy it when needed (default: all)')
     .action((file, options) =>
       runClient(io, options, async (session) => (await import('./load.ts')).loadImages(session, file, options)),
     )
   withExamples(load, [
+    'flotilla image load web:1',
     'docker save web:1 | flotilla image load -',
     'flotilla image load web.tar',
     'flotilla image load web.tar -n shop',

@@ -1,13 +1,20 @@
 /** `flotilla image load` */
 
+import { stat } from 'node:fs/promises'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { nameUsers } from '../../../lib/images/usage.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { openArchiveFile, spoolArchive } from './archive-file.ts'
+import { openArchiveSource } from './archive-source.ts'
+import { createSpool } from './content.ts'
+import { findNamedImage } from './docker.ts'
+import { withDockerSource } from './docker-source.ts'
 import { listImageUsers } from './fleet.ts'
 import { requireNamespaceLoad, sendToNamespace } from './namespace.ts'
-import { requireFleetLoad, sendArchiveFile } from './send.ts'
+import { requireFleetLoad, sendToFleet } from './send.ts'
+import type { ImageSource } from './source.ts'
+import { createTransfer } from './transfer.ts'
 
 interface LoadOptions {
   readonly machine?: readonly string[]
@@ -25,10 +32,14 @@ export async function loadImages(session: Session, path: string, options: LoadOp
   if (path === '-' && io.stdin.isTTY)
     throw new Error('standard input is a terminal; run "docker save IMAGE | flotilla image load -"')
   await (namespace ? requireNamespaceLoad(session, namespace) : requireFleetLoad(session, machines))
-  await using file = path === '-' ? await spoolArchive(session, io.stdin) : await openArchiveFile(session, path)
-  const { loaded, skipped, failed, replaced, warnings } = namespace
-    ? await sendToNamespace(session, file, namespace)
-    : await sendArchiveFile(session, file, machines)
+  const { loaded, skipped, failed, replaced, warnings } = await withSource(session, path, async (source) => {
+    const transfer = createTransfer(source)
+    const result = namespace
+      ? await sendToNamespace(session, transfer, namespace)
+      : await sendToFleet(session, transfer, machines)
+    if (io.stderr.isTTY && result.loaded.length > 0) out.note(transfer.describe())
+    return result
+  })
   for (const { machine, names } of loaded) await out.line(printable(`${machine}: loaded ${names.join(', ')}`))
   for (const { machine, reason } of skipped) out.note(printable(`${machine}: skipped: ${reason}`))
   for (const { machine, reason } of failed) out.note(printable(`${machine}: ${reason}`))
@@ -36,6 +47,23 @@ export async function loadImages(session: Session, path: string, options: LoadOp
   if (replaced.length > 0) await noteRollouts(session, replaced, namespace)
   if (loaded.length === 0 && failed.length === 0) throw new Error('no machine received the archive')
   return failed.length > 0 ? 1 : 0
+}
+
+/** An image is often named after a directory, so only a file takes precedence over it. */
+async function withSource<T>(session: Session, path: string, work: (source: ImageSource) => Promise<T>): Promise<T> {
+  const { io, signal } = session
+  const isArchive =
+    path === '-' || !/^\w/.test(path) || (await stat(path).catch(() => undefined))?.isDirectory() === false
+  if (!isArchive) {
+    const image = await findNamedImage(path, signal).catch((cause: unknown) => {
+      signal.throwIfAborted()
+      throw new Error(`${path} is neither a file nor an image on your Docker: ${errorMessage(cause)}`)
+    })
+    return withDockerSource(session, [image], undefined, work)
+  }
+  await using spool = createSpool(io.env, signal)
+  const file = path === '-' ? await spool.add(io.stdin) : await spool.open(path)
+  return await work(await openArchiveSource(file, spool, signal))
 }
 
 async function noteRollouts(

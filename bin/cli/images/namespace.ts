@@ -1,9 +1,10 @@
 /** The images of one namespace. The server checks, distributes and records them. */
 import type { Readable } from 'node:stream'
 import { shortImageId } from '../../../crds/image/reference.ts'
-import { attachImageSession, RESEND_ARCHIVE } from '../../../lib/agent-api/images.ts'
+import { attachImageSession } from '../../../lib/agent-api/images.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { captureOutput } from '../../../lib/client/exec.ts'
+import { LAYER_OFFER, type LayerOffer, offerLayers } from '../../../lib/images/layer-offer.ts'
 import {
   IMAGES_SUBRESOURCE,
   type ImageOffer,
@@ -19,11 +20,9 @@ import { groupBy } from '../../../lib/util/group-by.ts'
 import { requireFeature } from '../client/fleet-info.ts'
 import { requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
-import type { ArchiveFile } from './archive-file.ts'
 import { fleetArchitectures } from './fleet.ts'
-import { inspectArchive } from './inspect-archive.ts'
-import { requireArchitecture } from './send.ts'
-import { sendUntilIntact, showProgress } from './upload.ts'
+import { requireBuilds } from './source.ts'
+import { listChainIds, planUpload, sendUntilIntact, showProgress, type Transfer, type UploadPlan } from './transfer.ts'
 
 export const NOTHING_REUSED: OfferResult = { reused: [], warnings: [] }
 
@@ -73,48 +72,30 @@ export async function offerToNamespace(
   return code === RESTRICTION_EXIT_CODE ? NOTHING_REUSED : JSON.parse(stdout)
 }
 
-/** Sends the archive once for each architecture. The server does not remove the images in `keep` to make room. */
+/** Sends one archive for each architecture. The server does not remove the images in `keep` to make room. */
 export async function sendToNamespace(
   session: Session,
-  file: ArchiveFile,
+  transfer: Transfer,
   namespace: string,
   keep: readonly string[] = [],
 ): Promise<LoadResult> {
-  const architectures = await fleetArchitectures(session)
-  const archive = await inspectArchive(file, architectures, session.signal)
-  for (const image of archive.images) {
-    requireArchitecture(image, architectures)
-    if (image.references.length === 0)
-      throw new Error(`the image ${shortImageId(image.id)} has no name; save it with "docker save NAME:TAG"`)
-  }
-  let sentBytes = 0
-  async function* readCounted(): AsyncGenerator<Buffer> {
-    sentBytes = 0
-    for await (const chunk of file.read()) {
-      sentBytes += chunk.length
-      yield chunk
-    }
-  }
+  const needed = requireBuilds(transfer.source, await fleetArchitectures(session))
+  const unnamed = needed.find(({ references }) => references.length === 0)
+  if (unnamed) throw new Error(`the image ${shortImageId(unnamed.id)} has no name; save it with "docker save NAME:TAG"`)
   const results: LoadResult[] = []
   // A repeated load does not report again which images the first one replaced or removed.
   const attempts: LoadResult[] = []
-  const stopProgress = showProgress(session, () =>
-    sentBytes < file.sizeBytes
-      ? `sent ${Math.floor((sentBytes / file.sizeBytes) * 100)} %`
-      : 'waiting for the machines',
-  )
-  try {
-    for (const [architecture = 'unknown', images] of groupBy(archive.images, (image) => image.architecture)) {
-      const request = { architecture, images: images.map(({ id, references }) => ({ id, references })), keep }
-      const send = async (): Promise<LoadResult> => {
-        const result = await upload(session, namespace, request, archive.decompress(readCounted()))
-        attempts.push(result)
-        return result
-      }
-      results.push(await sendUntilIntact(send, hasDamagedCopy))
+  using _progress = showProgress(session, transfer)
+  for (const [architecture = 'unknown', builds] of groupBy(needed, (build) => build.architecture)) {
+    const images = builds.map(({ id, references }) => ({ id, references }))
+    const send = async (plan: UploadPlan): Promise<LoadResult> => {
+      const request = { architecture, images, keep, omitted: plan.omitted }
+      const result = await transfer.send(plan, (archive) => upload(session, namespace, request, archive))
+      attempts.push(result)
+      return result
     }
-  } finally {
-    stopProgress()
+    const present = await findPresentLayers(session, namespace, { architecture, chainIds: listChainIds(builds) })
+    results.push(await sendUntilIntact(planUpload(builds, present), send, listFailures))
   }
   return {
     loaded: results.flatMap(({ loaded }) => loaded),
@@ -126,8 +107,19 @@ export async function sendToNamespace(
 }
 
 /** A load succeeds if any machine has received it, even if another one needs the archive again. */
-function hasDamagedCopy({ failed }: LoadResult): boolean {
-  return failed.some(({ reason }) => reason.includes(RESEND_ARCHIVE))
+function listFailures({ failed }: LoadResult): string[] {
+  return failed.map(({ reason }) => reason)
+}
+
+/** Finds none if the offer fails, as on an older server. If the cause also prevents the load, the upload reports it. */
+async function findPresentLayers({ api, signal }: Session, namespace: string, offer: LayerOffer): Promise<string[]> {
+  try {
+    const socket = await api.openSocket(`${namespaceImagesPath(namespace)}?${LAYER_OFFER}=true`, signal)
+    return (await offerLayers(socket, offer, signal)).present
+  } catch {
+    signal.throwIfAborted()
+    return []
+  }
 }
 
 async function upload(
@@ -136,17 +128,11 @@ async function upload(
   request: LoadRequest,
   stdin: Readable,
 ): Promise<LoadResult> {
-  // An interruption during the handshake also fails the stream, which has no reader yet.
-  stdin.on('error', () => {})
-  try {
-    const query = new URLSearchParams({ request: JSON.stringify(request) })
-    const socket = await api.openSocket(`${namespaceImagesPath(namespace)}?${query}`, signal)
-    const { code, stdout, stderr } = await captureOutput((output) =>
-      attachImageSession(socket, { ...output, stdin }, signal),
-    )
-    if (code === RESTRICTION_EXIT_CODE) throw new ImageRestrictionError(stderr)
-    return JSON.parse(stdout)
-  } finally {
-    stdin.destroy()
-  }
+  const query = new URLSearchParams({ request: JSON.stringify(request) })
+  const socket = await api.openSocket(`${namespaceImagesPath(namespace)}?${query}`, signal)
+  const { code, stdout, stderr } = await captureOutput((output) =>
+    attachImageSession(socket, { ...output, stdin }, signal),
+  )
+  if (code === RESTRICTION_EXIT_CODE) throw new ImageRestrictionError(stderr)
+  return JSON.parse(stdout)
 }

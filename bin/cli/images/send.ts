@@ -1,4 +1,4 @@
-/** Loads an archive into the fleet: checks it, sends it to the machines, and records the names of its images. */
+/** Loads images for the whole fleet: sends them to the machines, and records their names. */
 import { DEFAULT_COPIES, type LoadedImageSpec } from '../../../crds/image/loaded-image.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
@@ -9,11 +9,11 @@ import type { LoadResult, MachineProblem } from '../../../lib/server-api/namespa
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { describeFailure } from '../client/api.ts'
 import type { Session } from '../client/session.ts'
-import type { ArchiveFile } from './archive-file.ts'
 import { awaitMachines, listMachines, listRecords, requireFleetImages } from './fleet.ts'
-import { inspectArchive } from './inspect-archive.ts'
 import { findRecord, writeRecord } from './record.ts'
-import { type Uploaded, uploadArchive } from './upload.ts'
+import { requireBuilds } from './source.ts'
+import { showProgress, type Transfer } from './transfer.ts'
+import { distributeImages, type Uploaded } from './upload.ts'
 
 interface RecordPlan {
   readonly specs: readonly LoadedImageSpec[]
@@ -30,12 +30,12 @@ export function requireFleetLoad(session: Session, machines: readonly string[] =
 }
 
 /**
- * Without `machineNames`, sends to all machines that are Ready and can run one of the images. Changes nothing if the
- * archive is damaged or has an image that no machine can run.
+ * Without `machineNames`, sends to all machines that are Ready and can run one of the images. Changes nothing if no
+ * machine can run one of them.
  */
-export async function sendArchiveFile(
+export async function sendToFleet(
   session: Session,
-  file: ArchiveFile,
+  transfer: Transfer,
   machineNames: readonly string[] = [],
 ): Promise<LoadResult> {
   const fleet = await listMachines(session)
@@ -43,10 +43,7 @@ export async function sendArchiveFile(
   const isChosen = chosen.length > 0
   const candidates = fleet.filter(({ metadata }) => !isChosen || chosen.includes(metadata.name))
   if (fleet.length === 0 && !isChosen) throw new Error('there are no machines to load the archive on')
-  const architectures = new Map(candidates.map(({ metadata, status }) => [metadata.name, status?.architecture]))
-  const archive = await inspectArchive(file, [...architectures.values()], session.signal)
-  const { images } = archive
-  for (const image of images) requireArchitecture(image, [...new Set(architectures.values())])
+  const images = requireBuilds(transfer.source, [...new Set(candidates.map(({ status }) => status?.architecture))])
   const plan = await planRecords(session, images, isChosen ? 1 : DEFAULT_COPIES)
   const mayCopyLater = !isChosen
 
@@ -59,9 +56,12 @@ export async function sendArchiveFile(
   const names = isChosen ? chosen : fleet.map(({ metadata }) => metadata.name)
   const machines = names.filter((name) => !excluded.some(({ machine }) => machine === name))
   const uploaded: Uploaded[] = []
-  const convert = (chunks: AsyncIterable<Buffer>, machine: string): AsyncIterable<Buffer> =>
-    archive.convert(chunks, architectures.get(machine))
-  for (const outcome of await uploadArchive(session, file, { machines, convert })) {
+  const publish = async (holders: readonly string[]): Promise<void> => {
+    for (const spec of plan.specs) await writeRecord(session, spec)
+    if (holders.length < machines.length) await awaitConfirmation(session, holders, plan.specs)
+  }
+  using _progress = showProgress(session, transfer)
+  for (const outcome of await distributeImages(session, transfer, { machines, fleet, publish })) {
     const { machine } = outcome
     if (!('error' in outcome)) uploaded.push(outcome)
     else if (mayCopyLater && isApiError(outcome.error, 503)) skipped.push({ machine, reason: DOWN })
@@ -69,8 +69,7 @@ export async function sendArchiveFile(
   }
   if (uploaded.length === 0) return { loaded: [], skipped, failed, replaced: [], warnings: [] }
 
-  for (const spec of plan.specs) await writeRecord(session, spec)
-  const receivers = fleet.filter(({ metadata }) => uploaded.some(({ machine }) => machine === metadata.name))
+  const receivers = uploaded.map(({ machine }) => machine)
   const unconfirmed = await awaitConfirmation(session, receivers, plan.specs)
   return {
     loaded: uploaded.filter(({ machine }) => !unconfirmed.includes(machine)),
@@ -79,16 +78,6 @@ export async function sendArchiveFile(
     replaced: plan.replaced,
     warnings: [],
   }
-}
-
-export function requireArchitecture(
-  { references, id, architecture }: ArchivedImage,
-  architectures: readonly (string | undefined)[],
-): void {
-  if (architectures.length === 0 || architectures.some((candidate) => canRun(candidate, architecture))) return
-  throw new Error(
-    `${references[0] ?? id} is for the architecture ${architecture}, but the machines are ${architectures.join(' and ')}; build it with "docker build --platform linux/${architectures[0]}"`,
-  )
 }
 
 function explainUnsuitable(machine: Machine, images: readonly ArchivedImage[]): string | undefined {
@@ -120,12 +109,11 @@ async function planRecords(session: Session, images: readonly ArchivedImage[], c
 /** Waits until each machine has found the recorded IDs in its Docker. Returns those that have not. */
 async function awaitConfirmation(
   session: Session,
-  receivers: readonly Machine[],
+  receivers: readonly string[],
   specs: readonly LoadedImageSpec[],
 ): Promise<string[]> {
-  const tracked = receivers.map(({ metadata }) => metadata.name)
   const isPending = (machine: Machine): boolean =>
-    tracked.includes(machine.metadata.name) &&
+    receivers.includes(machine.metadata.name) &&
     specs.some(({ id, architecture }) => canRun(machine.status?.architecture, architecture) && !holdsImage(machine, id))
   return (await awaitMachines(session, isPending)).map(({ metadata }) => metadata.name)
 }

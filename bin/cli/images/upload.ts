@@ -1,102 +1,145 @@
-/** Streams an archive through the API server to the agents. */
+/** Gets fleet-wide images to the agents. One machine of each architecture receives the layers, and the others copy them. */
 import { Readable } from 'node:stream'
-import { attachImageSession, IMAGE_LOAD_PATH, RECORDED_LOAD, RESEND_ARCHIVE } from '../../../lib/agent-api/images.ts'
+import type WebSocket from 'ws'
+import { hasAgentFeature, IMAGE_LAYERS } from '../../../crds/machine/agent-features.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import {
+  attachImageSession,
+  COPY_IMAGE,
+  IMAGE_LOAD_PATH,
+  PARTIAL_LOAD,
+  RECORDED_LOAD,
+} from '../../../lib/agent-api/images.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { captureOutput } from '../../../lib/client/exec.ts'
 import { MACHINES, objectPath } from '../../../lib/client/resources.ts'
-import { errorMessage } from '../../../lib/util/errors.ts'
+import { LAYER_OFFER, offerLayers } from '../../../lib/images/layer-offer.ts'
+import { selectBuilds } from '../../../lib/images/oci-layout.ts'
+import { recordName } from '../../../lib/images/record-name.ts'
+import { groupBy } from '../../../lib/util/group-by.ts'
 import type { Session } from '../client/session.ts'
-import type { ArchiveFile } from './archive-file.ts'
+import { listChainIds, planUpload, sendUntilIntact, type Transfer, type UploadPlan } from './transfer.ts'
 
 export interface Uploaded {
   readonly machine: string
-  /** As the machine reports them. */
   readonly names: readonly string[]
 }
 
 export type UploadOutcome = Uploaded | { readonly machine: string; readonly error: unknown }
 
-interface UploadOptions {
+interface Distribution {
   readonly machines: readonly string[]
-  /** Turns the file's bytes into the archive for a machine. */
-  convert(chunks: AsyncIterable<Buffer>, machine: string): AsyncIterable<Buffer>
+  readonly fleet: readonly Machine[]
+  /** Records the images, and waits until these first receivers report them. Not called if there are none. */
+  publish(holders: readonly string[]): Promise<void>
 }
 
-/** Each machine receives the whole archive. */
+interface Target {
+  readonly machine: string
+  readonly architecture: string | undefined
+  readonly plan: UploadPlan
+  readonly canCopy: boolean
+}
+
 const CONCURRENCY = 4
-const MAX_SENDS = 3
-const TERMINAL_PROGRESS_MS = 200
-const LOG_PROGRESS_MS = 10_000
+const OFFER_CONCURRENCY = 16
 
 /** The outcomes are in the order of `machines`. */
-export async function uploadArchive(
+export async function distributeImages(
   session: Session,
-  file: ArchiveFile,
-  options: UploadOptions,
+  transfer: Transfer,
+  { machines, fleet, publish }: Distribution,
 ): Promise<UploadOutcome[]> {
-  const { machines, convert } = options
-  const sentBytes = new Map<string, number>()
-  const outcomes: UploadOutcome[] = []
-  async function* readCounted(machine: string): AsyncGenerator<Buffer> {
-    let total = 0
-    for await (const chunk of file.read()) {
-      total += chunk.length
-      if (sentBytes.has(machine)) sentBytes.set(machine, total)
-      yield chunk
-    }
-  }
-  const stopProgress = showProgress(session, () => {
-    const shares = [...sentBytes].map(([name, bytes]) => `${name} ${Math.floor((bytes / file.sizeBytes) * 100)} %`)
-    return shares.join('  ')
-  })
-  await forEachConcurrently([...machines.entries()], CONCURRENCY, async ([index, machine]) => {
-    sentBytes.set(machine, 0)
-    const send = (): Promise<Uploaded> => upload(session, convert(readCounted(machine), machine), machine)
-    outcomes[index] = await sendUntilIntact(send).catch((error: unknown) => ({ machine, error }))
-    sentBytes.delete(machine)
-  })
-  stopProgress()
-  session.signal.throwIfAborted()
-  return outcomes
-}
-
-/**
- * A machine that finds its copy damaged removes it, and needs the archive again. It reports that as an error, or in a
- * result for which `needsResend` is true. After the last attempt, such a result is returned.
- */
-export async function sendUntilIntact<T>(send: () => Promise<T>, needsResend?: (result: T) => boolean): Promise<T> {
-  for (let count = 1; count <= MAX_SENDS; count++) {
+  const outcomes = new Map<string, UploadOutcome>()
+  const holders: string[] = []
+  const uploadTo = async ({ machine, plan }: Target): Promise<void> => {
     try {
-      const result = await send()
-      if (count === MAX_SENDS || !needsResend?.(result)) return result
+      const names = await sendUntilIntact(plan, (current) => upload(session, transfer, machine, current))
+      outcomes.set(machine, { machine, names })
+      holders.push(machine)
     } catch (error) {
-      if (!errorMessage(error).includes(RESEND_ARCHIVE)) throw error
+      session.signal.throwIfAborted()
+      outcomes.set(machine, { machine, error })
     }
   }
-  throw new Error(
-    'its Docker does not release a damaged layer of the image; check its disk, restart its Docker, and load the image again',
-  )
+
+  const targets: Target[] = []
+  await forEachConcurrently(machines, OFFER_CONCURRENCY, async (machine) => {
+    try {
+      targets.push(await planTarget(session, transfer, machine, fleet))
+    } catch (error) {
+      session.signal.throwIfAborted()
+      outcomes.set(machine, { machine, error })
+    }
+  })
+  // A machine that has all layers needs only the configurations.
+  const direct = targets.filter(({ canCopy, plan }) => !canCopy || plan.missing.length === 0)
+  await forEachConcurrently(direct, CONCURRENCY, uploadTo)
+  const ranked = targets.toSorted((a, b) => a.plan.missing.length - b.plan.missing.length)
+  for (const group of groupBy(ranked, ({ architecture }) => architecture).values()) {
+    const hasHolder = (): boolean => group.some(({ machine }) => holders.includes(machine))
+    for (const target of group) if (!hasHolder() && !outcomes.has(target.machine)) await uploadTo(target)
+  }
+
+  if (holders.length > 0) await publish(holders)
+  const remaining = targets.filter(({ machine }) => !outcomes.has(machine))
+  await forEachConcurrently(remaining, CONCURRENCY, async (target) => {
+    try {
+      outcomes.set(target.machine, await requestCopies(session, target))
+    } catch {
+      await uploadTo(target)
+    }
+  })
+  return machines.flatMap((machine) => outcomes.get(machine) ?? [])
 }
 
-async function upload({ api, signal }: Session, chunks: AsyncIterable<Buffer>, machine: string): Promise<Uploaded> {
-  const query = `?${RECORDED_LOAD}=true`
-  const socket = await api.openSocket(objectPath(MACHINES, machine) + IMAGE_LOAD_PATH + query, signal)
-  const stdin = Readable.from(chunks, { objectMode: false })
-  try {
-    const { stdout } = await captureOutput((output) => attachImageSession(socket, { ...output, stdin }, signal))
-    return { machine, names: stdout.split('\n').filter(Boolean) }
-  } finally {
-    stdin.destroy()
-  }
+/** Rejects if the agent cannot be reached. */
+async function planTarget(
+  session: Session,
+  { source }: Transfer,
+  machine: string,
+  fleet: readonly Machine[],
+): Promise<Target> {
+  const object = fleet.find(({ metadata }) => metadata.name === machine)
+  const architecture = object?.status?.architecture
+  const builds = selectBuilds(source.builds, architecture)
+  if (object && !hasAgentFeature(object, IMAGE_LAYERS))
+    return { machine, architecture, plan: planUpload(builds), canCopy: false }
+  const socket = await openSession(session, machine, { [LAYER_OFFER]: 'true' })
+  const offer = { chainIds: listChainIds(builds), architecture: architecture ?? '' }
+  // If the cause of a failed offer also prevents the load, the upload reports it.
+  const report = await offerLayers(socket, offer, session.signal).catch(() => undefined)
+  // Machines share only recorded images, and one without a name has no record.
+  const canCopy = builds.every(({ references }) => references.length > 0)
+  return { machine, architecture, plan: planUpload(builds, report?.present), canCopy }
 }
 
-/** Updates one line on a terminal, and otherwise prints a line now and then. Returns a function that stops it. */
-export function showProgress({ io: { stderr } }: Session, describe: () => string): () => void {
-  const clear = stderr.isTTY ? '\r\u001b[K' : ''
-  const print = (): void => void stderr.write(stderr.isTTY ? clear + describe() : `${describe()}\n`)
-  const timer = setInterval(print, stderr.isTTY ? TERMINAL_PROGRESS_MS : LOG_PROGRESS_MS)
-  return () => {
-    clearInterval(timer)
-    if (clear) stderr.write(clear)
-  }
+function upload(session: Session, transfer: Transfer, machine: string, plan: UploadPlan): Promise<string[]> {
+  const query = { [RECORDED_LOAD]: 'true', ...(plan.omitted.length > 0 && { [PARTIAL_LOAD]: 'true' }) }
+  return transfer.send(plan, (archive) => runLoad(session, machine, query, archive))
+}
+
+async function requestCopies(session: Session, { machine, plan: { builds } }: Target): Promise<Uploaded> {
+  for (const { references, architecture } of builds)
+    for (const reference of references) {
+      const name = recordName({ reference, ...(architecture && { architecture }) })
+      await runLoad(session, machine, { [COPY_IMAGE]: name }, Readable.from([]))
+    }
+  return { machine, names: builds.flatMap(({ references }) => references) }
+}
+
+/** Returns the names of the images, as the machine reports them. */
+async function runLoad(
+  session: Session,
+  machine: string,
+  query: Record<string, string>,
+  stdin: Readable,
+): Promise<string[]> {
+  const socket = await openSession(session, machine, query)
+  const { stdout } = await captureOutput((output) => attachImageSession(socket, { ...output, stdin }, session.signal))
+  return stdout.split('\n').filter(Boolean)
+}
+
+function openSession({ api, signal }: Session, machine: string, query: Record<string, string>): Promise<WebSocket> {
+  return api.openSocket(`${objectPath(MACHINES, machine)}${IMAGE_LOAD_PATH}?${new URLSearchParams(query)}`, signal)
 }

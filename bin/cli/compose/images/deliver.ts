@@ -1,11 +1,10 @@
 /** Gets a project's builds to the fleet: offers them by ID, and uploads those that the server cannot reuse. */
 
-import type { Readable } from 'node:stream'
 import { listArchivedImages } from '../../../../lib/images/archive.ts'
-import type { ImageOffer, LoadResult } from '../../../../lib/server-api/namespace-images.ts'
+import type { ImageOffer } from '../../../../lib/server-api/namespace-images.ts'
 import { groupBy } from '../../../../lib/util/group-by.ts'
+import { saveImages } from '../../images/docker.ts'
 import type { ProjectStore } from '../../images/index.ts'
-import { saveImages, withTags } from './docker.ts'
 import type { ImageContext } from './pins.ts'
 import type { FoundImage } from './resolve.ts'
 
@@ -36,7 +35,7 @@ export async function deliverBuilds(context: ImageContext, store: ProjectStore, 
   const missing = builds.filter((build) => !present.includes(build))
   for (const [platform, group] of groupBy(missing, ({ image }) => image.platform)) {
     if (dryRun) report.note(`would send ${listNames(group)}`)
-    else await sendBuilds(context, group, platform, (archive) => store.send(archive, [...kept, ...reused]))
+    else await sendBuilds(context, store, group, platform, [...kept, ...reused])
   }
 }
 
@@ -57,15 +56,16 @@ function listNames(builds: readonly Build[]): string {
 
 /** One archive holds all images, so that the layers which they share are sent once. */
 async function sendBuilds(
-  { session: { signal }, report }: ImageContext,
+  { report }: ImageContext,
+  store: ProjectStore,
   builds: readonly Build[],
   platform: string | undefined,
-  sendArchive: (archive: Readable) => Promise<LoadResult>,
+  keep: readonly string[],
 ): Promise<void> {
-  const tags = new Map(builds.map(({ image, reference }) => [reference, image.local.Id]))
-  const send = () => sendArchive(saveImages([...tags.keys()], platform, signal))
-  const title = `sending ${listNames(builds)}`
-  const { loaded, skipped, failed, warnings } = await report.step(title, () => withTags(tags, send, signal))
+  const images = builds.map(({ image, reference }) => ({ reference, local: image.local }))
+  const send = () => store.send(images, platform, keep)
+  const { loaded, skipped, failed, warnings, summary } = await report.step(`sending ${listNames(builds)}`, send)
+  report.note(summary)
   report.note(`loaded on ${loaded.map(({ machine }) => machine).join(', ')}`)
   for (const { machine, reason } of skipped) report.note(`skipped ${machine}: ${reason}`)
   for (const { machine, reason } of failed)

@@ -1,32 +1,22 @@
-/** The user's Docker. The `docker` command reaches it, because only that knows contexts, SSH hosts and logins. */
-// biome-ignore lint/style/noRestrictedImports: build output and archives are streamed
+/** Inspects, pulls and builds the images of a project on the user's Docker. */
+// biome-ignore lint/style/noRestrictedImports: build output is streamed
 import { spawn } from 'node:child_process'
-import { Readable, type Writable } from 'node:stream'
-import { type CommandResult, isProgramMissing, run } from '../../../../lib/os/command.ts'
+import type { Writable } from 'node:stream'
+import { isProgramMissing } from '../../../../lib/os/command.ts'
 import { errorMessage } from '../../../../lib/util/errors.ts'
+import {
+  COMMAND_TIMEOUT_MS,
+  CONNECT_TIMEOUT_MS,
+  docker,
+  lastLine,
+  platformFlags,
+  TRANSFER_TIMEOUT_MS,
+} from '../../images/docker.ts'
 import { ProjectError } from '../error.ts'
 import type { ComposeProject } from '../project.ts'
 import { LocalImage } from './local-image.ts'
 
-const CONNECT_TIMEOUT_MS = 10_000
-const COMMAND_TIMEOUT_MS = 60_000
-const TRANSFER_TIMEOUT_MS = 60 * 60_000
 const BUILD_TIMEOUT_MS = 6 * 60 * 60_000
-const MAX_ERROR_LENGTH = 4096
-
-/** Runs in the foreground, so that SSH can ask for a passphrase. */
-function docker(args: readonly string[], timeoutMs: number, signal?: AbortSignal): Promise<CommandResult> {
-  const options = { env: process.env, cwd: process.cwd(), timeoutMs, isForeground: true, ...(signal && { signal }) }
-  return run('docker', args, options)
-}
-
-function platformFlags(platform: string | undefined): string[] {
-  return platform === undefined ? [] : ['--platform', platform]
-}
-
-function lastLine(output: string): string {
-  return output.trim().split('\n').at(-1) ?? ''
-}
 
 /** Resolves with the reason why Docker cannot be used, or with undefined if it can. */
 export async function findDockerProblem(signal: AbortSignal): Promise<string | undefined> {
@@ -89,48 +79,4 @@ export async function buildServices(
   throw new ProjectError(
     `the build of ${services.join(', ')} ${cause}, and the fleet is unchanged; fix the error above and apply again`,
   )
-}
-
-/** Gives each image (the value, an ID) an additional name (the key) while `work` runs. */
-export async function withTags<T>(
-  tags: ReadonlyMap<string, string>,
-  work: () => Promise<T>,
-  signal: AbortSignal,
-): Promise<T> {
-  try {
-    for (const [name, id] of tags) {
-      const { code, stderr } = await docker(['tag', id, name], COMMAND_TIMEOUT_MS, signal)
-      if (code !== 0) throw new ProjectError(`Docker cannot tag the image ${name}: ${lastLine(stderr)}`)
-    }
-    return await work()
-  } finally {
-    // A name that stays behind only keeps "docker image prune" from removing its image.
-    await docker(['image', 'rm', '--no-prune', ...tags.keys()], CONNECT_TIMEOUT_MS).catch(() => undefined)
-  }
-}
-
-/** The output of `docker save`. The stream fails if Docker does, and destroying it stops Docker. */
-export function saveImages(names: readonly string[], platform: string | undefined, signal: AbortSignal): Readable {
-  async function* readArchive(): AsyncGenerator<Buffer> {
-    const child = spawn('docker', ['save', ...platformFlags(platform), ...names], {
-      stdio: ['ignore', 'pipe', 'pipe'],
-      timeout: TRANSFER_TIMEOUT_MS,
-      signal,
-    })
-    let errorOutput = ''
-    const recordError = (text: unknown): void => {
-      errorOutput = `${errorOutput}${text}`.slice(-MAX_ERROR_LENGTH)
-    }
-    child.on('error', recordError)
-    child.stderr.on('data', recordError)
-    const exited = new Promise<number | null>((resolve) => child.on('close', resolve))
-    try {
-      yield* child.stdout
-      if ((await exited) !== 0)
-        throw new ProjectError(`"docker save" failed: ${lastLine(errorOutput) || 'it was killed'}`)
-    } finally {
-      child.kill()
-    }
-  }
-  return Readable.from(readArchive(), { objectMode: false })
 }

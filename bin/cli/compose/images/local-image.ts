@@ -4,17 +4,15 @@ import * as z from 'zod'
 import { BUILD_REGISTRY, splitReference } from '../../../../crds/image/reference.ts'
 import { namespaceName, toObjectName } from '../../../../lib/compose/names.ts'
 import { classifyOrigin } from '../../../../lib/images/origin.ts'
+import { InspectedImage } from '../../images/docker.ts'
 
 /** The output of `docker image inspect`. */
-export const LocalImage = z.object({
-  Id: z.string(),
+export const LocalImage = InspectedImage.extend({
   RepoDigests: z.array(z.string()).nullish(),
   Os: z.string().default(''),
   Architecture: z.string().default(''),
   Config: z.looseObject({ Labels: z.record(z.string(), z.string()).nullish() }).nullish(),
   RootFS: z.object({ Layers: z.array(z.string()).nullish() }).nullish(),
-  /** The manifest or index, in the containerd image store. */
-  Descriptor: z.object({ mediaType: z.string(), size: z.number() }).nullish(),
   Identity: z.object({ Pull: z.array(z.unknown()).nullish(), Build: z.array(z.unknown()).nullish() }).nullish(),
 })
 export type LocalImage = z.output<typeof LocalImage>

@@ -1,7 +1,7 @@
 /** Finds out whether an image was pulled, for versions of the containerd image store that do not report it. */
 import { text } from 'node:stream/consumers'
 import { readTar } from '../../../../lib/images/tar.ts'
-import { saveImages } from './docker.ts'
+import { saveImages } from '../../images/docker.ts'
 import { isBuildOfProject, type LocalImage } from './local-image.ts'
 
 /** Fits the index of one platform and its provenance. */

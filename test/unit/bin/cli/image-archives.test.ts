@@ -1,31 +1,45 @@
 import { execFileSync } from 'node:child_process'
-import { createHash } from 'node:crypto'
+import { createHash, randomBytes } from 'node:crypto'
+import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
-import { gzipSync } from 'node:zlib'
+import { gunzipSync, gzipSync } from 'node:zlib'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { ArchiveFile } from '../../../../bin/cli/images/archive-file.ts'
-import { inspectArchive } from '../../../../bin/cli/images/inspect-archive.ts'
+import { compressLayer, openArchiveSource } from '../../../../bin/cli/images/archive-source.ts'
+import { createSpool } from '../../../../bin/cli/images/content.ts'
+import { type ImageSource, requireBuilds } from '../../../../bin/cli/images/source.ts'
+import {
+  createTransfer,
+  listChainIds,
+  planUpload,
+  sendUntilIntact,
+  type UploadPlan,
+} from '../../../../bin/cli/images/transfer.ts'
 import { listArchivedImages } from '../../../../lib/images/archive.ts'
+import { MISSING_LAYERS } from '../../../../lib/images/layer-offer.ts'
 import { blobPath } from '../../../../lib/images/oci-layout.ts'
+import { readTar } from '../../../../lib/images/tar.ts'
 import { buildImageArchive, packFiles } from '../../../support/pods/image-archive.ts'
 
 const test = suite('the input of image load')
 const { signal } = new AbortController()
 const web = buildImageArchive('web:1', 'a')
+const spool = createSpool(process.env, signal)
+test.after(async () => await spool[Symbol.asyncDispose]())
 
-function toFile(bytes: Buffer): ArchiveFile {
-  return {
-    sizeBytes: bytes.length,
-    async *read() {
-      yield bytes
-    },
-    [Symbol.asyncDispose]: async () => {},
-  }
+async function open(bytes: Buffer): Promise<ImageSource> {
+  return openArchiveSource(await spool.add(Readable.from([bytes])), spool, signal)
+}
+
+async function unpackLayers(archive: Buffer): Promise<Buffer[]> {
+  const layers: Buffer[] = []
+  for await (const { name, content } of readTar(Readable.from([archive])))
+    if (name.endsWith('.tar')) layers.push(gunzipSync(await buffer(content)))
+  return layers
 }
 
 /** As the containerd store saves it on arm64. The layer for s390x was never pulled. */
-function buildMultiPlatform(hasDockerManifest: boolean): ArchiveFile {
+function buildMultiPlatform(hasDockerManifest: boolean): Buffer {
   const files: Record<string, Buffer> = {}
   const encode = (value: unknown): Buffer => Buffer.from(JSON.stringify(value))
   const addBlob = (value: unknown): { digest: string } => {
@@ -36,8 +50,8 @@ function buildMultiPlatform(hasDockerManifest: boolean): ArchiveFile {
   const platforms = ['linux/arm64', 'windows/amd64', 'linux/386', 'linux/amd64', 'linux/s390x', 'unknown/unknown']
   const manifests = platforms.map((platform) => {
     const [os, architecture] = platform.split('/')
-    const config = addBlob({ os, architecture })
     const layer = addBlob(`layer of ${platform}`)
+    const config = addBlob({ os, architecture, rootfs: { diff_ids: [layer.digest] } })
     const entry = { Config: blobPath(config.digest), RepoTags: ['web:1'], Layers: [blobPath(layer.digest)] }
     if (hasDockerManifest) files['manifest.json'] ??= encode([entry])
     if (architecture === 's390x') delete files[blobPath(layer.digest)]
@@ -45,27 +59,57 @@ function buildMultiPlatform(hasDockerManifest: boolean): ArchiveFile {
   })
   const annotations = { 'io.containerd.image.name': 'docker.io/library/web:1' }
   files['index.json'] = encode({ manifests: [{ ...addBlob({ manifests }), annotations }] })
-  return toFile(packFiles(files))
+  return packFiles(files)
 }
 
 test('each machine receives only its build of an image for several platforms', async () => {
   for (const file of [buildMultiPlatform(true), buildMultiPlatform(false)]) {
-    const { images, convert } = await inspectArchive(file, ['amd64', 'arm64', 'amd64', 's390x'], signal)
+    const source = await open(file)
+    const images = requireBuilds(source, ['amd64', 'arm64', 'amd64', 's390x'])
     const names = images.map(({ references, architecture }) => `${references} ${architecture}`)
     assert.equal(names, ['web:1 amd64', 'web:1 arm64'])
     for (const image of images) {
-      const sent = await buffer(convert(file.read(), image.architecture))
-      assert.equal(await listArchivedImages(toFile(sent).read()), [image])
-      assert.equal(sent.toString().match(/layer of [\w/]+/g), [`layer of linux/${image.architecture}`])
+      const sent = await createTransfer(source).send(planUpload([image]), buffer)
+      const listed = await listArchivedImages(Readable.from([sent]))
+      assert.equal(
+        listed?.map(({ id, references }) => [id, references]),
+        [[image.id, ['web:1']]],
+      )
+      assert.equal((await unpackLayers(sent)).map(String), [`"layer of linux/${image.architecture}"`])
     }
   }
 })
 
-test('an archive that is not gzipped is decompressed for the machines', async () => {
-  const file = toFile(execFileSync('xz', ['-0'], { input: web.bytes }))
-  const { images, convert } = await inspectArchive(file, [], signal)
-  assert.is(images[0]?.id, web.id)
-  assert.ok(web.bytes.equals(await buffer(convert(file.read(), undefined))))
+test('only the missing layers of a compressed archive are sent', async () => {
+  const source = await open(execFileSync('xz', ['-0'], { input: web.bytes }))
+  assert.is(source.builds[0]?.id, web.id)
+  const transfer = createTransfer(source)
+  const sent = await transfer.send(planUpload(source.builds, listChainIds(source.builds).slice(0, 1)), buffer)
+  assert.equal(await unpackLayers(sent), [packFiles({ build: Buffer.alloc(16, 'a') })])
+  assert.match(transfer.describe(), 'already had 1 of 2 layers')
+})
+
+test('a shared layer is sent once, and all layers are sent if an omitted one has disappeared', async () => {
+  const builds = [...(await open(web.bytes)).builds, ...(await open(buildImageArchive('db:1', 'b').bytes)).builds]
+  const counts: number[] = []
+  await sendUntilIntact(
+    planUpload(builds, listChainIds(builds).slice(0, 1)),
+    async ({ missing, omitted }: UploadPlan) => {
+      counts.push(missing.length)
+      if (omitted.length > 0) throw new Error(MISSING_LAYERS)
+    },
+  )
+  assert.equal(counts, [2, 3])
+})
+
+test('a layer is compressed once, unless there is no temporary directory', async () => {
+  const bytes = Buffer.concat([Buffer.alloc(1_000_000, 'text'), randomBytes(1_000_000), Buffer.alloc(1_000_001)])
+  const layer = await spool.add(Readable.from([bytes]))
+  const compressed = await compressLayer(layer, spool)
+  assert.ok(compressed.sizeBytes < 1_200_000)
+  assert.ok(bytes.equals(gunzipSync(await buffer(compressed.read()))))
+  assert.is(await compressLayer(compressed, spool), compressed)
+  assert.is(await compressLayer(layer, createSpool({ TMPDIR: '/dev/null' }, signal)), layer)
 })
 
 test('the error names what is wrong with a file', async () => {
@@ -77,8 +121,7 @@ test('the error names what is wrong with a file', async () => {
     [packFiles({ 'bin/sh': Buffer.from('x') }), /no Linux image.*docker export/],
     [packFiles({ 'manifest.json': Buffer.from('[]') }), /no Linux image/],
   ]
-  for (const [bytes, expected] of cases)
-    assert.match(await inspectArchive(toFile(bytes), [], signal).then(() => 'accepted', String), expected)
+  for (const [bytes, expected] of cases) assert.match(await open(bytes).then(() => 'accepted', String), expected)
 })
 
 test.run()
