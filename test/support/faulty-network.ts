@@ -6,6 +6,8 @@ export interface FaultyNetwork extends AsyncDisposable {
   readonly port: number
   /** Connections open now. */
   readonly open: number
+  /** From all clients so far. */
+  readonly sentBytes: number
   /** Resets every open connection but keeps accepting new ones. */
   cut(): void
   /** Silently drops all traffic on existing and new connections. */
@@ -17,7 +19,11 @@ export interface FaultyNetwork extends AsyncDisposable {
 export async function openFaultyNetwork(targetPort: number): Promise<FaultyNetwork> {
   const sockets = new Set<Socket>()
   let isSwallowing = false
+  let sentBytes = 0
   const relay = createServer((near) => {
+    near.on('data', (chunk) => {
+      sentBytes += chunk.length
+    })
     const far = connect(targetPort, '127.0.0.1')
     join(near, far, sockets, () => isSwallowing)
     join(far, near, sockets, () => isSwallowing)
@@ -39,6 +45,9 @@ export async function openFaultyNetwork(targetPort: number): Promise<FaultyNetwo
     port,
     get open() {
       return sockets.size / 2
+    },
+    get sentBytes() {
+      return sentBytes
     },
     cut,
     swallow: () => {
