@@ -11,6 +11,7 @@ import { DEFAULT_RETENTION, KEEP_ALL, Retention } from './retention.ts'
 
 export const DEFAULT_POLICY = 'default'
 export const DEFAULT_MAX_PAUSE_SECONDS = 30
+export const HIGHEST_MAX_PAUSE_SECONDS = 3_600
 
 const Spec = z.strictObject({
   claims: z
@@ -40,7 +41,7 @@ const Spec = z.strictObject({
   maxPauseSeconds: z
     .int()
     .min(1)
-    .max(3_600)
+    .max(HIGHEST_MAX_PAUSE_SECONDS)
     .default(DEFAULT_MAX_PAUSE_SECONDS)
     .describe('Longest time for which the application is frozen.'),
   maxPrimaryPauseSeconds: z

@@ -72,7 +72,7 @@ const Status = z.strictObject({
   exceededPauseSeconds: z
     .number()
     .optional()
-    .describe('The maxPauseSeconds that a failed backup reached. It delays the next one.'),
+    .describe('The maxPauseSeconds that was too low for a failed backup. It delays the next one.'),
   rejectedSnapshotIDs: z.array(z.string()).optional().describe('Inconsistent snapshots, which will be deleted.'),
   totalBytes: z.number().optional().describe('Size of the files.'),
   pauseSeconds: z.number().optional().describe('How long the application was frozen.'),

@@ -215,7 +215,7 @@ spec:
                   type: integer
                   format: int64
                 exceededPauseSeconds:
-                  description: The maxPauseSeconds that a failed backup reached. It delays the next one.
+                  description: The maxPauseSeconds that was too low for a failed backup. It delays the next one.
                   type: number
                 rejectedSnapshotIDs:
                   description: Inconsistent snapshots, which will be deleted.

@@ -11,8 +11,7 @@ import { errorMessage } from '../../lib/util/errors.ts'
 import { createHangGuard } from '../hang-guard.ts'
 import { withDiskWatch } from './disk-watch.ts'
 import type { Member } from './job.ts'
-import { PauseLimitError } from './pause.ts'
-import { choosePauseLimit, describePrimaryLimit } from './pause-limit.ts'
+import { choosePauseLimit, describePrimaryLimit, PauseLimitError } from './pause-limit.ts'
 import { takeBackups } from './take.ts'
 import { findTarget, type Host } from './target.ts'
 
@@ -88,7 +87,7 @@ export async function attemptSet(
 
 function describeFailure(error: unknown, { status }: Backup): string {
   const isPrimaryLimit = error instanceof PauseLimitError && status?.maxPauseSeconds !== undefined
-  return isPrimaryLimit ? describePrimaryLimit(error.maxPauseSeconds) : errorMessage(error)
+  return isPrimaryLimit ? describePrimaryLimit(error) : errorMessage(error)
 }
 
 async function loadMember(backup: Backup, host: Host, signal: AbortSignal): Promise<Member> {

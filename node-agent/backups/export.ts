@@ -3,7 +3,7 @@
 import type { IncomingMessage } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { type ExportRequest, parseExportQuery } from '../../lib/agent-api/volume-streams.ts'
+import { type ExportRequest, MAX_EXPORT_PAUSE_SECONDS, parseExportQuery } from '../../lib/agent-api/volume-streams.ts'
 import { describeTarFailure, startTar } from '../../lib/archive/tar-process.ts'
 import { CONSISTENT_RECORD, CREATE_FLAGS } from '../../lib/archive/volume-archive.ts'
 import { countRelayedBytes } from '../../lib/http/relayed-buffers.ts'
@@ -14,7 +14,9 @@ import { directoryBytes } from '../pods/pressure/usage.ts'
 import { CHANNEL, EXEC_PROTOCOL, frame, openWebSocket, runSession, send } from '../server/channels.ts'
 import { refuseUpgrade } from '../server/reply.ts'
 import { retryOnce } from './frozen.ts'
-import { OutsideWriteError, PauseLimitError, withPause } from './pause.ts'
+import { OutsideWriteError, withPause } from './pause.ts'
+import { PauseLimitError } from './pause-limit.ts'
+import { rehearsePause } from './staging/rehearse.ts'
 import { checkRoom, type Scratch, withScratch } from './staging/scratch.ts'
 import { Stage } from './staging/stage.ts'
 import { findClaimTarget, type Host, type Target } from './target.ts'
@@ -104,8 +106,9 @@ async function copyAtOneInstant(job: Export, scratch: Scratch, isRetry: boolean)
   await note(`making a consistent copy on ${host.name}`)
   await stage.listBaseline(await syncForFirstPass([directory], signal), signal)
   await stage.copyBaseline(signal)
+  const expectedMs = await rehearsePause([stage], signal)
   const members = [{ target, policy: { maxPauseSeconds: request.maxPauseSeconds } }]
-  const { pauseSeconds } = await withPause({ members, host, signal }, async (begin, limit) => {
+  const { pauseSeconds } = await withPause({ members, host, expectedMs, signal }, async (begin, limit) => {
     await begin()
     await checkRoom([await stage.findChanges(isRetry, limit)])
     await stage.copyChanges(limit)
@@ -118,8 +121,12 @@ async function copyAtOneInstant(job: Export, scratch: Scratch, isRetry: boolean)
 
 /** The messages of a backup's errors refer to its policy. */
 function explainCopyFailure(error: unknown): string {
-  if (error instanceof PauseLimitError)
-    return `copying the changed files took longer than ${error.maxPauseSeconds} s; raise --max-pause`
+  if (error instanceof PauseLimitError) {
+    const { problem, suggestedSeconds } = error
+    if (suggestedSeconds === undefined) return `${problem}; raise --max-pause`
+    if (suggestedSeconds > MAX_EXPORT_PAUSE_SECONDS) return `${problem}; keep the volume on XFS or btrfs`
+    return `${problem}; pass --max-pause ${suggestedSeconds}s`
+  }
   if (error instanceof OutsideWriteError)
     return `a process outside the application has changed ${JSON.stringify(error.path)}; stop that process`
   return `cannot make a consistent copy: ${errorMessage(error)}; correct that`

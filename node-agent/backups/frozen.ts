@@ -9,7 +9,9 @@ import { errorMessage } from '../../lib/util/errors.ts'
 import { type FirstPass, runFirstPass } from './first-pass.ts'
 import { formatSnapshotTime, type Job, type Member, type Saved } from './job.ts'
 import { type Pass, parentOptions, runPass } from './pass.ts'
-import { OutsideWriteError, PauseLimitError, withPause } from './pause.ts'
+import { lowestPauseLimit, OutsideWriteError, withPause } from './pause.ts'
+import { PauseLimitError } from './pause-limit.ts'
+import { rehearsePause } from './staging/rehearse.ts'
 import { checkRoom, type Scratch, withScratch } from './staging/scratch.ts'
 import { MismatchError, Stage } from './staging/stage.ts'
 import { checkCanMount, Upload } from './staging/upload.ts'
@@ -24,6 +26,7 @@ interface FrozenJob extends Job {
 
 /** A volume within these limits is copied during the shortest pause, so a first pass would gain nothing. */
 const SMALL = { bytes: 32 * 1024 * 1024, entries: 500 }
+const MAX_UPLOAD_REHEARSALS = 3
 
 export async function saveFrozen(original: Job, surveys: ReadonlyMap<Member, Survey>): Promise<Saved[]> {
   const largeMembers = [...surveys]
@@ -42,10 +45,7 @@ export async function saveFrozen(original: Job, surveys: ReadonlyMap<Member, Sur
   } catch (error) {
     const wouldRecur = [ResticError, PauseLimitError, OutsideWriteError].some((type) => error instanceof type)
     if (wouldRecur || job.signal.aborted) throw error
-    return await saveUnstaged(
-      job,
-      `the upload ran during the pause, because a local copy failed: ${errorMessage(error)}`,
-    )
+    return await saveUnstaged(job, errorMessage(error))
   }
 }
 
@@ -66,7 +66,7 @@ async function saveStaged(job: FrozenJob, scratches: readonly Scratch[], isRetry
     const listBaselines = async (startMs: number): Promise<void> => {
       for (const stage of stagesByMember.get(member) ?? []) await stage.listBaseline(startMs, signal)
     }
-    firstPasses.set(member, await runFirstPass(job, member, listBaselines))
+    firstPasses.set(member, await runFirstPass(job, member, { onStart: listBaselines }))
   }
   const idle = await saveIfIdle(job)
   if (idle) return idle
@@ -77,10 +77,11 @@ async function saveStaged(job: FrozenJob, scratches: readonly Scratch[], isRetry
     await uploads[0]?.open()
     job.onProgress('preparing the local copy')
     for (const stage of stages) await stage.createPlaceholders(signal)
+    const expectedMs = await rehearsePause(stages, signal)
     // A clone would otherwise write the dirty pages of its file during the pause.
     const cloned = scratches.filter(({ cloning }) => cloning !== 'none').map(({ source }) => source)
     if (cloned.length > 0) await syncFileSystems(cloned, signal)
-    const pause = await withPause(job, async (begin, limit) => {
+    const pause = await withPause({ ...job, expectedMs }, async (begin, limit) => {
       await begin()
       const demands = await Promise.all(stages.map((stage) => stage.findChanges(isRetry, limit)))
       await checkRoom(demands)
@@ -114,18 +115,36 @@ async function saveIfIdle(job: FrozenJob): Promise<Saved[] | undefined> {
   return outcome.value.map((snapshot) => ({ ...snapshot, snapshotTime, pauseSeconds: 0 }))
 }
 
-async function saveUnstaged(job: FrozenJob, warning: string): Promise<Saved[]> {
-  for (const member of job.largeMembers) job.firstPasses.set(member, await runFirstPass(job, member))
+async function saveUnstaged(job: FrozenJob, copyFailure: string): Promise<Saved[]> {
+  const expectedMs = await rehearseUpload(job)
   let snapshots: Omit<Saved, 'snapshotTime'>[] = []
   const upload = async (begin: () => Promise<void>, signal: AbortSignal): Promise<void> => {
     snapshots = await uploadInPlace({ ...job, signal }, { onOpen: begin, isUrgent: true })
   }
   try {
-    const pause = await retryOnce(() => withPause(job, upload))
+    const pause = await retryOnce(() => withPause({ ...job, expectedMs }, upload))
+    const warning = `the upload ran during the pause, because a local copy failed: ${copyFailure}`
     return snapshots.map((snapshot) => ({ ...snapshot, ...pause, warnings: [warning] }))
   } catch (error) {
-    if (error instanceof PauseLimitError) error.message += ` (${warning})`
+    if (error instanceof PauseLimitError)
+      error.message += ` (the pause includes the upload, because a local copy failed: ${copyFailure})`
     throw error
+  }
+}
+
+/** Repeats the first passes until they fit the policies' limit. Returns 0 then, or else their last duration in ms. */
+async function rehearseUpload(job: FrozenJob): Promise<number> {
+  const limitMs = lowestPauseLimit(job.members) * 1_000
+  for (let round = 1; ; round++) {
+    let totalMs = 0
+    for (const member of job.largeMembers) {
+      // The low priority may be all that made the first round slow.
+      const firstPass = await runFirstPass(job, member, { isUrgent: round > 1 })
+      job.firstPasses.set(member, firstPass)
+      totalMs += firstPass.uploadMs
+    }
+    if (totalMs <= limitMs) return 0
+    if (round === MAX_UPLOAD_REHEARSALS) return totalMs
   }
 }
 

@@ -29,7 +29,8 @@ export interface PassResult {
 
 /** A restic process that opens the repository, but reads no file before `run`. */
 export interface OpenPass {
-  run(): Promise<PassResult>
+  /** `uploadMs` excludes the time to open the repository. */
+  run(): Promise<PassResult & { readonly uploadMs: number }>
   /** Must always be called. Waits for restic to exit, which saves no snapshot unless `run` came first. */
   close(): Promise<void>
 }
@@ -61,16 +62,18 @@ export function openPass(job: Job, member: Member, pass: Omit<Pass, 'onOpen'>): 
   const decision = new Promise<boolean>((resolve) => {
     decide = resolve
   })
+  let startMs = 0
   const onOpen = async (): Promise<void> => {
     if (!(await decision)) throw new Error('the pass was canceled')
+    startMs = performance.now()
   }
   const result = runRestic(job, member, { ...pass, onOpen })
   const exited = Promise.allSettled([result])
   return {
-    run: () => {
+    run: async () => {
       job.onProgress(pass.step)
       decide(true)
-      return result
+      return { ...(await result), uploadMs: performance.now() - startMs }
     },
     close: async () => {
       decide(false)

@@ -1,15 +1,60 @@
-/** Keeps the pause of a replica that may be the primary too short to cause a failover. */
-import { pauseLimitSeconds } from '../../crds/backup/backup-policy.ts'
+/** Chooses the limit of a pause, and explains what to change if a pause does not fit. */
+import { type BackupPolicy, HIGHEST_MAX_PAUSE_SECONDS, pauseLimitSeconds } from '../../crds/backup/backup-policy.ts'
 import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
 import { PRIMARY_ANNOTATION } from '../../crds/kubernetes/replicated-claims.ts'
 import { ETCD_DATABASE, findDataFile } from './database-files.ts'
-import type { Member } from './job.ts'
 
 /** etcd's default election timeout of 1 s, less one heartbeat interval, one tick and a margin of 0.1 s each. */
 const ETCD_PAUSE_SECONDS = 0.7
+/** The part of a Unit's WatchdogSec= that a pause may take. Services usually notify after half of the interval. */
+export const WATCHDOG_SHARE = 0.4
+/** A suggested limit is this multiple of the expected pause, so that it also holds under a higher load. */
+const HEADROOM = 3
 
+interface Limits {
+  /** The lowest limit among the members' policies. */
+  readonly maxPauseSeconds: number
+  readonly watchdogLimitMs: number
+  readonly expectedMs: number
+}
+
+/** A pause was refused because of its expected length, or has reached its limit. */
+export class PauseLimitError extends Error {
+  readonly maxPauseSeconds: number
+  /** The message without the remedies. */
+  readonly problem: string
+  /** A limit that fits the pause, if it was measured. */
+  readonly suggestedSeconds: number | undefined
+
+  constructor(limits: Limits) {
+    const { maxPauseSeconds, watchdogLimitMs, expectedMs } = limits
+    const limitMs = Math.min(maxPauseSeconds * 1_000, watchdogLimitMs)
+    const limit = `the pause limit of ${limitMs / 1_000} s`
+    const isRefused = expectedMs > limitMs
+    const problem = isRefused
+      ? `the application was not paused, because copying the changed files takes about ${Math.ceil(expectedMs / 100) / 10} s, more than ${limit}`
+      : `copying the changed files did not finish within ${limit}`
+    const suggestedSeconds = isRefused ? Math.ceil((HEADROOM * expectedMs) / 1_000) : undefined
+    super(`${problem}; ${describeRemedies(limits, suggestedSeconds)}`)
+    this.maxPauseSeconds = maxPauseSeconds
+    this.problem = problem
+    this.suggestedSeconds = suggestedSeconds
+  }
+}
+
+function describeRemedies({ maxPauseSeconds, watchdogLimitMs }: Limits, seconds: number | undefined): string {
+  const others = 'keep the volume on XFS or btrfs, or set dump.command in the BackupPolicy, which needs no pause'
+  if (seconds === undefined) return `raise maxPauseSeconds in the BackupPolicy (and any WatchdogSec=), ${others}`
+  if (seconds > HIGHEST_MAX_PAUSE_SECONDS) return others
+  const settings: string[] = []
+  if (seconds > maxPauseSeconds) settings.push(`"maxPauseSeconds: ${seconds}" in the BackupPolicy`)
+  if (seconds * 1_000 > watchdogLimitMs) settings.push(`WatchdogSec=${Math.ceil(seconds / WATCHDOG_SHARE)} in the Unit`)
+  return `set ${settings.join(' and ')}, ${others}`
+}
+
+/** Keeps the pause of a replica that may be the primary too short to cause a failover. */
 export async function choosePauseLimit(
-  policy: Member['policy'] | undefined,
+  policy: Partial<BackupPolicy['spec']> | undefined,
   status: BackupStatus | undefined,
   directories: readonly string[],
 ): Promise<number> {
@@ -19,11 +64,12 @@ export async function choosePauseLimit(
   return etcdFiles.some((file) => file !== undefined) ? ETCD_PAUSE_SECONDS : limit
 }
 
-export function describePrimaryLimit(seconds: number): string {
+export function describePrimaryLimit({ problem, suggestedSeconds }: PauseLimitError): string {
+  const value = suggestedSeconds === undefined ? '' : ` of at least ${suggestedSeconds}`
   return (
-    `copying the changed files took longer than ${seconds} s, the limit for a member that may be the primary; ` +
+    `${problem} for a member that may be the primary; ` +
     `make sure that the StatefulSet has a healthy standby and the annotation ${PRIMARY_ANNOTATION}, ` +
     'keep the volume on XFS or btrfs, or use a dump command; if the database tolerates a longer pause, ' +
-    'allow it with maxPrimaryPauseSeconds and maxPauseSeconds in the BackupPolicy'
+    `allow it with maxPrimaryPauseSeconds and maxPauseSeconds${value} in the BackupPolicy`
   )
 }

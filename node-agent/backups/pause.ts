@@ -9,19 +9,9 @@ import { withoutAttributeWrites } from '../data-copies/counters.ts'
 import { pauseProbes } from '../pods/probes/pauses.ts'
 import { freeze, isFrozen } from './freezer.ts'
 import { formatSnapshotTime, type Job } from './job.ts'
+import { PauseLimitError } from './pause-limit.ts'
 import type { Target } from './target.ts'
 import { findChange, TICK_MS } from './walk.ts'
-
-export class PauseLimitError extends Error {
-  /** The lowest limit among the members' policies. */
-  readonly maxPauseSeconds: number
-  constructor(limitMs: number, maxPauseSeconds: number) {
-    super(
-      `copying the changed files did not finish within the pause limit of ${limitMs / 1_000} s; raise maxPauseSeconds in the BackupPolicy (and any WatchdogSec=), keep the volume on XFS or btrfs, or use a dump command`,
-    )
-    this.maxPauseSeconds = maxPauseSeconds
-  }
-}
 
 export class OutsideWriteError extends Error {
   readonly path: string
@@ -39,6 +29,8 @@ interface PausedJob extends Pick<Job, 'host' | 'signal'> {
     readonly target: Pick<Target, 'directories' | 'findWriters'>
     readonly policy: { readonly maxPauseSeconds?: number | undefined }
   }[]
+  /** If this exceeds the limit, the pause fails before anything is frozen. */
+  readonly expectedMs?: number
 }
 
 type PausedWork = (begin: () => Promise<void>, signal: AbortSignal) => Promise<void>
@@ -66,6 +58,11 @@ const serializePauses = limiter(1)
 
 export function frozenRecord(dataDir: string): string {
   return join(dataDir, 'agent', 'frozen-cgroups')
+}
+
+/** In seconds. A Unit's watchdog can lower it further. */
+export function lowestPauseLimit(members: PausedJob['members']): number {
+  return Math.min(...members.map(({ policy }) => policy.maxPauseSeconds ?? DEFAULT_MAX_PAUSE_SECONDS))
 }
 
 /** The pause lasts from the first call of `begin` until `work` settles. `signal` aborts at the pause limit. */
@@ -113,16 +110,21 @@ async function runPause(job: PausedJob, work: PausedWork): Promise<Pause> {
   }
 }
 
-async function freezeWriters({ members, host }: PausedJob, onLimit: (error: Error) => void): Promise<Frozen> {
+async function freezeWriters(
+  { members, host, expectedMs = 0 }: PausedJob,
+  onLimit: (error: Error) => void,
+): Promise<Frozen> {
   const writers = await Promise.all(members.map(({ target }) => target.findWriters()))
   // A cgroup that an operator has frozen must stay frozen.
   const files = [...new Set(writers.flatMap(({ freezerFiles }) => freezerFiles))].filter((file) => !isFrozen(file))
-  const maxPauseSeconds = Math.min(...members.map(({ policy }) => policy.maxPauseSeconds ?? DEFAULT_MAX_PAUSE_SECONDS))
-  const limitMs = Math.min(maxPauseSeconds * 1_000, ...writers.map(({ maxPauseMs }) => maxPauseMs))
+  const maxPauseSeconds = lowestPauseLimit(members)
+  const watchdogLimitMs = Math.min(...writers.map(({ maxPauseMs }) => maxPauseMs))
+  const limitMs = Math.min(maxPauseSeconds * 1_000, watchdogLimitMs)
   const startMs = Date.now()
   if (files.length === 0) return { startMs, frozenAtMs: startMs + 1, limitMs, hasWriters: false, thaw: async () => {} }
 
-  const limitError = new PauseLimitError(limitMs, maxPauseSeconds)
+  const limitError = new PauseLimitError({ maxPauseSeconds, watchdogLimitMs, expectedMs })
+  if (expectedMs > limitMs) throw limitError
   const resumeProbes = pauseProbes([...new Set(writers.flatMap(({ probeTargets }) => probeTargets))])
   const options = { files, limitMs, recordFile: frozenRecord(host.dataDir), hasSystemd: host.driver.kind === 'system' }
   const thawCgroups = await freeze(options).catch((error: unknown) => {

@@ -28,6 +28,7 @@ import { locate } from '../state-copies/locate.ts'
 import { parseProcCgroup } from '../stats/cgroups.ts'
 import type { UnitDriver } from '../units/driver.ts'
 import { readCommandOutput } from './container-output.ts'
+import { WATCHDOG_SHARE } from './pause-limit.ts'
 
 export interface Host {
   readonly client: ApiReader
@@ -152,8 +153,7 @@ async function unitTarget({ spec, status }: VolumeBackup, host: Host, signal: Ab
           ...(group ? [v2Freezer(group) ?? (await moveToV1Freezer(group))] : []),
         ],
         probeTargets: [name],
-        // Services usually notify after half of the interval.
-        maxPauseMs: 0.4 * durationOr(watchdog?.replace(/in| /g, ''), 0) || containers.maxPauseMs,
+        maxPauseMs: WATCHDOG_SHARE * durationOr(watchdog?.replace(/in| /g, ''), 0) || containers.maxPauseMs,
       }
     },
     dump: async ({ command }, output, stop) => {

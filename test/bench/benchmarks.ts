@@ -25,6 +25,7 @@ import { list } from './list.ts'
 import { memory } from './memory.ts'
 import { network } from './network.ts'
 import { pods } from './pods.ts'
+import { postgresqlPause } from './postgresql-pause.ts'
 import { rest } from './rest.ts'
 import { scheduler } from './scheduler.ts'
 import { services } from './services.ts'
@@ -66,6 +67,7 @@ export const BENCHMARKS: readonly Benchmark[] = [
   journal,
   backup,
   databasePause,
+  postgresqlPause,
   memory,
   network,
   wireguard,

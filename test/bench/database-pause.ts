@@ -1,14 +1,14 @@
 /** Measures the pause of a large SQLite database under writes, and the requests of a restore. Runs without a fleet. */
-import { mkdirSync, rmdirSync, rmSync } from 'node:fs'
+import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { findHierarchies } from '../../bin/lab/cgroups.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
 import type { Repository } from '../../lib/restic/repository.ts'
 import { restoreSnapshot } from '../../lib/restic/restore.ts'
 import { restic } from '../../lib/restic/run.ts'
 import { backUpDirectory, JOB_SOURCE } from '../support/backup-job.ts'
 import { type Storage, startRestServer } from '../support/backup-repository.ts'
+import { createFreezerCgroup } from '../support/freezer-cgroup.ts'
 import { mountLoopDisk } from '../support/loop-disk.ts'
 import { startProcess } from '../support/process.ts'
 import { requirement } from '../support/requirements.ts'
@@ -27,10 +27,9 @@ const SETTLE_MS = 12_000
 const NEEDS = ['lab', 'restic', 'rclone', 'sqlite', 'xfs', 'btrfs'] as const
 const { signal } = new AbortController()
 /** Prints the time of each commit in Unix milliseconds. Frequent checkpoints keep the large file changing. */
-const WRITER = `echo $$ >"$1/cgroup.procs"
-{ echo 'pragma wal_autocheckpoint = 10;'
+const WRITER = `{ echo 'pragma wal_autocheckpoint = 10;'
   while echo "update counter set n = n + 1; select 'at', (julianday() - 2440587.5) * 86400000;"; do sleep 0.02; done
-} | sqlite3 "$2"`
+} | sqlite3 "$1"`
 
 export const databasePause: Benchmark = {
   name: 'database-pause',
@@ -69,14 +68,11 @@ async function createDatabase(directory: string, megabytes: number): Promise<voi
 }
 
 async function startWriter(database: string) {
-  const hierarchy = (await findHierarchies()).find(({ version, name }) => version === 2 || name === 'freezer')
-  if (hierarchy === undefined) throw new Error('this host has no cgroup freezer')
-  const cgroup = join(hierarchy.base, `flotilla-bench-${process.pid}`)
-  mkdirSync(cgroup)
-  const writer = await startProcess(['sh', '-c', WRITER, 'writer', cgroup, database])
+  const cgroup = await createFreezerCgroup()
+  const writer = await startProcess([...cgroup.prefix, 'sh', '-c', WRITER, 'writer', database])
   await writer.waitForLine(/^at/, LONG)
   return {
-    freezerFile: join(cgroup, hierarchy.version === 2 ? 'cgroup.freeze' : 'freezer.state'),
+    freezerFile: cgroup.freezerFile,
     /** In seconds, among the gaps between commits that overlap the period. */
     async longestGap(fromMs: number, toMs: number): Promise<number> {
       const readTimes = () => writer.lines.filter((line) => line.startsWith('at|')).map((line) => Number(line.slice(3)))
@@ -88,7 +84,7 @@ async function startWriter(database: string) {
     },
     async [Symbol.asyncDispose]() {
       await writer.stop('SIGKILL')
-      await until(() => rmdirSync(cgroup) === undefined, { what: 'an empty cgroup' })
+      await cgroup[Symbol.asyncDispose]()
     },
   }
 }

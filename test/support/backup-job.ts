@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { type BackupStatus, sourceFor, sourceKey } from '../../crds/backup/volume-backup.ts'
 import type { Repository } from '../../lib/restic/repository.ts'
-import type { Job } from '../../node-agent/backups/job.ts'
+import type { Job, Member } from '../../node-agent/backups/job.ts'
 import { takeBackups } from '../../node-agent/backups/take.ts'
 import type { Target } from '../../node-agent/backups/target.ts'
 import { tempDir } from './temp-dir.ts'
@@ -10,6 +10,7 @@ import { tempDir } from './temp-dir.ts'
 export interface JobOptions {
   readonly dataDir?: string
   readonly freezerFiles?: readonly string[]
+  readonly policy?: Member['policy']
   /** Runs just before each pause. */
   readonly beforePause?: () => unknown
   readonly onProgress?: Job['onProgress']
@@ -20,7 +21,7 @@ export const JOB_SOURCE = sourceFor({ namespace: 'shop', name: 'data' })
 export async function backUpDirectory(
   repository: Repository,
   directory: string,
-  { dataDir = tempDir(), freezerFiles = [], beforePause, onProgress = () => {} }: JobOptions = {},
+  { dataDir = tempDir(), freezerFiles = [], policy = {}, beforePause, onProgress = () => {} }: JobOptions = {},
 ): Promise<BackupStatus> {
   const target: Target = {
     directories: [directory],
@@ -36,7 +37,7 @@ export async function backUpDirectory(
     host: { name: 'm1', dataDir, driver: { kind: 'process' } },
     repository,
     setID: randomUUID(),
-    members: [{ name: JOB_SOURCE.name, target, policy: {}, tags: { source: sourceKey(JOB_SOURCE) }, warnings: [] }],
+    members: [{ name: JOB_SOURCE.name, target, policy, tags: { source: sourceKey(JOB_SOURCE) }, warnings: [] }],
     onSnapshot() {},
     onProgress,
     signal: new AbortController().signal,

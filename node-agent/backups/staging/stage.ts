@@ -3,15 +3,18 @@
  * placeholders with the right size and attributes, whose content restic takes from the first pass.
  *
  * The scratch directory has the listings `baseline`, `frozen` and `changed`, the files in `placeholders/` and `copies/`,
- * and all other entries in `structure.tar`. After the thaw, they are combined in `tree/`.
+ * and all other entries in `structure.tar`. After the thaw, they are combined in `tree/`. Rehearsals keep large files
+ * in `mirrors/`, and the pause moves them to `copies/`.
  */
-import { type FileHandle, link, mkdir, rename, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { type FileHandle, link, mkdir, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { run, toolEnv } from '../../../lib/os/command.ts'
 import { changedSince, WALK_TIMEOUT_MS } from '../walk.ts'
 import { selectChangedFiles } from './changes.ts'
 import { anonymousPath, openAnonymousFile } from './clones.ts'
 import { type Entry, LISTING_FUNCTIONS, readListing, resolveEntry } from './listing.ts'
+import { isWorthMirroring, Mirror, openListedFile } from './mirror.ts'
 import { createSparseFiles, moveFiles } from './placeholders.ts'
 import type { Demand, Scratch } from './scratch.ts'
 
@@ -29,9 +32,15 @@ const copyTree = (flag: string): string => `${ignoreSymlinks('"$0"')}
 const COPY_ATTRIBUTES = copyTree('--attributes-only')
 /** The application could replace a directory with a symbolic link meanwhile, and cp would then read the host's files. */
 const COPY_CONTENT = `${ignoreSymlinks('"$PWD"')}; cd "$PWD" || exit; ${copyTree('--reflink=auto')}`
+/** Has the same precautions, and with --recursive, cp does not open a FIFO. Files may vanish, and only the time matters. */
+const COPY_ON_TRIAL = `${ignoreSymlinks('"$PWD"')}; cd "$PWD" && mkdir "$0" || exit; ${ignoreSymlinks('"$0"')}
+  xargs -0 -r -a "$SCRATCH/to-copy" ${CP} --recursive --one-file-system --parents -t "$0" 2>/dev/null || true`
+const LIST_CHANGES = 'list | tee "$SCRATCH/frozen" | comm -z -13 "$SCRATCH/baseline" - >"$SCRATCH/changed"'
 const TAR = `tar --numeric-owner --xattrs --xattrs-include='*' --file "$SCRATCH/structure.tar"`
 /** Each takes a process and a file descriptor, so only the largest files get one. */
 const ANONYMOUS_CLONES = { minBytes: 8 * 1024 * 1024, maxCount: 256 }
+/** Leaves half of Node's thread pool to the rest of the agent. */
+const AT_ONCE = 2
 const MAX_ERROR_CHARS = 300
 
 /** Call the methods in their order here. Without `listBaseline`, every file is copied. */
@@ -45,6 +54,8 @@ export class Stage {
   /** One name of each changed file, by inode. */
   readonly #originals = new Map<string, Entry>()
   readonly #anonymousClones = new Map<Entry, FileHandle>()
+  /** By inode. */
+  readonly #mirrors = new Map<string, Mirror>()
 
   constructor(scratch: Scratch) {
     this.#scratch = scratch
@@ -54,6 +65,11 @@ export class Stage {
 
   get changedFiles(): Entry[] {
     return [...this.#changed.values()]
+  }
+
+  /** A clone copies no data, and a directory without a baseline is small. */
+  get needsRehearsal(): boolean {
+    return this.#hasBaseline && this.#scratch.cloning === 'none'
   }
 
   /** Before the first pass. An entry that is missed here, as when it vanishes during the walk, counts as changed. */
@@ -79,26 +95,50 @@ export class Stage {
     await this.#shell('unshare --mount --propagation slave sh -c "$@"', signal, args)
   }
 
+  /** Like `findChanges`, but while the application runs, so entries can vanish during the walk. */
+  async previewChanges(signal: AbortSignal): Promise<Demand> {
+    await this.#shell(`set +o pipefail; 2>/dev/null ${LIST_CHANGES}`, signal)
+    return await this.#selectChanges(false, signal)
+  }
+
+  /** Like `copyChanges`, but while the application runs. */
+  async rehearseCopy(signal: AbortSignal): Promise<void> {
+    const files = [...this.#originals.values()]
+    for (const { inode } of files.filter(isWorthMirroring)) {
+      if (!this.#mirrors.has(inode)) this.#mirrors.set(inode, new Mirror(this.#path(`mirrors/${inode}`)))
+    }
+    const mirrored = await this.#updateMirrors(signal)
+    const others = files.filter((file) => !mirrored.has(file))
+    await this.#writePaths('to-copy', others)
+    await this.#shell('unshare --mount --propagation slave sh -c "$@"', signal, [COPY_ON_TRIAL, this.#path('trial')])
+  }
+
+  /** Flushes the mirrors, because the kernel throttles all writers while too many pages are dirty. */
+  async endRehearsal(signal: AbortSignal): Promise<void> {
+    await this.#shell('rm -rf --one-file-system "$SCRATCH/trial"; sync -f "$SCRATCH"', signal)
+  }
+
   /** During the pause. Returns the room that the copies need. */
   async findChanges(isCautious: boolean, signal: AbortSignal): Promise<Demand> {
-    await this.#shell('list | tee "$SCRATCH/frozen" | comm -z -13 "$SCRATCH/baseline" - >"$SCRATCH/changed"', signal)
-    const listings = {
-      changed: () => readListing(this.#path('changed'), signal),
-      all: () => readListing(this.#path('frozen'), signal),
-    }
-    this.#changed = await selectChangedFiles(listings, isCautious)
-    for (const file of this.#changed.values()) this.#originals.set(file.inode, file)
-    const scratch = this.#scratch
-    const bytes = [...this.#originals.values()].reduce((sum, file) => sum + file.allocatedBytes, 0)
-    return { scratch, bytes: scratch.cloning === 'direct' ? 0 : bytes, inodes: this.#originals.size }
+    await this.#shell(LIST_CHANGES, signal)
+    return await this.#selectChanges(isCautious, signal)
   }
 
   /** During the pause. */
   async copyChanges(signal: AbortSignal): Promise<void> {
     if (this.#scratch.cloning === 'anonymous') await this.#cloneAnonymously(signal)
-    const files = [...this.#originals.values()].filter((file) => !this.#anonymousClones.has(file))
-    await writeFile(this.#path('to-copy'), files.map(({ path }) => `${path}\0`).join(''), 'latin1')
-    const copyFiles = `xargs -0 -r -a "$SCRATCH/to-copy" ${CP} --reflink=auto --parents -t "$SCRATCH/copies"`
+    const mirrored = await this.#updateMirrors(signal)
+    for (const [{ path }, mirror] of mirrored) {
+      await mkdir(resolveEntry(this.#path('copies'), dirname(path)), { recursive: true })
+      await rename(mirror.path, resolveEntry(this.#path('copies'), path))
+    }
+    const others = [...this.#originals.values()].filter(
+      (file) => !this.#anonymousClones.has(file) && !mirrored.has(file),
+    )
+    await this.#writePaths('mirrored', [...mirrored.keys()])
+    await this.#writePaths('to-copy', others)
+    const copyFiles = `xargs -0 -r -a "$SCRATCH/mirrored" ${CP} --attributes-only --parents -t "$SCRATCH/copies"
+      xargs -0 -r -a "$SCRATCH/to-copy" ${CP} --reflink=auto --parents -t "$SCRATCH/copies"`
     const archiveOthers = `grep -azv '^f' "$SCRATCH/frozen" | cut -z -d ' ' -f 10- |
       ${TAR} --create --format=posix --no-recursion --null --files-from -`
     await Promise.all([this.#shell(copyFiles, signal), this.#shell(archiveOthers, signal)])
@@ -130,7 +170,48 @@ export class Stage {
   }
 
   async #createDirectories(): Promise<void> {
-    for (const name of ['placeholders', 'copies', 'tree']) await mkdir(this.#path(name), { recursive: true })
+    for (const name of ['placeholders', 'mirrors', 'copies', 'tree']) await mkdir(this.#path(name), { recursive: true })
+  }
+
+  async #selectChanges(isCautious: boolean, signal: AbortSignal): Promise<Demand> {
+    const listings = {
+      changed: () => readListing(this.#path('changed'), signal),
+      all: () => readListing(this.#path('frozen'), signal),
+    }
+    this.#changed = await selectChangedFiles(listings, isCautious)
+    this.#originals.clear()
+    for (const file of this.#changed.values()) this.#originals.set(file.inode, file)
+    for (const [inode, mirror] of this.#mirrors) {
+      const file = this.#originals.get(inode)
+      if (file && isWorthMirroring(file)) continue
+      this.#mirrors.delete(inode)
+      await rm(mirror.path, { force: true })
+    }
+    const scratch = this.#scratch
+    const neededBytes = ({ inode, allocatedBytes }: Entry): number =>
+      Math.max(0, allocatedBytes - (this.#mirrors.get(inode)?.size ?? 0))
+    const bytes = [...this.#originals.values()].reduce((sum, file) => sum + neededBytes(file), 0)
+    return { scratch, bytes: scratch.cloning === 'direct' ? 0 : bytes, inodes: this.#originals.size }
+  }
+
+  /** Returns the mirrors that are now up to date. */
+  async #updateMirrors(signal: AbortSignal): Promise<Map<Entry, Mirror>> {
+    const { dev } = await stat(this.source, { bigint: true })
+    const updated = new Map<Entry, Mirror>()
+    await forEachConcurrently([...this.#originals.values()], AT_ONCE, async (file) => {
+      const mirror = this.#mirrors.get(file.inode)
+      if (mirror === undefined) return
+      signal.throwIfAborted()
+      await using source = await openListedFile(this.source, dev, file)
+      if (source === undefined) return
+      await mirror.update(source, file.size, signal)
+      updated.set(file, mirror)
+    })
+    return updated
+  }
+
+  async #writePaths(name: string, files: readonly Entry[]): Promise<void> {
+    await writeFile(this.#path(name), files.map(({ path }) => `${path}\0`).join(''), 'latin1')
   }
 
   async #cloneAnonymously(signal: AbortSignal): Promise<void> {

@@ -12,13 +12,14 @@ import { TICK_MS } from '../../../node-agent/backups/walk.ts'
 import { backUpDirectory, type JobOptions } from '../../support/backup-job.ts'
 import { type Storage, startRestServer } from '../../support/backup-repository.ts'
 import { changeTree, DESCRIBE_TREE } from '../../support/changing-tree.ts'
+import { createFreezerCgroup } from '../../support/freezer-cgroup.ts'
 import { mountLoopDisk } from '../../support/loop-disk.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { smallTmpfs } from '../../support/small-disk.ts'
 import { removeTempDirs, tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
-const test = suiteOf('the local copy of a backup', { needs: ['root', 'restic', 'rclone', 'attr', 'xfs', 'btrfs'] })
+const test = suiteOf('the local copy of a backup', { needs: ['lab', 'restic', 'rclone', 'attr', 'xfs', 'btrfs'] })
 const { signal } = new AbortController()
 const SEEDS = (process.env.FLOTILLA_TEST_SEEDS ?? '1').split(',').map(Number)
 /** Makes a volume too large to be copied as a whole. */
@@ -115,6 +116,34 @@ for (const [when, step, methods] of [
   })
 }
 
+test('large files that change after the rehearsal are saved as they are during the pause', async () => {
+  const directory = tempDir()
+  sh(directory, 'mkdir d; for f in same grown cut emptied moved gone replaced; do head -c 6M /dev/urandom >d/$f; done')
+  const dataDir = tempDir()
+  const onProgress = atSteps(directory, { copying: 'touch -d @1000 d/* small', uploading: 'rm -r d' })
+  const change = `cd d; echo new 1<>same; touch -d @1000 same; ln same link; echo >>grown; truncate -s 2000001 cut
+    : >emptied; mv moved "../$(printf 'new\\nname')"; rm gone replaced; yes | head -c 6M >replaced
+    chown 7:8 grown; chmod 4750 grown; setfattr -n user.note -v new cut`
+  const beforePause = () => {
+    assert.is(sh(dataDir, 'find . -path "*/mirrors/*" | wc -l'), '7\n')
+    sh(directory, change)
+  }
+  assert.equal(await backUpAndCompare(directory, { dataDir, onProgress, beforePause }), { warnings: '', pauses: 1 })
+})
+
+test('a pause that cannot fit is refused before the freeze, and the suggested limit works', async () => {
+  await using cgroup = await createFreezerCgroup()
+  const directory = tempDir()
+  sh(directory, 'yes | head -c 200M >db')
+  const backUpWithin = (maxPauseSeconds: number) => {
+    const onProgress = atSteps(directory, { copying: 'echo >>db' })
+    return backUpAndCompare(directory, { onProgress, freezerFiles: [cgroup.freezerFile], policy: { maxPauseSeconds } })
+  }
+  const refusal = String(await backUpWithin(0.001).catch(String))
+  assert.match(refusal, 'the application was not paused')
+  assert.is((await backUpWithin(Number(/maxPauseSeconds: (\d+)/.exec(refusal)?.[1]))).warnings, '')
+})
+
 test('a directory that is absent only during the first pass is not saved as zeros', async () => {
   const directory = tempDir()
   sh(directory, `${ADD_BALLAST}; mkdir away; echo data >away/file`)
@@ -134,10 +163,13 @@ test('only changed files need room, and without room the backup completes with a
   await using disk = await smallTmpfs(56)
   const directory = join(disk.directory, 'volume')
   sh(disk.directory, 'mkdir volume; yes | head -c 40M >volume/large')
-  const backUpWith = (copying: string) =>
-    backUpAndCompare(directory, { dataDir: disk.directory, onProgress: atSteps(directory, { copying }) })
+  const backUpWith = (copying: string, options: JobOptions = {}) =>
+    backUpAndCompare(directory, { ...options, dataDir: disk.directory, onProgress: atSteps(directory, { copying }) })
   assert.is((await backUpWith('echo >>small')).warnings, '')
   assert.match((await backUpWith('echo >>large')).warnings, /the upload ran during the pause.*no room/)
+  await using cgroup = await createFreezerCgroup()
+  const limited = { freezerFiles: [cgroup.freezerFile], policy: { maxPauseSeconds: 0.001 } }
+  assert.match(String(await backUpWith('echo >>large', limited).catch(String)), /was not paused.*no room/)
   assert.equal(readdirSync(join(disk.directory, 'agent', 'backup-staging')), [])
 })
 
