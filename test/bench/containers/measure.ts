@@ -18,7 +18,11 @@ export interface Size {
   readonly more: number
   readonly composed: number
   readonly rolled: number
+  /** How long a system is left alone before its idle usage is sampled. */
+  readonly settleMs: number
   readonly idleMs: number
+  /** Measures only the cold start, the single pods and the first burst. */
+  readonly isStartsOnly?: boolean
 }
 export type Measurement = Awaited<ReturnType<typeof measure>>
 
@@ -28,7 +32,6 @@ export type SystemName = keyof typeof SYSTEMS
 const ORCHESTRATOR =
   /^(?:\S*\/)?(?:node (?:-\S+ )*\S*flotilla\.js|etcd|kube-\S+|kubelet|nomad|ip (?:-4 )?monitor|nft monitor)\b/
 const RUNTIME = /^(?:\S*\/)?(?:dockerd|docker-proxy|containerd)\b/
-const SETTLE_MS = 5_000
 const MS_PER_TICK = 10
 
 const processes = (pattern: RegExp) =>
@@ -36,11 +39,11 @@ const processes = (pattern: RegExp) =>
 const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0)
 
 /** The orchestrator's share of a core, with the children that have exited, and its proportional set size. */
-async function idle(periodMs: number) {
+async function idle({ settleMs, idleMs: periodMs }: Size) {
   const ticksOf = (pid: string) =>
     readTextOrEmpty(`/proc/${pid}/stat`).split(') ').at(-1)?.split(' ').slice(11, 15) ?? []
   const kibOf = (pid: string) => Number(/^Pss:\s+(\d+)/m.exec(readTextOrEmpty(`/proc/${pid}/smaps_rollup`))?.[1] ?? 0)
-  await delay(SETTLE_MS)
+  await delay(settleMs)
   const pids = processes(ORCHESTRATOR)
   const before = sum(pids.flatMap(ticksOf).map(Number))
   await delay(periodMs)
@@ -93,7 +96,7 @@ async function measure(name: SystemName, program: string, size: Size) {
   }
   const cold = await timed('first', 1, () => system.startOne('first'), bootMs)
   await remove('first')
-  const empty = await idle(size.idleMs)
+  const empty = size.isStartsOnly ? undefined : await idle(size)
   const singles = []
   for (let round = 0; round < size.singles; round++) {
     // Spread over a second, so that the starts do not fall into step with a polling loop.
@@ -106,7 +109,8 @@ async function measure(name: SystemName, program: string, size: Size) {
     readyMs: median(singles.map((each) => each.readyMs)),
   }
   const many = await timed('many', size.many, () => system.startMany('many', size.many, 'simple'))
-  const full = await idle(size.idleMs)
+  if (size.isStartsOnly) return { cold, one, many }
+  const full = await idle(size)
   await remove('many')
   const more = await timed('more', size.more, () => system.startMany('more', size.more, 'simple'))
   await remove('more')
