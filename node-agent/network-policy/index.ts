@@ -44,6 +44,8 @@ export interface Policies extends Runnable {
    * selects the pod and this machine cannot enforce it.
    */
   enforce(pod: Readonly<Pod>, address: string): Promise<void>
+  /** False if the fleet is known to have no NetworkPolicy. */
+  mayExist(): boolean
 }
 
 /** Resync interval, which picks up changed machine addresses and the pods that are not peers. */
@@ -79,6 +81,7 @@ export function createPolicies(options: PoliciesOptions): Policies {
     enforce: async (pod, address) => {
       if (!pod.spec.hostNetwork) await guard(options, syncer, pod, address)
     },
+    mayExist: () => syncer.known()?.policies()?.length !== 0,
   }
 }
 

@@ -34,7 +34,7 @@ export interface ReconcilerOptions {
   readonly services: Pick<MachineServices, 'inNamespace'> &
     Partial<Pick<MachineServices, 'forwardHostPorts' | 'isInRotation' | 'catchUp'>>
   /** If absent, NetworkPolicies are not enforced. */
-  readonly policies?: Pick<Policies, 'enforce'>
+  readonly policies?: Pick<Policies, 'enforce' | 'mayExist'>
   /** Without it, pods are evicted only for exceeding their own limits. */
   readonly pressure?: PressureMonitor
   readonly logArchive?: Pick<LogArchive, 'keep' | 'prune'>

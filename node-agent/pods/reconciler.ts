@@ -41,6 +41,8 @@ const ENGINE_RETRY_MS = 1_000
 const MAX_REST_MS = 100
 /** A shorter round is not worth delaying the next step for. */
 const MIN_REST_MS = 10
+/** While sandboxes are queued, Docker has enough work, and earlier rounds would only take CPU time from it. */
+const BACKLOG_REST_MS = 300
 /** The interval between checks of a terminated pod whose object is held by finalizers. */
 const FINALIZER_POLL_MS = 2_000
 /** More would only compete for CPU and delay the first pods. */
@@ -146,7 +148,7 @@ async function withEngine(
     return Date.now() + ENGINE_RETRY_MS
   }
   try {
-    await runRounds(options, runRound, signal)
+    await runRounds(options, workers, runRound, signal)
   } finally {
     leaving.abort()
     tools.probes.retainOnly(new Set())
@@ -156,7 +158,12 @@ async function withEngine(
 }
 
 /** Runs until the machine has had no pods for LINGER_MS. Rejects if Docker becomes unavailable. */
-function runRounds(options: ReconcilerOptions, runRound: () => Promise<number>, signal: AbortSignal): Promise<void> {
+function runRounds(
+  options: ReconcilerOptions,
+  workers: ReadonlyMap<string, PodWorkerState>,
+  runRound: () => Promise<number>,
+  signal: AbortSignal,
+): Promise<void> {
   const { pods, loop } = options
   let hadPods = true
   let lastPodMs = performance.now()
@@ -168,13 +175,19 @@ function runRounds(options: ReconcilerOptions, runRound: () => Promise<number>, 
     const startedMs = performance.now()
     const requeueAtMs = await runRound()
     const tookMs = performance.now() - startedMs
-    if (tookMs > MIN_REST_MS) await sleep(systemClock, Math.min(tookMs, MAX_REST_MS), signal)
+    if (hasSandboxBacklog(workers)) await sleep(systemClock, BACKLOG_REST_MS, signal)
+    else if (tookMs > MIN_REST_MS) await sleep(systemClock, Math.min(tookMs, MAX_REST_MS), signal)
     else await setImmediate()
     hadPods = pods.hasPods()
     const dueInMs = Math.max(1, requeueAtMs - Date.now())
     return { requeueAfterMs: Math.min(dueInMs, hadPods ? RESYNC_MS : LINGER_MS) }
   }
   return loop.run({ sync, until: hasLingered }, signal)
+}
+
+function hasSandboxBacklog(workers: ReadonlyMap<string, PodWorkerState>): boolean {
+  const creating = [...workers.values()].filter(({ inFlight }) => inFlight.get('')?.do === 'make sandbox')
+  return creating.length > 2 * SANDBOX_CONCURRENCY
 }
 
 /** Wakes the loop on each Docker event, and when the event stream ends. */

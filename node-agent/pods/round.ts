@@ -16,6 +16,7 @@ import type { Probes } from './probes/index.ts'
 import type { ReconcilerOptions } from './reconciler-options.ts'
 import { expireResolvedBackoffs } from './start-failure.ts'
 import { areSameInputs, computePodStatus, statusInputs } from './status.ts'
+import { statusDelayedUntil } from './status-delay.ts'
 import { reportStatus } from './status-report.ts'
 import { isStarting, type StepDependencies, startSteps, stepTargetOf } from './steps.ts'
 import type { RoundState } from './watchdog/index.ts'
@@ -145,7 +146,7 @@ function syncPod(
   pod: Readonly<Pod>,
   observed: ObservedPod,
   memory: PodWorkerState,
-  { pods, writer, loop, address, network, diskFailure }: ReconcilerOptions,
+  { pods, writer, loop, address, network, policies, diskFailure }: ReconcilerOptions,
   tools: Tools,
 ): number {
   const { startFailures, backoffsMs, resizeFailures, terminationMessages, evictionMessage, isPressureVictim } = memory
@@ -174,7 +175,8 @@ function syncPod(
   const isFinal = steps.some((step) => step.do === 'forget' || (step.do === 'remove' && pod.metadata.deletionTimestamp))
   const cause = diskFailure?.()
   const inputs = cause === undefined ? statusInputs(view, address()) : undefined
-  if (!isFinal && !areSameInputs(memory.reportedInputs, inputs)) {
+  const statusDueMs = statusDelayedUntil(view, policies?.mayExist() ?? false)
+  if (!isFinal && statusDueMs === undefined && !areSameInputs(memory.reportedInputs, inputs)) {
     const status = withLostContainers(pod, computePodStatus(view, { address: address() }), cause, new Date(nowMs))
     reportStatus(pod, status, pods, writer, tools)
     memory.reportedInputs =
@@ -186,5 +188,5 @@ function syncPod(
   const hasServiceRange = network.isServiceRangeKnown() || !pods.hasSynced()
   const possible = hasNetwork && hasServiceRange ? steps : steps.filter((step) => step.do !== 'make sandbox')
   startSteps(possible, stepTargetOf(pod, observed), memory, tools, loop.wake)
-  return requeueAtMs ?? Number.POSITIVE_INFINITY
+  return Math.min(requeueAtMs ?? Number.POSITIVE_INFINITY, statusDueMs ?? Number.POSITIVE_INFINITY)
 }
