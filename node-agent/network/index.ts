@@ -20,6 +20,7 @@ import { installAdvice } from '../../lib/os/install-advice.ts'
 import { sleep, systemClock } from '../../lib/time/clock.ts'
 import { createCheckpoint } from '../last-known.ts'
 import { createWarnOnce } from '../warn-once.ts'
+import { createChangeFilter } from './change-filter.ts'
 import { createDockerOverlay, type OverlayState } from './docker/index.ts'
 import { PeerRejectedError } from './kernel.ts'
 import type { TunnelHosts } from './names.ts'
@@ -93,21 +94,13 @@ const RETRY = { firstMs: 500, maxMs: RESYNC_MS }
 const COALESCE = { minMs: 50, maxMs: 1_000 }
 
 export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
-  const { client, log, dataDir, serverWaitMs = 5_000 } = options
+  const { log, serverWaitMs = 5_000 } = options
   const { wake, run } = createLoop()
-  const informer = createInformer({ client, log, kind: Subnet, onChange: wake })
-  const checkpoint = createCheckpoint<readonly Subnet[]>(dataDir, SUBNETS_FILE, systemClock.monotonicMs)
+  const source = createSubnetSource(options, wake)
+  const { informer, checkpoint, subnets, isAbsent } = source
   const table = createTable()
   const { notify, settle, ...listeners } = createListeners()
-  let checkpointed: readonly Subnet[] | undefined
-  let isSynced = false
-  const subnets = () => (isSynced ? informer.list() : (checkpointed ?? []))
-  const isAbsent = () => isSynced && informer.list().length === 0
   const monitorFanOut = createMonitorFanOut(table)
-  const synced = informer.ready.then(() => {
-    isSynced = true
-    wake()
-  })
   const onChange = (): void => {
     notify()
     wake()
@@ -148,8 +141,9 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   const sync = async (signal: AbortSignal): Promise<Result> => {
     try {
       serviceRange.refresh()
+      source.beginRound()
       // A server that has sent the Subnets is about to send the Service range.
-      if (!isSynced || serviceRange.isKnown()) status.setSetup(await reconciler.reconcile(signal))
+      if (!source.isSynced() || serviceRange.isKnown()) status.setSetup(await reconciler.reconcile(signal))
       reconciler.throwIfPeerRejected()
       return DONE
     } finally {
@@ -163,9 +157,9 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     const following = informer.start(signal)
     const others = [probe, overlay, serviceRange, wireguard, wireguardCheck].map((part) => part.start(signal))
     void sleep(systemClock, 2 * serverWaitMs, signal).then(settle)
-    checkpointed = await checkpoint.read(readSubnets)
+    const hasCheckpoint = await source.loadCheckpoint()
     // Without a checkpoint there is nothing to fall back on, so wait for the API server.
-    await Promise.race([synced, checkpointed ? sleep(systemClock, serverWaitMs, signal) : following])
+    await Promise.race([source.synced, hasCheckpoint ? sleep(systemClock, serverWaitMs, signal) : following])
     await run({ sync: () => sync(signal), ...scheduleOf(status.reportSetupError) }, signal)
     await Promise.all([following, ...others])
     await reconciler.stop()
@@ -187,6 +181,37 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
     subscribeToSubnets: informer.subscribe,
     subscribeToRules: monitorFanOut.add,
     ...listeners,
+  }
+}
+
+/** The Subnets come from the checkpoint until a server has listed them. Calls `wake` when they need a round. */
+function createSubnetSource({ client, log, dataDir, machineName }: NetworkOptions, wake: () => void) {
+  const informer = createInformer({ client, log, kind: Subnet })
+  const checkpoint = createCheckpoint<readonly Subnet[]>(dataDir, SUBNETS_FILE, systemClock.monotonicMs)
+  let checkpointed: readonly Subnet[] | undefined
+  let isSynced = false
+  const subnets = () => (isSynced ? informer.list() : (checkpointed ?? []))
+  const { beginRound, needsRound } = createChangeFilter(machineName, subnets)
+  informer.subscribe((key, previous) => {
+    if (needsRound(previous, informer.get(key))) wake()
+  })
+  const synced = informer.ready.then(() => {
+    isSynced = true
+    wake()
+  })
+  return {
+    informer,
+    checkpoint,
+    subnets,
+    synced,
+    beginRound,
+    isSynced: () => isSynced,
+    isAbsent: () => isSynced && informer.list().length === 0,
+    /** Resolves with whether there is one. */
+    loadCheckpoint: async (): Promise<boolean> => {
+      checkpointed = await checkpoint.read(readSubnets)
+      return checkpointed !== undefined
+    },
   }
 }
 

@@ -6,6 +6,7 @@ import { plan } from '../../../../controllers/subnet/plan.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
 import { readSubnets } from '../../../../crds/subnet/subnet-network.ts'
 import { readWireguard, sessionsOf, ZERO_KEY } from '../../../../crds/subnet/wireguard.ts'
+import { createChangeFilter } from '../../../../node-agent/network/change-filter.ts'
 import { tunnelHostsOf } from '../../../../node-agent/network/wireguard/index.ts'
 import { type Activity, buildPeers, planDevice, planRecovery } from '../../../../node-agent/network/wireguard/plan.ts'
 import { routedAddress } from '../../../../node-agent/services/endpoints.ts'
@@ -172,6 +173,34 @@ test('unencrypted traffic is a warning only between several machines, of which o
     [ROOT, lease(1), lease(2)],
   ])
     assert.is(findPlainTextWarning(subnets), undefined)
+})
+
+/** Whether m1, which reaches m5 through m2, needs a round after this update. */
+function needsRound(updated: Subnet): boolean {
+  const initial = [ROOT, lease(1, ['m5']), lease(2), lease(3), lease(4), lease(5)]
+  const subnets = new Map(initial.map((subnet) => [subnet.metadata.name, subnet]))
+  const filter = createChangeFilter('m1', () => [...subnets.values()])
+  filter.beginRound()
+  const previous = subnets.get(updated.metadata.name)
+  const current = { ...updated, metadata: { ...updated.metadata, resourceVersion: '2' } }
+  subnets.set(updated.metadata.name, current)
+  return filter.needsRound(previous, current)
+}
+
+test("another lease's status needs a round only if it changes one of this machine's paths", () => {
+  assert.not(needsRound(lease(3, ['m5'])), 'not the relay')
+  assert.not(needsRound(lease(2, ['m4'])), "the relay's other sessions")
+  assert.ok(needsRound(lease(2, ['m5'])), 'the relay has lost the peer')
+  assert.ok(needsRound(lease(5, ['m2'])), 'the peer has lost the relay')
+  assert.ok(needsRound(lease(3, ['m1'])), 'a direct path has failed')
+})
+
+test('every other change of a Subnet needs a round', () => {
+  assert.ok(needsRound(lease(6)))
+  assert.ok(needsRound(lease(3, [], { publicKey: keyOf(9) })))
+  assert.ok(needsRound({ ...lease(3), metadata: { name: 'm3', annotations: { changed: 'true' } } }))
+  assert.ok(needsRound(lease(1, ['m5'])))
+  assert.ok(needsRound({ ...ROOT, status: { ranges: ['172.20.0.0/16'] } }))
 })
 
 test.run()
