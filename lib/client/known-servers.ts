@@ -6,6 +6,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
 import { EndpointSlice } from '../../crds/kubernetes/endpoint-slice.ts'
+import { SERVICE_NAME_LABEL } from '../../crds/kubernetes/well-known-keys.ts'
 import { isServerSlice } from '../../crds/subnet/server-slices.ts'
 import { createBackoff } from '../async/backoff.ts'
 import type { Runnable } from '../controller/runnable.ts'
@@ -41,6 +42,8 @@ const POLL_INTERVAL_MS = 30_000
 /** The first poll interval after a start, failure or change. */
 const FIRST_POLL_MS = 2_000
 const HTTPS_PORT = 6443
+/** Leaves out the slices of Services, which grow with the number of pods. */
+const SLICE_QUERY = { namespace: 'default', labelSelector: `!${SERVICE_NAME_LABEL}` }
 
 export function knownServers({
   configured,
@@ -58,7 +61,7 @@ export function knownServers({
   const pause = createBackoff({ firstMs: Math.min(FIRST_POLL_MS, refreshIntervalMs), maxMs: refreshIntervalMs })
 
   const poll = async (client: Pick<ApiReader, 'list'>, signal: AbortSignal): Promise<void> => {
-    const { items } = await client.list(EndpointSlice, { namespace: 'default', signal })
+    const { items } = await client.list(EndpointSlice, { ...SLICE_QUERY, signal })
     const now = addressesOf(items)
     // An empty list means that the server has not registered yet.
     if (now.length === 0 || (isSaved && isDeepStrictEqual(now, found))) return
