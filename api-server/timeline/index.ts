@@ -66,7 +66,7 @@ export class Timeline implements TimelineSink {
     }
     await Promise.all([
       runReconciler({ name: 'timeline', log, subscribe, debounceMs: BATCH_MS, reconcile: () => this.#flush() }, signal),
-      registry.store.shared && recordStoreOutages(registry.store, this, signal),
+      registry.store.shared && recordStoreOutages(registry, this, signal),
       recordsProblems && this.#record(signal),
     ])
     await this.#flush().catch((err: unknown) => log.warn({ err }, 'failed to store the last entries of the timeline'))

@@ -8,7 +8,6 @@ import { withDeadline } from '../../lib/time/deadline.ts'
 import { SERVER_LEASE_KEYS } from '../reconcilers/endpoint-reconciler.ts'
 import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
-import type { Store } from '../store/store.ts'
 import { toTime } from './pages.ts'
 import type { NewEntry, TimelineSink } from './source.ts'
 
@@ -36,10 +35,22 @@ export function findGap({ feed }: Registry, nowMs: number): NewEntry | undefined
 }
 
 /** Runs on every server, because the recorder may be among those that are lost. One failed probe is not an outage. */
-export async function recordStoreOutages(store: Store, sink: TimelineSink, signal: AbortSignal): Promise<void> {
+export async function recordStoreOutages(
+  { store, feed }: Registry,
+  sink: TimelineSink,
+  signal: AbortSignal,
+): Promise<void> {
   let failures = 0
   let startMs = 0
-  while (await sleep(systemClock, PROBE_EVERY_MS, signal)) {
+  let probeAtMs = 0
+  const postpone = (): void => {
+    probeAtMs = systemClock.monotonicMs() + PROBE_EVERY_MS
+  }
+  // A healthy store keeps delivering Lease renewals, and so is never probed.
+  const stopWatching = feed.cache(Lease).watchers.add({ deliver: postpone }, undefined)
+  postpone()
+  while (await sleep(systemClock, Math.max(1, probeAtMs - systemClock.monotonicMs()), signal)) {
+    if (failures === 0 && systemClock.monotonicMs() < probeAtMs) continue
     if (failures === 0) startMs = Date.now()
     try {
       await withDeadline(signal, PROBE_EVERY_MS, (deadline) => store.readRevision({ signal: deadline }))
@@ -48,7 +59,9 @@ export async function recordStoreOutages(store: Store, sink: TimelineSink, signa
     } catch {
       failures++
     }
+    postpone()
   }
+  stopWatching()
 }
 
 function describeOutage(startMs: number, endMs: number): NewEntry {
