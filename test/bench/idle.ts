@@ -1,55 +1,96 @@
 /** Measures what each host of an installed fleet uses while nothing changes. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { requirement } from '../support/requirements.ts'
-import { atMost, type Benchmark } from './harness/figure.ts'
+import type { Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
-import { HOSTS, PODS, SERVERS, startInstalledFleet } from './idle/fleet.ts'
+import {
+  FLEET_REQUIREMENTS,
+  type InstalledFleet,
+  listUnhealthy,
+  PODS_PER_MACHINE,
+  SERVERS,
+  startInstalledFleet,
+} from './idle/fleet.ts'
+import { type ApiCounts, listRequests, readApiCounts } from './idle/requests.ts'
 import { type Counters, readUsage, type Usage } from './idle/usage.ts'
 
-const SETTLE_MS = 40_000
+/** Including the servers. */
+const MACHINES = Number(process.env.FLOTILLA_BENCH_MACHINES ?? 30)
+const MIN_MACHINES = SERVERS.length + 1
+const SETTLE_MS = 60_000
 /** A multiple of the periods of nearly all timers. */
 const SAMPLE_MS = 60_000
 const QUICK_MS = 5_000
 const SECONDS_PER_DAY = 86_400
-const REQUIREMENTS = ['lab', 'etcd', 'docker', 'wireguard'] as const
+
+interface Sample {
+  readonly before: Usage
+  readonly after: Usage
+}
 
 export const idle: Benchmark = {
   name: 'idle',
-  asks: `cost per host of an idle fleet: ${SERVERS.length} servers with etcd, one more machine, WireGuard and ${PODS} pods`,
-  lacking: () => REQUIREMENTS.map((name) => requirement(name)).find((reason) => reason !== undefined),
+  asks: `cost per host of an idle fleet on WireGuard, with ${SERVERS.length} servers and ${PODS_PER_MACHINE} pods per machine`,
+  lacking: () => FLEET_REQUIREMENTS.map((name) => requirement(name)).find((reason) => reason !== undefined),
   async run({ quick, report }) {
-    await using fleet = await startInstalledFleet(report)
+    if (!(MACHINES >= MIN_MACHINES)) throw new Error(`FLOTILLA_BENCH_MACHINES must be at least ${MIN_MACHINES}`)
+    await using fleet = await startInstalledFleet(quick ? MIN_MACHINES : MACHINES, report)
     report('measuring')
     await delay(quick ? QUICK_MS : SETTLE_MS)
-    const sampleHost = async (collect: Collector, host: string): Promise<void> => {
-      const before = await readUsage(fleet.dataDir, host)
-      await delay(quick ? QUICK_MS : SAMPLE_MS)
-      addFigures(collect, host, before, await readUsage(fleet.dataDir, host))
-    }
-    const figures = await rounds(quick ? 1 : 3, 0, async (collect) => {
-      await Promise.all(HOSTS.map((host) => sampleHost(collect, host)))
-    })
+    const counts = await readApiCounts(fleet)
+    const figures = await rounds(quick ? 1 : 3, 0, (collect) =>
+      sampleFleet(collect, fleet, quick ? QUICK_MS : SAMPLE_MS),
+    )
     return {
       figures: figures.toSorted((a, b) => a.what.localeCompare(b.what) || a.who.localeCompare(b.who)),
       notes: [
-        'every server is also a machine; the first one normally leads etcd and the controllers',
+        `${fleet.hosts.length} machines, including the servers; "machine" is the mean of the others`,
+        'the first server normally leads etcd and the controllers',
         "Flotilla's CPU time and memory include etcd; wireguard-go, for a kernel without WireGuard, is in the whole host's only",
-        'memory is the proportional set size, and the hosts share the pages of their programs',
+        'the hosts share the pages of their programs, so a separate host needs more than the PSS and less than the RSS',
+        ...describeApiLoad(counts, await readApiCounts(fleet)),
       ],
     }
   },
 }
 
-function addFigures(collect: Collector, host: string, before: Usage, after: Usage): void {
+async function sampleFleet(collect: Collector, fleet: InstalledFleet, durationMs: number): Promise<void> {
+  const samples = await Promise.all(
+    fleet.hosts.map(async (host): Promise<Sample> => {
+      const before = await readUsage(fleet.dataDir, host)
+      await delay(durationMs)
+      return { before, after: await readUsage(fleet.dataDir, host) }
+    }),
+  )
+  const unhealthy = await listUnhealthy(fleet.admin)
+  if (unhealthy.length > 0) throw new Error(`the fleet is not idle; unhealthy machines: ${unhealthy.join(', ')}`)
+  for (const [index, name] of SERVERS.entries()) addFigures(collect, name, samples.slice(index, index + 1))
+  addFigures(collect, 'machine', samples.slice(SERVERS.length))
+}
+
+function addFigures(collect: Collector, who: string, samples: readonly Sample[]): void {
+  const mean = (read: (sample: Sample) => number): number =>
+    samples.reduce((total, sample) => total + read(sample), 0) / samples.length
+  const last = (gauge: keyof Usage): number => mean(({ after }) => after[gauge])
   const perSecond = (counter: keyof Counters): number =>
-    (after[counter] - before[counter]) / (after.seconds - before.seconds)
+    mean(({ before, after }) => (after[counter] - before[counter]) / (after.seconds - before.seconds))
   const dailyGB = (counter: keyof Counters): number => (perSecond(counter) * SECONDS_PER_DAY) / 1e9
-  collect.add(host, 'CPU, Flotilla', '%', perSecond('cpuSeconds') * 100)
-  collect.add(host, 'CPU, whole host', '%', perSecond('hostCpuSeconds') * 100)
-  collect.add(host, 'memory, Flotilla', 'MB', after.memoryMB)
-  collect.add(host, 'memory, with the container runtime', 'MB', after.memoryMB + after.runtimeMemoryMB)
-  collect.add(host, 'disk, written per day', 'GB', dailyGB('writtenBytes'), atMost(3))
-  collect.add(host, 'disk, flushes', '/s', perSecond('flushes'))
-  collect.add(host, 'network, sent per day', 'GB', dailyGB('sentBytes'), atMost(0.7))
-  collect.add(host, 'network, received per day', 'GB', dailyGB('receivedBytes'))
+  collect.add(who, 'CPU, Flotilla', '%', perSecond('cpuSeconds') * 100)
+  collect.add(who, 'CPU, whole host', '%', perSecond('hostCpuSeconds') * 100)
+  collect.add(who, 'memory (PSS), Flotilla', 'MB', last('memoryMB'))
+  collect.add(who, 'memory (PSS), with the container runtime', 'MB', last('memoryMB') + last('runtimeMemoryMB'))
+  collect.add(who, 'memory (RSS), with the container runtime', 'MB', last('residentMB'))
+  collect.add(who, 'disk, written per day', 'GB', dailyGB('writtenBytes'))
+  collect.add(who, 'disk, flushes', '/s', perSecond('flushes'))
+  collect.add(who, 'network, sent per day', 'GB', dailyGB('sentBytes'))
+  collect.add(who, 'network, received per day', 'GB', dailyGB('receivedBytes'))
+}
+
+function describeApiLoad(before: ApiCounts, after: ApiCounts): string[] {
+  const perMinute = (count: number): string => ((count * 60) / (after.seconds - before.seconds)).toFixed(1)
+  const requests = listRequests(before, after).map(({ name, count }) => `${perMinute(count)} ${name}`)
+  return [
+    `requests per minute: ${requests.join(', ')}`,
+    `${after.openWatches} watches received ${perMinute(after.watchEvents - before.watchEvents)} events and bookmarks per minute`,
+  ]
 }

@@ -29,6 +29,7 @@ export const EXCLUSIVE_FILES: Readonly<Record<string, Exclusivity>> = {
   'test/faults/os/build.test.ts': 'vm-cache',
   // Its fleet must get all of the little CPU time that the test grants.
   'test/faults/slow-host.test.ts': 'host',
+  'test/faults/thirty-machines.test.ts': 'host',
 }
 
 export const STRESS_SUBJECTS: Readonly<Record<string, readonly string[]>> = {

@@ -85,7 +85,7 @@ interface Kubeconfig {
   readonly users: readonly [{ readonly user: Readonly<Record<string, string>> }]
 }
 
-async function targetOf(kubeconfigPath: string): Promise<Target> {
+export async function targetOf(kubeconfigPath: string): Promise<Target> {
   const { clusters, users } = parse(await readFile(kubeconfigPath, 'utf8')) as Kubeconfig
   const [{ cluster }] = clusters
   const [{ user }] = users

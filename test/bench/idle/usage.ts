@@ -1,10 +1,9 @@
 /** Reads the kernel's counters for one lab host, without running anything on it. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { basename } from 'node:path'
-import { labNames } from '../../../bin/lab/names.ts'
+import type { Machine as Host } from '../../../bin/lab/index.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
-import { findInitPid } from '../../support/lab/traces.ts'
 import { machineSeconds } from '../flotilla/machines.ts'
 import { diskPath } from './fleet.ts'
 
@@ -23,6 +22,8 @@ export interface Counters {
 export interface Usage extends Counters {
   readonly memoryMB: number
   readonly runtimeMemoryMB: number
+  /** Flotilla and the container runtime, with shared pages counted for each process. */
+  readonly residentMB: number
 }
 
 const SECTOR_BYTES = 512
@@ -31,39 +32,43 @@ const TICKS_PER_SECOND = 100
 const DISK_COLUMNS = { writtenSectors: 6, flushes: 15 }
 const LINK_COLUMNS = { receivedBytes: 0, sentBytes: 8 }
 
-export async function readUsage(dataDir: string, host: string): Promise<Usage> {
-  const { prefix } = await labNames(dataDir)
-  const services = `/${prefix}/${host}/system.slice/`
-  const flotilla = listProcesses(`${services}flotilla-`)
-  const device = await runOrThrow('findmnt', ['--noheadings', '--output=SOURCE', diskPath(dataDir, host)])
+export async function readUsage(dataDir: string, host: Host): Promise<Usage> {
+  const flotilla = listProcesses(host, 'flotilla-')
+  const runtime = listProcesses(host, 'docker.service')
+  const device = await runOrThrow('findmnt', ['--noheadings', '--output=SOURCE', diskPath(dataDir, host.name)])
   const disk = parseColumns(readFileSync(`/sys/block/${basename(device.trim())}/stat`, 'utf8'))
-  const links = readFileSync(`/proc/${await findInitPid(dataDir, host)}/net/dev`, 'utf8')
+  const links = readFileSync(`/proc/${host.pid()}/net/dev`, 'utf8')
   const link = parseColumns(links.split(' eth0:')[1] ?? '')
   return {
     seconds: performance.now() / 1_000,
     cpuSeconds: sum(flotilla.map(readCpuSecondsWithChildren)),
-    hostCpuSeconds: (await machineSeconds(dataDir, host)) ?? Number.NaN,
+    hostCpuSeconds: (await machineSeconds(dataDir, host.name)) ?? Number.NaN,
     writtenBytes: Number(disk[DISK_COLUMNS.writtenSectors]) * SECTOR_BYTES,
     flushes: Number(disk[DISK_COLUMNS.flushes]),
     sentBytes: Number(link[LINK_COLUMNS.sentBytes]),
     receivedBytes: Number(link[LINK_COLUMNS.receivedBytes]),
-    memoryMB: sum(flotilla.map(readProportionalMB)),
-    runtimeMemoryMB: sum(listProcesses(`${services}docker.service`).map(readProportionalMB)),
+    memoryMB: sum(flotilla.map((path) => readMemoryMB(path, 'Pss'))),
+    runtimeMemoryMB: sum(runtime.map((path) => readMemoryMB(path, 'Pss'))),
+    residentMB: sum([...flotilla, ...runtime].map((path) => readMemoryMB(path, 'Rss'))),
   }
 }
 
-function listProcesses(cgroupPart: string): string[] {
-  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name))
-  return pids.filter((pid) => readTextOrEmpty(`/proc/${pid}/cgroup`).includes(cgroupPart))
+/** Returns directories in the host's own /proc, which lacks the processes of the other hosts. */
+function listProcesses(host: Host, servicePrefix: string): string[] {
+  const proc = `/proc/${host.pid()}/root/proc`
+  return readdirSync(proc)
+    .filter((name) => /^\d+$/.test(name))
+    .map((name) => `${proc}/${name}`)
+    .filter((path) => readTextOrEmpty(`${path}/cgroup`).includes(`/${host.name}/system.slice/${servicePrefix}`))
 }
 
-function readCpuSecondsWithChildren(pid: string): number {
-  const afterName = readTextOrEmpty(`/proc/${pid}/stat`).split(') ').at(-1) ?? ''
+function readCpuSecondsWithChildren(path: string): number {
+  const afterName = readTextOrEmpty(`${path}/stat`).split(') ').at(-1) ?? ''
   return sum(parseColumns(afterName).slice(11, 15).map(Number)) / TICKS_PER_SECOND
 }
 
-function readProportionalMB(pid: string): number {
-  const kibibytes = /^Pss: +(\d+)/m.exec(readTextOrEmpty(`/proc/${pid}/smaps_rollup`))?.[1] ?? 0
+function readMemoryMB(path: string, field: 'Pss' | 'Rss'): number {
+  const kibibytes = new RegExp(`^${field}: +(\\d+)`, 'm').exec(readTextOrEmpty(`${path}/smaps_rollup`))?.[1] ?? 0
   return (Number(kibibytes) * 1_024) / 1e6
 }
 

@@ -16,6 +16,7 @@ interface WebOptions {
   /** The image must run indefinitely. */
   readonly image: string
   readonly command?: readonly string[]
+  readonly timeoutMs?: number
 }
 
 const IN_DEFAULT = { namespace: 'default' }
@@ -23,7 +24,7 @@ const LABELS = { app: 'web' }
 
 /** Resolves when all pods are Ready and every machine has some. */
 export async function startWeb(admin: ApiClient, options: WebOptions): Promise<WebDeployment> {
-  const { replicas, machines, image, command } = options
+  const { replicas, machines, image, command, timeoutMs = 60_000 } = options
   const evenly = { maxSkew: 1, topologyKey: 'kubernetes.io/hostname', whenUnsatisfiable: 'ScheduleAnyway' }
   const pod = {
     containers: [{ name: 'web', image, ...(command && { command }) }],
@@ -39,6 +40,6 @@ export async function startWeb(admin: ApiClient, options: WebOptions): Promise<W
   const podsOn = async (machine: string) => (await staying()).filter(({ spec }) => spec.nodeName === machine)
   const readyOn = async (some: readonly string[]) =>
     (await staying()).filter((one) => some.includes(one.spec.nodeName ?? '') && isReady(one)).length
-  await until(async () => (await readyOn(machines)) === replicas, { what: 'web is Ready', timeoutMs: 60_000 })
+  await until(async () => (await readyOn(machines)) === replicas, { what: 'web is Ready', timeoutMs })
   return { podsOn, readyOn }
 }
