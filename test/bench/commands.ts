@@ -30,6 +30,7 @@ const CASES: readonly Case[] = [
 ]
 
 const SETTINGS = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'settings' }, data: { color: 'blue' } }
+/** The median ignores the first call, which fills the caches. */
 const CALLS_PER_ROUND = 5
 
 export const commands: Benchmark = {
@@ -42,7 +43,7 @@ export const commands: Benchmark = {
     // Commands maintain a user's copy, which is more work than reading the server's own file.
     copyFileSync(join(fleet.dataDir, 'kubeconfig'), join(home, 'kubeconfig'))
     writeFileSync(join(home, 'settings.json'), JSON.stringify(SETTINGS))
-    const figures = await rounds(quick ? 1 : 3, 1, async (collect) => {
+    const figures = await rounds(quick ? 1 : 3, 0, async (collect) => {
       for (const each of CASES) await measure(collect, each, flotilla, home)
     })
     return { figures, notes: [`each run is the median of ${CALLS_PER_ROUND} calls`] }
