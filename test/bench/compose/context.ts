@@ -1,10 +1,11 @@
 /** Runs and observes the commands of the `compose` and `deploy` benchmarks. */
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { Pod } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { isReady } from '../../../lib/workloads/pod-state.ts'
 import { startUserDocker, type UserDocker } from '../../support/compose.ts'
 import { recordWrites } from '../../support/compose-fleet.ts'
+import { createLauncher } from '../../support/launcher.ts'
 import { type RunningProcess, runProcess, startProcess } from '../../support/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
@@ -72,11 +73,12 @@ export async function startBenchDocker(): Promise<UserDocker> {
 export async function openBenchContext(fleet: BenchFleet, user: UserDocker): Promise<BenchContext> {
   const kubeconfigPath = join(fleet.dataDir, 'kubeconfig')
   const admin = connect({ kubeconfigPath })
+  const launcher = await createLauncher(dirname(bundle()))
   const uplink = await openUplink(fleet, user.pid)
   const env = { ...user.env, KUBECONFIG: uplink.kubeconfig, XDG_CACHE_HOME: tempDir() }
   // As on a workstation, the command and Docker share a loopback device.
   const start = (args: readonly string[], cwd = fleet.dataDir) =>
-    startProcess(['nsenter', `--target=${user.pid}`, '--net', process.execPath, bundle(), ...args], { cwd, env })
+    startProcess(['nsenter', `--target=${user.pid}`, '--net', launcher, ...args], { cwd, env })
   const run = async (...command: Parameters<typeof start>) => expectSuccess(await start(...command))
   const measureApply = async (cwd: string): Promise<Cost> => {
     const bytesBefore = uplink.countBytesSent()
