@@ -1,4 +1,4 @@
-/** Compresses an image archive on its way between machines. */
+/** Compresses image archives and layers for the network. */
 import { pipeline, Readable } from 'node:stream'
 import { promisify } from 'node:util'
 import { constants, createGunzip, gzip } from 'node:zlib'
@@ -6,30 +6,34 @@ import { detectCompression } from '../archive/compression.ts'
 import { peek } from './tar.ts'
 
 const BLOCK_BYTES = 1024 * 1024
-const SAMPLE_BYTES = 16 * 1024
+const SAMPLE_COUNT = 8
+const SAMPLE_BYTES = 2 * 1024
 const MAX_USEFUL_RATIO = 0.9
 const OUTPUT_CHUNK_BYTES = 128 * 1024
 
 const gzipAsync = promisify(gzip)
 
-/** Yields a gzip stream with one member per block. */
-export async function* compressBlocks(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+/** Yields a gzip stream with one member per block. Uses up to `concurrency` threads. */
+export async function* compressBlocks(chunks: AsyncIterable<Buffer>, concurrency = 1): AsyncGenerator<Buffer> {
+  const pending: Promise<Buffer>[] = []
   let block: Buffer[] = []
   let blockBytes = 0
   for await (const chunk of chunks) {
     block.push(chunk)
     blockBytes += chunk.length
     if (blockBytes < BLOCK_BYTES) continue
-    yield await compressBlock(Buffer.concat(block))
+    pending.push(compressBlock(Buffer.concat(block)))
+    if (pending.length >= concurrency) yield* pending.splice(0, 1)
     block = []
     blockBytes = 0
   }
-  yield await compressBlock(Buffer.concat(block))
+  yield* [...pending, compressBlock(Buffer.concat(block))]
 }
 
 /** Data that is already compressed is only stored, because deflating it is slower than most networks. */
 async function compressBlock(block: Buffer): Promise<Buffer> {
-  const sample = block.subarray(-SAMPLE_BYTES)
+  const offsets = Array.from({ length: SAMPLE_COUNT }, (_, index) => Math.floor((block.length * index) / SAMPLE_COUNT))
+  const sample = Buffer.concat(offsets.map((offset) => block.subarray(offset, offset + SAMPLE_BYTES)))
   const trial = await gzipAsync(sample, { level: constants.Z_BEST_SPEED })
   const level = trial.length < sample.length * MAX_USEFUL_RATIO ? constants.Z_BEST_SPEED : constants.Z_NO_COMPRESSION
   return gzipAsync(block, { level, chunkSize: OUTPUT_CHUNK_BYTES })

@@ -6,13 +6,15 @@ import { buffer } from 'node:stream/consumers'
 import { createGunzip } from 'node:zlib'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { type LocatedBuild, locateBuilds } from '../../../lib/images/archive.ts'
+import { compressBlocks } from '../../../lib/images/compression.ts'
 import { NotTarError } from '../../../lib/images/tar.ts'
 import { isProgramMissing } from '../../../lib/os/command.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { CHUNK_BYTES, type Content, readCompression, type Spool, SpoolError } from './content.ts'
-import { gzipChunks } from './gzip.ts'
 import { type ImageSource, readDiffIds, type SourceBuild } from './source.ts'
 
+/** The size of Node.js's thread pool. */
+const COMPRESSION_THREADS = 4
 const SAVE_ADVICE = 'create the archive with "docker save IMAGE -o FILE.tar"'
 
 /** Rejects if the file is damaged or contains no image. */
@@ -47,7 +49,7 @@ export async function openArchiveSource(file: Content, spool: Spool, signal: Abo
 export async function compressLayer(layer: Content, spool: Spool): Promise<Content> {
   if ((await readCompression(layer)) !== undefined) return layer
   try {
-    return await spool.add(gzipChunks(layer.read()))
+    return await spool.add(compressBlocks(layer.read(), COMPRESSION_THREADS))
   } catch (error) {
     if (error instanceof SpoolError) return layer
     throw error

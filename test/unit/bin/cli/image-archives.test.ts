@@ -7,6 +7,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { compressLayer, openArchiveSource } from '../../../../bin/cli/images/archive-source.ts'
 import { createSpool } from '../../../../bin/cli/images/content.ts'
+import { openPushEndpoint } from '../../../../bin/cli/images/push-endpoint.ts'
 import { type ImageSource, requireBuilds } from '../../../../bin/cli/images/source.ts'
 import {
   createTransfer,
@@ -122,6 +123,15 @@ test('the error names what is wrong with a file', async () => {
     [packFiles({ 'manifest.json': Buffer.from('[]') }), /no Linux image/],
   ]
   for (const [bytes, expected] of cases) assert.match(await open(bytes).then(() => 'accepted', String), expected)
+})
+
+test('the push endpoint trusts no claimed digest, and returns no content', async () => {
+  using endpoint = await openPushEndpoint({ spool, wants: () => true, onError: () => {} })
+  const blobs = `http://${endpoint.repository.replace('/', '/v2/')}/blobs`
+  const digest = `sha256:${createHash('sha256').update('other').digest('hex')}`
+  await fetch(`${blobs}/uploads/blob?digest=${web.id}`, { method: 'PUT', body: 'other' })
+  assert.equal([...endpoint.received.keys()], [digest])
+  assert.is((await fetch(`${blobs}/${digest}`)).status, 404)
 })
 
 test.run()
