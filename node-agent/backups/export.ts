@@ -125,7 +125,7 @@ function explainCopyFailure(error: unknown): string {
     const { problem, suggestedSeconds } = error
     if (suggestedSeconds === undefined) return `${problem}; raise --max-pause`
     if (suggestedSeconds > MAX_EXPORT_PAUSE_SECONDS) return `${problem}; keep the volume on XFS or btrfs`
-    return `${problem}; pass --max-pause ${suggestedSeconds}s`
+    return `${problem}; raise --max-pause to ${suggestedSeconds}s`
   }
   if (error instanceof OutsideWriteError)
     return `a process outside the application has changed ${JSON.stringify(error.path)}; stop that process`
