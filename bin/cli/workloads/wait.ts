@@ -68,6 +68,8 @@ interface StablePeriod {
 }
 
 const POLL_MS = 500
+/** A workload's status follows its pods within milliseconds. The interval doubles up to `POLL_MS`. */
+const FIRST_POLL_MS = 20
 const MAX_EXPLAINED = 5
 const EXPLAIN_MS = 10_000
 /** The watch of a Job may lag behind the check that finds it deleted. */
@@ -147,6 +149,7 @@ export async function waitUntilHealthy(
   const { out, signal } = session
   const waiter = createWaiter(session, targets, options)
   let isReachable = true
+  let pollMs = options.stableMs === 0 ? FIRST_POLL_MS : POLL_MS
   while (hasWork(targets, options)) {
     let failure: WaitFailure | undefined
     try {
@@ -163,8 +166,9 @@ export async function waitUntilHealthy(
       failure = { summary: 'timed out, because the server is unavailable', unhealthy: [] }
     }
     if (failure && performance.now() >= options.untilMs) return failure
-    await sleep(systemClock, POLL_MS, signal)
+    await sleep(systemClock, pollMs, signal)
     signal.throwIfAborted()
+    pollMs = Math.min(2 * pollMs, POLL_MS)
   }
   return undefined
 }
