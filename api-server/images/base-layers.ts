@@ -11,7 +11,7 @@ import {
   MISSING_LAYERS,
   offerLayers,
 } from '../../lib/images/layer-offer.ts'
-import type { LoadRequest } from '../../lib/server-api/namespace-images.ts'
+import type { LoadRequest, MachineProblem } from '../../lib/server-api/namespace-images.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { Registry } from '../registry/registry.ts'
@@ -31,6 +31,8 @@ export interface UploadPlan {
   readonly candidates: readonly string[]
   /** The machines that can copy the images afterwards, if too few have received them. */
   readonly copiers: readonly string[]
+  /** The machines that have not reported their layers, and so can do neither. */
+  readonly silent: readonly MachineProblem[]
   /** By the chain ID of an omitted layer: its size together with the layers below it. */
   readonly baseSizes: ReadonlyMap<string, number>
 }
@@ -39,6 +41,7 @@ type MachineReport = LayerReport & { readonly machine: string }
 
 const REPORT_TIMEOUT_MS = 10_000
 const CONCURRENT_REPORTS = 32
+const NO_REPORT = 'its agent is unreachable or too old to report its layers, and copies the image when it needs it'
 
 /** Each offer causes a request to every machine. */
 const limitOffers = keyedLimiter(2, {
@@ -56,15 +59,17 @@ export async function answerLayerOffer(scope: Scope, offer: LayerOffer, signal: 
 /** Does not rely on an earlier offer. A layer that the namespace may not use fails like one that no machine has. */
 export async function planUpload(scope: Scope, request: LoadRequest, signal: AbortSignal): Promise<UploadPlan> {
   const { architecture, omitted = [] } = request
-  if (omitted.length === 0)
-    return { candidates: rankMachines(listMachines(scope.registry), architecture), copiers: [], baseSizes: new Map() }
+  const ranked = rankMachines(listMachines(scope.registry), architecture)
+  if (omitted.length === 0) return { candidates: ranked, copiers: [], silent: [], baseSizes: new Map() }
   const reports = await collectReports(scope, { architecture, chainIds: omitted, withSizes: true }, signal)
   const holders = reports.filter(({ sizes = {} }) => omitted.every((chainId) => Object.hasOwn(sizes, chainId)))
   if (holders.length === 0) throw new Error(MISSING_LAYERS)
   const findSize = (chainId: string): number => Math.max(...holders.map(({ sizes }) => sizes?.[chainId] ?? 0))
+  const silent = ranked.filter((name) => !reports.some(({ machine }) => machine === name))
   return {
     candidates: holders.map(({ machine }) => machine),
     copiers: [...new Set([...holders, ...reports])].map(({ machine }) => machine),
+    silent: silent.map((machine) => ({ machine, reason: NO_REPORT })),
     baseSizes: new Map(omitted.map((chainId) => [chainId, findSize(chainId)])),
   }
 }

@@ -45,7 +45,7 @@ export async function loadForNamespace(
   requireNamespace(registry, LoadedImage, namespace, names.join())
   const limits = readLimits(registry, namespace)
 
-  const { candidates, copiers, baseSizes } = await planUpload(
+  const { candidates, copiers, silent, baseSizes } = await planUpload(
     { registry, openSocket, namespace },
     request,
     load.disconnected,
@@ -90,7 +90,7 @@ export async function loadForNamespace(
     .map((machine) => ({ machine, reason: "it received the archive, but has not confirmed the image's ID" }))
   return {
     loaded: confirmed.toSorted().map((machine) => ({ machine, names })),
-    skipped: receivers.unreachable,
+    skipped: [...receivers.unreachable, ...(confirmed.length < DEFAULT_COPIES ? silent : [])],
     failed: [...failedLoads, ...failedCopies, ...unconfirmed],
     replaced,
     warnings: listWarnings(removed, listMachines(registry)),
