@@ -9,7 +9,7 @@ import type { Benchmark, BenchmarkOutput, Settings } from './harness/figure.ts'
 import { countRounds, withSingleRound } from './harness/rounds.ts'
 
 /** Covers startup, commands, writes, reads and memory, and runs on every release. */
-export const SHORT_SET = ['start', 'creates', 'gets', 'memory']
+export const SHORT_SET = ['start', 'commands', 'creates', 'gets', 'memory']
 
 const BUILD_TIMEOUT_MS = 300_000
 

@@ -1,11 +1,11 @@
 /** Measures short commands from start to exit, as installed, beside kubectl with a warm discovery cache. */
 import { copyFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { recentKubectl } from '../support/kubectl.ts'
 import { createLauncher } from '../support/launcher.ts'
 import { runProcess } from '../support/process.ts'
+import { newKubectl } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
-import { bundle, INSTALLED_FLAGS } from './flotilla/bundle.ts'
+import { bundle, DEFAULT_DIST, INSTALLED_FLAGS, withBuild } from './flotilla/bundle.ts'
 import { startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark, type Goal } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
@@ -38,7 +38,10 @@ export const commands: Benchmark = {
   asks: 'time of a short command, from start to exit',
   async run({ quick }) {
     const flotilla = await createLauncher(dirname(bundle()))
-    await using fleet = await startBenchFleet(['up', '--machines', '0', ...INSTALLED_FLAGS])
+    // With --against, both builds' commands use the same kind of server: `up` of 0.2.0 cannot run the installed store.
+    await using fleet = await withBuild(DEFAULT_DIST, () =>
+      startBenchFleet(['up', '--machines', '0', ...INSTALLED_FLAGS]),
+    )
     const home = tempDir()
     // Commands maintain a user's copy, which is more work than reading the server's own file.
     copyFileSync(join(fleet.dataDir, 'kubeconfig'), join(home, 'kubeconfig'))
@@ -46,21 +49,23 @@ export const commands: Benchmark = {
     const figures = await rounds(quick ? 1 : 3, 0, async (collect) => {
       for (const each of CASES) await measure(collect, each, flotilla, home)
     })
-    return { figures, notes: [`each run is the median of ${CALLS_PER_ROUND} calls`] }
+    const notes = [`each run is the median of ${CALLS_PER_ROUND} calls`]
+    if (!newKubectl()) notes.push('no kubectl 1.34 or newer is on PATH')
+    return { figures, notes }
   },
 }
 
 async function measure(collect: Collector, each: Case, flotilla: string, home: string): Promise<void> {
   const { line, hasPeer, goal } = each
-  const kubectl = recentKubectl().path
+  const kubectl = hasPeer ? newKubectl() : undefined
   const ownMs: number[] = []
   const peerMs: number[] = []
   for (let call = 0; call < CALLS_PER_ROUND; call++) {
     ownMs.push(await timeCommand(flotilla, line, home))
-    if (hasPeer) peerMs.push(await timeCommand(kubectl, line, home))
+    if (kubectl) peerMs.push(await timeCommand(kubectl, line, home))
   }
   collect.add('flotilla', line, 'ms', median(ownMs))
-  if (!hasPeer) return
+  if (!kubectl) return
   collect.add('kubectl', line, 'ms', median(peerMs))
   collect.add('flotilla ÷ kubectl', line, '×', median(ownMs) / median(peerMs), goal)
 }
