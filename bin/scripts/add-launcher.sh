@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# add-launcher.sh DIR [--without-snapshot]
+# add-launcher.sh DIR [--no-precompile]
 # Adds the command DIR/flotilla to DIR/node and DIR/dist, with its startup snapshot and code caches.
 set -euo pipefail
 unset NODE_OPTIONS NODE_EXTRA_CA_CERTS NODE_PATH
@@ -27,6 +27,12 @@ exec "\$here/node" --use-bundled-ca "\$here/dist/flotilla.js" "\$@"
 SH
 chmod 755 flotilla
 
-if [[ ${2:-} == --without-snapshot ]]; then exit 0; fi
+if [[ ${2:-} == --no-precompile ]]; then exit 0; fi
 ./node $FLAGS --snapshot-blob=node.snapshot --build-snapshot dist/snapshot.js
-./node $FLAGS --snapshot-blob=node.snapshot "$PWD/dist/write-code-caches.js"
+# Node.js 20 exits if its snapshot was created on a CPU with other features, which this flag simulates.
+if ./node $FLAGS --no-enable-avx2 --snapshot-blob=node.snapshot "$PWD/dist/flotilla.js" get --help &>/dev/null; then
+  ./node $FLAGS --snapshot-blob=node.snapshot "$PWD/dist/write-code-caches.js"
+else
+  rm node.snapshot
+  ./node dist/write-code-caches.js
+fi

@@ -95,7 +95,7 @@ fill_lib_directory() {
   if [[ -z $libnode && $arch == "$(dpkg --print-architecture)" ]]; then
     bash bin/scripts/add-launcher.sh "$lib"
   else
-    bash bin/scripts/add-launcher.sh "$lib" --without-snapshot
+    bash bin/scripts/add-launcher.sh "$lib" --no-precompile
   fi
 }
 
@@ -105,9 +105,9 @@ store_format() { grep -oP '^export const FORMAT = \K\d+' "api-server/store/$1"; 
 # The files in /usr/lib identify a build (installed-build.sh), but V8's output differs between runs.
 move_precompiled_code() {
   local file target=$root/usr/libexec/flotilla
-  [[ -f $lib/node.snapshot ]] || return 0
-  mkdir -p "$target"
   for file in "$lib/node.snapshot" "$lib"/dist/*.cache; do
+    [[ -f $file ]] || continue
+    mkdir -p "$target"
     mv "$file" "$target/"
     ln -sr "$target/${file##*/}" "$file"
   done

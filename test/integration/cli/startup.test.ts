@@ -1,6 +1,6 @@
 // deadline: 60 s
 import { once } from 'node:events'
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream'
@@ -28,7 +28,7 @@ async function run(argv: readonly string[], variables: Record<string, string> = 
 
 test.before(async () => {
   server = await startTestServer()
-  launcher = await createLauncher(dirname(BUNDLE))
+  launcher = await createLauncher(dirname(BUNDLE), process.env.PACKAGE_NODE)
 })
 test.after(() => server[Symbol.asyncDispose]())
 
@@ -86,7 +86,7 @@ test('get makes its requests on one connection, here through a SOCKS proxy that 
   assert.is(connections, 1)
 })
 
-test('a changed bundle, a damaged cache or a missing snapshot only costs time', async () => {
+test('a changed bundle, a damaged cache, another CPU or a missing snapshot only costs time', async () => {
   const own = await createLauncher(dirname(BUNDLE))
   const bundle = join(own, '../dist/precompiled-get.js')
   const source = readFileSync(bundle, 'utf8')
@@ -100,7 +100,14 @@ test('a changed bundle, a damaged cache or a missing snapshot only costs time', 
   assert.is(stdout, 'namespace/default\n')
   assert.match(stderr, 'has no valid code cache')
 
-  rmSync(join(own, '../node.snapshot'))
+  const node = join(own, '../node')
+  rmSync(node)
+  writeFileSync(node, `#!/bin/sh\nexec '${process.execPath}' --no-enable-avx2 "$@"`, { mode: 0o755 })
+  // The launcher would skip a snapshot that is older than Node.js.
+  utimesSync(node, 0, 0)
+  assert.is((await run([own, ...GET])).stdout, 'namespace/default\n')
+
+  rmSync(join(own, '../node.snapshot'), { force: true })
   assert.is((await run([own, ...GET])).stdout, 'namespace/default\n')
 })
 
