@@ -34,6 +34,8 @@ const AS_OWNER = ['--reuid=nobody', '--regid=nogroup', '--clear-groups']
 const FILL_FACTOR = 10
 const GIGABYTES_PER_SCALE = 0.1365
 const COMMITS_PER_SECOND = 200
+/** Otherwise a backup can fall between two checkpoints, and find only the log changed. */
+const KEEP_WRITING = ['--shared_buffers=1MB', '--checkpoint_timeout=30s']
 const COUNT_COMMITS = 'select count(*) from pgbench_history'
 /** Reads every page of these tables, which also verifies its checksum. */
 const COUNT_DISTINCT_TOTALS = `select count(*) from (
@@ -95,7 +97,7 @@ async function createOwnedDirectory(): Promise<string> {
 async function startDatabase(directory: string) {
   const sockets = await createOwnedDirectory()
   const cgroup = await createFreezerCgroup()
-  const options = ['-D', directory, '-k', sockets, '--listen_addresses=', '--checkpoint_timeout=30s']
+  const options = ['-D', directory, '-k', sockets, '--listen_addresses=', ...KEEP_WRITING]
   const server = await startProcess([...cgroup.prefix, 'setpriv', ...AS_OWNER, program('postgres'), ...options])
   await server.waitForLine(/ready to accept connections/, LONG)
   const login = [`--host=${sockets}`, '--username=postgres', 'postgres']
