@@ -58,6 +58,12 @@ export function planHeapGrowth({ isBusy, usedBytes, semiSpaceBytes }: HeapState,
   }
 }
 
+/** Sustained request load gets a larger young generation, and half as many full collections as a busy process. */
+function planSustainedGrowth(size: HeapSize): HeapGrowth {
+  const { youngFactor, oldPercent } = planHeapGrowth({ isBusy: true, ...size }, SUSTAINED_SEMI_SPACE_MIB)
+  return { youngFactor, oldPercent: 2 * oldPercent }
+}
+
 /**
  * Adjusts the growth factors after each collection. By default, V8 13 lets the young generation reach 128 MiB, and the
  * old generation four times its live size.
@@ -71,7 +77,7 @@ export function limitHeapGrowth({ maxSemiSpaceMiB, isSustained, startupMs = STAR
   }
   let isStarting = true
   const plan = (): HeapGrowth => {
-    if (isSustained?.()) return planHeapGrowth({ isBusy: true, ...measureHeap() }, SUSTAINED_SEMI_SPACE_MIB)
+    if (isSustained?.()) return planSustainedGrowth(measureHeap())
     if (isStarting) return STARTUP_GROWTH
     return planHeapGrowth({ isBusy: isBusy(), ...measureHeap() }, maxSemiSpaceMiB)
   }

@@ -46,9 +46,14 @@ export function skipWasmOptimization(): void {
 
 /**
  * Optimizes only code that stays hot. By default, V8 spends more time optimizing for a burst of requests than that
- * saves. Sustained load repays it, and gets V8's defaults. The flag differs in V8 11, that of Node.js 20.
+ * saves. Sustained load repays it, and gets V8's defaults.
  */
 function setOptimizationThreshold(isSustained: boolean): void {
-  if (process.versions.v8.startsWith('11.')) setDefaultFlag('interrupt-budget', isSustained ? 67_584 : 1_000_000)
-  else setDefaultFlag('invocation-count-for-turbofan', isSustained ? 3_000 : 20_000)
+  if (process.versions.v8.startsWith('11.')) {
+    // Node.js 20. Unlike --interrupt-budget, a change of these flags also affects functions that have already run.
+    setDefaultFlag('ticks-before-optimization', isSustained ? 3 : 60)
+    setDefaultFlag('max-bytecode-size-for-early-opt', isSustained ? 81 : 0)
+  } else {
+    setDefaultFlag('invocation-count-for-turbofan', isSustained ? 3_000 : 20_000)
+  }
 }
