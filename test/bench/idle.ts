@@ -1,7 +1,7 @@
 /** Measures what each host of an installed fleet uses while nothing changes. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { requirement } from '../support/requirements.ts'
-import type { Benchmark } from './harness/figure.ts'
+import { atMost, type Benchmark, type Goal } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import {
   FLEET_REQUIREMENTS,
@@ -22,6 +22,9 @@ const SETTLE_MS = 60_000
 const SAMPLE_MS = 60_000
 const QUICK_MS = 5_000
 const SECONDS_PER_DAY = 86_400
+/** In GB per day. Both figures grow with the fleet, so only the smallest has targets. */
+const GOALS: { readonly written?: Goal; readonly sent?: Goal } =
+  MACHINES === MIN_MACHINES ? { written: atMost(3), sent: atMost(0.7) } : {}
 
 interface Sample {
   readonly before: Usage
@@ -80,9 +83,9 @@ function addFigures(collect: Collector, who: string, samples: readonly Sample[])
   collect.add(who, 'memory (PSS), Flotilla', 'MB', last('memoryMB'))
   collect.add(who, 'memory (PSS), with the container runtime', 'MB', last('memoryMB') + last('runtimeMemoryMB'))
   collect.add(who, 'memory (RSS), with the container runtime', 'MB', last('residentMB'))
-  collect.add(who, 'disk, written per day', 'GB', dailyGB('writtenBytes'))
+  collect.add(who, 'disk, written per day', 'GB', dailyGB('writtenBytes'), GOALS.written)
   collect.add(who, 'disk, flushes', '/s', perSecond('flushes'))
-  collect.add(who, 'network, sent per day', 'GB', dailyGB('sentBytes'))
+  collect.add(who, 'network, sent per day', 'GB', dailyGB('sentBytes'), GOALS.sent)
   collect.add(who, 'network, received per day', 'GB', dailyGB('receivedBytes'))
 }
 
