@@ -1,5 +1,5 @@
 // deadline: 600 s
-/** Three installed servers and 30 agents on WireGuard, with the default lease. Needs two idle cores and 8 GB of memory. */
+/** Three installed servers and 30 agents on WireGuard. Needs two idle cores and 8 GB of memory. */
 import * as assert from 'uvu/assert'
 import { Pod, Subnet } from '../../crds/index.ts'
 import {
@@ -17,10 +17,12 @@ import { until, untilMatches } from '../support/until.ts'
 
 const MACHINES = 30
 const PODS = MACHINES * PODS_PER_MACHINE
+/** Each host has a fifteenth of a core. While all of them are busy, the default lease expires on healthy machines. */
+const LEASE_FLAG = '--lease-duration=30s'
 const WAIT = { timeoutMs: 60_000 }
-const SAMPLE_MS = 20_000
-/** One request or event for each pair of machines and Lease renewal would be 900. */
-const MAX_PER_MACHINE_AND_MINUTE = { requests: 60, watchEvents: 450 }
+const SAMPLE_MS = 30_000
+/** One request or event for each pair of machines and Lease renewal would add 240. */
+const MAX_PER_MACHINE_AND_MINUTE = { requests: 30, watchEvents: 300 }
 
 const test = suiteOf('a fleet of 30 machines', { needs: [...FLEET_REQUIREMENTS] })
 const step = scenario(test)
@@ -54,11 +56,11 @@ async function expectFullMesh(): Promise<void> {
 }
 
 step('all machines join, and each reaches every pod', async () => {
-  fleet = await startInstalledFleet(MACHINES, console.log)
+  fleet = await startInstalledFleet(MACHINES, console.log, LEASE_FLAG)
   await expectFullMesh()
 })
 
-step('the requests and watch events of the idle fleet stay within a budget per machine', async () => {
+async function expectIdleBudget(): Promise<true> {
   const before = await readApiCounts(fleet)
   const endMs = Date.now() + SAMPLE_MS
   await until(() => Date.now() > endMs, { what: 'the end of the sample', ...WAIT })
@@ -69,14 +71,21 @@ step('the requests and watch events of the idle fleet stay within a budget per m
   const eventRate = (after.watchEvents - before.watchEvents) / machineMinutes
   assert.ok(requestRate > 0 && requestRate < MAX_PER_MACHINE_AND_MINUTE.requests, JSON.stringify(requests))
   assert.ok(eventRate > 0 && eventRate < MAX_PER_MACHINE_AND_MINUTE.watchEvents, `${eventRate} events`)
+  return true
+}
+
+step('the requests and watch events of the idle fleet stay within a budget per machine', async () => {
+  // The first sample can include the last writes of the pods' start.
+  await until(expectIdleBudget, { what: 'an idle sample', timeoutMs: SAMPLE_MS })
 })
 
 step('when a machine fails and returns, only its own pods are replaced', async () => {
-  const lost = fleet.hosts.at(-1)
+  const pods = await listPods()
+  // The spread is only a preference, so a machine may have no pod.
+  const lost = fleet.hosts.findLast(({ name }) => pods.some(({ spec }) => spec.nodeName === name))
   assert.ok(lost)
-  const survivors = fleet.hosts.slice(0, -1).map(({ name }) => name)
-  const unaffected = (await listPods()).filter(({ spec }) => spec.nodeName !== lost.name)
-  assert.ok(unaffected.length < PODS)
+  const survivors = fleet.hosts.filter((host) => host !== lost).map(({ name }) => name)
+  const unaffected = pods.filter(({ spec }) => spec.nodeName !== lost.name)
 
   await lost.kill()
   await until(async () => (await fleet.web.readyOn(survivors)) === PODS, { what: 'the replacements', ...WAIT })

@@ -56,8 +56,12 @@ export function diskPath(dataDir: string, host: string): string {
   return join(dataDir, 'machines', host)
 }
 
-/** `size` counts the machines, including the servers. Resolves when the pods are Ready. */
-export async function startInstalledFleet(size: number, report: (text: string) => void): Promise<InstalledFleet> {
+/** `size` includes the servers. `flags` are passed to `install` and `join`. Resolves when the pods are Ready. */
+export async function startInstalledFleet(
+  size: number,
+  report: (text: string) => void,
+  flags = '',
+): Promise<InstalledFleet> {
   const names = Array.from({ length: size }, (_, index) => SERVERS[index] ?? `machine-${index + 1}`)
   const dataDir = tempDir()
   const lab = await openLab({ dataDir, log: pino({ level: 'warn' }) })
@@ -83,9 +87,9 @@ export async function startInstalledFleet(size: number, report: (text: string) =
     const [first] = hosts
     await prioritizeServers(dataDir)
     report('installing the servers')
-    await installServers(first, hosts.slice(1, SERVERS.length))
+    await installServers(first, hosts.slice(1, SERVERS.length), flags)
     report('joining the machines')
-    await joinMachines(first, hosts)
+    await joinMachines(first, hosts, flags)
     report('starting the pods')
     admin = await connectTo(dataDir, first)
     return { ...disposable, dataDir, hosts, admin, web: await startPods(admin, names) }
@@ -124,17 +128,17 @@ export async function runScript(host: Host, script: string): Promise<string> {
   return stdout.trim()
 }
 
-async function installServers(first: Host, others: readonly Host[]): Promise<void> {
-  await runScript(first, 'flotilla install server --cluster-init --secure-defaults')
+async function installServers(first: Host, others: readonly Host[], flags: string): Promise<void> {
+  await runScript(first, `flotilla install server --cluster-init --secure-defaults ${flags}`)
   await runScript(first, `flotilla network set wireguard --no-wait --kubeconfig ${KUBECONFIG}`)
   const url = await runScript(first, `flotilla token create --server --url --kubeconfig ${KUBECONFIG}`)
-  for (const host of others) await runScript(host, `flotilla join '${url}'`)
+  for (const host of others) await runScript(host, `flotilla join '${url}' ${flags}`)
 }
 
-async function joinMachines(server: Host, hosts: readonly Host[]): Promise<void> {
+async function joinMachines(server: Host, hosts: readonly Host[], flags: string): Promise<void> {
   const url = await runScript(server, `flotilla token create --url --kubeconfig ${KUBECONFIG}`)
   await forEachConcurrently(hosts, CONCURRENCY, async (host) => {
-    await runScript(host, `flotilla join '${url}'`)
+    await runScript(host, `flotilla join '${url}' ${flags}`)
   })
 }
 
