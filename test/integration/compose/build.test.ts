@@ -5,10 +5,11 @@ import { basename, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
-import { LoadedImage, Machine, Namespace, Pod } from '../../../crds/index.ts'
+import { LOCK_NAME } from '../../../bin/cli/compose/lock.ts'
+import { Lease, LoadedImage, Machine, Namespace, Pod } from '../../../crds/index.ts'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
 import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type CommandResult, runCommand } from '../../support/cli.ts'
+import { type CommandResult, runCommand, startCommand } from '../../support/cli.ts'
 import { type ProjectFiles, USER_DOCKER_REQUIREMENTS, writeFiles, writeProject } from '../../support/compose.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { type Dockerd, startDockerd } from '../../support/pods/dockerd.ts'
@@ -126,6 +127,19 @@ if (!HAS_CONTAINERD_STORE)
     writeFiles(directory, { 'app/release': '2' })
     await expectBuilt('base, top')
     // The base image was replaced during that build.
+    await expectBuilt('top')
+
+    // The builder sees an edit that follows the start of the command, and that is then undone.
+    writeServices({ MODE: '3' })
+    const metadata = { name: LOCK_NAME, namespace: 'skip' }
+    await server.admin.create(Lease, { metadata, spec: { holderIdentity: 'another apply', leaseDurationSeconds: 600 } })
+    const apply = startCommand(['apply', '-f', join(directory, 'compose.yaml')], await tenantOf(directory, server))
+    await apply.waitForOutput(/waiting for another apply/, { timeoutMs: 60_000 })
+    writeServices({ MODE: '4' })
+    await server.admin.delete(Lease, LOCK_NAME, { namespace: 'skip' })
+    await apply.waitForOutput(/^sending/m, { timeoutMs: 60_000 })
+    await apply.interrupt()
+    writeServices({ MODE: '3' })
     await expectBuilt('top')
   })
 

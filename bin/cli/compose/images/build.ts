@@ -8,8 +8,10 @@ import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { PassThrough } from 'node:stream'
+import { isDeepStrictEqual } from 'node:util'
 import { limiter } from '../../../../lib/async/limiter.ts'
 import { readTextOrEmpty } from '../../../../lib/os/files.ts'
+import { runConfig } from '../config.ts'
 import { ProjectError } from '../error.ts'
 import type { ComposeProject } from '../project.ts'
 import { type BuildInputs, readBuildInputs } from './build-inputs.ts'
@@ -25,7 +27,7 @@ export interface BuildRequest {
 }
 
 interface CheckedRequest extends BuildRequest {
-  /** From before the build, so that an edit during it causes another one. */
+  /** From before the build. */
   readonly inputs?: BuildInputs | undefined
   readonly isCurrent?: boolean
 }
@@ -48,6 +50,7 @@ export async function buildImages(
   const current = checked.filter((request) => !outdated.has(request))
   if (current.length > 0) context.report.note(`the build of ${listServices(current).join(', ')} is up to date`)
   const legacyIds = await runBuilder(context, project, listServices([...outdated]))
+  const rechecking = findUnedited(project, legacyIds.length > 0 ? [...outdated] : [], signal)
 
   const readResult = async (request: CheckedRequest): Promise<BuiltImage> => {
     const { image, inputs } = request
@@ -59,8 +62,9 @@ export async function buildImages(
       )
     // A build in another checkout may have taken the name since.
     const isOwnResult = legacyIds.some((id) => local.Id.startsWith(`sha256:${id}`))
+    const isReusable = isOwnResult && (await rechecking).includes(request)
     // Without a writable cache, every apply builds.
-    if (inputs && isOwnResult) await writeStamp(image, formatStamp(inputs, local)).catch(() => undefined)
+    if (inputs && isReusable) await writeStamp(image, formatStamp(inputs, local)).catch(() => undefined)
     return { ...image, local }
   }
   return await Promise.all(checked.map((request) => limit(() => readResult(request))))
@@ -85,6 +89,34 @@ async function checkRequest(
     // The builder reports an unreadable input, if it needs it.
     signal.throwIfAborted()
     return request
+  }
+}
+
+/**
+ * The builder reads the Compose files and all other inputs itself. If one was edited in the meantime, the image does
+ * not match `inputs`, and would count as current once that edit is undone. Never rejects.
+ */
+async function findUnedited(
+  project: ComposeProject,
+  built: readonly CheckedRequest[],
+  signal: AbortSignal,
+): Promise<CheckedRequest[]> {
+  const candidates = built.filter(({ inputs }) => inputs !== undefined)
+  if (candidates.length === 0) return []
+  const limit = limiter(CONCURRENT_INSPECTIONS)
+  const reread = ({ image }: CheckedRequest) => limit(() => readBuildInputs(project, image.settings, signal))
+  try {
+    const [{ config }, ...latestInputs] = await Promise.all([
+      runConfig([...project.command, 'config'], signal),
+      ...candidates.map(reread),
+    ])
+    return candidates.filter(({ image: { service, settings }, inputs }, index) => {
+      const { build, platform } = config.services[service] ?? {}
+      const hasSameSettings = isDeepStrictEqual(build, settings.build) && platform === settings.platform
+      return hasSameSettings && latestInputs[index]?.digest === inputs?.digest
+    })
+  } catch {
+    return []
   }
 }
 
