@@ -328,7 +328,7 @@ async function createRegistrationAndUpdates(
     serve?.reverseTunnels?.onMachineChange(machine)
   }
   const register = registration({ client, machineName: name, leaseDurationMs, log, ...reporters, onMachine })
-  loadedImages.subscribe(register.wake)
+  loadedImages.subscribe(register.wakeNow)
   const onState = (state: UpdateState): void => {
     manager.update = state
     register.wake()

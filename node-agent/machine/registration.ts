@@ -105,6 +105,8 @@ interface RegistrationOptions {
 export interface Registration extends Runnable {
   /** Requests a status update. */
   readonly wake: () => void
+  /** Like `wake`, but without coalescing, for a change that a command is waiting for. */
+  readonly wakeNow: () => void
   /** Ends the wait for the first renewal, and requests a status update if Ready is waiting for the lease. */
   readonly onLeaseRenewed: () => void
   /** The Machine's conditions as last read or written. */
@@ -117,6 +119,7 @@ interface RegistrationState {
   readonly renewed: Promise<void>
   /** The Machine as last read or written. */
   known: Readonly<Machine> | undefined
+  isUrgent: boolean
 }
 
 const RESYNC_MS = 60_000
@@ -131,15 +134,26 @@ export function registration(options: RegistrationOptions): Registration {
   const renewed = new Promise<void>((resolve) => {
     markRenewed = resolve
   })
-  const state: RegistrationState = { loop: createLoop(), renewed, known: undefined }
+  const state: RegistrationState = { loop: createLoop(), renewed, known: undefined, isUrgent: false }
   const { wake } = state.loop
+  const wakeNow = (): void => {
+    state.isUrgent = true
+    wake()
+  }
   const onLeaseRenewed = (): void => {
     markRenewed()
     if (needsLease(state.known)) wake()
   }
   const bootID = readBootID()
   const conditions = (): readonly Condition[] => listValidConditions(state.known?.status, bootID)
-  return { name: 'registration', wake, conditions, onLeaseRenewed, start: (signal) => run(options, state, signal) }
+  return {
+    name: 'registration',
+    wake,
+    wakeNow,
+    conditions,
+    onLeaseRenewed,
+    start: (signal) => run(options, state, signal),
+  }
 }
 
 function needsLease(machine: Readonly<Machine> | undefined): boolean {
@@ -170,13 +184,15 @@ async function run(options: RegistrationOptions, state: RegistrationState, signa
     lastLogged = why
   }
   const sync = async (): Promise<Result> => {
+    state.isUrgent = false
     // Register without waiting for the watch, so that scheduling can begin sooner.
     const cached = informer.get(machineName)
     state.known = cached === undefined ? undefined : newest(cached, state.known)
     state.known = await register(options, state.known, checkLease, signal)
     return needsLease(state.known) ? { requeueAfterMs: RETRY_MS } : DONE
   }
-  await loop.run({ sync, resyncMs: RESYNC_MS, retry: { delayMs: RETRY_MS, onError }, coalesceMs: COALESCE_MS }, signal)
+  const coalesceMs = (): number => (state.isUrgent ? 0 : COALESCE_MS)
+  await loop.run({ sync, resyncMs: RESYNC_MS, retry: { delayMs: RETRY_MS, onError }, coalesceMs }, signal)
   await watching
 }
 

@@ -10,6 +10,7 @@ import { prepareProject } from './deploy/prepare.ts'
 import { reviewPlan } from './deploy/rollout-review.ts'
 import { selectServices, withScale } from './deploy/selection.ts'
 import { ProjectError } from './error.ts'
+import { findDockerProblem } from './images/docker.ts'
 import { type PreparedImages, prepareImages } from './images/index.ts'
 import { readPins, toPinnedReferences } from './images/pin-record.ts'
 import { loadSelectedProject } from './options.ts'
@@ -44,12 +45,16 @@ export async function prepareWithImages(operation: Operation, project: ComposePr
   const namespace = namespaceName(project.name)
   const recorded = await readPins(session, namespace)
   const pinned = toPinnedReferences(project, recorded)
-  const draft = await prepareProject(operation, project, pinned)
+  const [draft, dockerProblem] = await Promise.all([
+    prepareProject(operation, project, pinned),
+    findDockerProblem(session.signal),
+  ])
   const images = await prepareImages({ session, report, recorded, state: draft.plan.state }, project, {
     services: selectServices(project, options),
     pull: options.pull,
     dryRun: isDryRun(options.dryRun),
     noBuild: options.build === false,
+    dockerProblem,
   })
   const isDraftFinal = isDeepStrictEqual(images.references, pinned)
   const prepared = isDraftFinal ? draft : await prepareProject(operation, project, images.references)

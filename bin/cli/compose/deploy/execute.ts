@@ -65,9 +65,11 @@ async function rollOutAndRecord(operation: Operation, prepared: Prepared): Promi
   if (isWaiting && isChanging) {
     // Only --atomic answers for other projects, which can fail for reasons of their own.
     const scope = options.atomic ? undefined : plan.state.namespace
-    const regressions = await trackRegressions(transaction.writeSession, transaction.changes, scope)
+    const [regressions] = await Promise.all([
+      trackRegressions(transaction.writeSession, transaction.changes, scope),
+      plan.state.isNamespaceMissing ? undefined : recordBaseline(transaction, listDeletions(plan).map(toDeletion)),
+    ])
     transaction.baseline = { ...transaction.baseline, regressions }
-    if (!plan.state.isNamespaceMissing) await recordBaseline(transaction, listDeletions(plan).map(toDeletion))
   }
   await skipUnchanged(operation, prepared)
 

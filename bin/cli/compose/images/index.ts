@@ -25,6 +25,8 @@ export interface ImageOptions extends Pick<ComposeOptions, 'pull'> {
   /** Builds on the user's Docker as usual, but sends nothing. */
   readonly dryRun?: boolean | undefined
   readonly noBuild?: boolean | undefined
+  /** Why the user's Docker cannot be used. */
+  readonly dockerProblem: string | undefined
 }
 
 export interface PreparedImages {
@@ -77,10 +79,10 @@ export async function prepareImages(
 async function prepareBuilds(
   context: ImageContext,
   project: ComposeProject,
-  { dryRun = false, noBuild = false }: ImageOptions,
+  { dryRun = false, noBuild = false, dockerProblem }: ImageOptions,
 ): Promise<Omit<PreparedImages, 'record'>> {
   const { session, state } = context
-  const { found, absent, warnings } = await resolveImages(context, project, noBuild)
+  const { found, absent, warnings } = await resolveImages(context, project, { noBuild, dockerProblem })
   const store = await openProjectStore(session, namespaceName(project.name))
   const unbuiltNames = absent.filter(({ settings }) => settings.image === undefined).map(({ name }) => name)
   // A project that uses only registries needs no permission to list images.

@@ -4,11 +4,11 @@ import { limiter } from '../../../../lib/async/limiter.ts'
 import { ProjectError } from '../error.ts'
 import type { ComposeProject } from '../project.ts'
 import { type BuildRequest, buildImages, CONCURRENT_INSPECTIONS } from './build.ts'
-import { findDockerProblem, inspectImage, tryPull } from './docker.ts'
+import { inspectImage, tryPull } from './docker.ts'
 import type { LocalImage } from './local-image.ts'
 import { addOrigin } from './origin.ts'
 import type { ImageContext } from './pins.ts'
-import { findPlanWarnings, planImage } from './plan.ts'
+import { findPlanWarnings, planImage, type Situation } from './plan.ts'
 import { listProjectImages, type ProjectImage } from './project-images.ts'
 
 export interface FoundImage extends ProjectImage {
@@ -30,10 +30,9 @@ export interface ResolvedImages {
 export async function resolveImages(
   context: ImageContext,
   project: ComposeProject,
-  noBuild: boolean,
+  { noBuild, dockerProblem }: Pick<Situation, 'noBuild' | 'dockerProblem'>,
 ): Promise<ResolvedImages> {
   const { signal } = context.session
-  const dockerProblem = await findDockerProblem(signal)
   const limit = limiter(CONCURRENT_INSPECTIONS)
   const inspect = async ({ name }: ProjectImage): Promise<LocalImage | undefined> => {
     const local = await inspectImage(name, signal)
