@@ -17,13 +17,12 @@ export const compose: Benchmark = {
   asks: 'ten services until they are up, beside Compose; an unchanged project; memory for images and imports',
   lacking: () => COMPOSE_FLEET_REQUIREMENTS.map(requirement).find((reason) => reason !== undefined),
   async run({ quick, report }) {
-    const { FLOTILLA_BENCH_ROUNDS = quick ? 1 : 3 } = process.env
     await using user = await startBenchDocker()
     await using fleet = await startBenchFleet(['up', '--machines', '2', ...INSTALLED_FLAGS])
     await using context = await openBenchContext(fleet, user)
     await installImage(context)
     // The first pods on a machine also create its network.
-    const startup = await rounds(Number(FLOTILLA_BENCH_ROUNDS), quick ? 0 : 1, (collect, round) => {
+    const startup = await rounds(quick ? 1 : 3, quick ? 0 : 1, (collect, round) => {
       report(`round ${round + 1}: ten services`)
       return measureStartup(context, collect, round)
     })

@@ -1,6 +1,7 @@
 /** Deploys a small change in a large image, beside a registry and Compose, and then applies the project unchanged. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { syncFileSystem } from '../../lib/os/durable-file.ts'
 import { REGISTRY_HOST, startRegistry } from '../faults/compose/registry.ts'
 import { type UserDocker, writeFiles, writeProject } from '../support/compose.ts'
 import { COMPOSE_FLEET_REQUIREMENTS } from '../support/compose-fleet.ts'
@@ -43,8 +44,14 @@ function readLoopbackBytes({ pid }: UserDocker): number {
   return Number(/\blo: *(\d+)/.exec(readFileSync(`/proc/${pid}/net/dev`, 'utf8'))?.[1])
 }
 
-async function deployWithRegistry({ context: { user }, peer, directory }: Scene, version: string): Promise<Cost> {
+/** All Dockers share a file system here, so one side would otherwise flush what the other has written. */
+async function changeVersion(directory: string, version: string): Promise<void> {
   writeFiles(directory, { 'app/version': version })
+  await syncFileSystem(directory)
+}
+
+async function deployWithRegistry({ context: { user }, peer, directory }: Scene, version: string): Promise<Cost> {
+  await changeVersion(directory, version)
   const bytesBefore = readLoopbackBytes(user)
   const seconds = await timeSeconds(async () => {
     await user.compose(directory, [...PEER_FLAGS, 'build'])
@@ -56,7 +63,7 @@ async function deployWithRegistry({ context: { user }, peer, directory }: Scene,
 }
 
 async function deployWithFlotilla({ context, directory }: Scene, version: string): Promise<Cost> {
-  writeFiles(directory, { 'app/version': version })
+  await changeVersion(directory, version)
   const cost = await context.measureApply(directory)
   await context.run(['compose', 'exec', '-T', 'app', 'grep', '-Fx', version, '/version'], directory)
   return cost
@@ -80,7 +87,6 @@ export const deploy: Benchmark = {
   asks: 'a small change in a large image, beside build, push, pull and "compose up"; the same project unchanged',
   lacking: () => COMPOSE_FLEET_REQUIREMENTS.map(requirement).find((reason) => reason !== undefined),
   async run({ quick, report }) {
-    const { FLOTILLA_BENCH_ROUNDS = quick ? 1 : 3 } = process.env
     const sizeMiB = quick ? QUICK_SIZE_MIB : SIZE_MIB
     await using user = await startBenchDocker()
     await using peer = await startBenchDocker()
@@ -90,7 +96,7 @@ export const deploy: Benchmark = {
     await using context = await openBenchContext(fleet, user)
     const directory = writeProject(PROJECT, FILES)
     const measure = (what: string) =>
-      rounds(Number(FLOTILLA_BENCH_ROUNDS), 1, (collect, round) => {
+      rounds(quick ? 1 : 3, 1, (collect, round) => {
         report(`round ${round + 1}: ${what}`)
         return measureRound({ context, peer, directory }, collect, what, round)
       })
