@@ -133,7 +133,7 @@ function overWebSocket(socket: WebSocket, protocol: ChannelProtocol, wanted: Req
     disconnected: left.signal,
     finish: async (status) => {
       // Discard remaining input, because the client's close frame is queued behind it.
-      stdin?.resume()
+      socket.removeAllListeners('message').resume()
       // With a slow client, the last chunks are still queued in these streams.
       await Promise.race([gone, Promise.allSettled([stdout, stderr].map((stream) => stream && finished(stream.end())))])
       const outcome = encodeStatus(status)
