@@ -118,7 +118,7 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
     resolve: (name, recordEvent, mode) => resolveLoadedImage(context, name, recordEvent, mode),
     receive: (archive, load, signal) => receiveArchive(context, archive, load, signal),
     copy: (recordName, signal) => receiveCopy(context, recordName, signal),
-    reportLayers: (offer) => reportLayers(context, offer),
+    reportLayers: async (offer) => reportLayers(await context.openStore(), context.anonymousPulls, offer),
     recordAnonymousPull: context.anonymousPulls.add,
     read: async (id) => {
       const content = await integrity.readImage(requireHeld(listHeld(), id).localId)

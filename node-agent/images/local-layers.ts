@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { decompressIfGzipped } from '../../lib/images/compression.ts'
 import type { LayerReport, MachineLayerOffer } from '../../lib/images/layer-offer.ts'
-import type { ImageContext } from './context.ts'
+import type { AnonymousPulls } from './anonymous-pulls.ts'
 import type { ImageContent, LayerContent } from './integrity/layer.ts'
 import { listImages } from './integrity/names.ts'
 import type { LocalStore } from './local-store.ts'
@@ -34,12 +34,16 @@ export function hasLayer({ layers }: ImageContent, chainId: string | undefined):
   return layers.some((layer) => layer.chainId === chainId)
 }
 
-export async function reportLayers(context: ImageContext, offer: MachineLayerOffer): Promise<LayerReport> {
-  const { inventory, integrity, anonymousPulls } = context
+export async function reportLayers(
+  store: LocalStore,
+  anonymousPulls: AnonymousPulls,
+  offer: MachineLayerOffer,
+): Promise<LayerReport> {
+  const { inventory, integrity } = store
   const { permittedIds } = offer
   const loadedIds = permittedIds?.flatMap((id) => inventory.findById(id)?.localId ?? [])
   const permitted = loadedIds && new Set([...loadedIds, ...anonymousPulls.list()])
-  const images = await listLocalImages(await context.openStore(), permitted)
+  const images = await listLocalImages(store, permitted)
   const owners = new Map(
     images.toReversed().flatMap(({ layers, localId }) => layers.map(({ chainId }) => [chainId, localId])),
   )

@@ -37,28 +37,20 @@ const FILE_MODE = 0o644
 /** Every failure asks for the whole image, because Docker has no distinct error for a layer that has just been removed. */
 export async function loadPartial(store: LocalStore, input: Readable, signal: AbortSignal): Promise<LoadedArchive> {
   let images: readonly PartialImage[] = []
-  let archiveError: unknown
   async function* complete(): AsyncGenerator<Buffer> {
-    try {
-      const received = yield* forwardFiles(input)
-      images = await resolveImages(store, received, signal)
-      yield Buffer.concat([packManifests(images), END_OF_ARCHIVE])
-    } catch (error) {
-      // The archive ends without a manifest. After an aborted request, containerd would keep a lease on its files,
-      // which prevents the removal of a damaged layer.
-      archiveError = error
-    }
+    const received = yield* forwardFiles(input)
+    images = await resolveImages(store, received, signal)
+    yield Buffer.concat([packManifests(images), END_OF_ARCHIVE])
   }
   const archive = Readable.from(complete(), { objectMode: false }).on('error', () => {})
   try {
     const names = await store.engine.load(archive, signal)
-    if (archiveError) throw archiveError
     // The containerd store accepts an image whose blobs are missing.
     const blobs = images.flatMap(({ base }) => base).filter(({ blob }) => blob !== undefined)
     for (const layer of blobs) await layer.open(signal)
     return { names, reusedLayers: images.flatMap(({ base }) => base.map(({ chainId }) => chainId)) }
   } catch (cause) {
-    throw new Error(`${MISSING_LAYERS} (${errorMessage(archiveError ?? cause)})`, { cause })
+    throw new Error(`${MISSING_LAYERS} (${errorMessage(cause)})`, { cause })
   } finally {
     archive.destroy()
   }

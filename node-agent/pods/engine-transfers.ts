@@ -1,7 +1,10 @@
 /** The Docker operations that transfer images, and respond with a stream of progress lines. */
-import type { Readable } from 'node:stream'
+import { finished, PassThrough, type Readable } from 'node:stream'
 import type Dockerode from 'dockerode'
 import type { RegistryLogin } from '../../lib/images/registry-logins.ts'
+
+/** The time that Docker has to finish a load that was canceled. */
+const LOAD_GRACE_MS = 60_000
 
 export async function pull(
   docker: Dockerode,
@@ -20,20 +23,46 @@ export async function pull(
   })
 }
 
+/**
+ * If the archive fails or `signal` aborts, Docker gets a truncated archive, and rejects it. After an aborted request,
+ * containerd would keep a lease on the layers, which prevents the removal of a damaged one.
+ */
 export async function load(docker: Dockerode, archive: Readable, signal: AbortSignal): Promise<readonly string[]> {
-  const stop = () => archive.destroy(signal.reason)
-  signal.addEventListener('abort', stop, { once: true })
-  try {
-    // Docker keeps a partial archive for as long as the request is open.
-    const options = { quiet: true, abortSignal: signal }
-    const progressEvents = await awaitProgress(docker, await docker.loadImage(archive, options))
-    // The containerd store reports a layer that it cannot unpack only as progress.
-    const failure = progressEvents.find(({ stream }) => stream?.startsWith('Error unpacking image'))?.stream
-    if (failure) throw new Error(failure.trim())
-    return progressEvents.flatMap(({ stream = '' }) => /^Loaded image(?: ID)?: (.+)$/m.exec(stream)?.[1] ?? [])
-  } finally {
-    signal.removeEventListener('abort', stop)
+  signal.throwIfAborted()
+  const request = new AbortController()
+  const body = archive.pipe(new PassThrough())
+  let interruption: unknown
+  let grace: NodeJS.Timeout | undefined
+  const interrupt = (reason: unknown): void => {
+    grace ??= setTimeout(() => request.abort(), LOAD_GRACE_MS).unref()
+    // Docker will load a complete archive, so the caller must learn about its images.
+    if (body.writableEnded) return
+    interruption = reason
+    archive.unpipe(body)
+    body.end()
   }
+  const cancel = (): void => interrupt(signal.reason)
+  signal.addEventListener('abort', cancel)
+  const stopWatching = finished(archive, (error) => error && interrupt(error))
+  try {
+    const response = await docker.loadImage(body, { quiet: true, abortSignal: request.signal })
+    const progress = await awaitProgress(docker, response)
+    if (interruption) throw interruption
+    return readLoadedNames(progress)
+  } catch (error) {
+    throw interruption ?? error
+  } finally {
+    signal.removeEventListener('abort', cancel)
+    stopWatching()
+    clearTimeout(grace)
+  }
+}
+
+function readLoadedNames(progress: readonly ProgressLine[]): string[] {
+  // The containerd store reports a layer that it cannot unpack only as progress.
+  const failure = progress.find(({ stream }) => stream?.startsWith('Error unpacking image'))?.stream
+  if (failure) throw new Error(failure.trim())
+  return progress.flatMap(({ stream = '' }) => /^Loaded image(?: ID)?: (.+)$/m.exec(stream)?.[1] ?? [])
 }
 
 interface ProgressLine {
