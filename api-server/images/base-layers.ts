@@ -12,7 +12,7 @@ import {
   offerLayers,
 } from '../../lib/images/layer-offer.ts'
 import type { LoadRequest, MachineProblem } from '../../lib/server-api/namespace-images.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
+import { DeadlineError, withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { Registry } from '../registry/registry.ts'
 import { listReusableImages } from './offer.ts'
@@ -40,8 +40,13 @@ export interface UploadPlan {
 type MachineReport = LayerReport & { readonly machine: string }
 
 const REPORT_TIMEOUT_MS = 10_000
+/** By then, a machine that hangs is no longer Ready. */
+const SKIP_AFTER_TIMEOUT_MS = 60_000
 const CONCURRENT_REPORTS = 32
 const NO_REPORT = 'its agent is unreachable or too old to report its layers, and copies the image when it needs it'
+
+/** `NAMESPACE/MACHINE`, so that an upload does not wait again for a machine that has delayed its offer. */
+const timedOut = new Set<string>()
 
 /** Each offer causes a request to every machine. */
 const limitOffers = keyedLimiter(2, {
@@ -86,12 +91,19 @@ async function collectReports(scope: Scope, offer: MachineLayerOffer, signal: Ab
   const ranked = rankMachines(machines, offer.architecture).filter((machine) => capable.includes(machine))
   const reports = new Map<string, MachineReport>()
   await forEachConcurrently(ranked, CONCURRENT_REPORTS, async (machine) => {
+    const key = `${namespace}/${machine}`
+    if (timedOut.has(key)) return
     const query = async (deadline: AbortSignal): Promise<LayerReport> => {
       const socket = await openSocket(machine, `${IMAGE_LOAD_PATH}?${LAYER_OFFER}=true`, deadline)
       return offerLayers(socket, { ...offer, permittedIds }, deadline)
     }
-    const report = await withDeadline(signal, scaledTimeout(REPORT_TIMEOUT_MS), query).catch(() => undefined)
-    if (report) reports.set(machine, { ...report, machine })
+    try {
+      reports.set(machine, { ...(await withDeadline(signal, scaledTimeout(REPORT_TIMEOUT_MS), query)), machine })
+    } catch (error) {
+      if (!(error instanceof DeadlineError)) return
+      timedOut.add(key)
+      setTimeout(() => timedOut.delete(key), SKIP_AFTER_TIMEOUT_MS).unref()
+    }
   })
   signal.throwIfAborted()
   return ranked.flatMap((machine) => reports.get(machine) ?? [])

@@ -7,6 +7,7 @@ import { IMAGE_OWNER_LABEL } from '../../crds/image/loaded-image.ts'
 
 const MAX_LAYERS = 256
 
+const Digest = z.string().regex(/^sha256:[0-9a-f]{64}$/)
 const Text = z.string().nullish()
 const Words = z.array(z.string()).nullish()
 const Integer = z.int().nullish()
@@ -50,7 +51,7 @@ export const ImageConfig = z.object({
   author: Text,
   history: z.array(BuildStep).nullish(),
   config: RunSettings.nullish(),
-  rootfs: z.object({ type: z.literal('layers'), diff_ids: z.array(z.string()).max(MAX_LAYERS).nullish() }),
+  rootfs: z.object({ type: z.literal('layers'), diff_ids: z.array(Digest).max(MAX_LAYERS).nullish() }),
 })
 export type ImageConfig = z.infer<typeof ImageConfig>
 

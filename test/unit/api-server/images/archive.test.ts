@@ -70,6 +70,12 @@ test('a digest counts only with its content', async () => {
   await expectRefusal([chain], { chain: gzipSync(chain) }, 'not a tar archive')
 })
 
+test('a configuration may name layers only by digest', async () => {
+  // An empty ID would let the next one pose as the chain ID of omitted layers.
+  const rootfs = { type: 'layers', diff_ids: ['', digest(LAYER)] }
+  assert.match(await check([], {}, { rootfs }).then(() => 'accepted', String), 'no valid configuration')
+})
+
 test('layers count with their unpacked size, each time that they are used', async () => {
   const large = packFiles({ zeros: Buffer.alloc(5_000_000) })
   await expectRefusal([large], { large: gzipSync(large) }, 'max-image-size')
