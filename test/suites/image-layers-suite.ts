@@ -5,15 +5,20 @@ import { Readable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
 import { Machine, Namespace } from '../../crds/index.ts'
-import { attachImageSession } from '../../lib/agent-api/images.ts'
+import { AGENT_FEATURES, IMAGE_LAYERS } from '../../crds/machine/agent-features.ts'
+import { attachImageSession, IMAGE_LOAD_PATH, PARTIAL_LOAD } from '../../lib/agent-api/images.ts'
 import { type Captured, captureOutput } from '../../lib/client/exec.ts'
+import { MACHINES, objectPath } from '../../lib/client/resources.ts'
 import { computeDigest, listArchivedImages } from '../../lib/images/archive.ts'
 import { computeChainIds, MISSING_LAYERS, offerLayers } from '../../lib/images/layer-offer.ts'
+import { run } from '../../lib/os/command.ts'
 import { type LoadResult, namespaceImagesPath } from '../../lib/server-api/namespace-images.ts'
+import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { openImageStorage } from '../../node-agent/images/integrity/storage.ts'
 import { saveImage } from '../../node-agent/images/local-store.ts'
 import { machineArchitecture } from '../../node-agent/machine/facts.ts'
+import { type StorageInfo, usesContainerdStore } from '../../node-agent/pods/docker-directories.ts'
 import { ensureImage } from '../../node-agent/pods/images.ts'
 import { sandboxImage } from '../../node-agent/pods/sandbox-image.ts'
 import type { DockerdOptions } from '../support/pods/dockerd.ts'
@@ -25,6 +30,8 @@ import { suiteOf } from '../support/requirements.ts'
 const test = suiteOf('omitted image layers', { needs: ['root', 'docker', 'namespaces', 'iproute2'] })
 const { signal } = new AbortController()
 const architecture = machineArchitecture()
+/** More than the buffers between a client and Docker hold. */
+const LARGE_BYTES = 16_000_000
 let m1: PodMachine
 let m2: ExtraMachine
 let fullExportCount = 0
@@ -93,9 +100,23 @@ async function load(name: string, layers: readonly Buffer[], omittedCount: numbe
   return loaded.map(({ machine }) => machine)
 }
 
-async function setArchitecture(machine: string, value: string): Promise<void> {
-  const body = { status: { architecture: value } }
-  await m1.admin.patch(Machine, machine, { type: 'merge', subresource: 'status', body })
+async function setStatus(machine: string, status: object): Promise<void> {
+  await m1.admin.patch(Machine, machine, { type: 'merge', subresource: 'status', body: { status } })
+}
+
+async function loadWithoutM2(name: string, layers: readonly Buffer[]): Promise<void> {
+  await setStatus('m2', { architecture: 's390x' })
+  assert.equal(await load(name, layers, 0), ['m1'])
+  await setStatus('m2', { architecture })
+}
+
+/** Empty for the classic store. */
+async function listLeases(): Promise<string[]> {
+  const info: StorageInfo = await m1.dockerd.engine.docker.info()
+  if (!usesContainerdStore(info)) return []
+  const { code, stdout } = await run('ctr', ['-a', info.Containerd?.Address ?? '', '-n', 'moby', 'leases', 'ls', '-q'])
+  assert.is(code, 0)
+  return stdout.split('\n')
 }
 
 async function truncateFile({ dockerd: { engine } }: ExtraMachine, name: string, file: string): Promise<void> {
@@ -109,9 +130,9 @@ for (const behind of ['m1', 'm2'])
   test(`${behind} copies only the layers that it lacks after missing a build`, async () => {
     const [base, libraries] = [layer(behind), layer('libraries', 3_000_000)]
     await load(`red/${behind}:1`, [base, layer('v1')], 0)
-    await setArchitecture(behind, 's390x')
+    await setStatus(behind, { architecture: 's390x' })
     assert.is((await load(`red/${behind}:2`, [base, libraries, layer('v2')], 1)).length, 1)
-    await setArchitecture(behind, architecture)
+    await setStatus(behind, { architecture })
     const layers = [base, libraries, layer('v3'), layer('v3')]
     assert.is(await countPresent('red', layers), 2)
     assert.equal(await load(`red/${behind}:3`, layers, 2), ['m1', 'm2'])
@@ -166,4 +187,71 @@ test('a damaged base is replaced from another machine, or else requested from th
   assert.equal(await load('red/fragile:1', [base, layer('v2')], 1), ['m1', 'm2'])
   for (const machine of [m1, m2]) await truncateFile(machine, 'red/fragile:1', 'fragile')
   assert.match(String(await upload('red/fragile:1', [base, layer('v3')], 1).catch(errorMessage)), MISSING_LAYERS)
+})
+
+test('a canceled load leaves no lease in containerd', async () => {
+  const before = await listLeases()
+  const client = new AbortController()
+  async function* sendAndCancel(): AsyncGenerator<Buffer> {
+    const archive = layer('canceled', 2 * LARGE_BYTES)
+    for (let offset = 0; offset < LARGE_BYTES; offset += 100_000) yield archive.subarray(offset, offset + 100_000)
+    client.abort(new Error('canceled'))
+  }
+  const loading = m1.dockerd.engine.load(Readable.from(sendAndCancel()), client.signal)
+  assert.is(await loading.catch(errorMessage), 'canceled')
+  assert.equal(
+    (await listLeases()).filter((lease) => !before.includes(lease)),
+    [],
+  )
+})
+
+test('a load that fails with unread input does not wait for the timeout of the WebSocket', async () => {
+  const socket = await m1.admin.openSocket(
+    `${objectPath(MACHINES, 'm1')}${IMAGE_LOAD_PATH}?${PARTIAL_LOAD}=true`,
+    signal,
+  )
+  const stdin = Readable.from([Buffer.alloc(LARGE_BYTES, 'x')])
+  const loading = withDeadline(signal, 28_000, (deadline) =>
+    captureOutput((output) => attachImageSession(socket, { ...output, stdin }, deadline)),
+  )
+  assert.match(String(await loading.catch(errorMessage)), 'not a tar archive')
+})
+
+test('a copy that breaks off within a layer is repeated with all layers', async () => {
+  const layers = [layer('shared'), layer('broken', 3_000_000)]
+  await load('red/broken:1', layers.slice(0, 1), 0)
+  await loadWithoutM2('red/broken:2', layers)
+  async function* breakOff(): AsyncGenerator<Buffer> {
+    yield Buffer.alloc(2_000_000)
+    throw new Error('the holder has failed')
+  }
+  const open = async () => ({ sizeBytes: 3_000_000, content: breakOff() })
+  const { read } = m1.loadedImages
+  m1.loadedImages.read = async (id) => {
+    const image = await read(id)
+    return { ...image, layers: image.layers.map((content) => ({ ...content, open })) }
+  }
+  fullExportCount = 0
+  assert.equal(await load('red/broken:3', [...layers, layer('v3')], 2), ['m1', 'm2'])
+  assert.is(fullExportCount, 1)
+  m1.loadedImages.read = read
+})
+
+test('an agent without the feature receives only whole images', async () => {
+  await setStatus('m2', { agentFeatures: { names: AGENT_FEATURES.filter((name) => name !== IMAGE_LAYERS) } })
+  assert.equal(await load('red/legacy:1', [layer('legacy')], 0), ['m1', 'm2'])
+  assert.equal(await load('red/legacy:2', [layer('legacy'), layer('v2')], 1), ['m1'])
+  await setStatus('m2', { agentFeatures: { names: AGENT_FEATURES } })
+})
+
+test('an upload does not wait again for a machine that did not answer its offer', async () => {
+  await load('blue/hung:1', [layer('hung')], 0)
+  let queryCount = 0
+  m2.loadedImages.reportLayers = () => {
+    queryCount += 1
+    return new Promise(() => {})
+  }
+  assert.is(await countPresent('blue', [layer('hung')]), 1)
+  assert.equal(await load('blue/hung:2', [layer('hung'), layer('v2')], 1), ['m1'])
+  assert.is(queryCount, 1)
 })
