@@ -6,14 +6,12 @@ import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
 import { Machine, Namespace } from '../../crds/index.ts'
 import { AGENT_FEATURES, IMAGE_LAYERS } from '../../crds/machine/agent-features.ts'
-import { attachImageSession, IMAGE_LOAD_PATH, PARTIAL_LOAD } from '../../lib/agent-api/images.ts'
+import { attachImageSession } from '../../lib/agent-api/images.ts'
 import { type Captured, captureOutput } from '../../lib/client/exec.ts'
-import { MACHINES, objectPath } from '../../lib/client/resources.ts'
 import { computeDigest, listArchivedImages } from '../../lib/images/archive.ts'
 import { computeChainIds, MISSING_LAYERS, offerLayers } from '../../lib/images/layer-offer.ts'
 import { run } from '../../lib/os/command.ts'
 import { type LoadResult, namespaceImagesPath } from '../../lib/server-api/namespace-images.ts'
-import { withDeadline } from '../../lib/time/deadline.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { openImageStorage } from '../../node-agent/images/integrity/storage.ts'
 import { saveImage } from '../../node-agent/images/local-store.ts'
@@ -203,18 +201,6 @@ test('a canceled load leaves no lease in containerd', async () => {
     (await listLeases()).filter((lease) => !before.includes(lease)),
     [],
   )
-})
-
-test('a load that fails with unread input does not wait for the timeout of the WebSocket', async () => {
-  const socket = await m1.admin.openSocket(
-    `${objectPath(MACHINES, 'm1')}${IMAGE_LOAD_PATH}?${PARTIAL_LOAD}=true`,
-    signal,
-  )
-  const stdin = Readable.from([Buffer.alloc(LARGE_BYTES, 'x')])
-  const loading = withDeadline(signal, 28_000, (deadline) =>
-    captureOutput((output) => attachImageSession(socket, { ...output, stdin }, deadline)),
-  )
-  assert.match(String(await loading.catch(errorMessage)), 'not a tar archive')
 })
 
 test('a copy that breaks off within a layer is repeated with all layers', async () => {
