@@ -76,7 +76,9 @@ export const postgresqlPause: Benchmark = {
     report('restoring')
     if (backup) await checkRestore(backup, repository)
     const notes = [
-      `pgbench commits ${COMMITS_PER_SECOND} transactions per second on random rows; pages are ${FILL_FACTOR}% full`,
+      `pgbench commits ${COMMITS_PER_SECOND} transactions per second on random rows`,
+      `PostgreSQL runs with ${KEEP_WRITING.join(' ')}, so that all table files change during each backup`,
+      `pages are ${FILL_FACTOR}% full, which shortens the whole backup, but not the pause`,
       'the last backup was restored: it starts, its balances agree, and it has the commits from before its pause',
     ]
     return { figures: collect.figures(), notes }
