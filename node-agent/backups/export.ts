@@ -69,11 +69,11 @@ async function exportVolume(job: Export): Promise<void> {
   const scratchOptions = { directories: [directory], entries, dataDir: host.dataDir, signal }
   let isCopied = false
   try {
-    await retryOnce((isRetry) =>
+    await retryOnce((isCautious) =>
       withScratch(scratchOptions, async (scratches, whileRoom) => {
         for (const scratch of scratches) {
           await checkRoom([{ scratch, bytes: scratch.cloning === 'direct' ? 0 : bytes, inodes: entries }])
-          const tree = await copyAtOneInstant({ ...job, signal: whileRoom }, scratch, isRetry)
+          const tree = await copyAtOneInstant({ ...job, signal: whileRoom }, scratch, isCautious)
           isCopied = true
           await sendTree({ ...job, signal: whileRoom }, tree)
         }
@@ -100,17 +100,17 @@ async function sendInPlace(job: Export): Promise<void> {
 }
 
 /** Copies the files while the application runs, and the changed ones again during a pause. Returns the copy's path. */
-async function copyAtOneInstant(job: Export, scratch: Scratch, isRetry: boolean): Promise<string> {
+async function copyAtOneInstant(job: Export, scratch: Scratch, isCautious: boolean): Promise<string> {
   const { request, host, target, directory, note, signal } = job
   const stage = new Stage(scratch)
   await note(`making a consistent copy on ${host.name}`)
   await stage.listBaseline(await syncForFirstPass([directory], signal), signal)
   await stage.copyBaseline(signal)
-  const expectedMs = await rehearsePause([stage], signal)
+  const expectedMs = await rehearsePause([stage], isCautious, signal)
   const members = [{ target, policy: { maxPauseSeconds: request.maxPauseSeconds } }]
   const { pauseSeconds } = await withPause({ members, host, expectedMs, signal }, async (begin, limit) => {
     await begin()
-    await checkRoom([await stage.findChanges(isRetry, limit)])
+    await checkRoom([await stage.findChanges(isCautious, limit)])
     await stage.copyChanges(limit)
   })
   await note(`the application was paused for ${pauseSeconds.toFixed(1)} s`)

@@ -3,7 +3,6 @@
  * it. If that is impossible, restic uploads them during the pause, and the backup has a warning.
  */
 
-import { retry } from '../../lib/async/retry.ts'
 import { ResticError } from '../../lib/restic/run.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { type FirstPass, runFirstPass } from './first-pass.ts'
@@ -37,9 +36,9 @@ export async function saveFrozen(original: Job, surveys: ReadonlyMap<Member, Sur
   const entries = [...surveys.values()].reduce((sum, survey) => sum + survey.entries, 0)
   try {
     await checkCanMount(job.signal)
-    return await retryOnce((isRetry) =>
+    return await retryOnce((isCautious) =>
       withScratch({ directories, entries, dataDir: job.host.dataDir, signal: job.signal }, (scratches, signal) =>
-        saveStaged({ ...job, signal }, scratches, isRetry),
+        saveStaged({ ...job, signal }, scratches, isCautious),
       ),
     )
   } catch (error) {
@@ -49,15 +48,21 @@ export async function saveFrozen(original: Job, surveys: ReadonlyMap<Member, Sur
   }
 }
 
-/** A container that restarts or a directory that moves at the wrong moment spoils only one attempt. */
-export function retryOnce<T>(save: (isRetry: boolean) => Promise<T>): Promise<T> {
-  return retry((attempt) => save(attempt > 1), {
-    attempts: 2,
-    isRetryable: (error) => error instanceof OutsideWriteError || error instanceof MismatchError,
-  })
+/**
+ * A container that restarts, a directory that moves or a load spike at the wrong moment spoils only one attempt. A
+ * cautious attempt copies more files, so it does not follow a pause that was too long.
+ */
+export async function retryOnce<T>(save: (isCautious: boolean) => Promise<T>): Promise<T> {
+  try {
+    return await save(false)
+  } catch (error) {
+    if (error instanceof OutsideWriteError || error instanceof MismatchError) return await save(true)
+    if (error instanceof PauseLimitError && error.isUnexpected) return await save(false)
+    throw error
+  }
 }
 
-async function saveStaged(job: FrozenJob, scratches: readonly Scratch[], isRetry: boolean): Promise<Saved[]> {
+async function saveStaged(job: FrozenJob, scratches: readonly Scratch[], isCautious: boolean): Promise<Saved[]> {
   const { signal, firstPasses } = job
   const unassigned = scratches.map((scratch) => new Stage(scratch))
   const stagesByMember = new Map(job.members.map((one) => [one, unassigned.splice(0, one.target.directories.length)]))
@@ -77,13 +82,13 @@ async function saveStaged(job: FrozenJob, scratches: readonly Scratch[], isRetry
     await uploads[0]?.open()
     job.onProgress('preparing the local copy')
     for (const stage of stages) await stage.createPlaceholders(signal)
-    const expectedMs = await rehearsePause(stages, signal)
+    const expectedMs = await rehearsePause(stages, isCautious, signal)
     // A clone would otherwise write the dirty pages of its file during the pause.
     const cloned = scratches.filter(({ cloning }) => cloning !== 'none').map(({ source }) => source)
     if (cloned.length > 0) await syncFileSystems(cloned, signal)
     const pause = await withPause({ ...job, expectedMs }, async (begin, limit) => {
       await begin()
-      const demands = await Promise.all(stages.map((stage) => stage.findChanges(isRetry, limit)))
+      const demands = await Promise.all(stages.map((stage) => stage.findChanges(isCautious, limit)))
       await checkRoom(demands)
       await Promise.all(stages.map((stage) => stage.copyChanges(limit)))
     })
@@ -132,10 +137,11 @@ async function saveUnstaged(job: FrozenJob, copyFailure: string): Promise<Saved[
   }
 }
 
-/** Repeats the first passes until they fit the policies' limit. Returns 0 then, or else their last duration in ms. */
+/** Repeats the first passes until they fit the policies' limit. Returns 0 then, or else their shortest duration in ms. */
 async function rehearseUpload(job: FrozenJob): Promise<number> {
   const limitMs = lowestPauseLimit(job.members) * 1_000
-  for (let round = 1; ; round++) {
+  let fastestMs = Number.POSITIVE_INFINITY
+  for (let round = 1; round <= MAX_UPLOAD_REHEARSALS; round++) {
     let totalMs = 0
     for (const member of job.largeMembers) {
       // The low priority may be all that made the first round slow.
@@ -144,8 +150,9 @@ async function rehearseUpload(job: FrozenJob): Promise<number> {
       totalMs += firstPass.uploadMs
     }
     if (totalMs <= limitMs) return 0
-    if (round === MAX_UPLOAD_REHEARSALS) return totalMs
+    fastestMs = Math.min(fastestMs, totalMs)
   }
+  return fastestMs
 }
 
 async function uploadInPlace(

@@ -10,11 +10,14 @@ const ETCD_PAUSE_SECONDS = 0.7
 export const WATCHDOG_SHARE = 0.4
 /** A suggested limit is this multiple of the expected pause, so that it also holds under a higher load. */
 const HEADROOM = 3
+/** A rehearsal shares the cores and the disk with the application, so it can take this many times as long as the pause. */
+const REHEARSAL_SLOWDOWN = 2
 
 interface Limits {
   /** The lowest limit among the members' policies. */
   readonly maxPauseSeconds: number
   readonly watchdogLimitMs: number
+  /** The duration of a rehearsal, or 0 without one. */
   readonly expectedMs: number
 }
 
@@ -25,20 +28,26 @@ export class PauseLimitError extends Error {
   readonly problem: string
   /** A limit that fits the pause, if it was measured. */
   readonly suggestedSeconds: number | undefined
+  /** If true, the pause cannot fit, and must not begin. */
+  readonly isRefused: boolean
+  /** If true, a rehearsal took less than the limit, so another pause may fit. */
+  readonly isUnexpected: boolean
 
   constructor(limits: Limits) {
     const { maxPauseSeconds, watchdogLimitMs, expectedMs } = limits
     const limitMs = Math.min(maxPauseSeconds * 1_000, watchdogLimitMs)
     const limit = `the pause limit of ${limitMs / 1_000} s`
-    const isRefused = expectedMs > limitMs
+    const isRefused = expectedMs > REHEARSAL_SLOWDOWN * limitMs
     const problem = isRefused
       ? `the application was not paused, because copying the changed files takes about ${Math.ceil(expectedMs / 100) / 10} s, more than ${limit}`
       : `copying the changed files did not finish within ${limit}`
-    const suggestedSeconds = isRefused ? Math.ceil((HEADROOM * expectedMs) / 1_000) : undefined
+    const suggestedSeconds = expectedMs > limitMs ? Math.ceil((HEADROOM * expectedMs) / 1_000) : undefined
     super(`${problem}; ${describeRemedies(limits, suggestedSeconds)}`)
     this.maxPauseSeconds = maxPauseSeconds
     this.problem = problem
     this.suggestedSeconds = suggestedSeconds
+    this.isRefused = isRefused
+    this.isUnexpected = expectedMs > 0 && expectedMs <= limitMs
   }
 }
 

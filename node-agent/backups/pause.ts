@@ -29,7 +29,7 @@ interface PausedJob extends Pick<Job, 'host' | 'signal'> {
     readonly target: Pick<Target, 'directories' | 'findWriters'>
     readonly policy: { readonly maxPauseSeconds?: number | undefined }
   }[]
-  /** If this exceeds the limit, the pause fails before anything is frozen. */
+  /** The duration of a rehearsal. If it is far above the limit, the pause fails before anything is frozen. */
   readonly expectedMs?: number
 }
 
@@ -124,7 +124,7 @@ async function freezeWriters(
   if (files.length === 0) return { startMs, frozenAtMs: startMs + 1, limitMs, hasWriters: false, thaw: async () => {} }
 
   const limitError = new PauseLimitError({ maxPauseSeconds, watchdogLimitMs, expectedMs })
-  if (expectedMs > limitMs) throw limitError
+  if (limitError.isRefused) throw limitError
   const resumeProbes = pauseProbes([...new Set(writers.flatMap(({ probeTargets }) => probeTargets))])
   const options = { files, limitMs, recordFile: frozenRecord(host.dataDir), hasSystemd: host.driver.kind === 'system' }
   const thawCgroups = await freeze(options).catch((error: unknown) => {

@@ -17,12 +17,16 @@ const SHORT_MS = 250
  * Returns the expected pause in milliseconds, or 0 if there is little to copy. It is the fastest rehearsal, so that one
  * stall does not get a backup refused.
  */
-export async function rehearsePause(allStages: readonly Stage[], signal: AbortSignal): Promise<number> {
+export async function rehearsePause(
+  allStages: readonly Stage[],
+  isCautious: boolean,
+  signal: AbortSignal,
+): Promise<number> {
   const stages = allStages.filter((stage) => stage.needsRehearsal)
   let fastestMs = Number.POSITIVE_INFINITY
   for (let round = 1; round <= MAX_REHEARSALS && fastestMs > SHORT_MS; round++) {
     const startMs = performance.now()
-    const demands = await Promise.all(stages.map((stage) => stage.previewChanges(signal)))
+    const demands = await Promise.all(stages.map((stage) => stage.previewChanges(isCautious, signal)))
     if (hasFewChanges(stages)) return 0
     await checkRoom(demands)
     await forEachConcurrently(stages, stages.length, (stage) => stage.rehearseCopy(signal))

@@ -96,9 +96,9 @@ export class Stage {
   }
 
   /** Like `findChanges`, but while the application runs, so entries can vanish during the walk. */
-  async previewChanges(signal: AbortSignal): Promise<Demand> {
+  async previewChanges(isCautious: boolean, signal: AbortSignal): Promise<Demand> {
     await this.#shell(`set +o pipefail; 2>/dev/null ${LIST_CHANGES}`, signal)
-    return await this.#selectChanges(false, signal)
+    return await this.#selectChanges(isCautious, signal)
   }
 
   /** Like `copyChanges`, but while the application runs. */

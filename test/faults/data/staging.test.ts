@@ -119,13 +119,15 @@ for (const [when, step, methods] of [
 test('large files that change after the rehearsal are saved as they are during the pause', async () => {
   const directory = tempDir()
   sh(directory, 'mkdir d; for f in same grown cut emptied moved gone replaced; do head -c 6M /dev/urandom >d/$f; done')
+  sh(directory, 'for f in punched regrown hollow; do cp d/same d/$f; done')
   const dataDir = tempDir()
   const onProgress = atSteps(directory, { copying: 'touch -d @1000 d/* small', uploading: 'rm -r d' })
   const change = `cd d; echo new 1<>same; touch -d @1000 same; ln same link; echo >>grown; truncate -s 2000001 cut
     : >emptied; mv moved "../$(printf 'new\\nname')"; rm gone replaced; yes | head -c 6M >replaced
+    fallocate -p -o 1M -l 1M punched; truncate -s 4000001 regrown; truncate -s 7M regrown; truncate -s 20M hollow
     chown 7:8 grown; chmod 4750 grown; setfattr -n user.note -v new cut`
   const beforePause = () => {
-    assert.is(sh(dataDir, 'find . -path "*/mirrors/*" | wc -l'), '7\n')
+    assert.is(sh(dataDir, 'find . -path "*/mirrors/*" | wc -l'), '10\n')
     sh(directory, change)
   }
   assert.equal(await backUpAndCompare(directory, { dataDir, onProgress, beforePause }), { warnings: '', pauses: 1 })
@@ -142,6 +144,20 @@ test('a pause that cannot fit is refused before the freeze, and the suggested li
   const refusal = String(await backUpWithin(0.001).catch(String))
   assert.match(refusal, 'the application was not paused')
   assert.is((await backUpWithin(Number(/maxPauseSeconds: (\d+)/.exec(refusal)?.[1]))).warnings, '')
+})
+
+test('a pause that stalls after a good rehearsal is repeated within the backup', async () => {
+  await using cgroup = await createFreezerCgroup()
+  const directory = tempDir()
+  const dataDir = tempDir()
+  sh(directory, 'yes | head -c 40M >db')
+  const onProgress = (step: string) => step === 'copying' && sh(directory, 'echo >>db')
+  // The first pause blocks when it writes this listing.
+  const stalls = ['cd agent/backup-staging/.flotilla-*; rm changed; mkfifo changed']
+  const beforePause = () => sh(dataDir, stalls.pop() ?? 'true')
+  const limited = { freezerFiles: [cgroup.freezerFile], policy: { maxPauseSeconds: 10 } }
+  const result = await backUpAndCompare(directory, { ...limited, dataDir, onProgress, beforePause })
+  assert.equal(result, { warnings: '', pauses: 2 })
 })
 
 test('a directory that is absent only during the first pass is not saved as zeros', async () => {

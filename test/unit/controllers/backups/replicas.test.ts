@@ -22,6 +22,7 @@ import type { CopyStatus, DataCopy } from '../../../../crds/machine/data-copy.ts
 import { listBackupCandidates, type ReplicaFacts } from '../../../../lib/backups/choose-replica.ts'
 import { judgeBackups } from '../../../../lib/backups/health.ts'
 import { explainRetention, selectExpired } from '../../../../lib/restic/expiry.ts'
+import { PauseLimitError } from '../../../../node-agent/backups/pause-limit.ts'
 import { completedBackup, ofReplicas, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
 
 const test = suite('backups of replicas')
@@ -140,6 +141,14 @@ test('the short pause limit and its backoff apply only to a member that may be t
   const stalled = failedAgo(20, { maxPauseSeconds: 3, exceededPauseSeconds: 3 })
   assert.equal(await schedule([pod(0, 'master')], stalled), [])
   assert.equal(await schedule(FACTS.pods, stalled), ['data-pg-2'])
+})
+
+test('a refused pause is reported with its remedies while the schedule waits', async () => {
+  const refusal = new PauseLimitError({ maxPauseSeconds: 30, watchdogLimitMs: 600_000, expectedMs: 90_000 })
+  const refused = failedAgo(20, { message: refusal.message, exceededPauseSeconds: refusal.maxPauseSeconds })
+  assert.equal(await schedule([pod(0, 'master')], refused), [])
+  const [problem] = judgeBackups(sourceFor(claim(0).metadata), { backups: [refused], now: new Date() }).problems
+  assert.match(problem?.message ?? '', /was not paused.*maxPauseSeconds: 270.*dump\.command/)
 })
 
 test("a member's backup covers a rebuilt replica, but not imported data or a shard", () => {

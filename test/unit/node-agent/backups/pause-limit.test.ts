@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { retryOnce } from '../../../../node-agent/backups/frozen.ts'
 import { describePrimaryLimit, PauseLimitError } from '../../../../node-agent/backups/pause-limit.ts'
 
 const test = suite('the remedies for a long pause')
@@ -16,6 +17,24 @@ test('a refusal names each setting that is too low, with a valid value', () => {
 
 test('a pause that was expected to fit is not reported as refused', () => {
   assert.match(errorFor(1_000).message, /^copying the changed files did not finish within the pause limit of 30 s/)
+})
+
+test('only a rehearsal far above the limit prevents the pause, and the refusal names a method without one', () => {
+  assert.not.ok(errorFor(60_000).isRefused)
+  assert.ok(errorFor(61_000).isRefused)
+  assert.match(errorFor(61_000).message, /^the application was not paused.*dump\.command/)
+})
+
+test('a pause that reaches the limit is repeated once, and only if its rehearsal fit', async () => {
+  const countAttempts = async (expectedMs: number): Promise<number> => {
+    let attempts = 0
+    await retryOnce(async () => {
+      attempts++
+      throw errorFor(expectedMs)
+    }).catch(() => {})
+    return attempts
+  }
+  assert.equal(await Promise.all([0, 5_000, 40_000, 90_000].map(countAttempts)), [1, 2, 1, 1])
 })
 
 test.run()
