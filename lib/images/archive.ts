@@ -20,7 +20,7 @@ export interface ArchivedImage {
 export interface LocatedBuild extends ArchivedImage {
   /** Equal for the builds of an image for several platforms. */
   readonly image: string
-  readonly configFile: ArchivedFile
+  readonly config: Buffer
   /** Lowest first. Undefined for a layer that the archive lacks. */
   readonly layerFiles: readonly (ArchivedFile | undefined)[]
 }
@@ -40,7 +40,7 @@ const Manifest = z.array(
 )
 type ManifestEntry = z.infer<typeof Manifest>[number]
 
-interface ArchivedFile {
+export interface ArchivedFile {
   readonly offset: number
   readonly size: number
   /** Known for files that are small enough to be a configuration. */
@@ -72,17 +72,21 @@ export async function listArchivedImages(chunks: AsyncIterable<Buffer>): Promise
 export async function locateBuilds(chunks: AsyncIterable<Buffer>): Promise<LocatedBuild[]> {
   const index = createIndex()
   const documents = new Map<string, unknown>()
+  const jsonFiles = new Map<string, Buffer>()
   for await (const entry of readTar(chunks)) {
     const content = await addToIndex(entry, index)
-    if (content) documents.set(posix.normalize(entry.name), parseDocument(content))
+    const document = content && parseDocument(content)
+    if (!content || !document) continue
+    documents.set(posix.normalize(entry.name), document)
+    jsonFiles.set(posix.normalize(entry.name), content)
   }
   const findFile = (path: string): ArchivedFile | undefined => index.files.get(resolvePath(path, index))
-  const locate = (entry: ManifestEntry, image: string): LocatedBuild => ({
-    ...describeImage(entry, index),
-    image,
-    configFile: findFile(entry.Config) as ArchivedFile,
-    layerFiles: (entry.Layers ?? []).map(findFile),
-  })
+  const locate = (entry: ManifestEntry, image: string): LocatedBuild => {
+    const described = describeImage(entry, index)
+    const config = jsonFiles.get(resolvePath(entry.Config, index))
+    if (config === undefined) throw new Error(`the image configuration ${entry.Config} is damaged`)
+    return { ...described, image, config, layerFiles: (entry.Layers ?? []).map(findFile) }
+  }
   // In manifest.json, the containerd store lists only the platform of the host that saved the archive.
   const listed = (index.manifest ?? []).map((entry, position) => locate(entry, String(position)))
   const builds = listBuilds({ documents, hasFile: (path) => index.files.has(path) })

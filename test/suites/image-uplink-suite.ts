@@ -79,7 +79,7 @@ async function expectOnMachines(name: string): Promise<void> {
 }
 
 async function wasSaved(): Promise<boolean> {
-  return (await docker('events', '--since=1', '--until=0s', '--filter=event=save')) !== ''
+  return (await docker('events', '--since=1', `--until=${new Date().toISOString()}`, '--filter=event=save')) !== ''
 }
 
 test("a tenant's builds send a shared layer once, and Docker neither saves them nor keeps a trace", async () => {

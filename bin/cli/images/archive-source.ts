@@ -1,16 +1,13 @@
 /** Reads images from an archive in Docker's format or the OCI layout. */
-// biome-ignore lint/style/noRestrictedImports: an archive is streamed through its decompressor
-import { spawn } from 'node:child_process'
-import { pipeline, Readable } from 'node:stream'
-import { buffer } from 'node:stream/consumers'
-import { createGunzip } from 'node:zlib'
+import { detectCompression } from '../../../lib/archive/compression.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
-import { type LocatedBuild, locateBuilds } from '../../../lib/images/archive.ts'
+import { type ArchivedFile, type LocatedBuild, locateBuilds } from '../../../lib/images/archive.ts'
 import { compressBlocks } from '../../../lib/images/compression.ts'
-import { NotTarError } from '../../../lib/images/tar.ts'
+import { NotTarError, peek, readTar } from '../../../lib/images/tar.ts'
 import { isProgramMissing } from '../../../lib/os/command.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { CHUNK_BYTES, type Content, readCompression, type Spool, SpoolError } from './content.ts'
+import { type Content, readCompression, type Spool, SpoolError } from './content.ts'
+import { decompress, describeDamage, sliceUnpacked, type Unpack } from './decompress.ts'
 import { type ImageSource, readDiffIds, type SourceBuild } from './source.ts'
 
 /** The size of Node.js's thread pool. */
@@ -20,25 +17,37 @@ const SAVE_ADVICE = 'create the archive with "docker save IMAGE -o FILE.tar"'
 /** Rejects if the file is damaged or contains no image. */
 export async function openArchiveSource(file: Content, spool: Spool, signal: AbortSignal): Promise<ImageSource> {
   if (file.sizeBytes === 0) throw new Error('the archive is empty; check that "docker save" succeeded')
-  const { tar, located } = await indexArchive(file, spool, signal)
+  const compression = await readCompression(file)
+  const unpack: Unpack = () => decompress(file, compression, signal)
+  const located = await indexArchive(unpack).catch((cause: unknown) => {
+    signal.throwIfAborted()
+    throw new Error(explainUnreadable(cause, compression), { cause })
+  })
   if (located.length === 0)
     throw new Error(
       `the archive contains no Linux image; ${SAVE_ADVICE}, after "docker import" if it is a file system from "docker export"`,
     )
   const builds: SourceBuild[] = []
-  const layers = new Map<string, Content>()
-  for (const { configFile, layerFiles, ...build } of located) {
-    const config = await buffer(tar.slice(configFile.offset, configFile.size).read())
-    const diffIds = readDiffIds(config)
-    builds.push({ ...build, config, diffIds })
+  const files = new Map<string, ArchivedFile>()
+  for (const { layerFiles, ...build } of located) {
+    const diffIds = readDiffIds(build.config)
+    builds.push({ ...build, diffIds })
     for (const [position, diffId] of diffIds.entries()) {
-      const layer = layerFiles[position]
-      if (layer) layers.set(diffId, tar.slice(layer.offset, layer.size))
+      const layerFile = layerFiles[position]
+      if (layerFile) files.set(diffId, layerFile)
     }
   }
+  const layers = new Map<string, Content>()
   const readLayers: ImageSource['readLayers'] = async (diffIds) => {
-    for (const [diffId, layer] of layers)
-      if (diffIds.includes(diffId)) layers.set(diffId, await compressLayer(layer, spool))
+    const wanted = [...files].filter(([diffId]) => diffIds.includes(diffId) && !layers.has(diffId))
+    if (compression === undefined) {
+      for (const [diffId, { offset, size }] of wanted)
+        layers.set(diffId, await compressLayer(file.slice(offset, size), spool))
+    } else if (wanted.length > 0) {
+      const extracted = await extractLayers(unpack, new Set(wanted.map(([, { offset }]) => offset)), spool)
+      for (const [diffId, { offset, size }] of wanted)
+        layers.set(diffId, extracted.get(offset) ?? sliceUnpacked(unpack, offset, size))
+    }
     return layers
   }
   const serialize = limiter(1)
@@ -56,19 +65,40 @@ export async function compressLayer(layer: Content, spool: Spool): Promise<Conte
   }
 }
 
-async function indexArchive(
-  file: Content,
+/** Stores compressed copies of the layers at these offsets, in one pass and for as long as there is room. */
+async function extractLayers(
+  unpack: Unpack,
+  offsets: ReadonlySet<number>,
   spool: Spool,
-  signal: AbortSignal,
-): Promise<{ tar: Content; located: LocatedBuild[] }> {
-  const compression = await readCompression(file)
+): Promise<Map<number, Content>> {
+  const extracted = new Map<number, Content>()
+  const tar = unpack()
   try {
-    const tar = compression === undefined ? file : await spool.add(decompress(file, compression))
-    const stream = Readable.from(tar.read(), { signal })
-    return { tar, located: await locateBuilds(stream).finally(() => stream.destroy()) }
-  } catch (cause) {
-    signal.throwIfAborted()
-    throw cause instanceof SpoolError ? cause : new Error(explainUnreadable(cause, compression), { cause })
+    for await (const entry of readTar(tar)) {
+      if (!offsets.has(entry.offset)) continue
+      const { head, content } = await peek(entry.content)
+      const compressed = detectCompression(head) ? content : compressBlocks(content, COMPRESSION_THREADS)
+      extracted.set(entry.offset, await spool.add(compressed))
+      if (extracted.size === offsets.size) break
+    }
+  } catch (error) {
+    if (!(error instanceof SpoolError)) throw error
+  } finally {
+    await tar.return(undefined)
+  }
+  return extracted
+}
+
+async function indexArchive(unpack: Unpack): Promise<LocatedBuild[]> {
+  const tar = unpack()
+  try {
+    const located = await locateBuilds(tar)
+    for await (const _padding of tar) {
+      // The decompressor verifies its checksum at the end.
+    }
+    return located
+  } finally {
+    await tar.return(undefined)
   }
 }
 
@@ -79,28 +109,4 @@ function explainUnreadable(error: unknown, compression: string | undefined): str
   const isZlibError = String((error as NodeJS.ErrnoException).code).startsWith('Z_')
   const problem = isZlibError ? describeDamage('gzip') : errorMessage(error)
   return `${problem}; create the archive again with "docker save"`
-}
-
-function describeDamage(compression: string): string {
-  return `the archive's ${compression} data is damaged or truncated`
-}
-
-function decompress(file: Content, compression: string): AsyncIterable<Buffer> {
-  if (compression !== 'gzip') return runDecompressor(compression, file.read())
-  return pipeline(file.read(), createGunzip({ chunkSize: CHUNK_BYTES }), () => {})
-}
-
-async function* runDecompressor(program: string, chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  const child = spawn(program, ['-dc'], { stdio: ['pipe', 'pipe', 'ignore'] })
-  const outcome = new Promise<Error | number | null>((resolve) => child.on('error', resolve).on('close', resolve))
-  // If the input breaks off, the program fails.
-  pipeline(chunks, child.stdin, () => {})
-  try {
-    yield* child.stdout
-    const result = await outcome
-    if (result instanceof Error) throw new Error(`cannot run ${program}: ${result.message}`, { cause: result })
-    if (result !== 0) throw new Error(describeDamage(program))
-  } finally {
-    child.kill()
-  }
 }

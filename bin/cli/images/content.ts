@@ -51,7 +51,8 @@ export function createSpool(env: NodeJS.ProcessEnv, signal: AbortSignal): Spool 
     } catch (error) {
       stream.destroy()
       await handle?.close()
-      if (handle && (error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
+      // A quota has another error code than a full disk.
+      if (handle && (error as NodeJS.ErrnoException).syscall !== 'write') throw error
       throw new SpoolError(
         `cannot store the archive in ${directory}: ${errorMessage(error)}; set TMPDIR to another directory`,
       )

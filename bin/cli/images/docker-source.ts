@@ -1,7 +1,9 @@
 /** Reads images from the user's Docker: by a push if that works, and otherwise with `docker save`. */
+import { randomUUID } from 'node:crypto'
+import { BUILD_REGISTRY } from '../../../crds/image/reference.ts'
 import type { Session } from '../client/session.ts'
 import { openArchiveSource } from './archive-source.ts'
-import { createSpool } from './content.ts'
+import { createSpool, type Spool } from './content.ts'
 import { addTags, type DockerImage, removeTags, saveImages } from './docker.ts'
 import { openPushReader } from './pushed-source.ts'
 import type { ImageSource } from './source.ts'
@@ -14,19 +16,7 @@ export async function withDockerSource<T>(
   work: (source: ImageSource) => Promise<T>,
 ): Promise<T> {
   await using spool = createSpool(io.env, signal)
-  async function save(): Promise<ImageSource> {
-    signal.throwIfAborted()
-    const unnamed = images.filter(({ reference, local }) => !local.RepoTags?.includes(reference))
-    const tags = new Map(unnamed.map(({ reference, local }) => [reference, local.Id]))
-    const names = images.map(({ reference }) => reference)
-    try {
-      await addTags(tags, signal)
-      return await openArchiveSource(await spool.add(saveImages(names, platform, signal)), spool, signal)
-    } finally {
-      await removeTags([...tags.keys()])
-    }
-  }
-
+  const save = (): Promise<ImageSource> => openSavedSource(images, platform, spool, signal)
   await using reader = await openPushReader(images, platform, spool, signal).catch(() => undefined)
   const pushed = await reader?.read().catch(() => undefined)
   if (pushed === undefined) return await work(await save())
@@ -37,4 +27,28 @@ export async function withDockerSource<T>(
       return (await saved).readLayers(diffIds)
     })
   return await work({ builds: pushed.builds, readLayers })
+}
+
+/** Saves the images under unique names, because a concurrent command could move or remove any other name. */
+async function openSavedSource(
+  images: readonly DockerImage[],
+  platform: string | undefined,
+  spool: Spool,
+  signal: AbortSignal,
+): Promise<ImageSource> {
+  signal.throwIfAborted()
+  const repository = `${BUILD_REGISTRY}/${randomUUID()}`
+  const imagesByTag = new Map(images.map((image, index) => [`${repository}:${index}`, image]))
+  const tags = [...imagesByTag.keys()]
+  try {
+    await addTags(new Map([...imagesByTag].map(([tag, { local }]) => [tag, local.Id])), signal)
+    const source = await openArchiveSource(await spool.add(saveImages(tags, platform, signal)), spool, signal)
+    const builds = source.builds.map((build) => ({
+      ...build,
+      references: build.references.flatMap((tag) => imagesByTag.get(tag)?.reference ?? []),
+    }))
+    return { ...source, builds }
+  } finally {
+    await removeTags(tags)
+  }
 }

@@ -47,9 +47,9 @@ export async function findNamedImage(name: string, signal: AbortSignal): Promise
   const { code, stdout, stderr } = await docker(['image', 'inspect', '--', reference], COMMAND_TIMEOUT_MS, signal)
   if (code !== 0) throw new Error(lastLine(stderr))
   const local = InspectedImage.parse(JSON.parse(stdout)[0])
-  const RepoTags = (local.RepoTags ?? []).map(normalizeReference)
-  if (!RepoTags.includes(reference)) throw new Error('an ID or a digest is not a name; add one with "docker tag"')
-  return { reference, local: { ...local, RepoTags } }
+  const names = (local.RepoTags ?? []).map(normalizeReference)
+  if (!names.includes(reference)) throw new Error('an ID or a digest is not a name; add one with "docker tag"')
+  return { reference, local }
 }
 
 /** Gives each image (the value, an ID) an additional name (the key). */

@@ -1,9 +1,9 @@
 /** Gets a project's builds to the fleet: offers them by ID, and uploads those that the server cannot reuse. */
 
-import { listArchivedImages } from '../../../../lib/images/archive.ts'
 import type { ImageOffer } from '../../../../lib/server-api/namespace-images.ts'
 import { groupBy } from '../../../../lib/util/group-by.ts'
-import { saveImages } from '../../images/docker.ts'
+import type { Session } from '../../client/session.ts'
+import { withDockerSource } from '../../images/docker-source.ts'
 import type { ProjectStore } from '../../images/index.ts'
 import type { ImageContext } from './pins.ts'
 import type { FoundImage } from './resolve.ts'
@@ -25,8 +25,7 @@ export async function deliverBuilds(context: ImageContext, store: ProjectStore, 
   const { builds, kept, dryRun } = delivery
   if (builds.length === 0) return
   const images: ImageOffer['images'] = []
-  for (const { image, reference } of builds)
-    images.push({ id: await readOfferedId(image, session.signal), references: [reference] })
+  for (const build of builds) images.push({ id: await readOfferedId(session, build), references: [build.reference] })
   const { reused, warnings } = await store.offer({ images, keep: kept, dryRun })
   const present = builds.filter(({ reference }) => reused.includes(reference))
   if (present.length > 0) report.note(`the fleet already has ${listNames(present)}`)
@@ -40,14 +39,14 @@ export async function deliverBuilds(context: ImageContext, store: ProjectStore, 
 }
 
 /**
- * The fleet identifies an image by its configuration's digest, which the containerd store reveals only in an archive.
- * A changed build is unlikely to be on the fleet, so it is not worth saving twice.
+ * The fleet identifies an image by its configuration's digest, which the containerd store reveals only in an export.
+ * A changed build is unlikely to be on the fleet, so it is not worth exporting twice.
  */
-async function readOfferedId({ local, platform, settings }: FoundImage, signal: AbortSignal): Promise<string> {
+async function readOfferedId(session: Session, { image, reference }: Build): Promise<string> {
+  const { local, platform, settings } = image
   if (!local.Descriptor || settings.build !== undefined) return local.Id
-  const archive = saveImages([local.Id], platform, signal)
-  const images = await listArchivedImages(archive).finally(() => archive.destroy())
-  return images?.[0]?.id ?? local.Id
+  const builds = await withDockerSource(session, [{ reference, local }], platform, async (source) => source.builds)
+  return builds.find(({ architecture }) => architecture === local.Architecture)?.id ?? local.Id
 }
 
 function listNames(builds: readonly Build[]): string {

@@ -16,7 +16,7 @@ import {
   sendUntilIntact,
   type UploadPlan,
 } from '../../../../bin/cli/images/transfer.ts'
-import { listArchivedImages } from '../../../../lib/images/archive.ts'
+import { computeDigest, listArchivedImages } from '../../../../lib/images/archive.ts'
 import { MISSING_LAYERS } from '../../../../lib/images/layer-offer.ts'
 import { blobPath } from '../../../../lib/images/oci-layout.ts'
 import { readTar } from '../../../../lib/images/tar.ts'
@@ -90,6 +90,16 @@ test('only the missing layers of a compressed archive are sent', async () => {
   assert.match(transfer.describe(), 'already had 1 of 2 layers')
 })
 
+test('a compressed archive needs no temporary space', async () => {
+  const unwritable = createSpool({ TMPDIR: '/dev/null' }, signal)
+  for (const bytes of [gzipSync(web.bytes), execFileSync('xz', ['-0'], { input: web.bytes })]) {
+    const source = await openArchiveSource(await spool.add(Readable.from([bytes])), unwritable, signal)
+    const layers = await source.readLayers(planUpload(source.builds).missing)
+    assert.is(layers.size, 2)
+    for (const [diffId, layer] of layers) assert.is(computeDigest(await buffer(layer.read())), diffId)
+  }
+})
+
 test('a shared layer is sent once, and all layers are sent if an omitted one has disappeared', async () => {
   const builds = [...(await open(web.bytes)).builds, ...(await open(buildImageArchive('db:1', 'b').bytes)).builds]
   const counts: number[] = []
@@ -118,6 +128,7 @@ test('the error names what is wrong with a file', async () => {
     [Buffer.from('FROM scratch'), /not a tar archive/],
     [gzipSync('FROM scratch'), /not a tar archive/],
     [gzipSync(web.bytes).subarray(0, 200), /gzip data is damaged/],
+    [gzipSync(Buffer.concat([web.bytes, Buffer.alloc(2_000_000)])).subarray(0, -4), /gzip data is damaged/],
     [Buffer.from('28b52ffd00', 'hex'), /zstd data is damaged|zstd, which is not installed/],
     [packFiles({ 'bin/sh': Buffer.from('x') }), /no Linux image.*docker export/],
     [packFiles({ 'manifest.json': Buffer.from('[]') }), /no Linux image/],
