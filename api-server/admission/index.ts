@@ -4,8 +4,8 @@ import type { Logger } from 'pino'
 import type { Authorizer } from '../auth/rbac/authorizer.ts'
 import type { WebhookClient } from '../backends/webhook-client.ts'
 import { startMigration } from '../migrations/migration.ts'
+import { backupWarnings, scheduleWarnings } from './backup-repository.ts'
 import { retentionWarnings } from './backup-retention.ts'
-import { scheduleWarnings } from './backup-schedule.ts'
 import { caRotationAdmission } from './ca-rotation.ts'
 import { discardAdmission } from './discards.ts'
 import { dnsKeyProtection } from './dns-keys.ts'
@@ -76,6 +76,7 @@ export async function startAdmission(
     wireguardAdmission(registry),
     retentionWarnings(context),
     scheduleWarnings(registry),
+    backupWarnings(registry),
     discardAdmission(registry),
     unitPortWarnings(registry),
     replicaBackupAdmission(registry),

@@ -5,7 +5,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { machineIdentity } from '../../../bin/up/machines.ts'
-import { completedBackups, sourceFor } from '../../../crds/backup/volume-backup.ts'
+import { completedBackups, IMPORTED, sourceFor } from '../../../crds/backup/volume-backup.ts'
 import {
   BackupPolicy,
   BackupRepository,
@@ -46,6 +46,15 @@ const sh = (script: string, cwd: string) => execFileSync('bash', ['-ec', script]
 const describeTree = (top: string) => sh(`find . -printf '%p %y %m %U %n %l\\n' | sort; cat file`, top)
 const failureOf = (work: Promise<unknown>) => work.then(() => 'no error', String)
 
+async function warningsOfNewBackup(annotations = {}): Promise<string> {
+  const { apiVersion, kind } = VolumeBackup
+  const spec = { source: { kind: SOURCE.kind, name: SOURCE.name } }
+  const stdin = JSON.stringify({ apiVersion, kind, metadata: { name: 'manual', ...SHOP, annotations }, spec })
+  const { code, stderr } = await runCommand(['apply', '--dry-run', '-f', '-'], { kubeconfig: fleet.kubeconfig, stdin })
+  assert.is(code, 0, stderr)
+  return stderr
+}
+
 test.before(async () => {
   fleet = await startControlPlane()
   directory = tempDir()
@@ -75,6 +84,11 @@ step('status notes a volume without a backup, and a backup names the command tha
   assert.equal((await fleet.admin.list(VolumeBackup)).items, [])
 })
 
+step('the API warns of a new backup without a repository, but not of an imported one', async () => {
+  assert.match(await warningsOfNewBackup(), 'this backup will fail: backups are not enabled')
+  assert.not.match(await warningsOfNewBackup({ [IMPORTED]: '0123abcd' }), 'will fail')
+})
+
 step('bad settings are refused and not stored', async () => {
   const enable = async (url: string, env = {}) => (await flotilla(`backups enable --repository ${url}`, env)).stderr
   assert.match(await enable('/srv/backups'), 'must be s3:')
@@ -94,6 +108,7 @@ step('"backups enable" prints the key, and the default policy takes the first ba
   assert.equal([first?.status?.method, first?.status?.claim?.storage], ['Freeze', '1Gi'])
   assert.match((await flotilla('volume list')).stdout, /pvc\/shop\/data +Bound .* 1 +\w+ ago/)
   assert.match((await flotilla('why pvc/shop/data')).stdout, 'was last backed up')
+  assert.not.match(await warningsOfNewBackup(), 'will fail')
 })
 
 step('a restore has the same files, modes and links, and only for its own source', async () => {

@@ -1,9 +1,23 @@
-/** Warns of a BackupPolicy that takes no backups, because the repository is missing, suspended or read-only. */
+/** Warns of a BackupPolicy or VolumeBackup that will take no backup because of the state of the repository. */
 import { isDeepStrictEqual } from 'node:util'
 import { BackupPolicy } from '../../crds/backup/backup-policy.ts'
+import { IMPORTED, VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { findBackupRefusal } from '../../lib/restic/repository.ts'
 import { findRepositoryObject } from '../backups/repository-objects.ts'
 import type { AdmissionPlugin } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'
+
+export function backupWarnings(registry: Registry): AdmissionPlugin {
+  return {
+    handles: (kind) => kind.key === VolumeBackup.key,
+    validate: ({ metadata }, { previous, warn }) => {
+      // An imported record describes an existing snapshot, also in a read-only repository.
+      if (previous || metadata.annotations?.[IMPORTED]) return
+      const refusal = findBackupRefusal(findRepositoryObject(registry))
+      if (refusal !== undefined) warn(`this backup will fail: ${refusal}`)
+    },
+  }
+}
 
 export function scheduleWarnings(registry: Registry): AdmissionPlugin {
   return {
