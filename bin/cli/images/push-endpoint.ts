@@ -4,8 +4,9 @@
  */
 import { createHash, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { createServer, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http'
+import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { createPlaintextServer, type PlaintextApi } from '../../../lib/http/serve.ts'
 import type { Content, Spool } from './content.ts'
 
 export interface PushEndpoint extends Disposable {
@@ -93,12 +94,17 @@ export async function openPushEndpoint({ spool, wants, onError }: PushOptions): 
     }
   }
 
+  const api: PlaintextApi = {
+    allowedHosts: [],
+    refuse: (response, why) => response.writeHead(403, { 'content-type': 'text/plain' }).end(why),
+    serve: (request, response) => {
+      respond(request)
+        .then(({ status, headers, body }) => response.writeHead(status, headers).end(body))
+        .catch(onError)
+    },
+  }
   // The `docker` command has the timeout.
-  const server = createServer({ requestTimeout: 0 }, (request, response) => {
-    respond(request)
-      .then(({ status, headers, body }) => response.writeHead(status, headers).end(body))
-      .catch(onError)
-  })
+  const server = createPlaintextServer({ requestTimeout: 0 }, api)
   await once(server.listen(0, LOOPBACK), 'listening')
   return {
     repository: `${LOOPBACK}:${(server.address() as AddressInfo).port}/${name}`,

@@ -149,7 +149,7 @@ export async function waitUntilHealthy(
   const { out, signal } = session
   const waiter = createWaiter(session, targets, options)
   let isReachable = true
-  let pollMs = options.stableMs === 0 ? FIRST_POLL_MS : POLL_MS
+  let pollMs = chooseFirstPollMs(options)
   while (hasWork(targets, options)) {
     let failure: WaitFailure | undefined
     try {
@@ -171,6 +171,10 @@ export async function waitUntilHealthy(
     pollMs = Math.min(2 * pollMs, POLL_MS)
   }
   return undefined
+}
+
+function chooseFirstPollMs({ stableMs }: WaitOptions): number {
+  return stableMs === 0 ? FIRST_POLL_MS : POLL_MS
 }
 
 function hasWork(targets: readonly WaitTarget[], { findRegressions }: WaitOptions): boolean {

@@ -1,6 +1,6 @@
 /** Reads the kernel's counters for one lab host, without running anything on it. */
 import { readdirSync, readFileSync } from 'node:fs'
-import { basename } from 'node:path'
+import { basename, join } from 'node:path'
 import type { Machine as Host } from '../../../bin/lab/index.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
@@ -55,7 +55,7 @@ export async function readUsage(dataDir: string, host: Host): Promise<Usage> {
 
 /** Returns directories in the host's own /proc, which lacks the processes of the other hosts. */
 function listProcesses(host: Host, servicePrefix: string): string[] {
-  const proc = `/proc/${host.pid()}/root/proc`
+  const proc = join(`/proc/${host.pid()}/root`, 'proc')
   return readdirSync(proc)
     .filter((name) => /^\d+$/.test(name))
     .map((name) => `${proc}/${name}`)
