@@ -21,6 +21,10 @@ export interface LocatedBuild extends ArchivedImage {
   /** Equal for the builds of an image for several platforms. */
   readonly image: string
   readonly config: Buffer
+  /** The verified digests by which the archive's OCI index names the image. */
+  readonly digests: readonly string[]
+  /** Whether manifest.json has it, which is all that the classic store reads. */
+  readonly isListed: boolean
   /** Lowest first. Undefined for a layer that the archive lacks. */
   readonly layerFiles: readonly (ArchivedFile | undefined)[]
 }
@@ -81,15 +85,22 @@ export async function locateBuilds(chunks: AsyncIterable<Buffer>): Promise<Locat
     jsonFiles.set(posix.normalize(entry.name), content)
   }
   const findFile = (path: string): ArchivedFile | undefined => index.files.get(resolvePath(path, index))
+  const hasFile = (path: string): boolean => index.files.has(path)
+  const intact = [...documents].filter(
+    ([path]) => path === 'index.json' || path === blobPath(findFile(path)?.digest ?? ''),
+  )
+  const verified = listBuilds({ documents: new Map(intact), hasFile })
   const locate = (entry: ManifestEntry, image: string): LocatedBuild => {
     const described = describeImage(entry, index)
     const config = jsonFiles.get(resolvePath(entry.Config, index))
     if (config === undefined) throw new Error(`the image configuration ${entry.Config} is damaged`)
-    return { ...described, image, config, layerFiles: (entry.Layers ?? []).map(findFile) }
+    const digests = verified.filter(({ id }) => id === described.id).map(({ rootDigest }) => rootDigest)
+    const isListed = (index.manifest ?? []).some(({ Config }) => findFile(Config)?.digest === described.id)
+    return { ...described, image, config, digests, isListed, layerFiles: (entry.Layers ?? []).map(findFile) }
   }
   // In manifest.json, the containerd store lists only the platform of the host that saved the archive.
   const listed = (index.manifest ?? []).map((entry, position) => locate(entry, String(position)))
-  const builds = listBuilds({ documents, hasFile: (path) => index.files.has(path) })
+  const builds = listBuilds({ documents, hasFile })
   const hasUnlistedBuild = builds.some((build) => !listed.some(({ id }) => id === build.id))
   const isMultiPlatform = new Set(builds.map(({ image }) => image)).size < builds.length
   if (!hasUnlistedBuild && !isMultiPlatform) return listed

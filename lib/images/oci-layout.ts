@@ -11,6 +11,8 @@ export interface Build {
   readonly architecture: string
   /** The digest of the configuration. */
   readonly id: string
+  /** The digest of the image's index, or of its only manifest. */
+  readonly rootDigest: string
   /** Digests. */
   readonly layers: readonly string[]
 }
@@ -49,7 +51,8 @@ export function listBuilds({ documents, hasFile }: Layout): Build[] {
       const layers = manifest.layers.map((layer) => layer.digest)
       const config = LinuxConfig.safeParse(documents.get(blobPath(id))).data
       if (config === undefined || !layers.map(blobPath).every(hasFile)) return []
-      return [{ image: reference ?? root.digest, reference, architecture: config.architecture, id, layers }]
+      const { architecture } = config
+      return [{ image: reference ?? root.digest, reference, architecture, id, rootDigest: root.digest, layers }]
     })
   })
 }

@@ -15,7 +15,7 @@ import { type AnonymousPulls, openAnonymousPulls } from './anonymous-pulls.ts'
 import { copyImage } from './copy.ts'
 import { createImageIntegrity, type ImageIntegrity } from './integrity/index.ts'
 import type { Inventory } from './inventory.ts'
-import { addPending, assignName, type LocalStore } from './local-store.ts'
+import { addPending, assignRecord, type LocalStore } from './local-store.ts'
 import { createReservations, type Reservations } from './reservations.ts'
 
 export interface ContextOptions {
@@ -109,7 +109,7 @@ export function createImageContext(
       const running = transfers.get(id) ?? limitCopies(() => transfer(wanted)).finally(() => transfers.delete(id))
       transfers.set(id, running)
       const source = await running
-      const image = await serialize(async () => assignName(await openStore(), wanted.spec))
+      const image = await serialize(async () => assignRecord(await openStore(), wanted))
       if (image === undefined) throw new Error(`Docker does not have the image that ${source} sent`)
       return { source, image }
     },

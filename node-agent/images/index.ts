@@ -21,7 +21,7 @@ import type { ImageResolver } from '../pods/images.ts'
 import { type ContextOptions, createImageContext, type ImageContext } from './context.ts'
 import { RepairError } from './integrity/index.ts'
 import type { ImageContent } from './integrity/layer.ts'
-import { openInventory, type StoredImage } from './inventory.ts'
+import { matchesDigest, openInventory, type StoredImage } from './inventory.ts'
 import { reportLayers } from './local-layers.ts'
 import { removeReplacedBuilds, saveImage } from './local-store.ts'
 import { type PullOptions, pullAhead } from './pull-ahead.ts'
@@ -75,7 +75,7 @@ const STUCK_MS = 3_600_000
 export function openLoadedImages(options: ContextOptions): LoadedImages {
   const changes = new EventEmitter()
   const stopping = new AbortController()
-  // Every container start listens to the signal.
+  // Every container start, and every copy that waits for its retry, listens to the signal.
   setMaxListeners(0, stopping.signal)
   const state: ReconcileState = { loop: createLoop(), wanted: [] }
   const onChange = (): void => {
@@ -92,7 +92,7 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
     integrity,
     start: async (signal) => {
       signal.addEventListener('abort', () => stopping.abort(signal.reason), { once: true })
-      await reconcile(context, state, signal)
+      if (!signal.aborted) await reconcile(context, state, stopping.signal)
     },
     heldIds: () => [...new Set(listHeld().map(({ id }) => id))].toSorted(),
     isHeld: (localId) => inventory.list().some((image) => image.localId === localId),
@@ -105,7 +105,8 @@ export function openLoadedImages(options: ContextOptions): LoadedImages {
     },
     trackName: (name) => {
       const reference = normalizeReference(name)
-      const findId = (): string | undefined => listHeld().find(({ references }) => references.includes(reference))?.id
+      const findId = (): string | undefined =>
+        listHeld().find((image) => image.references.includes(reference) || matchesDigest(image, name))?.id
       const idBefore = findId()
       return () => findId() !== idBefore
     },

@@ -1,6 +1,7 @@
 /** The agent's durable record of the images that it received by a load or a copy. It removes and shares no others. */
 import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { normalizeReference, splitReference } from '../../crds/image/reference.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
@@ -12,6 +13,8 @@ export interface StoredImage {
   readonly localId: string
   /** The names that stand for this image, as last read from the API server. */
   readonly references: readonly string[]
+  /** See `readSourceDigests`. */
+  readonly digests?: readonly string[] | undefined
   /** When the image was loaded, until its LoadedImage has been seen. */
   readonly pendingSinceMs?: number | undefined
 }
@@ -22,6 +25,15 @@ export interface Inventory {
   findByReference(reference: string): StoredImage | undefined
   /** Calls must not overlap. Writes only if the list differs. */
   replace(images: readonly StoredImage[]): Promise<void>
+}
+
+/** Matches `web@DIGEST`, `web:TAG@DIGEST` with any tag, and `DIGEST`, as the containerd store does. */
+export function matchesDigest({ references, digests }: StoredImage, name: string): boolean {
+  const at = name.indexOf('@')
+  if (!digests?.includes(name.slice(at + 1))) return false
+  if (at === -1) return references.length > 0
+  const { repository } = splitReference(normalizeReference(name.slice(0, at)))
+  return references.some((reference) => splitReference(reference).repository === repository)
 }
 
 /** A missing or damaged file counts as empty, so that all images are kept. */

@@ -1,9 +1,10 @@
 /** Keeps Docker's tags and the inventory in step. The caller serializes the functions that change either. */
 import type { Readable } from 'node:stream'
 import type { ImageInfo as ImageSummary } from 'dockerode'
-import { IMAGE_OWNER_LABEL, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
+import { IMAGE_OWNER_LABEL, type LoadedImage, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild, splitReference } from '../../crds/image/reference.ts'
 import { listArchivedImages } from '../../lib/images/archive.ts'
+import { readSourceDigests } from '../../lib/images/source-digests.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { usesContainerdStore } from '../pods/docker-directories.ts'
 import { call, type Engine, type ImageInfo, isRefusal } from '../pods/engine.ts'
@@ -25,11 +26,11 @@ const NAMESPACE_PENDING_MS = 15 * 60_000
 
 /** Notes a loaded or copied image, which is then kept until its LoadedImage appears. */
 export async function addPending({ inventory }: LocalStore, id: string, localId: string): Promise<void> {
-  const references = inventory.findById(id)?.references ?? []
+  const { references = [], digests } = inventory.findById(id) ?? {}
   const others = inventory.list().filter((image) => image.localId !== localId)
   // The containerd store can have one image under several IDs. The earlier ones lose their names and are collected.
   const superseded = others.map((image) => (image.id === id ? { ...image, references: [] } : image))
-  await inventory.replace([{ id, localId, references, pendingSinceMs: Date.now() }, ...superseded])
+  await inventory.replace([{ id, localId, references, digests, pendingSinceMs: Date.now() }, ...superseded])
 }
 
 /** Docker's ID for a build, if Docker has it. */
@@ -37,10 +38,16 @@ export function toLocalId(inventory: Inventory, id: string): string {
   return inventory.findById(id)?.localId ?? id
 }
 
+/** Like `assignName`, and also notes the build's digests. */
+export function assignRecord(store: LocalStore, image: Readonly<LoadedImage>): Promise<ImageInfo | undefined> {
+  return assignName(store, image.spec, readSourceDigests(image))
+}
+
 /** Points the name at the recorded build. Returns undefined if that build is absent, or is known to be damaged. */
 export async function assignName(
   store: LocalStore,
   { reference, id }: Pick<LoadedImageSpec, 'reference' | 'id'>,
+  newDigests: readonly string[] = [],
 ): Promise<ImageInfo | undefined> {
   const { engine, inventory, integrity } = store
   const localId = toLocalId(inventory, id)
@@ -57,7 +64,9 @@ export async function assignName(
   const images = isKnown ? inventory.list() : [...inventory.list(), { id, localId, references: [] }]
   const assign = (stored: StoredImage): StoredImage => {
     if (stored.localId !== localId) return withoutReference(stored, reference)
-    return { id, localId, references: [...new Set([...stored.references, reference])] }
+    const references = [...new Set([...stored.references, reference])]
+    const digests = [...new Set([...(stored.digests ?? []), ...newDigests])]
+    return { id, localId, references, ...(digests.length > 0 && { digests }) }
   }
   await inventory.replace(images.map(assign))
   return image

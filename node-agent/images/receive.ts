@@ -8,7 +8,7 @@ import { canRun, selectBuild } from '../../lib/images/holders.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 import type { ImageContext } from './context.ts'
 import { findImageId, hasName, listImages } from './integrity/names.ts'
-import { addPending, assignName, type LocalStore, readImageId, removeUntracked, toLocalId } from './local-store.ts'
+import { addPending, assignRecord, type LocalStore, readImageId, removeUntracked, toLocalId } from './local-store.ts'
 import { type LoadedArchive, loadPartial } from './partial-load.ts'
 
 export interface LoadOptions {
@@ -84,7 +84,7 @@ export async function receiveCopy(context: ImageContext, recordName: string, sig
     throw new Error(`its architecture is ${machineArchitecture()}, but the image is for ${architecture}`)
   const store = await context.openStore()
   const damage = await store.integrity.verify(toLocalId(store.inventory, id), { isThorough: true })
-  const present = damage ? undefined : await context.serialize(() => assignName(store, image.spec))
+  const present = damage ? undefined : await context.serialize(() => assignRecord(store, image))
   if (present === undefined) await context.copy(image)
   return reference
 }

@@ -5,7 +5,7 @@ import { groupBy } from '../../lib/util/group-by.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 import type { ImageContext } from './context.ts'
 import type { Inventory } from './inventory.ts'
-import { assignName, type LocalStore, releaseName, removeReplacedBuilds } from './local-store.ts'
+import { assignRecord, type LocalStore, releaseName, removeReplacedBuilds } from './local-store.ts'
 
 interface SyncOptions {
   /** The names of the LoadedImages that this machine is asked to copy. */
@@ -50,7 +50,7 @@ async function applyBuilds(
   const { inventory } = store
   const missing: LoadedImage[] = []
   for (const build of builds.filter((candidate) => isRelevant(candidate, inventory, wanted))) {
-    const isPresent = (await assignName(store, build.spec)) !== undefined
+    const isPresent = (await assignRecord(store, build)) !== undefined
     if (!isPresent && !isObsolete(build)) missing.push(build)
     if (isDiskFull && (!isPresent || isObsolete(build))) await releaseName(store, build.spec.reference)
   }

@@ -10,7 +10,8 @@ import type { ImageContext } from './context.ts'
 import { NoSourceError } from './copy.ts'
 import type { CheckMode } from './integrity/checker.ts'
 import { describeDamage, RepairError } from './integrity/index.ts'
-import { assignName, releaseName, toLocalId } from './local-store.ts'
+import { matchesDigest } from './inventory.ts'
+import { assignName, assignRecord, releaseName, toLocalId } from './local-store.ts'
 
 export type RecordImageEvent = (type: 'Normal' | 'Warning', reason: string, message: string) => void
 
@@ -24,6 +25,8 @@ export async function resolveLoadedImage(
   recordEvent: RecordImageEvent,
   mode: CheckMode = 'background',
 ): Promise<ImageInfo | undefined> {
+  const pinned = await usePinnedBuild(context, name, recordEvent, mode)
+  if (pinned) return pinned
   const reference = normalizeReference(name)
   if (!isTaggedReference(reference)) return undefined
   const { inventory, serialize } = context
@@ -43,6 +46,25 @@ export async function resolveLoadedImage(
   return useTag(context, reference, `is not loaded; ${describeReload(reference)}`)
 }
 
+/** A digest always stands for the same build. It needs no server, and a registry may provide what this machine lacks. */
+async function usePinnedBuild(
+  { inventory, integrity, openStore }: ImageContext,
+  name: string,
+  recordEvent: RecordImageEvent,
+  mode: CheckMode,
+): Promise<ImageInfo | undefined> {
+  const stored = inventory.list().find((image) => matchesDigest(image, name))
+  if (stored === undefined) return undefined
+  const damage = await integrity.check(stored.localId, mode)
+  if (damage) {
+    recordEvent('Warning', 'ImageDamaged', describeDamage(name, damage))
+    return undefined
+  }
+  const image = await (await openStore()).engine.image(stored.localId)
+  if (image) recordEvent('Normal', 'Pulled', `Loaded image "${name}" already present on machine`)
+  return image && { ...image, pinnedId: image.id }
+}
+
 async function provideBuild(
   context: ImageContext,
   build: Readonly<LoadedImage>,
@@ -54,7 +76,7 @@ async function provideBuild(
   const isRecorded = context.inventory.findById(id) !== undefined
   const damage = await context.integrity.check(toLocalId(context.inventory, id), isRecorded ? mode : 'now')
   if (damage) recordEvent('Warning', 'ImageDamaged', describeDamage(reference, damage))
-  const present = await context.serialize(async () => assignName(await context.openStore(), build.spec))
+  const present = await context.serialize(async () => assignRecord(await context.openStore(), build))
   if (present) {
     recordEvent('Normal', 'Pulled', `Loaded ${subject} already present on machine`)
     return present

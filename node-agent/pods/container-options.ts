@@ -139,13 +139,15 @@ export interface ContainerRequest {
   /** The container whose PID namespace this one joins. */
   readonly targetId?: string | undefined
   readonly contents: Contents
+  /** See `ImageInfo`. */
+  readonly pinnedId?: string | undefined
   /** Empty for root. */
   readonly imageUser: string
   readonly healthCheck?: ImageHealthCheck | undefined
 }
 
 export function containerOptions(
-  { pod, container, attempt, sandboxId, targetId, contents, imageUser, healthCheck }: ContainerRequest,
+  { pod, container, attempt, sandboxId, targetId, contents, pinnedId, imageUser, healthCheck }: ContainerRequest,
   { memory, runtime, cgroupParent, openFiles, hasOomPolicy }: HostSettings & RuntimeDefaults,
 ): ContainerCreateOptions {
   const { image = '', command, args, workingDir, tty, stdin, stdinOnce } = container
@@ -156,12 +158,13 @@ export function containerOptions(
   const expand = (words: readonly string[]) => words.map((word) => count(expandVariables(word, value)))
   return {
     name: nameOf(pod, container.name, attempt),
-    Image: image,
+    Image: pinnedId ?? image,
     Labels: {
       ...labelsOf(pod, attempt),
       [LABEL.container]: container.name,
       [LABEL.sandbox]: sandboxId,
       [LABEL.hash]: hashOf(container),
+      ...(pinnedId && { [LABEL.image]: image }),
       ...(resizedAtMs > 0 && { [LABEL.resizedAt]: String(resizedAtMs) }),
       [OOM_GROUP_LABEL]: 'true',
       ...healthCheckLabels(pod, healthCheck),

@@ -14,6 +14,8 @@ export const LABEL = {
   sandbox: 'flotilla.dev/sandbox',
   /** A sandbox's address in the pod network, in CIDR notation. Absent where Docker provides the network. */
   address: 'flotilla.dev/address',
+  /** The image's name in the pod, if the container was created from an ID instead. */
+  image: 'flotilla.dev/image',
   /** A change of the spec hash replaces the container. */
   hash: 'flotilla.dev/hash',
   /** Identifies the latest resize that required a restart when the container was created. */

@@ -135,7 +135,7 @@ function toEngineContainer({
     id: Id,
     labels: Config.Labels ?? {},
     state: State.Status as EngineContainer['state'],
-    image: Config.Image,
+    image: Config.Labels?.[LABEL.image] ?? Config.Image,
     imageId: Image,
     startedAt: timeOf(State.StartedAt),
     finishedAt: timeOf(State.FinishedAt),

@@ -43,6 +43,8 @@ export interface CommandResult {
 
 export interface ImageInfo {
   readonly id: string
+  /** Equal to `id`. Present if Docker may not know the image by the requested name. */
+  readonly pinnedId?: string
   readonly user: string
   readonly architecture: string
   readonly healthCheck?: ImageHealthCheck | undefined
@@ -156,7 +158,7 @@ export async function openEngine(socketPath: string = DOCKER_SOCKET): Promise<En
       seen.unstarted.set(id, {
         id,
         labels: options.Labels ?? {},
-        image: options.Image ?? '',
+        image: options.Labels?.[LABEL.image] ?? options.Image ?? '',
         imageId: '',
         ...NOT_STARTED,
       })

@@ -275,7 +275,7 @@ async function createContainer(
   const { namespace } = pod.metadata
   const callbacks = { ...tools.imageSources, namespace, checkMode, recordEvent: onEvent.bind(undefined, pod) }
   const imageInfo = await ensureImage(engine, container, await tools.logins(pod, image), callbacks, signal)
-  const { user: imageUser, healthCheck, volumes = [] } = imageInfo
+  const { user: imageUser, healthCheck, pinnedId, volumes = [] } = imageInfo
   refuseRoot(pod, container, imageUser)
   if (attempt === 0) {
     await fillVolumes(imageInfo.id)
@@ -284,7 +284,7 @@ async function createContainer(
   }
   const targetId = targetOf(container, subject)
   const request = { pod, container, attempt, sandboxId: sandbox.id, targetId, contents, imageUser, healthCheck }
-  const id = await engine.create(await tools.sandboxes.containerOptions(request))
+  const id = await engine.create(await tools.sandboxes.containerOptions({ ...request, pinnedId }))
   onEvent(pod, 'Normal', 'Created', `Created container: ${name}`)
   return id
 }

@@ -74,7 +74,15 @@ export async function startContainer(request: ContainerRequest, host: ContainerH
   const contents = { environment, mounts: [...mounts, ...(await sandboxes.dns.mounts(pod, container))] }
   await sandboxes.dns.write(pod, sandbox)
   return start(
-    await sandboxes.containerOptions({ pod, container, attempt: 0, sandboxId, contents, imageUser: image.user }),
+    await sandboxes.containerOptions({
+      pod,
+      container,
+      attempt: 0,
+      sandboxId,
+      contents,
+      imageUser: image.user,
+      pinnedId: image.pinnedId,
+    }),
   )
 }
 

@@ -3,6 +3,8 @@
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
+import { AGENT_FEATURES, IMAGE_LAYERS } from '../../crds/machine/agent-features.ts'
+import { Machine } from '../../crds/machine/machine.ts'
 import { usesContainerdStore } from '../../node-agent/pods/docker-directories.ts'
 import { runCommand } from '../support/cli.ts'
 import { NEWEST_DOCKER, overlayPackages } from '../support/lab/debian-packages.ts'
@@ -69,6 +71,52 @@ test('the image of a namespace keeps its owner when it is copied to the other st
   await runImageCommand(['load', '-', '-n', 'default'], buildImageArchive('own:1', 'own').bytes)
   await classic.dockerd.engine.docker.getImage(name).remove()
   assert.is((await classic.loadedImages.resolve(name, () => {}))?.ownerNamespace, 'default')
+})
+
+/** Leaves nothing in Docker. The containerd store uses the digest as the ID. */
+async function saveWithDigest(
+  name: string,
+  savedBy: 'name' | 'ID' = 'name',
+): Promise<{ saved: Buffer; digest: string }> {
+  const { engine } = containerd.dockerd
+  await engine.load(Readable.from([buildImageArchive(name, name).bytes]), new AbortController().signal)
+  const image = engine.docker.getImage(name)
+  const { Id: digest } = await image.inspect()
+  const saved = await buffer(await engine.docker.getImage(savedBy === 'ID' ? digest : name).get())
+  await image.remove()
+  return { saved, digest }
+}
+
+test('a pod finds a loaded image by the digest in its archive, and never another build', async () => {
+  const { saved, digest } = await saveWithDigest('pinned:1')
+  await runImageCommand(['load', '-'], saved)
+  const image = `pinned:1@${digest}`
+  await containerd.createPod('pinned', {
+    hostNetwork: true,
+    containers: [{ name: 'main', image, imagePullPolicy: 'Never' }],
+  })
+  const pod = await containerd.waitForPod('pinned', ({ status }) => status?.phase === 'Running')
+  assert.is(pod.status?.containerStatuses?.[0]?.image, image)
+  for (const machine of [containerd, classic]) {
+    for (const name of [image, `docker.io/library/pinned@${digest}`, digest])
+      assert.is(await resolveId(machine, name), await resolveId(machine, 'pinned:1'))
+    assert.is(await resolveId(machine, `other@${digest}`), '')
+  }
+  await runImageCommand(['load', '-'], buildImageArchive('pinned:1', 'next').bytes)
+  for (const machine of [containerd, classic]) assert.is(await resolveId(machine, image), '')
+})
+
+test('Docker itself keeps the digest of an image without a name, and under an older agent', async () => {
+  const { engine } = containerd.dockerd
+  const unnamed = await saveWithDigest('unnamed:1', 'ID')
+  await runImageCommand(['load', '-'], unnamed.saved)
+  assert.ok(await engine.image(unnamed.digest))
+
+  const status = { agentFeatures: { names: AGENT_FEATURES.filter((name) => name !== IMAGE_LAYERS) } }
+  await containerd.admin.patch(Machine, 'm1', { type: 'merge', body: { status }, subresource: 'status' })
+  const { saved, digest } = await saveWithDigest('legacy:1')
+  await runImageCommand(['load', '-'], saved)
+  assert.ok(await engine.image(`legacy:1@${digest}`))
 })
 
 test.run()

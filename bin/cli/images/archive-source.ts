@@ -51,7 +51,13 @@ export async function openArchiveSource(file: Content, spool: Spool, signal: Abo
     return layers
   }
   const serialize = limiter(1)
-  return { builds, readLayers: (diffIds) => serialize(() => readLayers(diffIds)) }
+  let original: Promise<Content> | undefined
+  const readOriginal: ImageSource['readOriginal'] = (wanted) => {
+    if (located.some(({ id, isListed }) => !isListed && wanted.some((build) => build.id === id))) return undefined
+    original ??= compressLayer(file, spool)
+    return original
+  }
+  return { builds, readOriginal, readLayers: (diffIds) => serialize(() => readLayers(diffIds)) }
 }
 
 /** Returns the layer itself if it is compressed already, or if there is no room for a compressed copy. */

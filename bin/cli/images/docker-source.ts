@@ -47,7 +47,7 @@ async function openSavedSource(
       ...build,
       references: build.references.flatMap((tag) => imagesByTag.get(tag)?.reference ?? []),
     }))
-    return { ...source, builds }
+    return { builds, readLayers: source.readLayers }
   } finally {
     await removeTags(tags)
   }

@@ -118,9 +118,10 @@ async function findBuilds(
   const found = classic ? [classic] : listFrom([local.Descriptor?.digest ?? local.Id])
   if (found.length === 0) throw new Error(`Docker has not pushed ${reference}`)
   const common = { image: reference, references: [reference], sizeBytes: local.Size ?? 0, areBlobsVerified: !classic }
-  const describe = async ({ id, architecture, layers }: Build): Promise<PushedBuild> => {
+  const describe = async ({ id, architecture, rootDigest, layers }: Build): Promise<PushedBuild> => {
     const config = await buffer((received.get(id) as Content).read())
-    return { ...common, id, architecture, config, diffIds: readDiffIds(config), blobs: layers }
+    const digests = classic ? [] : [rootDigest]
+    return { ...common, id, architecture, config, digests, diffIds: readDiffIds(config), blobs: layers }
   }
   return Promise.all(found.map(describe))
 }

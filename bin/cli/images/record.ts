@@ -3,18 +3,29 @@ import type { LoadedImage, LoadedImageSpec } from '../../../crds/image/loaded-im
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
 import { recordName } from '../../../lib/images/record-name.ts'
+import { toDigestAnnotations } from '../../../lib/images/source-digests.ts'
 import type { Session } from '../client/session.ts'
 
-export async function writeRecord({ api, signal }: Session, spec: LoadedImageSpec, isDryRun = false): Promise<void> {
+interface RecordOptions {
+  readonly digests?: readonly string[]
+  readonly isDryRun?: boolean
+}
+
+export async function writeRecord(
+  { api, signal }: Session,
+  spec: LoadedImageSpec,
+  { digests = [], isDryRun }: RecordOptions,
+): Promise<void> {
   const name = recordName(spec)
+  const metadata = { name, annotations: toDigestAnnotations(spec.id, digests) }
   const options = { signal, ...(isDryRun && { query: { dryRun: 'All' } }) }
-  const body = { apiVersion: 'flotilla.dev/v1', kind: LOADED_IMAGES.kind, metadata: { name }, spec }
+  const body = { apiVersion: 'flotilla.dev/v1', kind: LOADED_IMAGES.kind, metadata, spec }
   try {
     await api.request('POST', collectionPath(LOADED_IMAGES), { ...options, body })
   } catch (error) {
     if (!isApiError(error, 409)) throw error
     const contentType = 'application/merge-patch+json'
-    await api.request('PATCH', objectPath(LOADED_IMAGES, name), { ...options, body: { spec }, contentType })
+    await api.request('PATCH', objectPath(LOADED_IMAGES, name), { ...options, body: { metadata, spec }, contentType })
   }
 }
 

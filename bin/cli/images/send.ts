@@ -57,7 +57,10 @@ export async function sendToFleet(
   const machines = names.filter((name) => !excluded.some(({ machine }) => machine === name))
   const uploaded: Uploaded[] = []
   const publish = async (holders: readonly string[]): Promise<void> => {
-    for (const spec of plan.specs) await writeRecord(session, spec)
+    for (const spec of plan.specs) {
+      const digests = images.filter(({ id }) => id === spec.id).flatMap((image) => image.digests)
+      await writeRecord(session, spec, { digests })
+    }
     if (holders.length < machines.length) await awaitConfirmation(session, holders, plan.specs)
   }
   using _progress = showProgress(session, transfer)
@@ -101,7 +104,7 @@ async function planRecords(session: Session, images: readonly ArchivedImage[], c
     })),
   )
   const records = await listRecords(session)
-  for (const spec of specs) await writeRecord(session, spec, true)
+  for (const spec of specs) await writeRecord(session, spec, { isDryRun: true })
   const replacing = specs.filter((spec) => (findRecord(records, spec)?.spec.id ?? spec.id) !== spec.id)
   return { specs, replaced: replacing.map(({ reference }) => reference) }
 }

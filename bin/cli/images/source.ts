@@ -9,6 +9,8 @@ export interface SourceBuild extends ArchivedImage {
   /** Equal for the builds of an image for several platforms. */
   readonly image: string
   readonly config: Buffer
+  /** Those by which a pod can name the image, as in `web@sha256:...`. */
+  readonly digests: readonly string[]
   /** The digests of the uncompressed layers, lowest first. */
   readonly diffIds: readonly string[]
 }
@@ -17,6 +19,8 @@ export interface ImageSource {
   readonly builds: readonly SourceBuild[]
   /** Returns at least these layers by diff ID, compressed, except for those that an incomplete archive lacks. */
   readLayers(diffIds: readonly string[]): Promise<ReadonlyMap<string, Content>>
+  /** The user's archive, compressed. Undefined unless both image stores would load these builds from it. */
+  readOriginal?(builds: readonly SourceBuild[]): Promise<Content> | undefined
 }
 
 const LayeredConfig = z.object({ rootfs: z.object({ diff_ids: z.array(z.string()) }) })

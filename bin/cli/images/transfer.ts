@@ -17,6 +17,8 @@ export interface UploadPlan {
   readonly missing: readonly string[]
   /** For each build that omits layers, the chain ID of the highest one. */
   readonly omitted: readonly string[]
+  /** Sends the user's archive unchanged, if there is one. */
+  readonly prefersOriginal?: boolean
 }
 
 export interface Transfer {
@@ -63,7 +65,7 @@ export async function sendUntilIntact<T>(
   const maxSends = MAX_FULL_SENDS + Number(plan.omitted.length > 0)
   for (let count = 1; count <= maxSends; count++) {
     try {
-      const result = await send(count === 1 ? plan : planUpload(plan.builds))
+      const result = await send(count === 1 ? plan : { ...plan, ...planUpload(plan.builds) })
       if (count === maxSends || !listProblems(result).some(needsResend)) return result
     } catch (error) {
       if (!needsResend(errorMessage(error))) throw error
@@ -81,11 +83,11 @@ export function createTransfer(source: ImageSource): Transfer {
   let unsentBytes = 0
   return {
     source,
-    async send({ builds, missing }, upload) {
+    async send(plan, upload) {
+      const { builds, missing } = plan
       for (const diffId of builds.flatMap(({ diffIds }) => diffIds)) allLayers.add(diffId)
       for (const diffId of missing) sentLayers.add(diffId)
-      const layers = [...(await source.readLayers(missing))].filter(([diffId]) => missing.includes(diffId))
-      const parts = packArchive(builds, new Map(layers))
+      const parts = await prepareArchive(source, plan)
       let remainingBytes = parts.reduce((sum, part) => sum + (Buffer.isBuffer(part) ? part.length : part.sizeBytes), 0)
       unsentBytes += remainingBytes
       async function* readCounted(): AsyncGenerator<Buffer> {
@@ -114,6 +116,14 @@ export function createTransfer(source: ImageSource): Transfer {
       return `sent ${formatBytes(sentBytes)}${total}${skipped}`
     },
   }
+}
+
+async function prepareArchive(source: ImageSource, plan: UploadPlan): Promise<(Buffer | Content)[]> {
+  const { builds, missing, prefersOriginal } = plan
+  const original = prefersOriginal && (await source.readOriginal?.(builds))
+  if (original) return [original]
+  const layers = [...(await source.readLayers(missing))].filter(([diffId]) => missing.includes(diffId))
+  return packArchive(builds, new Map(layers))
 }
 
 /** An archive in Docker's format, whose manifest also names the layers that are not in `layers`. */

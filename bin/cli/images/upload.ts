@@ -103,8 +103,13 @@ async function planTarget(
   const object = fleet.find(({ metadata }) => metadata.name === machine)
   const architecture = object?.status?.architecture
   const builds = selectBuilds(source.builds, architecture)
-  if (object && !hasAgentFeature(object, IMAGE_LAYERS))
-    return { machine, architecture, plan: planUpload(builds), canCopy: false }
+  const isLegacy = object !== undefined && !hasAgentFeature(object, IMAGE_LAYERS)
+  // Without a record, or an agent that reads its digests, only Docker can resolve them.
+  const prefersOriginal = builds.some(
+    ({ digests, references }) => digests.length > 0 && (isLegacy || references.length === 0),
+  )
+  if (isLegacy || prefersOriginal)
+    return { machine, architecture, plan: { ...planUpload(builds), prefersOriginal }, canCopy: false }
   const socket = await openSession(session, machine, { [LAYER_OFFER]: 'true' })
   const offer = { chainIds: listChainIds(builds), architecture: architecture ?? '' }
   // If the cause of a failed offer also prevents the load, the upload reports it.

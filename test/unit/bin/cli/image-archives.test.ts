@@ -81,6 +81,16 @@ test('each machine receives only its build of an image for several platforms', a
   }
 })
 
+test('a digest is reported only if the archive proves it', async () => {
+  const file = buildMultiPlatform(true)
+  const readDigests = async (): Promise<Set<string>> =>
+    new Set((await open(file)).builds.flatMap(({ digests }) => digests))
+  assert.is((await readDigests()).size, 1)
+  // Changes the entry of the last platform in the image's index.
+  file.write('00000000', file.indexOf('"}]}', file.indexOf('{"manifests"')) - 8)
+  assert.is((await readDigests()).size, 0)
+})
+
 test('only the missing layers of a compressed archive are sent', async () => {
   const source = await open(execFileSync('xz', ['-0'], { input: web.bytes }))
   assert.is(source.builds[0]?.id, web.id)
