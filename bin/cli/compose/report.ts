@@ -14,6 +14,8 @@ export interface Reporter {
   step<T>(title: string, work: () => Promise<T>): Promise<T>
   /** Like `step`, but silent unless the work takes noticeable time. */
   progress<T>(work: () => Promise<T>, describe: () => string): Promise<T>
+  /** Passes on the progress output of another program. */
+  relay(chunk: Buffer): void
   /** A line of the command's result. */
   line(text: string): Promise<void>
   /** Reports what happened to an object. `-o name` lists only those with an `after`. */
@@ -43,6 +45,7 @@ export function createReporter(session: Session, options: OutputOption = {}): Re
       let timer = setTimeout(print, FIRST_PROGRESS_MS)
       return work().finally(() => clearTimeout(timer))
     },
+    relay: (chunk) => void session.io.stderr.write(chunk),
     line: out.line,
     outcome: ({ after, ...result }) =>
       printOutcome(

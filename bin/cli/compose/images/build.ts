@@ -132,14 +132,14 @@ function findOutdated(requests: readonly CheckedRequest[]): Set<CheckedRequest> 
 
 /** Returns the abbreviated IDs of the results, which only the legacy builder prints in this form. */
 async function runBuilder(
-  { session: { io, signal }, report }: ImageContext,
+  { session: { signal }, report }: ImageContext,
   project: ComposeProject,
   services: readonly string[],
 ): Promise<string[]> {
   if (services.length === 0) return []
   report.note(`building ${services.join(', ')}`)
   const ids: string[] = []
-  const output = new PassThrough().on('data', (chunk) => io.stderr.write(chunk))
+  const output = new PassThrough().on('data', report.relay)
   createInterface({ input: output }).on('line', (line) => {
     const id = /^Successfully built ([0-9a-f]{12})$/.exec(line)?.[1]
     if (id !== undefined) ids.push(id)
