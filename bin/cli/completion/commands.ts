@@ -2,6 +2,7 @@
 import { Argument, type Command } from 'commander'
 import { withExamples } from '../client/session.ts'
 import { type Io, processIo } from '../terminal/io.ts'
+import { createOutput } from '../terminal/output.ts'
 
 const SHELLS = ['bash', 'zsh', 'fish'] as const
 
@@ -11,7 +12,9 @@ export function addCompletion(program: Command, io: Io = processIo): void {
     .description('print a shell completion script')
     .addArgument(new Argument('<shell>', 'the target shell').choices(SHELLS))
     .action(async (shell: (typeof SHELLS)[number]) => {
-      io.stdout.write(await scriptFor(shell, program))
+      const out = createOutput(io, () => undefined)
+      await out.write(await scriptFor(shell, program))
+      out.release()
     })
   withExamples(command, [
     'source <(flotilla completion bash)',

@@ -103,4 +103,9 @@ test('the completion scripts of all shells include every command', async () => {
   }
 })
 
+test('printing a completion script into a closed pipe is silent', async () => {
+  const { stderr } = await runProcess(['sh', '-c', '"$0" "$1" completion bash | true', process.execPath, BUNDLE])
+  assert.is(stderr, '')
+})
+
 test.run()
