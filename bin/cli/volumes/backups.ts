@@ -101,7 +101,7 @@ export async function backUp(session: Session, word: string, options: ListOption
   const source = await resolveSource(session, word, options.namespace)
   const { namespace, kind, name } = source
   await readObject(api, kind === 'Unit' ? UNITS : CLAIMS, name, { namespace, signal })
-  await requireRepository(session)
+  await requireRepository(session, sourceKey(source))
   const metadata = { generateName: backupNamePrefix(source) }
   const body = {
     apiVersion: VolumeBackup.apiVersion,
@@ -126,10 +126,10 @@ export async function backUp(session: Session, word: string, options: ListOption
 }
 
 /** Avoids the record of a backup that can only fail. On a server without this route, the controller gives the reason. */
-async function requireRepository({ api, signal }: Session): Promise<void> {
+async function requireRepository({ api, signal }: Session, volume: string): Promise<void> {
   const response = await api.request('GET', USER_CONTEXT_PATH, { signal }).catch(ignoreApiError(403, 404))
   const refusal = (response?.value as UserContext | undefined)?.backupRefusal
-  if (refusal !== undefined) throw new Error(printable(refusal))
+  if (refusal !== undefined) throw new Error(printable(`cannot back up ${volume}: ${refusal}`))
 }
 
 /** Prints the progress, and resolves with the finished backup. */
