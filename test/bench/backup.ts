@@ -13,7 +13,7 @@ import { bundle, INSTALLED_FLAGS } from './flotilla/bundle.ts'
 import { findProcesses, peakOf, residentMB } from './flotilla/proc.ts'
 import { startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
-import { collector } from './harness/rounds.ts'
+import { collector, countRounds } from './harness/rounds.ts'
 
 const LONG = { timeoutMs: 600_000 }
 const NAME = 'writer.service'
@@ -77,7 +77,7 @@ start=$(date +%s%N); restic backup -q --host m1.first-pass --cache-dir /var/lib/
       // Keeps the files that only the manual run has read out of the next backup.
       await backUp()
     }
-    for (let round = 0; round < (quick ? 1 : 3); round++)
+    for (let round = 0; round < countRounds(quick ? 1 : 3); round++)
       await compare('1% of the files', () => fill('block', `${megabytes / 100}MB`, '1MB'))
     await compare('1% of every file', () => on(CHANGE_EVERY_FILE))
     const [agent = 0] = await findProcesses(' agent', (await labNames(fleet.dataDir)).prefix)

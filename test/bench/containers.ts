@@ -59,13 +59,13 @@ export const containers: Benchmark = {
     requirement('nftables') ??
     (existsSync('/sys/fs/cgroup/cpuacct') ? undefined : 'the isolated hosts need cgroup v1'),
   async run({ quick, report }) {
-    const { KUBE_APISERVER, NOMAD, FLOTILLA_BENCH_ROUNDS = quick ? 1 : 3 } = process.env
+    const { KUBE_APISERVER, NOMAD } = process.env
     if ((KUBE_APISERVER || NOMAD) && !existsSync(CNI_PLUGINS))
       throw new Error('Kubernetes and Nomad need the CNI plugins: apt install containernetworking-plugins')
     const programs = { flotilla: bundle(), kubernetes: KUBE_APISERVER && dirname(KUBE_APISERVER), nomad: NOMAD }
     const size = { ...(quick ? SHORT : WHOLE), isStartsOnly: process.env.FLOTILLA_BENCH_STARTS_ONLY === '1' }
     const work = prepareHosts()
-    const figures = await rounds(Number(FLOTILLA_BENCH_ROUNDS), 0, async (collect, round) => {
+    const figures = await rounds(quick ? 1 : 3, 0, async (collect, round) => {
       const results = new Map<string, Measurement>()
       for (const [name, program] of Object.entries(programs)) {
         if (!program) continue

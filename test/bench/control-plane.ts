@@ -25,20 +25,16 @@ export const controlPlane: Benchmark = {
     if (!Number.isInteger(count) || count < 1) throw new Error('FLOTILLA_BENCH_DEPLOYMENTS must be a positive integer')
     const notes = new Set<string>()
     const writes = new Map<PlaneName, string>()
-    const figures = await rounds(
-      Number(process.env.FLOTILLA_BENCH_ROUNDS ?? (quick ? 1 : 3)),
-      0,
-      async (collect, round) => {
-        const gathered = await gather(count, round)
-        const peer = gathered.results.get('kubernetes')
-        for (const note of gathered.notes) notes.add(note)
-        for (const [name, result] of gathered.results) {
-          writes.set(name, result.writes)
-          if (peer && result !== peer) compare(collect, name, result, peer)
-          for (const { who, what, unit, runs } of result.figures) collect.add(who, what, unit, median(runs))
-        }
-      },
-    )
+    const figures = await rounds(quick ? 1 : 3, 0, async (collect, round) => {
+      const gathered = await gather(count, round)
+      const peer = gathered.results.get('kubernetes')
+      for (const note of gathered.notes) notes.add(note)
+      for (const [name, result] of gathered.results) {
+        writes.set(name, result.writes)
+        if (peer && result !== peer) compare(collect, name, result, peer)
+        for (const { who, what, unit, runs } of result.figures) collect.add(who, what, unit, median(runs))
+      }
+    })
     return {
       figures,
       notes: [

@@ -8,7 +8,7 @@ import { call } from './flotilla/call.ts'
 import { startBenchFleet } from './flotilla/running.ts'
 import { type FleetSize, storeFleet } from './flotilla/stored-fleet.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
-import { collector } from './harness/rounds.ts'
+import { collector, countRounds } from './harness/rounds.ts'
 
 const WHOLE: FleetSize = { machines: 1_000, units: 10_000, deployments: 20_000, services: 2_000, failing: 100 }
 const SHORT: FleetSize = { machines: 20, units: 100, deployments: 200, services: 20, failing: 5 }
@@ -46,7 +46,7 @@ export const diagnosis: Benchmark = {
       if (found !== size.failing) throw new Error(`the diagnosis found ${found} of ${size.failing} failing Deployments`)
     }
     await time('API request, first after a server start', report)
-    for (let round = 0; round < (quick ? 1 : 5); round++) {
+    for (let round = 0; round < countRounds(quick ? 1 : 5); round++) {
       await time('API request', report)
       await time('flotilla status', status)
       await time('flotilla why deployment', () => run('exited with code 1', 'why', 'deployment/team-0/app-0'))

@@ -14,7 +14,7 @@ import { requirement } from '../support/requirements.ts'
 import { IN_DEFAULT } from '../support/sample-app.ts'
 import { until } from '../support/until.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
-import { collector } from './harness/rounds.ts'
+import { collector, countRounds } from './harness/rounds.ts'
 
 const FAULTS = ['killed', 'frozen'] as const
 const ROUNDS = 6
@@ -34,7 +34,7 @@ export const etcdLeader: Benchmark = {
       for (const first of [...servers, ...servers]) servers.push(await joinServer(await admittedByToken(first)))
       for (const fault of FAULTS) {
         const stalls: number[] = []
-        for (let round = 0; round < (quick ? 1 : ROUNDS); round++) {
+        for (let round = 0; round < countRounds(quick ? 1 : ROUNDS); round++) {
           report(`leader ${fault}, round ${round + 1}`)
           stalls.push(await loseLeader(servers, fault, `${fault}-${round}`))
         }

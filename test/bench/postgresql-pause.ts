@@ -17,7 +17,7 @@ import { requirement } from '../support/requirements.ts'
 import { TEMP_ROOT, tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
-import { type Collector, collector } from './harness/rounds.ts'
+import { type Collector, collector, countRounds } from './harness/rounds.ts'
 
 type Database = Awaited<ReturnType<typeof startDatabase>>
 
@@ -51,7 +51,7 @@ export const postgresqlPause: Benchmark = {
       ? NEEDS.map((name) => requirement(name)).find(Boolean)
       : `${TEMP_ROOT} is not on ext4; set TMPDIR`,
   async run({ quick, report }) {
-    const { FLOTILLA_BENCH_GIGABYTES = quick ? 0.1 : 10, FLOTILLA_BENCH_ROUNDS = quick ? 1 : 3 } = process.env
+    const { FLOTILLA_BENCH_GIGABYTES = quick ? 0.1 : 10 } = process.env
     const collect = collector()
     await using storage = await startRestServer()
     const repository = { url: storage.url, credentials: { RESTIC_PASSWORD: 'the-password', ...storage.env } }
@@ -66,7 +66,7 @@ export const postgresqlPause: Benchmark = {
       const scale = Math.ceil(Number(FLOTILLA_BENCH_GIGABYTES) / GIGABYTES_PER_SCALE)
       const fill = ['--initialize', '--init-steps=dtgp', '--quiet', `--scale=${scale}`, `--fillfactor=${FILL_FACTOR}`]
       await runOrThrow(program('pgbench'), [...database.login, ...fill], LONG)
-      for (let round = 1; round <= Number(FLOTILLA_BENCH_ROUNDS); round++) {
+      for (let round = 1; round <= countRounds(quick ? 1 : 3); round++) {
         report(`backup ${round}`)
         backup = await measureBackup(database, repository, collect)
       }
