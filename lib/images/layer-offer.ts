@@ -67,10 +67,11 @@ export async function readLayerOffer<T>(stdin: AsyncIterable<Buffer>, schema: z.
   return offer
 }
 
+const LayeredConfig = z.object({ rootfs: z.object({ diff_ids: z.array(z.string()) }) })
+
 /** Empty if the image's configuration is corrupt. */
 export function readDiffIds(config: Buffer | string): string[] {
-  const parsed: { rootfs?: { diff_ids?: string[] } } | undefined = tryParseObject(config.toString())
-  return parsed?.rootfs?.diff_ids ?? []
+  return LayeredConfig.safeParse(tryParseObject(config.toString())).data?.rootfs.diff_ids ?? []
 }
 
 /** `diffIds` are the digests of the uncompressed layers, lowest first. */

@@ -3,12 +3,13 @@ import { detectCompression } from '../../../lib/archive/compression.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { type ArchivedFile, type LocatedBuild, locateBuilds } from '../../../lib/images/archive.ts'
 import { compressBlocks } from '../../../lib/images/compression.ts'
+import { readDiffIds } from '../../../lib/images/layer-offer.ts'
 import { NotTarError, peek, readTar } from '../../../lib/images/tar.ts'
 import { isProgramMissing } from '../../../lib/os/command.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { type Content, readCompression, type Spool, SpoolError } from './content.ts'
 import { decompress, describeDamage, sliceUnpacked, type Unpack } from './decompress.ts'
-import { type ImageSource, readDiffIds, type SourceBuild } from './source.ts'
+import type { ImageSource, SourceBuild } from './source.ts'
 
 /** The size of Node.js's thread pool. */
 const COMPRESSION_THREADS = 4

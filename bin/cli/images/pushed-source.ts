@@ -10,12 +10,13 @@ import { createGunzip } from 'node:zlib'
 import { childController } from '../../../lib/async/abort.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
+import { readDiffIds } from '../../../lib/images/layer-offer.ts'
 import { type Build, blobPath, listBuilds } from '../../../lib/images/oci-layout.ts'
 import { compressLayer } from './archive-source.ts'
 import { CHUNK_BYTES, type Content, type Spool } from './content.ts'
 import { addTags, type DockerImage, probeRegistry, pushImage, removeTags, usesUnixSocket } from './docker.ts'
 import { openPushEndpoint, type PushEndpoint } from './push-endpoint.ts'
-import { type ImageSource, readDiffIds, type SourceBuild } from './source.ts'
+import type { ImageSource, SourceBuild } from './source.ts'
 
 export interface PushReader extends AsyncDisposable {
   /** Rejects if Docker cannot push the images here. So does the source's `readLayers`. */

@@ -1,6 +1,4 @@
 /** The images that a command is about to send. Their layers are read only if the fleet lacks them. */
-import * as z from 'zod'
-import { tryParseObject } from '../../../lib/encoding/json.ts'
 import type { ArchivedImage } from '../../../lib/images/archive.ts'
 import { selectBuilds } from '../../../lib/images/oci-layout.ts'
 import type { Content } from './content.ts'
@@ -21,12 +19,6 @@ export interface ImageSource {
   readLayers(diffIds: readonly string[]): Promise<ReadonlyMap<string, Content>>
   /** The user's archive, compressed. Undefined unless both image stores would load these builds from it. */
   readOriginal?(builds: readonly SourceBuild[]): Promise<Content> | undefined
-}
-
-const LayeredConfig = z.object({ rootfs: z.object({ diff_ids: z.array(z.string()) }) })
-
-export function readDiffIds(config: Buffer): string[] {
-  return LayeredConfig.safeParse(tryParseObject(config.toString())).data?.rootfs.diff_ids ?? []
 }
 
 /** The builds for machines of these architectures. Throws if none of them can run one of the images. */
