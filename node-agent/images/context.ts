@@ -3,7 +3,7 @@
 import type { Logger } from 'pino'
 import { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild } from '../../crds/image/reference.ts'
-import { type Limiter, limiter } from '../../lib/async/limiter.ts'
+import { keyedLimiter, type Limiter, limiter } from '../../lib/async/limiter.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
@@ -15,7 +15,7 @@ import { type AnonymousPulls, openAnonymousPulls } from './anonymous-pulls.ts'
 import { copyImage } from './copy.ts'
 import { createImageIntegrity, type ImageIntegrity } from './integrity/index.ts'
 import type { Inventory } from './inventory.ts'
-import { addPending, assignRecord, type LocalStore } from './local-store.ts'
+import { addPending, assignRecord, clearPending, type LocalStore } from './local-store.ts'
 import { createReservations, type Reservations } from './reservations.ts'
 
 export interface ContextOptions {
@@ -45,8 +45,13 @@ export interface ImageContext extends Pick<ContextOptions, 'client' | 'machineNa
   readonly serialize: Limiter
   /** The LoadedImages with this normalized name, one per architecture. Rejects if the server does not respond soon. */
   lookUp(reference: string): Promise<readonly LoadedImage[]>
-  /** Copies the image and assigns its name. Concurrent calls for one image share a transfer. */
+  /**
+   * Copies the image and assigns its name. Concurrent calls for one image share a transfer. Rejects if the name has
+   * meanwhile been removed, or given to another build.
+   */
   copy(image: Readonly<LoadedImage>): Promise<CopiedImage>
+  /** If so, Docker may already have the image, but it is neither flushed nor verified. */
+  isCopying(id: string): boolean
 }
 
 /** Each container start waits this long for an unresponsive server, and longer if its image is known to be loaded. */
@@ -70,6 +75,8 @@ export function createImageContext(
   const openStore = async (): Promise<LocalStore> => ({ engine: await openSharedEngine(), inventory, integrity })
   const serialize = limiter(1)
   const limitCopies = limiter(CONCURRENT_COPIES)
+  // Builds of one name share layers, so the repair of one would remove the other.
+  const serializeByName = keyedLimiter(1)
   const transfers = new Map<string, Promise<string>>()
   /** Resolves with the name of the source. */
   const transfer = async (image: Readonly<LoadedImage>): Promise<string> => {
@@ -86,6 +93,13 @@ export function createImageContext(
     log.info({ image: image.spec.reference, source }, 'copied a loaded image')
     return source
   }
+  const lookUp: ImageContext['lookUp'] = async (reference) => {
+    const fieldSelector = fieldEquals('spec.reference', reference)
+    const isLoaded = isGeneratedBuild(reference) || inventory.findByReference(reference) !== undefined
+    const timeoutMs = scaledTimeout(LOOKUP_TIMEOUT_MS[isLoaded ? 'loaded' : 'other'])
+    const list = (deadline: AbortSignal) => client.list(LoadedImage, { fieldSelector, signal: deadline })
+    return (await withDeadline(signal, timeoutMs, list)).items
+  }
   return {
     client,
     machineName,
@@ -97,18 +111,19 @@ export function createImageContext(
     integrity,
     openStore,
     serialize,
-    lookUp: async (reference) => {
-      const fieldSelector = fieldEquals('spec.reference', reference)
-      const isLoaded = isGeneratedBuild(reference) || inventory.findByReference(reference) !== undefined
-      const timeoutMs = scaledTimeout(LOOKUP_TIMEOUT_MS[isLoaded ? 'loaded' : 'other'])
-      const list = (deadline: AbortSignal) => client.list(LoadedImage, { fieldSelector, signal: deadline })
-      return (await withDeadline(signal, timeoutMs, list)).items
-    },
+    lookUp,
+    isCopying: (id) => transfers.has(id),
     copy: async (wanted) => {
-      const { id } = wanted.spec
-      const running = transfers.get(id) ?? limitCopies(() => transfer(wanted)).finally(() => transfers.delete(id))
+      const { id, reference } = wanted.spec
+      const start = (): Promise<string> => serializeByName(reference, () => limitCopies(() => transfer(wanted)))
+      const running = transfers.get(id) ?? start().finally(() => transfers.delete(id))
       transfers.set(id, running)
       const source = await running
+      const builds = await lookUp(reference).catch(() => [wanted])
+      if (!builds.some(({ spec }) => spec.id === id)) {
+        await serialize(() => clearPending(inventory, id))
+        throw new Error('it was replaced or removed during the copy')
+      }
       const image = await serialize(async () => assignRecord(await openStore(), wanted))
       if (image === undefined) throw new Error(`Docker does not have the image that ${source} sent`)
       return { source, image }

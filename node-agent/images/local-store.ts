@@ -33,6 +33,12 @@ export async function addPending({ inventory }: LocalStore, id: string, localId:
   await inventory.replace([{ id, localId, references, digests, pendingSinceMs: Date.now() }, ...superseded])
 }
 
+/** Lets an image be collected, because no LoadedImage will name it. */
+export function clearPending(inventory: Inventory, id: string): Promise<void> {
+  const clear = (image: StoredImage): StoredImage => (image.id === id ? { ...image, pendingSinceMs: undefined } : image)
+  return inventory.replace(inventory.list().map(clear))
+}
+
 /** Docker's ID for a build, if Docker has it. */
 export function toLocalId(inventory: Inventory, id: string): string {
   return inventory.findById(id)?.localId ?? id

@@ -85,6 +85,6 @@ export async function receiveCopy(context: ImageContext, recordName: string, sig
   const store = await context.openStore()
   const damage = await store.integrity.verify(toLocalId(store.inventory, id), { isThorough: true })
   const present = damage ? undefined : await context.serialize(() => assignRecord(store, image))
-  if (present === undefined) await context.copy(image)
+  if (present === undefined || context.isCopying(id)) await context.copy(image)
   return reference
 }

@@ -2,6 +2,7 @@
 import { truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
 import { Machine, Namespace } from '../../crds/index.ts'
@@ -185,6 +186,23 @@ test('a damaged base is replaced from another machine, or else requested from th
   assert.equal(await load('red/fragile:1', [base, layer('v2')], 1), ['m1', 'm2'])
   for (const machine of [m1, m2]) await truncateFile(machine, 'red/fragile:1', 'fragile')
   assert.match(String(await upload('red/fragile:1', [base, layer('v3')], 1).catch(errorMessage)), MISSING_LAYERS)
+})
+
+test('a slow copy does not take the name from a later build', async () => {
+  const name = 'flotilla.invalid/red/slow:1'
+  const exportAll = m1.loadedImages.export
+  let laterId: string | undefined
+  await loadWithoutM2('red/slow:1', [layer('earlier')])
+  m1.loadedImages.export = async (id) => {
+    m1.loadedImages.export = exportAll
+    const archive = await buffer(await exportAll(id))
+    await load('red/slow:1', [layer('later')], 0)
+    laterId = (await m2.dockerd.engine.image(name))?.id
+    return Readable.from([archive])
+  }
+  assert.match(String(await m2.loadedImages.resolve(name, () => {}).catch(errorMessage)), 'was replaced')
+  assert.ok(laterId)
+  assert.is((await m2.dockerd.engine.image(name))?.id, laterId)
 })
 
 test('a canceled load leaves no lease in containerd', async () => {
