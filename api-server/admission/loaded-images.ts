@@ -9,7 +9,7 @@ import { quantityNumber } from '../../crds/kind/quantity.ts'
 import { isComposeObject, STAND_IN_NAMESPACE } from '../../crds/kubernetes/compose-labels.ts'
 import { hasTemplate } from '../../crds/kubernetes/pod/template.ts'
 import { LAST_APPLIED } from '../../crds/kubernetes/well-known-keys.ts'
-import { describeImageNeed, toImageUser } from '../../lib/images/usage.ts'
+import { describeImageNeed, toImageUser, toNamedImage } from '../../lib/images/usage.ts'
 import { COMMAND_USER_AGENT } from '../../lib/server-api/client-config.ts'
 import { LIMIT_SETTINGS } from '../images/limits.ts'
 import { type AdmissionPlugin, type AdmissionTarget, rejection } from '../registry/admission.ts'
@@ -28,13 +28,13 @@ export function loadedImageProtection(registry: Registry): AdmissionPlugin {
     validateDelete: async (object, { kind, author, options }) => {
       // The server has just checked the same users.
       if (author === undefined || isForced(options)) return
-      const { spec } = object as LoadedImage
-      const need = describeImageNeed(spec, await listImageUsers(registry))
+      const image = toNamedImage(object as LoadedImage)
+      const need = describeImageNeed(image, await listImageUsers(registry))
       if (need === undefined) return
       throw rejection(
         kind,
         object,
-        `${need}; to remove it anyway, run "flotilla image remove ${spec.reference} --force"`,
+        `${need}; to remove it anyway, run "flotilla image remove ${image.reference} --force"`,
       )
     },
   }

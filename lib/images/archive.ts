@@ -6,6 +6,7 @@ import * as z from 'zod'
 import { normalizeReference, shortImageId } from '../../crds/image/reference.ts'
 import { tryParseObject } from '../encoding/json.ts'
 import { type Build, blobPath, listBuilds } from './oci-layout.ts'
+import type { SourceDigests } from './source-digests.ts'
 import { END_OF_ARCHIVE, NotTarError, packFile, readTar, type TarEntry, tarHeader, tarPadding } from './tar.ts'
 
 export interface ArchivedImage {
@@ -17,12 +18,10 @@ export interface ArchivedImage {
   readonly sizeBytes: number
 }
 
-export interface LocatedBuild extends ArchivedImage {
+export interface LocatedBuild extends ArchivedImage, SourceDigests {
   /** Equal for the builds of an image for several platforms. */
   readonly image: string
   readonly config: Buffer
-  /** The verified digests by which the archive's OCI index names the image. */
-  readonly digests: readonly string[]
   /** Whether manifest.json has it, which is all that the classic store reads. */
   readonly isListed: boolean
   /** Lowest first. Undefined for a layer that the archive lacks. */
@@ -94,9 +93,12 @@ export async function locateBuilds(chunks: AsyncIterable<Buffer>): Promise<Locat
     const described = describeImage(entry, index)
     const config = jsonFiles.get(resolvePath(entry.Config, index))
     if (config === undefined) throw new Error(`the image configuration ${entry.Config} is damaged`)
-    const digests = verified.filter(({ id }) => id === described.id).map(({ rootDigest }) => rootDigest)
+    const sources = verified.filter(({ id }) => id === described.id)
+    const digests = sources.map(({ rootDigest }) => rootDigest)
+    const manifestPaths = sources.flatMap((source) => source.manifests).map(blobPath)
+    const manifests = manifestPaths.flatMap((path) => jsonFiles.get(path)?.toString() ?? [])
     const isListed = (index.manifest ?? []).some(({ Config }) => findFile(Config)?.digest === described.id)
-    return { ...described, image, config, digests, isListed, layerFiles: (entry.Layers ?? []).map(findFile) }
+    return { ...described, image, config, digests, manifests, isListed, layerFiles: (entry.Layers ?? []).map(findFile) }
   }
   // In manifest.json, the containerd store lists only the platform of the host that saved the archive.
   const listed = (index.manifest ?? []).map((entry, position) => locate(entry, String(position)))

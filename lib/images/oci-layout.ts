@@ -13,6 +13,8 @@ export interface Build {
   readonly id: string
   /** The digest of the image's index, or of its only manifest. */
   readonly rootDigest: string
+  /** The digests of the image's indexes, and of this build's manifest. */
+  readonly manifests: readonly string[]
   /** Digests. */
   readonly layers: readonly string[]
 }
@@ -44,6 +46,7 @@ export function listBuilds({ documents, hasFile }: Layout): Build[] {
     const reference = readReference(root)
     const digests = new Set([root.digest])
     for (const digest of digests) for (const child of readIndex(blobPath(digest))) digests.add(child.digest)
+    const indexes = [...digests].filter((digest) => readIndex(blobPath(digest)).length > 0)
     return [...digests].flatMap((digest): Build[] => {
       const manifest = Manifest.safeParse(documents.get(blobPath(digest))).data
       if (manifest === undefined) return []
@@ -52,7 +55,8 @@ export function listBuilds({ documents, hasFile }: Layout): Build[] {
       const config = LinuxConfig.safeParse(documents.get(blobPath(id))).data
       if (config === undefined || !layers.map(blobPath).every(hasFile)) return []
       const { architecture } = config
-      return [{ image: reference ?? root.digest, reference, architecture, id, rootDigest: root.digest, layers }]
+      const image = reference ?? root.digest
+      return [{ image, reference, architecture, id, rootDigest: root.digest, manifests: [...indexes, digest], layers }]
     })
   })
 }

@@ -1,19 +1,23 @@
 /** Finds the images that an object needs. Pure. */
 
-import type { LoadedImageSpec } from '../../crds/image/loaded-image.ts'
+import type { LoadedImage, LoadedImageSpec } from '../../crds/image/loaded-image.ts'
 import { normalizeReference } from '../../crds/image/reference.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { isRecord, recordAt } from '../../crds/kind/record.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { abbreviateList } from '../util/text.ts'
+import { matchesDigest, readSourceDigests } from './source-digests.ts'
 
 interface ConfigMapKey {
   readonly name: string
   readonly key: string
 }
 
-type NamedImage = Pick<LoadedImageSpec, 'reference' | 'namespace'>
+interface NamedImage extends Pick<LoadedImageSpec, 'reference' | 'namespace'> {
+  /** Only a fleet-wide image has them. */
+  readonly digests?: readonly string[]
+}
 
 export interface ImageUser {
   /** Such as `deployment/shop/web`. */
@@ -53,10 +57,18 @@ export function resolveConfigMaps(user: ImageUser, read: (key: ConfigMapKey) => 
   return { ...user, references: new Set([...user.references, ...added]) }
 }
 
+export function toNamedImage(image: Readonly<LoadedImage>): NamedImage {
+  return { ...image.spec, digests: readSourceDigests(image) }
+}
+
 /** A workload that may not run the image does not count, so that it cannot keep the owner from removing it. */
 export function findImageUsers(image: NamedImage, allUsers: readonly ImageUser[]): ImageUser[] {
   const mayRun = ({ namespace }: ImageUser): boolean => !image.namespace || !namespace || namespace === image.namespace
-  return allUsers.filter((user) => user.references.has(image.reference) && mayRun(user))
+  const { reference, digests = [] } = image
+  const isDigest = (name: string): boolean => matchesDigest({ references: [reference], digests }, name)
+  const namesImage = ({ references }: ImageUser): boolean =>
+    references.has(reference) || (digests.length > 0 && [...references].some(isDigest))
+  return allUsers.filter((user) => namesImage(user) && mayRun(user))
 }
 
 /** Whether a Unit needs the image, or a workload of another namespace that may run it. */

@@ -7,6 +7,7 @@ import { keyedLimiter, type Limiter, limiter } from '../../lib/async/limiter.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
+import { matchesDigest, readSourceDigests } from '../../lib/images/source-digests.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { LogArchive } from '../logs/archive.ts'
@@ -45,6 +46,8 @@ export interface ImageContext extends Pick<ContextOptions, 'client' | 'machineNa
   readonly serialize: Limiter
   /** The LoadedImages with this normalized name, one per architecture. Rejects if the server does not respond soon. */
   lookUp(reference: string): Promise<readonly LoadedImage[]>
+  /** Like `lookUp`, for a name with a digest. It reads all LoadedImages. */
+  lookUpDigest(name: string): Promise<readonly LoadedImage[]>
   /**
    * Copies the image and assigns its name. Concurrent calls for one image share a transfer. Rejects if the name has
    * meanwhile been removed, or given to another build.
@@ -72,7 +75,7 @@ export function createImageContext(
     return opening
   }
   const integrity = createImageIntegrity({ ...options, inventory, openEngine: openSharedEngine, onChange }, signal)
-  const openStore = async (): Promise<LocalStore> => ({ engine: await openSharedEngine(), inventory, integrity })
+  const openStore = async (): Promise<LocalStore> => ({ engine: await openSharedEngine(), inventory, integrity, log })
   const serialize = limiter(1)
   const limitCopies = limiter(CONCURRENT_COPIES)
   // Builds of one name share layers, so the repair of one would remove the other.
@@ -112,6 +115,7 @@ export function createImageContext(
     openStore,
     serialize,
     lookUp,
+    lookUpDigest: (name) => lookUpDigest(client, name, signal),
     isCopying: (id) => transfers.has(id),
     copy: async (wanted) => {
       const { id, reference } = wanted.spec
@@ -129,4 +133,12 @@ export function createImageContext(
       return { source, image }
     },
   }
+}
+
+async function lookUpDigest(client: ApiClient, name: string, signal: AbortSignal): Promise<LoadedImage[]> {
+  const list = (deadline: AbortSignal) => client.list(LoadedImage, { signal: deadline })
+  const { items } = await withDeadline(signal, scaledTimeout(LOOKUP_TIMEOUT_MS.other), list)
+  const hasDigest = (image: LoadedImage): boolean =>
+    matchesDigest({ references: [image.spec.reference], digests: readSourceDigests(image) }, name)
+  return items.filter(hasDigest)
 }

@@ -1,7 +1,6 @@
 /** The agent's durable record of the images that it received by a load or a copy. It removes and shares no others. */
 import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { normalizeReference, splitReference } from '../../crds/image/reference.ts'
 import { tryParseObject } from '../../lib/encoding/json.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { readTextOrEmpty } from '../../lib/os/files.ts'
@@ -25,15 +24,6 @@ export interface Inventory {
   findByReference(reference: string): StoredImage | undefined
   /** Calls must not overlap. Writes only if the list differs. */
   replace(images: readonly StoredImage[]): Promise<void>
-}
-
-/** Matches `web@DIGEST`, `web:TAG@DIGEST` with any tag, and `DIGEST`, as the containerd store does. */
-export function matchesDigest({ references, digests }: StoredImage, name: string): boolean {
-  const at = name.indexOf('@')
-  if (!digests?.includes(name.slice(at + 1))) return false
-  if (at === -1) return references.length > 0
-  const { repository } = splitReference(normalizeReference(name.slice(0, at)))
-  return references.some((reference) => splitReference(reference).repository === repository)
 }
 
 /** A missing or damaged file counts as empty, so that all images are kept. */

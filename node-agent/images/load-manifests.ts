@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { qualifyReference } from '../../crds/image/reference.ts'
 import { computeDigest, MANIFEST, OMITTED_LAYER } from '../../lib/images/archive.ts'
-import { packFile } from '../../lib/images/tar.ts'
+import { END_OF_ARCHIVE, packFile } from '../../lib/images/tar.ts'
 import type { BlobDescriptor, LayerContent } from './integrity/layer.ts'
 
 export interface ArchivedBlob {
@@ -22,6 +22,8 @@ export interface PartialImage {
 }
 
 const MANIFEST_TYPE = 'application/vnd.docker.distribution.manifest.v2+json'
+const OCI_INDEX_TYPE = 'application/vnd.oci.image.index.v1+json'
+const OCI_MANIFEST_TYPE = 'application/vnd.oci.image.manifest.v1+json'
 const CONFIG_TYPE = 'application/vnd.docker.container.image.v1+json'
 const LAYER_TYPE = 'application/vnd.docker.image.rootfs.diff.tar'
 const COMPRESSED_LAYER_TYPES: Readonly<Record<string, string>> = {
@@ -59,12 +61,29 @@ function packOciLayout(images: readonly PartialImage[]): Buffer {
     files.push(packFile(randomUUID(), manifest))
     const descriptor = { mediaType: MANIFEST_TYPE, digest: computeDigest(manifest), size: manifest.length }
     if (references.length === 0) manifests.push(descriptor)
-    for (const reference of references)
-      manifests.push({ ...descriptor, annotations: { 'io.containerd.image.name': qualifyReference(reference) } })
+    for (const reference of references) manifests.push(withName(descriptor, reference))
   }
-  files.push(packFile('index.json', toJson({ schemaVersion: 2, manifests })))
-  files.push(packFile('oci-layout', toJson({ imageLayoutVersion: '1.0.0' })))
-  return Buffer.concat(files)
+  return Buffer.concat([...files, ...packIndex(manifests)])
+}
+
+/** A whole archive without layers or a configuration, in which `reference` names `root`, one of the `manifests`. */
+export function packAlias(reference: string, root: Buffer, manifests: readonly Buffer[]): Buffer {
+  const document: { mediaType?: string; config?: object } = JSON.parse(root.toString())
+  const mediaType = document.mediaType ?? (document.config ? OCI_MANIFEST_TYPE : OCI_INDEX_TYPE)
+  const descriptor = { mediaType, digest: computeDigest(root), size: root.length }
+  const files = manifests.map((manifest) => packFile(randomUUID(), manifest))
+  return Buffer.concat([...files, ...packIndex([withName(descriptor, reference)]), END_OF_ARCHIVE])
+}
+
+function packIndex(manifests: readonly object[]): Buffer[] {
+  return [
+    packFile('index.json', toJson({ schemaVersion: 2, manifests })),
+    packFile('oci-layout', toJson({ imageLayoutVersion: '1.0.0' })),
+  ]
+}
+
+function withName(descriptor: BlobDescriptor, reference: string): object {
+  return { ...descriptor, annotations: { 'io.containerd.image.name': qualifyReference(reference) } }
 }
 
 function describeLayer({ digest, size, compression = '' }: ArchivedBlob): BlobDescriptor {

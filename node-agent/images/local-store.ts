@@ -1,13 +1,15 @@
 /** Keeps Docker's tags and the inventory in step. The caller serializes the functions that change either. */
 import type { Readable } from 'node:stream'
 import type { ImageInfo as ImageSummary } from 'dockerode'
+import type { Logger } from 'pino'
 import { IMAGE_OWNER_LABEL, type LoadedImage, type LoadedImageSpec } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild, splitReference } from '../../crds/image/reference.ts'
 import { listArchivedImages } from '../../lib/images/archive.ts'
-import { readSourceDigests } from '../../lib/images/source-digests.ts'
+import { matchesDigest, readSourceDigests } from '../../lib/images/source-digests.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { usesContainerdStore } from '../pods/docker-directories.ts'
 import { call, type Engine, type ImageInfo, isRefusal } from '../pods/engine.ts'
+import { addAliases, listAliasNames } from './digest-aliases.ts'
 import type { ImageIntegrity } from './integrity/index.ts'
 import { findImageId, listImages, listTags } from './integrity/names.ts'
 import type { Inventory, StoredImage } from './inventory.ts'
@@ -16,6 +18,7 @@ export interface LocalStore {
   readonly engine: Engine
   readonly inventory: Inventory
   readonly integrity: ImageIntegrity
+  readonly log: Logger
 }
 
 export const TRANSFER_TIMEOUT_MS = 60 * 60_000
@@ -44,18 +47,18 @@ export function toLocalId(inventory: Inventory, id: string): string {
   return inventory.findById(id)?.localId ?? id
 }
 
-/** Like `assignName`, and also notes the build's digests. */
+/** Like `assignName`, and also assigns the build's digests. */
 export function assignRecord(store: LocalStore, image: Readonly<LoadedImage>): Promise<ImageInfo | undefined> {
-  return assignName(store, image.spec, readSourceDigests(image))
+  return assignName(store, image.spec, image)
 }
 
 /** Points the name at the recorded build. Returns undefined if that build is absent, or is known to be damaged. */
 export async function assignName(
   store: LocalStore,
   { reference, id }: Pick<LoadedImageSpec, 'reference' | 'id'>,
-  newDigests: readonly string[] = [],
+  record?: Readonly<LoadedImage>,
 ): Promise<ImageInfo | undefined> {
-  const { engine, inventory, integrity } = store
+  const { engine, inventory, integrity, log } = store
   const localId = toLocalId(inventory, id)
   if (integrity.knownDamage(localId)) return undefined
   // The name may belong to a damaged build, which Docker cannot inspect.
@@ -66,6 +69,11 @@ export async function assignName(
     const { repository, tag } = splitReference(reference)
     await call(() => engine.docker.getImage(localId).tag({ repo: repository, tag }))
   }
+  const isContainerdStore = localId !== id
+  // Pods need no alias, and the next sync tries again.
+  const warn = (err: unknown): void => log.warn({ err, image: reference }, "cannot assign the image's digest in Docker")
+  if (record && isContainerdStore) await addAliases(engine, record).catch(warn)
+  const newDigests = record ? readSourceDigests(record) : []
   const isKnown = inventory.findById(id) !== undefined
   const images = isKnown ? inventory.list() : [...inventory.list(), { id, localId, references: [] }]
   const assign = (stored: StoredImage): StoredImage => {
@@ -91,17 +99,35 @@ export async function releaseName({ engine, inventory }: LocalStore, reference: 
 /** Removes the images that have lost their names, unless a container uses them. Forgets those that Docker lacks. */
 export async function removeReplacedBuilds({ engine, inventory, integrity }: LocalStore): Promise<void> {
   const summaries = new Map((await listImages(engine)).map((summary) => [summary.Id, summary]))
+  const present = inventory.list().filter(({ localId }) => summaries.has(localId))
+  const busyDigests = await removeStaleAliases(engine, [...summaries.values()], present)
   const isKept = async (image: StoredImage): Promise<boolean> => {
     const summary = summaries.get(image.localId)
     // An image that was removed as damaged is still to be replaced.
     if (summary === undefined) return image.references.length > 0 && integrity.knownDamage(image.localId) !== undefined
     const pendingMs = summary.Labels?.[IMAGE_OWNER_LABEL] ? NAMESPACE_PENDING_MS : PENDING_MS
     if (image.references.length > 0 || isPending(image, pendingMs)) return true
+    if (image.digests?.some((digest) => busyDigests.has(digest))) return true
     return !(await tryDiscard(engine, summary))
   }
   const kept: StoredImage[] = []
   for (const image of inventory.list()) if (await isKept(image)) kept.push(image)
   await inventory.replace(kept)
+}
+
+/** Removes the aliases that stand for none of the `images`. Returns the digests of those that a container uses. */
+async function removeStaleAliases(
+  engine: Engine,
+  summaries: readonly ImageSummary[],
+  images: readonly StoredImage[],
+): Promise<Set<string>> {
+  const busyDigests = new Set<string>()
+  for (const summary of summaries)
+    for (const name of listAliasNames(summary)) {
+      const isCurrent = images.some((image) => matchesDigest(image, `${name}@${summary.Id}`))
+      if (!isCurrent && !(await tryRemove(engine, name))) busyDigests.add(summary.Id)
+    }
+  return busyDigests
 }
 
 /** Docker keeps the first images of an archive if a later one fails to load, and no LoadedImage would account for them. */

@@ -2,6 +2,7 @@
 import { currentImageStatus, type LoadedImage } from '../../crds/image/loaded-image.ts'
 import { isGeneratedBuild, isTaggedReference, normalizeReference, shortImageId } from '../../crds/image/reference.ts'
 import { canRun, selectBuild } from '../../lib/images/holders.ts'
+import { matchesDigest } from '../../lib/images/source-digests.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
 import { machineArchitecture } from '../machine/facts.ts'
 import { EngineUnavailableError, type ImageInfo } from '../pods/engine.ts'
@@ -10,7 +11,6 @@ import type { ImageContext } from './context.ts'
 import { NoSourceError } from './copy.ts'
 import type { CheckMode } from './integrity/checker.ts'
 import { describeDamage, RepairError } from './integrity/index.ts'
-import { matchesDigest } from './inventory.ts'
 import { assignName, assignRecord, releaseName, toLocalId } from './local-store.ts'
 
 export type RecordImageEvent = (type: 'Normal' | 'Warning', reason: string, message: string) => void
@@ -25,8 +25,8 @@ export async function resolveLoadedImage(
   recordEvent: RecordImageEvent,
   mode: CheckMode = 'background',
 ): Promise<ImageInfo | undefined> {
-  const pinned = await usePinnedBuild(context, name, recordEvent, mode)
-  if (pinned) return pinned
+  const pinned = name.includes('sha256:') && (await providePinnedBuild(context, name, recordEvent, mode))
+  if (pinned) return { ...pinned, pinnedId: pinned.id }
   const reference = normalizeReference(name)
   if (!isTaggedReference(reference)) return undefined
   const { inventory, serialize } = context
@@ -46,23 +46,33 @@ export async function resolveLoadedImage(
   return useTag(context, reference, `is not loaded; ${describeReload(reference)}`)
 }
 
-/** A digest always stands for the same build. It needs no server, and a registry may provide what this machine lacks. */
-async function usePinnedBuild(
-  { inventory, integrity, openStore }: ImageContext,
+/** A digest always stands for the same build, so a machine that has it needs no server, and a registry may provide it. */
+async function providePinnedBuild(
+  context: ImageContext,
   name: string,
   recordEvent: RecordImageEvent,
   mode: CheckMode,
 ): Promise<ImageInfo | undefined> {
+  const { engine, inventory, integrity } = await context.openStore()
   const stored = inventory.list().find((image) => matchesDigest(image, name))
-  if (stored === undefined) return undefined
-  const damage = await integrity.check(stored.localId, mode)
-  if (damage) {
-    recordEvent('Warning', 'ImageDamaged', describeDamage(name, damage))
+  const isPulled = stored === undefined && (await engine.image(name).catch(() => undefined)) !== undefined
+  if (isPulled) return undefined
+  const damage = stored && (await integrity.check(stored.localId, mode))
+  const present = stored && !damage && (await engine.image(stored.localId))
+  if (present) {
+    recordEvent('Normal', 'Pulled', `Loaded image "${name}" already present on machine`)
+    return present
+  }
+  const build = selectBuild(await context.lookUpDigest(name).catch(() => []), machineArchitecture())
+  if (build === undefined && damage) throw new ContainerError('ImageDamaged', describeDamage(name, damage))
+  if (build === undefined) return undefined
+  try {
+    return await provideBuild(context, build, recordEvent, mode)
+  } catch (error) {
+    if (!(error instanceof ContainerError) || error.reason !== 'ErrImagePull') throw error
+    recordEvent('Warning', 'Failed', error.message)
     return undefined
   }
-  const image = await (await openStore()).engine.image(stored.localId)
-  if (image) recordEvent('Normal', 'Pulled', `Loaded image "${name}" already present on machine`)
-  return image && { ...image, pinnedId: image.id }
 }
 
 async function provideBuild(

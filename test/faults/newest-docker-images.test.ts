@@ -1,15 +1,22 @@
 // deadline: 120 s
 /** Loaded images between the containerd image store and the classic one, which give an image different IDs. */
+import { truncateSync } from 'node:fs'
+import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import { AGENT_FEATURES, IMAGE_LAYERS } from '../../crds/machine/agent-features.ts'
 import { Machine } from '../../crds/machine/machine.ts'
+import { computeDigest } from '../../lib/images/archive.ts'
+import { blobPath } from '../../lib/images/oci-layout.ts'
+import { readTar } from '../../lib/images/tar.ts'
+import { openImageStorage } from '../../node-agent/images/integrity/storage.ts'
+import { machineArchitecture } from '../../node-agent/machine/facts.ts'
 import { usesContainerdStore } from '../../node-agent/pods/docker-directories.ts'
 import { runCommand } from '../support/cli.ts'
 import { NEWEST_DOCKER, overlayPackages } from '../support/lab/debian-packages.ts'
 import { BUSYBOX } from '../support/pods/dockerd.ts'
-import { buildImageArchive } from '../support/pods/image-archive.ts'
+import { buildImageArchive, packFiles } from '../support/pods/image-archive.ts'
 import { type ExtraMachine, type PodMachine, startPodMachine } from '../support/pods/pod-machine.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
@@ -102,8 +109,65 @@ test('a pod finds a loaded image by the digest in its archive, and never another
       assert.is(await resolveId(machine, name), await resolveId(machine, 'pinned:1'))
     assert.is(await resolveId(machine, `other@${digest}`), '')
   }
+  assert.match(await runImageCommand(['remove', 'pinned:1']).then(() => 'removed', String), 'is in use by pod/')
   await runImageCommand(['load', '-'], buildImageArchive('pinned:1', 'next').bytes)
   for (const machine of [containerd, classic]) assert.is(await resolveId(machine, image), '')
+})
+
+/** Runs the image as a Unit would, without the agent. Resolves with the container's ID. */
+async function runInDocker(image: string): Promise<string> {
+  const { docker } = containerd.dockerd.engine
+  const container = await docker.createContainer({ Image: image, HostConfig: { NetworkMode: 'none' } })
+  await container.start()
+  return container.id
+}
+
+for (const receiver of ['m1', 'm2'])
+  test(`Docker runs an image by its digest after a load on ${receiver}, until it is removed`, async () => {
+    const { engine } = containerd.dockerd
+    const name = `unit-${receiver}`
+    const { saved, digest } = await saveWithDigest(`${name}:1`)
+    await runImageCommand(['load', '-', '-m', receiver], saved)
+    if (receiver === 'm2') assert.ok(await resolveId(containerd, `${name}@${digest}`), 'the digest triggers a copy')
+    for (const image of [`${name}@${digest}`, `${name}:1@${digest}`, digest])
+      await engine.remove(await runInDocker(image))
+    await runImageCommand(['remove', `${name}:1`])
+    await until(async () => (await engine.image(digest)) === undefined, { what: 'the digest is removed' })
+  })
+
+/** Like a pulled image, whose index also lists a platform that the archive lacks. */
+async function saveWithIndex(name: string): Promise<{ saved: Buffer; digest: string }> {
+  const files: Record<string, Buffer> = {}
+  for await (const entry of readTar(Readable.from([(await saveWithDigest(name)).saved])))
+    if (entry.type === 'file') files[entry.name] = await buffer(entry.content)
+  const [{ annotations, ...own }] = JSON.parse(String(files['index.json'])).manifests
+  const mediaType = 'application/vnd.oci.image.index.v1+json'
+  const toIndex = (...manifests: object[]): Buffer =>
+    Buffer.from(JSON.stringify({ schemaVersion: 2, mediaType, manifests }))
+  const index = toIndex(
+    { ...own, digest: `sha256:${'0'.repeat(64)}`, platform: { os: 'linux', architecture: 's390x' } },
+    { ...own, platform: { os: 'linux', architecture: machineArchitecture() } },
+  )
+  const digest = computeDigest(index)
+  const root = toIndex({ mediaType, digest, size: index.length, annotations })
+  return { saved: packFiles({ ...files, [blobPath(digest)]: index, 'index.json': root }), digest }
+}
+
+test('Docker runs an image by the digest of its index, also after a repair', async () => {
+  const { engine } = containerd.dockerd
+  const { saved, digest } = await saveWithIndex('indexed:1')
+  const image = `indexed@${digest}`
+  await runImageCommand(['load', '-'], saved)
+  await engine.remove(await runInDocker(image))
+
+  const storage = await openImageStorage(engine, new AbortController().signal)
+  const findTopLayer = async (): Promise<string | undefined> => (await storage.listLayers(digest)).at(-1)?.directory
+  const damaged = await findTopLayer()
+  assert.ok(damaged)
+  truncateSync(join(damaged, 'build'))
+  assert.ok(await containerd.loadedImages.resolve(image, () => {}, 'now'))
+  assert.is.not(await findTopLayer(), damaged)
+  await engine.remove(await runInDocker(image))
 })
 
 test('Docker itself keeps the digest of an image without a name, and under an older agent', async () => {

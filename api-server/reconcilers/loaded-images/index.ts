@@ -9,7 +9,7 @@ import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { ConfigMap } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { DONE, type Result } from '../../../lib/controller/controller.ts'
-import { findImageUsers } from '../../../lib/images/usage.ts'
+import { findImageUsers, toNamedImage } from '../../../lib/images/usage.ts'
 import { objectOf } from '../../registry/entry.ts'
 import { ignoreStatus } from '../../registry/errors.ts'
 import { IMAGE_USER_KINDS, listImageUsers } from '../../registry/image-users.ts'
@@ -63,7 +63,7 @@ async function updateUsage(registry: Registry, now: Date): Promise<void> {
     const { namespace } = image.spec
     // A load can finish while its namespace is being deleted.
     const isOrphan = namespace !== undefined && registry.find(namespaceLocation(namespace)) === undefined
-    const status = planStatus(image, images, findImageUsers(image.spec, users), now)
+    const status = planStatus(image, images, findImageUsers(toNamedImage(image), users), now)
     // After a conflict, the change that caused it triggers another pass.
     if (isOrphan || isExpired(status, now))
       await registry.delete(place, { preconditions: { resourceVersion } }).catch(ignoreStatus(404, 409))

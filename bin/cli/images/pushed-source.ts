@@ -119,10 +119,13 @@ async function findBuilds(
   const found = classic ? [classic] : listFrom([local.Descriptor?.digest ?? local.Id])
   if (found.length === 0) throw new Error(`Docker has not pushed ${reference}`)
   const common = { image: reference, references: [reference], sizeBytes: local.Size ?? 0, areBlobsVerified: !classic }
-  const describe = async ({ id, architecture, rootDigest, layers }: Build): Promise<PushedBuild> => {
-    const config = await buffer((received.get(id) as Content).read())
+  const read = (digest: string): AsyncIterable<Buffer> => (received.get(digest) as Content).read()
+  const describe = async (build: Build): Promise<PushedBuild> => {
+    const { id, architecture, rootDigest, layers } = build
+    const config = await buffer(read(id))
     const digests = classic ? [] : [rootDigest]
-    return { ...common, id, architecture, config, digests, diffIds: readDiffIds(config), blobs: layers }
+    const manifests = classic ? [] : await Promise.all(build.manifests.map((digest) => text(read(digest))))
+    return { ...common, id, architecture, config, digests, manifests, diffIds: readDiffIds(config), blobs: layers }
   }
   return Promise.all(found.map(describe))
 }

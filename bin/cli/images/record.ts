@@ -3,21 +3,21 @@ import type { LoadedImage, LoadedImageSpec } from '../../../crds/image/loaded-im
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
 import { recordName } from '../../../lib/images/record-name.ts'
-import { toDigestAnnotations } from '../../../lib/images/source-digests.ts'
+import { type SourceDigests, toDigestAnnotations } from '../../../lib/images/source-digests.ts'
 import type { Session } from '../client/session.ts'
 
 interface RecordOptions {
-  readonly digests?: readonly string[]
+  readonly sources?: readonly SourceDigests[]
   readonly isDryRun?: boolean
 }
 
 export async function writeRecord(
   { api, signal }: Session,
   spec: LoadedImageSpec,
-  { digests = [], isDryRun }: RecordOptions,
+  { sources = [], isDryRun }: RecordOptions,
 ): Promise<void> {
   const name = recordName(spec)
-  const metadata = { name, annotations: toDigestAnnotations(spec.id, digests) }
+  const metadata = { name, annotations: toDigestAnnotations(spec.id, sources) }
   const options = { signal, ...(isDryRun && { query: { dryRun: 'All' } }) }
   const body = { apiVersion: 'flotilla.dev/v1', kind: LOADED_IMAGES.kind, metadata, spec }
   try {

@@ -5,7 +5,7 @@ import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
 import { holdsImage } from '../../../lib/images/holders.ts'
 import { findImages } from '../../../lib/images/listing.ts'
-import { describeImageNeed, type ImageUser } from '../../../lib/images/usage.ts'
+import { describeImageNeed, type ImageUser, toNamedImage } from '../../../lib/images/usage.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
@@ -49,7 +49,7 @@ function requireImages(records: readonly LoadedImage[], word: string): LoadedIma
 
 /** A server of release 0.4.0 deletes any image. */
 function requireUnused(record: LoadedImage, users: readonly ImageUser[]): void {
-  const need = describeImageNeed(record.spec, users) ?? describeReportedNeed(record)
+  const need = describeImageNeed(toNamedImage(record), users) ?? describeReportedNeed(record)
   if (need) throw new Error(`${need}; pass --force to remove it anyway, after which new pods pull it from a registry`)
 }
 

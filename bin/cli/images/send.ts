@@ -58,8 +58,8 @@ export async function sendToFleet(
   const uploaded: Uploaded[] = []
   const publish = async (holders: readonly string[]): Promise<void> => {
     for (const spec of plan.specs) {
-      const digests = images.filter(({ id }) => id === spec.id).flatMap((image) => image.digests)
-      await writeRecord(session, spec, { digests })
+      const sources = images.filter(({ id }) => id === spec.id)
+      await writeRecord(session, spec, { sources })
     }
     if (holders.length < machines.length) await awaitConfirmation(session, holders, plan.specs)
   }

@@ -1,14 +1,13 @@
 /** The images that a command is about to send. Their layers are read only if the fleet lacks them. */
 import type { ArchivedImage } from '../../../lib/images/archive.ts'
 import { selectBuilds } from '../../../lib/images/oci-layout.ts'
+import type { SourceDigests } from '../../../lib/images/source-digests.ts'
 import type { Content } from './content.ts'
 
-export interface SourceBuild extends ArchivedImage {
+export interface SourceBuild extends ArchivedImage, SourceDigests {
   /** Equal for the builds of an image for several platforms. */
   readonly image: string
   readonly config: Buffer
-  /** Those by which a pod can name the image, as in `web@sha256:...`. */
-  readonly digests: readonly string[]
   /** The digests of the uncompressed layers, lowest first. */
   readonly diffIds: readonly string[]
 }

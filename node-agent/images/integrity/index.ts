@@ -7,6 +7,7 @@ import type { EventRecorder } from '../../../lib/controller/events.ts'
 import type { LogArchive } from '../../logs/archive.ts'
 import type { Engine } from '../../pods/engine.ts'
 import { listPulledImages } from '../../pods/image-cleaner.ts'
+import { isAlias } from '../digest-aliases.ts'
 import type { Inventory } from '../inventory.ts'
 import { createImageChecker, type ImageChecker } from './checker.ts'
 import type { Damage, ImageContent, Layer } from './layer.ts'
@@ -87,7 +88,7 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
   const removeLayer = async (damage: Damage): Promise<void> => {
     const [engine, storage] = await Promise.all([openEngine(), openStorage()])
     const users = await findLayerUsers(engine, storage, damage)
-    for (const { image } of users.images) await checker.markDamaged(image.Id, damage)
+    for (const { image } of users.images) if (!isAlias(image)) await checker.markDamaged(image.Id, damage)
     const loadedIds = inventory.list().map(({ localId }) => localId)
     const managedIds = new Set([...replaceableIds, ...loadedIds, ...(await listPulledImages(dataDir))])
     const obstacle = findObstacle(users, { managedIds, replaceableIds })
@@ -99,7 +100,7 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
   const shouldRepair = async (damage: Damage, arrivedIds: readonly string[]): Promise<boolean> => {
     if (!damage.isIndexOnly) return true
     const { images, containers } = await findLayerUsers(await openEngine(), await openStorage(), damage)
-    return containers.length === 0 && images.every(({ image }) => arrivedIds.includes(image.Id))
+    return containers.length === 0 && images.every(({ image }) => arrivedIds.includes(image.Id) || isAlias(image))
   }
   const commit: ImageIntegrity['commit'] = async ({ localIds, supersededIds, begunMs, reusedLayers = [] }) => {
     await (await openStorage()).flush()

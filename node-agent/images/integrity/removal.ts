@@ -3,6 +3,7 @@ import type { ContainerInfo, ImageInfo as ImageSummary } from 'dockerode'
 import type { LogArchive } from '../../logs/archive.ts'
 import { call, type Engine, isRefusal, LABEL } from '../../pods/engine.ts'
 import { FILL_CONTAINER_PREFIX } from '../../pods/volumes/image-copy.ts'
+import { isAlias } from '../digest-aliases.ts'
 import type { Damage, Layer, LayerStore } from './layer.ts'
 import { describeImage, listDigests, listImages } from './names.ts'
 
@@ -48,7 +49,7 @@ export function findObstacle({ images, containers }: LayerUsers, ownership: Owne
   const isManaged = (image: ImageSummary): boolean => {
     // A power cut can also lose the agent's record of a pull.
     const isPulledForPod = listDigests(image).length > 0 && podContainers.some(({ ImageID }) => ImageID === image.Id)
-    return managedIds.has(image.Id) || isPulledForPod
+    return managedIds.has(image.Id) || isPulledForPod || isAlias(image)
   }
   const fillsVolume = ({ Names }: ContainerInfo): boolean =>
     Names?.[0]?.startsWith(`/${FILL_CONTAINER_PREFIX}`) === true

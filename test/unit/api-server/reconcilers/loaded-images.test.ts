@@ -7,7 +7,8 @@ import { IMAGE_SHARING } from '../../../../crds/machine/agent-features.ts'
 import { withDrain } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { findSoleCopies } from '../../../../lib/images/holders.ts'
-import { toImageUser } from '../../../../lib/images/usage.ts'
+import { toDigestAnnotations } from '../../../../lib/images/source-digests.ts'
+import { findImageUsers, toImageUser, toNamedImage } from '../../../../lib/images/usage.ts'
 import { machine } from '../../../support/objects.ts'
 
 const test = suite('plan of loaded images')
@@ -68,6 +69,18 @@ test('workloads without pods, revisions and Units need their images', () => {
     assert.ok(user.references.has('web:latest'), object.kind)
     assert.is(planStatus(image('web:latest', 'Obsolete'), [], [user], afterHours(9)).usage, usage, object.kind)
   }
+})
+
+test('a workload that names the digest of an image needs it', () => {
+  const digest = `sha256:${'d'.repeat(64)}`
+  const annotations = toDigestAnnotations(ID, [{ digests: [digest], manifests: [] }])
+  const loaded = toNamedImage({ ...image('web:1', 'New'), metadata: { name: 'web', annotations } })
+  const isUser = (name: string): boolean => {
+    const unit = { kind: 'Unit', metadata: { name: 'a' }, spec: { content: `ExecStart=docker run ${name}` } }
+    return findImageUsers(loaded, [toImageUser(unit as unknown as ApiObject)]).length > 0
+  }
+  for (const name of [`web@${digest}`, `docker.io/library/web:2@${digest}`, digest]) assert.ok(isUser(name), name)
+  for (const name of [`other@${digest}`, `web:1@sha256:${'e'.repeat(64)}`]) assert.not.ok(isUser(name), name)
 })
 
 function withStatus(base: Machine, status: Machine['status']): Machine {
