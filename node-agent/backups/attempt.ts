@@ -101,6 +101,7 @@ async function loadMember(backup: Backup, host: Host, signal: AbortSignal): Prom
     name: backup.spec.source.name,
     target,
     policy: { ...policy, maxPauseSeconds },
+    policyName,
     tags: { source, claim: claim && encodeTag(claim), copy: copy && encodeTag(copy) },
     warnings,
   }

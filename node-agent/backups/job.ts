@@ -11,6 +11,7 @@ export interface Member {
   readonly name: string
   readonly target: Target
   readonly policy: Partial<BackupPolicy['spec']>
+  readonly policyName?: string | undefined
   readonly tags: Pick<SnapshotTags, 'source' | 'claim' | 'copy'>
   /** From the controller. */
   readonly warnings: readonly string[]

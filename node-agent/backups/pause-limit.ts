@@ -3,6 +3,7 @@ import { type BackupPolicy, HIGHEST_MAX_PAUSE_SECONDS, pauseLimitSeconds } from 
 import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
 import { PRIMARY_ANNOTATION } from '../../crds/kubernetes/replicated-claims.ts'
 import { ETCD_DATABASE, findDataFile } from './database-files.ts'
+import { formatMethodPolicies, formatPolicies, type PolicyName } from './policy-names.ts'
 
 /** etcd's default election timeout of 1 s, less one heartbeat interval, one tick and a margin of 0.1 s each. */
 const ETCD_PAUSE_SECONDS = 0.7
@@ -14,8 +15,8 @@ const HEADROOM = 3
 const REHEARSAL_SLOWDOWN = 2
 
 interface Limits {
-  /** The lowest limit among the members' policies. */
-  readonly maxPauseSeconds: number
+  /** Of each member. The lowest limit applies. */
+  readonly policies: readonly { readonly name: PolicyName; readonly maxPauseSeconds: number }[]
   readonly watchdogLimitMs: number
   /** The duration of a rehearsal, or 0 without one. */
   readonly expectedMs: number
@@ -28,13 +29,16 @@ export class PauseLimitError extends Error {
   readonly problem: string
   /** A limit that fits the pause, if it was measured. */
   readonly suggestedSeconds: number | undefined
+  /** The policies whose limit is below the suggested one, or else is the lowest. */
+  readonly limitingPolicies: string
   /** If true, the pause cannot fit, and must not begin. */
   readonly isRefused: boolean
   /** If true, a rehearsal took less than the limit, so another pause may fit. */
   readonly isUnexpected: boolean
 
   constructor(limits: Limits) {
-    const { maxPauseSeconds, watchdogLimitMs, expectedMs } = limits
+    const { policies, watchdogLimitMs, expectedMs } = limits
+    const maxPauseSeconds = Math.min(...policies.map((policy) => policy.maxPauseSeconds))
     const limitMs = Math.min(maxPauseSeconds * 1_000, watchdogLimitMs)
     const limit = `the pause limit of ${limitMs / 1_000} s`
     const isRefused = expectedMs > REHEARSAL_SLOWDOWN * limitMs
@@ -42,7 +46,12 @@ export class PauseLimitError extends Error {
       ? `the application was not paused, because copying the changed files takes about ${Math.ceil(expectedMs / 100) / 10} s, more than ${limit}`
       : `copying the changed files did not finish within ${limit}`
     const suggestedSeconds = expectedMs > limitMs ? Math.ceil((HEADROOM * expectedMs) / 1_000) : undefined
-    super(`${problem}; ${describeRemedies(limits, suggestedSeconds)}`)
+    const limiting = policies.filter(
+      ({ maxPauseSeconds: own }) => own === maxPauseSeconds || own < (suggestedSeconds ?? 0),
+    )
+    const limitingPolicies = formatPolicies(limiting.map(({ name }) => name))
+    super(`${problem}; ${describeRemedies(limits, limitingPolicies, suggestedSeconds)}`)
+    this.limitingPolicies = limitingPolicies
     this.maxPauseSeconds = maxPauseSeconds
     this.problem = problem
     this.suggestedSeconds = suggestedSeconds
@@ -51,12 +60,18 @@ export class PauseLimitError extends Error {
   }
 }
 
-function describeRemedies({ maxPauseSeconds, watchdogLimitMs }: Limits, seconds: number | undefined): string {
-  const others = 'keep the volume on XFS or btrfs, or set dump.command in the BackupPolicy, which needs no pause'
-  if (seconds === undefined) return `raise maxPauseSeconds in the BackupPolicy (and any WatchdogSec=), ${others}`
+function describeRemedies(
+  { policies, watchdogLimitMs }: Limits,
+  limitingPolicies: string,
+  seconds: number | undefined,
+): string {
+  const dumpPolicies = formatMethodPolicies(policies.map(({ name }) => name))
+  const others = `keep the volume on XFS or btrfs, or avoid the pause with dump.command in ${dumpPolicies}`
+  if (seconds === undefined) return `raise maxPauseSeconds in ${limitingPolicies} (and any WatchdogSec=), ${others}`
   if (seconds > HIGHEST_MAX_PAUSE_SECONDS) return others
   const settings: string[] = []
-  if (seconds > maxPauseSeconds) settings.push(`"maxPauseSeconds: ${seconds}" in the BackupPolicy`)
+  if (policies.some(({ maxPauseSeconds }) => seconds > maxPauseSeconds))
+    settings.push(`"maxPauseSeconds: ${seconds}" in ${limitingPolicies}`)
   if (seconds * 1_000 > watchdogLimitMs) settings.push(`WatchdogSec=${Math.ceil(seconds / WATCHDOG_SHARE)} in the Unit`)
   return `set ${settings.join(' and ')}, ${others}`
 }
@@ -73,12 +88,12 @@ export async function choosePauseLimit(
   return etcdFiles.some((file) => file !== undefined) ? ETCD_PAUSE_SECONDS : limit
 }
 
-export function describePrimaryLimit({ problem, suggestedSeconds }: PauseLimitError): string {
+export function describePrimaryLimit({ problem, suggestedSeconds, limitingPolicies }: PauseLimitError): string {
   const value = suggestedSeconds === undefined ? '' : ` of at least ${suggestedSeconds}`
   return (
     `${problem} for a member that may be the primary; ` +
     `make sure that the StatefulSet has a healthy standby and the annotation ${PRIMARY_ANNOTATION}, ` +
     'keep the volume on XFS or btrfs, or use a dump command; if the database tolerates a longer pause, ' +
-    `allow it with maxPrimaryPauseSeconds and maxPauseSeconds${value} in the BackupPolicy`
+    `allow it with maxPrimaryPauseSeconds and maxPauseSeconds${value} in ${limitingPolicies}`
   )
 }

@@ -10,14 +10,15 @@ import { pauseProbes } from '../pods/probes/pauses.ts'
 import { freeze, isFrozen } from './freezer.ts'
 import { formatSnapshotTime, type Job } from './job.ts'
 import { PauseLimitError } from './pause-limit.ts'
+import { formatMethodPolicies, type PolicyName } from './policy-names.ts'
 import type { Target } from './target.ts'
 import { findChange, TICK_MS } from './walk.ts'
 
 export class OutsideWriteError extends Error {
   readonly path: string
-  constructor(path: string) {
+  constructor(path: string, policyNames: readonly PolicyName[]) {
     super(
-      `${JSON.stringify(path)} was changed during the pause by a process outside the workload; stop that process, or set "freeze: false" in the BackupPolicy`,
+      `${JSON.stringify(path)} was changed during the pause by a process outside the workload; stop that process, or set "freeze: false" in ${formatMethodPolicies(policyNames)}`,
     )
     this.path = path
   }
@@ -28,6 +29,7 @@ interface PausedJob extends Pick<Job, 'host' | 'signal'> {
   readonly members: readonly {
     readonly target: Pick<Target, 'directories' | 'findWriters'>
     readonly policy: { readonly maxPauseSeconds?: number | undefined }
+    readonly policyName?: PolicyName
   }[]
   /** The duration of a rehearsal. If it is far above the limit, the pause fails before anything is frozen. */
   readonly expectedMs?: number
@@ -93,7 +95,8 @@ async function runPause(job: PausedJob, work: PausedWork): Promise<Pause> {
     await delay(Math.max(0, frozen.startMs + Math.min(MIN_PAUSE_MS, frozen.limitMs / 2) - Date.now()))
     const directories = job.members.flatMap(({ target }) => target.directories)
     const changed = await findChange(directories, frozen.frozenAtMs, stop.signal)
-    if (changed !== undefined) throw new OutsideWriteError(changed)
+    const policyNames = job.members.map(({ policyName }) => policyName)
+    if (changed !== undefined) throw new OutsideWriteError(changed, policyNames)
     return frozen
   }
   try {
@@ -123,7 +126,8 @@ async function freezeWriters(
   const startMs = Date.now()
   if (files.length === 0) return { startMs, frozenAtMs: startMs + 1, limitMs, hasWriters: false, thaw: async () => {} }
 
-  const limitError = new PauseLimitError({ maxPauseSeconds, watchdogLimitMs, expectedMs })
+  const policies = members.map((member) => ({ name: member.policyName, maxPauseSeconds: lowestPauseLimit([member]) }))
+  const limitError = new PauseLimitError({ policies, watchdogLimitMs, expectedMs })
   if (limitError.isRefused) throw limitError
   const resumeProbes = pauseProbes([...new Set(writers.flatMap(({ probeTargets }) => probeTargets))])
   const options = { files, limitMs, recordFile: frozenRecord(host.dataDir), hasSystemd: host.driver.kind === 'system' }

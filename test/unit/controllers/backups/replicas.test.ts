@@ -144,7 +144,8 @@ test('the short pause limit and its backoff apply only to a member that may be t
 })
 
 test('a refused pause is reported with its remedies while the schedule waits', async () => {
-  const refusal = new PauseLimitError({ maxPauseSeconds: 30, watchdogLimitMs: 600_000, expectedMs: 90_000 })
+  const policies = [{ name: 'default', maxPauseSeconds: 30 }]
+  const refusal = new PauseLimitError({ policies, watchdogLimitMs: 600_000, expectedMs: 90_000 })
   const refused = failedAgo(20, { message: refusal.message, exceededPauseSeconds: refusal.maxPauseSeconds })
   assert.equal(await schedule([pod(0, 'master')], refused), [])
   const [problem] = judgeBackups(sourceFor(claim(0).metadata), { backups: [refused], now: new Date() }).problems

@@ -5,14 +5,27 @@ import { describePrimaryLimit, PauseLimitError } from '../../../../node-agent/ba
 
 const test = suite('the remedies for a long pause')
 const errorFor = (expectedMs: number, watchdogLimitMs = Number.POSITIVE_INFINITY) =>
-  new PauseLimitError({ maxPauseSeconds: 30, watchdogLimitMs, expectedMs })
+  new PauseLimitError({ policies: [{ name: 'db', maxPauseSeconds: 30 }], watchdogLimitMs, expectedMs })
 
 test('a refusal names each setting that is too low, with a valid value', () => {
-  assert.match(errorFor(40_000).message, 'limit of 30 s; set "maxPauseSeconds: 120" in the BackupPolicy, keep')
+  assert.match(errorFor(40_000).message, 'limit of 30 s; set "maxPauseSeconds: 120" in backuppolicy/db, keep')
   assert.match(errorFor(6_000, 4_000).message, 'limit of 4 s; set WatchdogSec=45 in the Unit, keep')
-  assert.match(errorFor(20_000, 4_000).message, '"maxPauseSeconds: 60" in the BackupPolicy and WatchdogSec=150')
+  assert.match(errorFor(20_000, 4_000).message, '"maxPauseSeconds: 60" in backuppolicy/db and WatchdogSec=150')
   assert.not.match(errorFor(4_000_000).message, 'maxPauseSeconds')
-  assert.match(describePrimaryLimit(errorFor(40_000)), 'maxPrimaryPauseSeconds and maxPauseSeconds of at least 120')
+  assert.match(
+    describePrimaryLimit(errorFor(40_000)),
+    'maxPrimaryPauseSeconds and maxPauseSeconds of at least 120 in backuppolicy/db',
+  )
+})
+
+test('a refusal names every policy of the set that is too low, and advises no dump in the default policy', () => {
+  const refuse = (...limits: [string | undefined, number][]): string => {
+    const policies = limits.map(([name, maxPauseSeconds]) => ({ name, maxPauseSeconds }))
+    return new PauseLimitError({ policies, watchdogLimitMs: Number.POSITIVE_INFINITY, expectedMs: 70_000 }).message
+  }
+  assert.match(refuse(['a', 600], ['b', 30], ['b', 30], ['c', 60]), '210" in backuppolicy/b and backuppolicy/c, keep')
+  assert.match(refuse(['default', 30]), /210" in backuppolicy\/default, .*dump\.command in a new BackupPolicy/)
+  assert.match(refuse([undefined, 30]), '210" in a new BackupPolicy')
 })
 
 test('a pause that was expected to fit is not reported as refused', () => {
