@@ -25,6 +25,7 @@ import {
 } from '../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { isOfReplacedData } from '../../lib/backups/copy-backups.ts'
+import { backoffEndMs } from '../../lib/backups/pause-backoff.ts'
 import { nextRunMs } from '../../lib/backups/schedule.ts'
 import { type Copy, generationOf, isLost } from '../../lib/data-copies/copies.ts'
 import { BINDING_MODE } from '../persistent-volumes/matching.ts'
@@ -39,7 +40,6 @@ const BINDING_PREFIXES = ['pv.kubernetes.io/', 'volume.kubernetes.io/', 'volume.
 const BINDING_KEYS = [BINDING_MODE, DATA_REPLACED_AT, REPLACED_VOLUME, USED_BYTES, REPLICA_SERIES, REPLICA_ORDINALS]
 /** Annotations are stored in a tag, which every listing of the repository downloads. */
 const MAX_ANNOTATION_BYTES = 8 * 1024
-const HOUR_MS = 3_600_000
 
 /** `current` is the Unit's current copy. It has none if its state is disposable, or has only just been created. */
 export function locateUnit(unit: Readonly<Unit>, current: Copy | undefined): Location {
@@ -127,20 +127,13 @@ export function usesPause(policy: Readonly<BackupPolicy> | undefined): boolean {
   return !policy?.spec.dump && policy?.spec.freeze !== false
 }
 
-/**
- * A backup that has reached the pause limit would stall the application again, so the next one waits for 6, 12 and then
- * 24 hours, unless the `next` one has a higher limit or no pause. Takes the source's backups, newest first.
- */
+/** 0 if the `next` backup has a higher limit than the failed one, or no pause. Takes the backups newest first. */
 export function pauseBackoffEndMs(
   policy: Readonly<BackupPolicy> | undefined,
   backups: readonly Readonly<VolumeBackup>[],
   next?: BackupStatus,
 ): number {
-  const [last] = backups
-  const limit = pauseLimitSeconds(policy?.spec, next)
-  const stalls = [...backups, undefined].findIndex((backup) => (backup?.status?.exceededPauseSeconds ?? 0) < limit)
-  if (last === undefined || stalls === 0 || !usesPause(policy)) return 0
-  return backupTimeMs(last) + Math.min(6 * 2 ** (stalls - 1), 24) * HOUR_MS
+  return usesPause(policy) ? backoffEndMs(backups, pauseLimitSeconds(policy?.spec, next)) : 0
 }
 
 /** Retries follow after 1, 4, 16, 64 and 256 minutes, unless the schedule comes first. */

@@ -18,6 +18,7 @@ import { age } from '../../crds/kind/age.ts'
 import { type Copy, copiesOf, findCurrent } from '../data-copies/copies.ts'
 import { formatBytes } from '../util/quantities.ts'
 import { isOfReplacedData } from './copy-backups.ts'
+import { describeBackoff } from './pause-backoff.ts'
 import { nextRunMs } from './schedule.ts'
 
 type Backup = Readonly<VolumeBackup>
@@ -67,7 +68,9 @@ export function judgeBackups(source: BackupSource, facts: BackupFacts): BackupHe
   const isPaused = facts.repository?.spec.suspend || facts.repository?.spec.readOnly
   const problems = [
     latest && lastWithData && describeEmpty(latest, lastWithData),
-    isPaused ? undefined : (checkFailure(history) ?? checkUnfinished(history, facts) ?? checkSchedule(history, facts)),
+    isPaused
+      ? undefined
+      : (checkFailure(history, facts) ?? checkUnfinished(history, facts) ?? checkSchedule(history, facts)),
     checkRestoreTest(source, facts.restoreTests ?? []),
   ]
   return { latest, latestOfCurrent, lastWithData, problems: problems.filter((problem) => problem !== undefined) }
@@ -94,11 +97,13 @@ function describeEmpty(latest: Backup, lastWithData: Backup): BackupProblem {
   return { reason: 'BackupEmpty', message, evidence: [latest, lastWithData] }
 }
 
-function checkFailure(history: readonly Backup[]): BackupProblem | undefined {
+function checkFailure(history: readonly Backup[], { policy, now }: BackupFacts): BackupProblem | undefined {
   const last = history.find(isFinished)
   if (last?.status?.phase !== 'Failed') return undefined
-  const { message, completionTime: since } = last.status
-  return { reason: 'BackupFailed', message: `the backup failed: ${message}`, since, evidence: [last] }
+  const { message: cause, completionTime: since } = last.status
+  const backoff = policy?.spec.suspend ? undefined : describeBackoff(history, now)
+  const message = `the backup failed: ${cause}${backoff ? `; ${backoff}` : ''}`
+  return { reason: 'BackupFailed', message, since, evidence: [last] }
 }
 
 function checkUnfinished(history: readonly Backup[], { policy, now }: BackupFacts): BackupProblem | undefined {

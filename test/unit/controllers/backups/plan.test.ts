@@ -122,6 +122,19 @@ test('reaching the pause limit delays the next backup, until the policy changes 
   assert.is(hours({}, backup('Completed', '02T07:00'), stalled), 0)
 })
 
+test('the failure shows the end of that delay while it lasts, also to a tenant, who cannot read the policy', () => {
+  const failed = (time: string, exceededPauseSeconds = 30) =>
+    completedBackup(time, { phase: 'Failed', policyName: 'p', exceededPauseSeconds })
+  const shownEnd = (...backups: VolumeBackup[]) => {
+    const { problems } = judgeBackups(recordedCopy('data').spec.owner, { backups, now: new Date(at('02T08:00')) })
+    return /wait until (\S+),/.exec(problems[0]?.message ?? '')?.[1]
+  }
+  assert.is(shownEnd(failed('02T07')), '2026-03-02T13:00:00Z')
+  assert.is(shownEnd(failed('02T07'), failed('02T01')), '2026-03-02T19:00:00Z')
+  assert.is(shownEnd(failed('02T01')), undefined)
+  assert.is(shownEnd(failed('02T07', 0.7)), undefined)
+})
+
 test("a claim's annotations are saved, except those about its volume and those that are too large", () => {
   const helm = { 'meta.helm.sh/release-name': 'shop' }
   const binding = { 'pv.kubernetes.io/bind-completed': 'yes', 'flotilla.dev/used-bytes': '1' }
