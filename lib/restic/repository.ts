@@ -56,9 +56,10 @@ export const REPOSITORY_PATH = '/flotilla.dev/backup-repository'
 export const NEXT_KEY_PATH = `${REPOSITORY_PATH}/next-key`
 /** GET returns the backup key. POST replaces it with the next one. */
 export const KEY_PATH = `${REPOSITORY_PATH}/key`
-export const NOT_ENABLED = 'backups are not enabled; run "flotilla backups enable --repository URL"'
+export const NOT_ENABLED =
+  'backups are not enabled; as an administrator, run "flotilla backups enable --repository URL"'
 export const READ_ONLY =
-  'this fleet was restored from a backup and does not write to the repository; if the original fleet is gone, run "flotilla backups enable"'
+  'this fleet was restored from a backup and does not write to the repository; if the original fleet is gone, run "flotilla backups enable" as an administrator'
 
 /** Why no backup can be taken; undefined if one can. */
 export function findBackupRefusal(repository: Readonly<BackupRepository> | undefined): string | undefined {

@@ -61,7 +61,7 @@ const FAILURES: readonly (readonly [reason: string, pattern: RegExp, advice: str
   [
     'Locked',
     /already locked/,
-    'the repository is locked; if the holder no longer runs, wait 30 minutes or run "flotilla backups restic unlock --remove-all"',
+    'the repository is locked; if the holder no longer runs, wait 30 minutes or, as an administrator, run "flotilla backups restic unlock --remove-all"',
   ],
   ['StaleListing', STALE_LISTING, 'the storage lists a file that it does not have; retry, or check the storage'],
   [
@@ -73,7 +73,7 @@ const FAILURES: readonly (readonly [reason: string, pattern: RegExp, advice: str
   [
     'Denied',
     /\(40[13]\)|access denied|access key|signature/i,
-    'the storage rejected the credentials; correct them with "flotilla backups enable"',
+    'the storage rejected the credentials; as an administrator, correct them with "flotilla backups enable"',
   ],
   ['Missing', /config[^\n]{0,200}(?:does not exist|no such file)/, 'there is no repository at this location'],
   ['Unreachable', /dial tcp|no progress|unable to open/, `the repository is not reachable; ${CHECK_ACCESS}`],

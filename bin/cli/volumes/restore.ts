@@ -1,5 +1,6 @@
 /** `flotilla volume restore`. */
 
+import { REPOSITORY_SECRET } from '../../../crds/backup/backup-repository.ts'
 import { isDump } from '../../../crds/backup/empty-backups.ts'
 import {
   findReceiverName,
@@ -15,11 +16,19 @@ import { retry } from '../../../lib/async/retry.ts'
 import type { Choice } from '../../../lib/backups/default-backup.ts'
 import { listCaptureRisks } from '../../../lib/backups/restore-risks.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
-import { CLAIMS, collectionPath, NAMESPACES, TRANSFERS, UNITS, VOLUME_BACKUPS } from '../../../lib/client/resources.ts'
+import {
+  CLAIMS,
+  collectionPath,
+  NAMESPACES,
+  SECRETS,
+  TRANSFERS,
+  UNITS,
+  VOLUME_BACKUPS,
+} from '../../../lib/client/resources.ts'
 import { DUMP_FILE } from '../../../lib/restic/snapshots.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import { readObject, readObjectIfExists } from '../client/objects.ts'
-import { requirePermissions } from '../client/permissions.ts'
+import { hasPermission, permissionFor, requirePermissions } from '../client/permissions.ts'
 import type { Session } from '../client/session.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
@@ -68,7 +77,7 @@ export async function restore(session: Session, word: string, options: RestoreOp
   if (options.dryRun) return 0
 
   const exitCode = await finishReplacement(session, transfers, timeoutMs)
-  if (isDump(backup)) out.note(`${sourceKey(target)} has the file "${DUMP_FILE}"; ${describeDumpDownload(backup)}`)
+  if (isDump(backup)) out.note(describeRestoredDump(target))
   const { setMembers = [], snapshotTime } = backup.status ?? {}
   for (const name of setMembers.filter((member) => !set.some(({ spec }) => spec.source.name === member))) {
     const command = `flotilla volume restore ${sourceKey({ ...source, name })} --at ${snapshotTime} --as NAME`
@@ -171,16 +180,17 @@ export async function ensureNamespace({ api, out, signal }: Session, name: strin
 }
 
 async function findTargetClaim(
-  { api, signal }: Session,
+  session: Session,
   source: BackupSource,
   backup: Backup,
   options: RestoreOptions,
 ): Promise<BackupSource> {
+  const { api, signal } = session
   const { namespace } = source
   const name = options.as?.replace(/^pvc\//, '')
   if (name === undefined) {
     if (!isDump(backup)) return source
-    const advice = `restore it into a new claim with --as NAME, or ${describeDumpDownload(backup)}`
+    const advice = await describeDumpAccess(session, backup)
     throw new Error(`the backup is a dump, which cannot replace the files; ${advice}`)
   }
   if (await readObjectIfExists(api, CLAIMS, name, { namespace, signal }))
@@ -190,8 +200,16 @@ async function findTargetClaim(
   return sourceFor({ namespace, name })
 }
 
-function describeDumpDownload({ status }: Backup): string {
-  return `to print it here, run: flotilla backups restic dump --no-lock ${status?.snapshotID} ${DUMP_FILE}`
+function describeRestoredDump(claim: BackupSource): string {
+  const command = `flotilla volume export ${sourceKey(claim)} --to - | tar -xO ./${DUMP_FILE}`
+  return `${sourceKey(claim)} has the file "${DUMP_FILE}"; to print it here, run: ${command}`
+}
+
+async function describeDumpAccess(session: Session, { status }: Backup): Promise<string> {
+  const advice = 'restore it into a new claim with --as NAME'
+  const mayRunRestic = await hasPermission(session, permissionFor('get', SECRETS, REPOSITORY_SECRET))
+  if (!mayRunRestic) return advice
+  return `${advice}, or to print it here, run: flotilla backups restic dump --no-lock ${status?.snapshotID} ${DUMP_FILE}`
 }
 
 /** The Unit that `--as` names, the instance of a Global unit on the machine that `--to` names, or the original. */

@@ -1,5 +1,6 @@
 // deadline: 600 s
 /** Everything that is backed up can be restored. */
+import { execSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -90,7 +91,11 @@ test("a Unit's dump is restored into a claim, or printed by the command that the
   const { stderr } = await fleet.attempt('volume restore unit/dumped.service')
   const printed = await fleet.attempt(/run: flotilla (.+)/.exec(stderr)?.[1] ?? stderr)
   assert.is(printed.stdout, 'rows\n', printed.stderr)
-  await fleet.run('volume restore unit/dumped.service --as dump')
+  const restored = await fleet.run('volume restore unit/dumped.service --as dump')
+  const [, exportCommand = restored, extractCommand = ''] =
+    /run: flotilla (volume export .+) \| (.+)/.exec(restored) ?? []
+  const archive = await fleet.attempt(exportCommand)
+  assert.is(execSync(extractCommand, { input: archive.stdout, encoding: 'utf8' }), 'rows\n')
   const { machine, path } = await claimWorkloads(fleet.admin, 'kube-system').locate('dump')
   assert.is(await fleet.on(machine, `cat ${path}/dump`), 'rows')
 })
