@@ -59,8 +59,11 @@ export interface Cause {
 }
 
 /** Work that a user has requested and a controller carries out. It is reported until it completes or is canceled. */
-export interface Operation {
+export interface Operation extends OperationCommands {
   readonly type: 'Drain' | 'Removal' | 'Restart' | 'Upgrade' | 'VolumeTransfer'
+}
+
+export interface OperationCommands {
   /** The command that follows the operation. */
   readonly follow: string
   /** The command that cancels it. Absent if it can no longer be canceled. */
@@ -172,7 +175,7 @@ export function formatRef({ kind, namespace, name }: ObjectRef): string {
 }
 
 /** The commands of an operation, one per line. */
-export function formatOperation(operation: Operation | undefined): string[] {
+export function formatOperation(operation: OperationCommands | undefined): string[] {
   if (operation === undefined) return []
   const { follow, cancel } = operation
   return [`to follow it: ${follow}`, ...(cancel ? [`to cancel it: ${cancel}`] : [])]

@@ -20,6 +20,7 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { ignoreApiError, isApiError, isAuthenticationFailure } from '../../../lib/client/api-error.ts'
 import { retryOnConflict } from '../../../lib/client/conflicts.ts'
 import { typedClient } from '../../../lib/client/typed-client.ts'
+import { noteIfInterrupted } from '../client/continuation.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import type { Session } from '../client/session.ts'
 import type { OutputOptions } from '../terminal/options.ts'
@@ -188,6 +189,7 @@ async function waitForRotation(
   const startedMs = performance.now()
   let [reportAtMs, respondedMs] = [startedMs + REPORT_INTERVAL_MS, startedMs]
   const reportWait = createWaitReporter(session)
+  const onError = noteIfInterrupted(session, { subject: 'the rotation', follow: 'flotilla ca status' })
   for (;;) {
     const state = await secretOf(session).then(
       (secret) => (secret ? readCaRotation(secret) : ('complete' as const)),
@@ -204,9 +206,9 @@ async function waitForRotation(
       throw new Error(`timed out waiting for ${lagging}; ${LOST_SERVER_REMEDY}. Then repeat this command`)
     }
     if (state && performance.now() > reportAtMs) {
-      await reportWait(state)
+      await reportWait(state).catch(onError)
       reportAtMs = performance.now() + REPORT_INTERVAL_MS
     }
-    await delay(POLL_INTERVAL_MS, undefined, { signal: session.signal })
+    await delay(POLL_INTERVAL_MS, undefined, { signal: session.signal }).catch(onError)
   }
 }

@@ -2,6 +2,7 @@
 
 import { SECRET_KEYS_PATH, type SecretsReport } from '../../../lib/server-api/secret-keys.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
+import { noteIfInterrupted } from '../client/continuation.ts'
 import type { Session } from '../client/session.ts'
 import { tablePrinter } from '../terminal/table.ts'
 
@@ -40,10 +41,18 @@ export async function secretsStatus(session: Session, { output }: { readonly out
 
 /** Resolves when the old keys are dropped. The rotation continues after Ctrl-C. */
 export async function rotateSecrets(session: Session): Promise<void> {
-  const { out, signal } = session
-  let report = await requestKeyReport(session, 'POST')
-  let pauseMs = POLL_INTERVAL_MS
+  const { out } = session
+  const report = await requestKeyReport(session, 'POST')
   await out.line(`new key ${report.keys[0]?.name}: re-encrypting all Secrets`)
+  const onError = noteIfInterrupted(session, { subject: 'the rotation', follow: 'flotilla secrets status' })
+  await followRotation(session, report).catch(onError)
+  await out.line(`${out.isTerminal ? '\r' : ''}all Secrets are encrypted with the new key; the old key is deleted`)
+}
+
+async function followRotation(session: Session, started: SecretsReport): Promise<void> {
+  const { out, signal } = session
+  let report = started
+  let pauseMs = POLL_INTERVAL_MS
   while (report.isRotating && (await sleep(systemClock, pauseMs, signal))) {
     const requestedMs = performance.now()
     report = await requestKeyReport(session, 'GET')
@@ -52,5 +61,4 @@ export async function rotateSecrets(session: Session): Promise<void> {
     if (out.isTerminal) await out.write(`\r${report.keys[0]?.secrets} of ${countOf(report)} `)
   }
   signal.throwIfAborted()
-  await out.line(`${out.isTerminal ? '\r' : ''}all Secrets are encrypted with the new key; the old key is deleted`)
 }

@@ -21,6 +21,7 @@ import { typedClient } from '../../../lib/client/typed-client.ts'
 import { choosePodRange, ROOT_NAME } from '../../../lib/network/root-subnet.ts'
 import { describeWait, type Fleet, findBlockers, hasProblem } from '../../../lib/network/wireguard-switch.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
+import { noteIfInterrupted } from '../client/continuation.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -59,7 +60,8 @@ export async function setBackend(session: Session, type: Backend['type'], option
     await out.line(`Would request ${describeBackend(backend)}; nothing was changed.`)
   } else if (options.wait) {
     const settleMs = changesWireguardPort(fleet.network?.backend, backend) ? PORT_CHANGE_SETTLE_MS : 0
-    await followSwitch(session, backend, { timeoutMs, settleMs, lastWarning: warnings.at(-1) })
+    const onError = noteIfInterrupted(session, { subject: 'the switch', follow: 'flotilla network status' })
+    await followSwitch(session, backend, { timeoutMs, settleMs, lastWarning: warnings.at(-1) }).catch(onError)
     await out.line(`Every machine uses ${describeBackend(backend)}.`)
   } else {
     await out.line(`Requested ${type}; "flotilla network status" shows the progress.`)

@@ -8,6 +8,7 @@ import {
   type VolumeTransfer,
   wasUnnecessary,
 } from '../../../crds/machine/volume-transfer.ts'
+import { noteIfInterrupted } from '../client/continuation.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { pollTransfer } from './transfers.ts'
@@ -40,7 +41,8 @@ export async function awaitApplication(
   const waitIfDownMs = isMove ? 0 : Math.min(timeoutMs, MAX_WAIT_IF_DOWN_MS)
   const waitMs = wasDown ? waitIfDownMs : timeoutMs
   if (baseline.replicas > 0 && waitMs > 0) out.note(`waiting for the application of ${volumes} to become available`)
-  const availability = await pollAvailability(session, transfer, waitMs)
+  const onError = noteIfInterrupted(session, { subject: 'the start of the application', follow: 'flotilla status' })
+  const availability = await pollAvailability(session, transfer, waitMs).catch(onError)
   if (availability?.status === 'True') return true
 
   const outcome = isMove ? 'has moved' : 'was replaced'

@@ -4,6 +4,7 @@ import { isReplicaBackup } from '../../../crds/backup/replica-backups.ts'
 import {
   type BackupSource,
   backupNamePrefix,
+  backupsOf,
   isFinished,
   sourceFor,
   sourceKey,
@@ -18,6 +19,7 @@ import {
   listClaimTemplates,
   memberClaimName,
 } from '../../../crds/kubernetes/replicated-claims.ts'
+import { describeBackoff } from '../../../lib/backups/pause-backoff.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import {
   CLAIMS,
@@ -29,7 +31,8 @@ import {
 } from '../../../lib/client/resources.ts'
 import { USER_CONTEXT_PATH, type UserContext } from '../../../lib/server-api/user-context.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
-import { listObjects, readObject } from '../client/objects.ts'
+import { continuationOf, noteIfInterrupted } from '../client/continuation.ts'
+import { listObjects, readObject, readObjectIfExists } from '../client/objects.ts'
 import { parseReference } from '../client/reference.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
@@ -110,11 +113,12 @@ export async function backUp(session: Session, word: string, options: ListOption
     spec: { source: { kind, name } },
   }
   const { value } = await api.request('POST', collectionPath(VOLUME_BACKUPS, namespace), { body, signal })
-  const backup = await follow(session, value as VolumeBackup)
-  const { phase, message, snapshotID, snapshotTime, totalBytes, pauseSeconds } = backup.status ?? {}
+  const created = value as VolumeBackup
+  const backup = await follow(session, created).catch(noteIfInterrupted(session, continuationOf('the backup', created)))
+  const { phase, snapshotID, snapshotTime, totalBytes, pauseSeconds } = backup.status ?? {}
   // The server chooses among replicas.
   const saved = sourceOf(backup)
-  if (phase === 'Failed') throw new Error(printable(`the backup of ${sourceKey(saved)} failed: ${message}`))
+  if (phase === 'Failed') throw new Error(printable(await describeFailure(session, backup)))
   const pause = pauseSeconds ? `, paused for ${pauseSeconds.toFixed(1)} s` : ''
   const summary = `${sourceKey(saved)} backed up at ${snapshotTime}: snapshot ${snapshotID}, ${formatBytes(totalBytes ?? 0)}${pause}`
   await out.line(options.output ? JSON.stringify(backup) : summary)
@@ -123,6 +127,16 @@ export async function backUp(session: Session, word: string, options: ListOption
   if (isReplicaBackup(backup))
     out.note('the members of its StatefulSet are replicas, so this backup covers all of them')
   for (const warning of backup.status?.warnings ?? []) out.note(printable(`warning: ${warning}`))
+}
+
+async function describeFailure(session: Session, backup: VolumeBackup): Promise<string> {
+  const source = sourceOf(backup)
+  const failure = `the backup of ${sourceKey(source)} failed: ${backup.status?.message}`
+  if (backup.status?.exceededPauseSeconds === undefined) return failure
+  // A failed request must not hide the cause.
+  const backups = await list<VolumeBackup>(session, VOLUME_BACKUPS, source.namespace).catch(() => [])
+  const backoff = describeBackoff(backupsOf(backups, source), new Date())
+  return backoff ? `${failure}; ${backoff}` : failure
 }
 
 /** Avoids the record of a backup that can only fail. On a server without this route, the controller gives the reason. */
@@ -135,7 +149,7 @@ async function requireRepository({ api, signal }: Session, volume: string): Prom
 /** Prints the progress, and resolves with the finished backup. */
 async function follow({ api, out, signal }: Session, created: VolumeBackup): Promise<VolumeBackup> {
   const { name, namespace } = created.metadata
-  const read = () => readObject(api, VOLUME_BACKUPS, name, { namespace, signal })
+  const read = () => readObjectIfExists(api, VOLUME_BACKUPS, name, { namespace, signal })
   const startMs = performance.now()
   let backup = created
   let shown = ''
@@ -146,7 +160,9 @@ async function follow({ api, out, signal }: Session, created: VolumeBackup): Pro
     if (message !== shown) out.note(printable(`${sourceKey(sourceOf(backup))}: ${message}`))
     shown = message
     await delay(Math.min(Math.max(waitedMs * POLL.share, POLL.minMs), POLL.maxMs), undefined, { signal })
-    backup = (await retryTransient(signal, read)) as VolumeBackup
+    const latest = await retryTransient(signal, read)
+    if (latest === undefined) throw new Error('the backup was canceled')
+    backup = latest as VolumeBackup
   }
   return backup
 }

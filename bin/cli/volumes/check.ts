@@ -7,6 +7,7 @@ import { backupNamePrefix, sourceKey } from '../../../crds/backup/volume-backup.
 import { durationOr } from '../../../crds/kind/duration.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, RESTORE_TESTS } from '../../../lib/client/resources.ts'
+import { continuationOf, noteIfInterrupted } from '../client/continuation.ts'
 import { readMachineInfo } from '../client/fleet-info.ts'
 import { readObject } from '../client/objects.ts'
 import { retryTransient } from '../client/retry.ts'
@@ -43,7 +44,8 @@ export async function checkVolume(
   }
   if (options.machine) await requireMachine(session, options.machine)
   const created = await api.request('POST', collectionPath(RESTORE_TESTS, source.namespace), { body, signal })
-  const test = await follow(session, created.value as RestoreTest)
+  const started = created.value as RestoreTest
+  const test = await follow(session, started).catch(noteIfInterrupted(session, continuationOf('the test', started)))
 
   const { phase, message, exitCode, output, snapshotTime } = test.status ?? {}
   if (options.output) await out.line(JSON.stringify(test))
@@ -94,8 +96,6 @@ async function follow({ api, out, signal }: Session, created: RestoreTest): Prom
     }
     return test
   } catch (error) {
-    if (signal.aborted)
-      out.note(`the test continues; to cancel it, run "flotilla delete restoretest/${name} -n ${namespace}"`)
     throw isApiError(error, 404) ? new Error('the restore test was canceled') : error
   }
 }

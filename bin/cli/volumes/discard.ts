@@ -4,6 +4,7 @@ import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { type Copy, copiesOf, formatDiscardCommand, isKept, ownerKey } from '../../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../../lib/data-copies/deletion.ts'
+import { noteIfInterrupted } from '../client/continuation.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { parseSource } from './backups.ts'
@@ -68,7 +69,10 @@ async function awaitDeletion(session: Session, copy: Copy, request: Request, tim
     const latest = findLatest(copy, copies)
     return latest === undefined || isWithdrawn(latest) || isAwaitingMachine(latest)
   }
-  const latest = findLatest(copy, await pollCopies(session, copy.spec.owner.namespace, isDone, timeoutMs))
+  const subject = `the deletion of the copy ${copy.metadata.name}`
+  const onError = noteIfInterrupted(session, { subject, follow: `flotilla volume list ${ownerKey(copy)}` })
+  const copies = await pollCopies(session, copy.spec.owner.namespace, isDone, timeoutMs).catch(onError)
+  const latest = findLatest(copy, copies)
   const unconfirmedPaths = copy.status?.report?.unconfirmedPaths
   if (unconfirmedPaths && (latest === undefined || isAwaitingMachine(latest))) {
     const outcome = latest ? 'will be forgotten when its machine returns' : 'is no longer recorded'

@@ -14,6 +14,7 @@ import {
 import { collectionPath, TRANSFERS } from '../../../lib/client/resources.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { formatBytes } from '../../../lib/util/quantities.ts'
+import { continuationOf, noteIfInterrupted } from '../client/continuation.ts'
 import { readObjectIfExists } from '../client/objects.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
@@ -86,19 +87,10 @@ export function haveSucceeded(transfers: readonly VolumeTransfer[]): boolean {
 async function awaitMembers(session: Session, created: VolumeTransfer): Promise<VolumeTransfer[]> {
   const hasPhase = ({ status }: VolumeTransfer): boolean => status?.phase !== undefined
   const listAll = (): Promise<VolumeTransfer[]> => list(session, TRANSFERS, created.metadata.namespace)
-  try {
-    const admitted = await pollUntil(session, created, createTransferPrinter(session.out.line), hasPhase)
-    // Like the transfer itself, the command outlasts an outage of the server.
-    return listMembers(admitted, await retryTransient(session.signal, listAll))
-  } catch (error) {
-    printCancelHint(session, created)
-    throw error
-  }
-}
-
-function printCancelHint({ out, signal }: Session, { metadata: { name, namespace } }: VolumeTransfer): void {
-  if (signal.aborted)
-    out.note(`the transfer continues; to cancel it: kubectl delete volumetransfer ${name} -n ${namespace}`)
+  const onError = noteIfInterrupted(session, continuationOf('the transfer', created))
+  const admitted = await pollUntil(session, created, createTransferPrinter(session.out.line), hasPhase).catch(onError)
+  // Like the transfer itself, the command outlasts an outage of the server.
+  return listMembers(admitted, await retryTransient(session.signal, listAll).catch(onError))
 }
 
 function isSameRequest(transfer: VolumeTransfer, { target, spec }: TransferRequest): boolean {
@@ -134,10 +126,8 @@ export async function follow(
   started: VolumeTransfer,
   printProgress: TransferPrinter = createTransferPrinter(session.out.line),
 ): Promise<VolumeTransfer> {
-  const transfer = await pollUntil(session, started, printProgress).catch((error: unknown) => {
-    printCancelHint(session, started)
-    throw error
-  })
+  const onError = noteIfInterrupted(session, continuationOf('the transfer', started))
+  const transfer = await pollUntil(session, started, printProgress).catch(onError)
   await printProgress(transfer)
   const { phase, message } = transfer.status ?? {}
   const done = PAST_TENSE[transferOperation(transfer)]

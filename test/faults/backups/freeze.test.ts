@@ -105,7 +105,7 @@ test('a writer outside the workload fails the backup, unless the freeze is off',
   const { stderr } = await cli(`volume backup ${UNIT}`)
   await setPolicy({ freeze: false })
   const { method, pauseSeconds } = await backUp(UNIT).finally(() => void on('systemctl stop outsider'))
-  assert.match(stderr, 'by a process outside the workload')
+  assert.match(stderr, /by a process outside the workload.* in backuppolicy\/test/)
   assert.equal([method, pauseSeconds], ['Live', undefined])
 })
 
@@ -119,7 +119,7 @@ test('a dump saves the output of its command, and nothing if the command fails',
     await setPolicy({ dump: { command: ['sh', '-c', 'echo half; kill $$'] } })
     assert.match((await cli(`volume backup ${source}`)).stderr, 'exited with code 143')
     await setPolicy({ dump: { command: ['sh', '-c', 'echo half; exec sleep 600'], timeoutSeconds: 1 } })
-    assert.match((await cli(`volume backup ${source}`)).stderr, 'did not finish within 1 s')
+    assert.match((await cli(`volume backup ${source}`)).stderr, /did not finish within 1 s.* in backuppolicy\/test/)
     await setPolicy({ dump: null })
   }
   const { stdout } = await cli('volume restic snapshots --json --no-lock --tag flotilla.method=Dump')
@@ -129,7 +129,7 @@ test('a dump saves the output of its command, and nothing if the command fails',
 test('a backup that reaches the limit fails without a second pause', async () => {
   await setPolicy({ maxPauseSeconds: 5 })
   const { result } = await startStuckBackup()
-  assert.match((await result).stderr, 'within the pause limit of 5 s')
+  assert.match((await result).stderr, /within the pause limit of 5 s.* in backuppolicy\/test.* wait until /)
   const { items } = await product.admin.list(VolumeBackup)
   assert.ok(items.some(({ status }) => status?.exceededPauseSeconds === 5))
 })

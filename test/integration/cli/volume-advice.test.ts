@@ -1,0 +1,77 @@
+/** The volume commands print next steps that work for a tenant. No controller runs, so no operation ever finishes. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { BackupRepository, PersistentVolumeClaim, VolumeBackup } from '../../../crds/index.ts'
+import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { completedBackup } from '../../support/backup-records.ts'
+import { type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
+import { createTenant, type TestUser } from '../../support/team.ts'
+import { until } from '../../support/until.ts'
+
+const test = suite('the advice of the volume commands')
+const SHOP = { namespace: 'shop' }
+let server: TestServer
+let tenant: TestUser
+
+const start = (line: string): RunningCommand => startCommand(line.split(' '), tenant)
+
+/** Starts a backup, and reports a status for it as an agent would. */
+async function startBackup(status: VolumeBackup['status']): Promise<{ command: RunningCommand; name: string }> {
+  const command = start('volume backup pvc/data')
+  const findNew = async () => (await server.admin.list(VolumeBackup, SHOP)).items.find((one) => !one.status?.phase)
+  const { name } = (await until(findNew, { what: 'the backup' })).metadata
+  await server.admin.patch(VolumeBackup, name, { ...SHOP, type: 'merge', subresource: 'status', body: { status } })
+  return { command, name }
+}
+
+test.before(async () => {
+  server = await startTestServer()
+  tenant = await createTenant(server, 'shop')
+  await server.admin.create(BackupRepository, {
+    metadata: { name: 'default' },
+    spec: { url: `rest:${server.url}/`, suspend: true },
+  })
+  const spec = { accessModes: ['ReadWriteOnce' as const], resources: { requests: { storage: '1Gi' } } }
+  await server.admin.create(PersistentVolumeClaim, { metadata: { name: 'data', ...SHOP }, spec })
+})
+test.after(() => server?.[Symbol.asyncDispose]())
+
+test('Ctrl-C prints commands that follow and cancel the backup', async () => {
+  const { command } = await startBackup({ phase: 'Running', message: 'copying' })
+  await command.waitForOutput(/copying/)
+  const { code, stderr } = await command.interrupt()
+  assert.is(code, 130)
+  const [, follow, cancel] =
+    /continues\n +to follow it: flotilla (.+)\n +to cancel it: flotilla (.+)/.exec(stderr) ?? []
+  assert.ok(follow && cancel, stderr)
+  const watch = start(follow)
+  await watch.waitForOutput(/Running/).finally(watch.interrupt)
+  await start(cancel).ended
+  assert.equal((await server.admin.list(VolumeBackup, SHOP)).items, [])
+})
+
+test('a deleted backup is reported as canceled', async () => {
+  const { command, name } = await startBackup({ phase: 'Running' })
+  await server.admin.delete(VolumeBackup, name, SHOP)
+  assert.is((await command.ended).stderr, 'error: the backup was canceled\n')
+})
+
+test('a refused pause shows until when the schedule waits', async () => {
+  const { command } = await startBackup({
+    phase: 'Failed',
+    message: 'too long',
+    policyName: 'db',
+    exceededPauseSeconds: 30,
+  })
+  assert.match((await command.ended).stderr, /too long; scheduled backups .* wait until \d{4}-/)
+})
+
+test('only a user who can open the repository is advised to print a dump with restic', async () => {
+  const { command } = await startBackup(completedBackup('02T07', { method: 'Dump' }).status)
+  await command.ended
+  const restore = ['volume', 'restore', 'pvc/shop/data']
+  assert.match((await runCommand(restore, tenant)).stderr, /with --as NAME\n$/)
+  assert.match((await runCommand(restore, server)).stderr, 'flotilla backups restic dump')
+})
+
+test.run()
