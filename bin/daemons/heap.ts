@@ -25,6 +25,8 @@ interface Options {
   readonly maxSemiSpaceMiB: number
   readonly isSustained?: () => boolean
   readonly startupMs?: number
+  /** Adjusts other settings whenever the heap is adjusted. */
+  readonly onAdjust?: () => void
 }
 
 interface HeapSize {
@@ -65,33 +67,30 @@ function planSustainedGrowth(size: HeapSize): HeapGrowth {
 }
 
 /**
- * Adjusts the growth factors after each collection. By default, V8 13 lets the young generation reach 128 MiB, and the
- * old generation four times its live size.
+ * Adjusts the growth factors now and after each collection, which unlike a timer does not wake an idle process. By
+ * default, V8 13 lets the young generation reach 128 MiB, and the old generation four times its live size.
  */
-export function limitHeapGrowth({ maxSemiSpaceMiB, isSustained, startupMs = STARTUP_MS }: Options): void {
+export function limitHeapGrowth({ maxSemiSpaceMiB, isSustained, onAdjust, startupMs = STARTUP_MS }: Options): void {
   const isSizedByUser = hasUserFlag('max-semi-space-size')
   const isBusy = createLoadMeter()
-  const apply = ({ youngFactor, oldPercent }: HeapGrowth): void => {
-    if (!isSizedByUser) setDefaultFlag('semi-space-growth-factor', youngFactor)
-    setDefaultFlag('heap-growing-percent', oldPercent)
-  }
   let isStarting = true
   const plan = (): HeapGrowth => {
     if (isSustained?.()) return planSustainedGrowth(measureHeap())
     if (isStarting) return STARTUP_GROWTH
     return planHeapGrowth({ isBusy: isBusy(), ...measureHeap() }, maxSemiSpaceMiB)
   }
-  afterEachCollection(() => apply(plan()))
-  setTimeout(() => {
-    isStarting = false
-    apply(plan())
-  }, startupMs).unref()
-}
-
-/** Calls `adjust` now and after each garbage collection. Unlike a timer, that does not wake an idle process. */
-export function afterEachCollection(adjust: () => void): void {
+  const adjust = (): void => {
+    const { youngFactor, oldPercent } = plan()
+    if (!isSizedByUser) setDefaultFlag('semi-space-growth-factor', youngFactor)
+    setDefaultFlag('heap-growing-percent', oldPercent)
+    onAdjust?.()
+  }
   adjust()
   new PerformanceObserver(adjust).observe({ type: 'gc' })
+  setTimeout(() => {
+    isStarting = false
+    adjust()
+  }, startupMs).unref()
 }
 
 export function measureHeap(): HeapSize {

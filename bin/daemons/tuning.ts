@@ -1,5 +1,5 @@
 /** The V8 settings of each kind of process; see docs/design/memory.md. */
-import { afterEachCollection, limitHeapGrowth } from './heap.ts'
+import { limitHeapGrowth } from './heap.ts'
 import { watchRequestLoad } from './request-load.ts'
 import { setDefaultFlag } from './v8-flags.ts'
 
@@ -21,10 +21,10 @@ export function tuneV8(command: string): void {
   if (!isDaemon(command)) return
   const servesApi = command === 'up' || command === 'server'
   const isSustained = servesApi ? watchRequestLoad() : () => false
-  limitHeapGrowth({ maxSemiSpaceMiB: MAX_SEMI_SPACE_MIB[command], isSustained })
+  const onAdjust = (): void => setOptimizationThreshold(isSustained())
+  limitHeapGrowth({ maxSemiSpaceMiB: MAX_SEMI_SPACE_MIB[command], isSustained, onAdjust })
   // Helper threads cost more to wake than they save on a small young generation.
   setDefaultFlag('parallel-scavenge', false)
-  afterEachCollection(() => setOptimizationThreshold(isSustained()))
 }
 
 /**
