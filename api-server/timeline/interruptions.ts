@@ -8,6 +8,7 @@ import { withDeadline } from '../../lib/time/deadline.ts'
 import { SERVER_LEASE_KEYS } from '../reconcilers/endpoint-reconciler.ts'
 import { objectOf } from '../registry/entry.ts'
 import type { Registry } from '../registry/registry.ts'
+import { describeGap } from './gap.ts'
 import { toTime } from './pages.ts'
 import type { NewEntry, TimelineSink } from './source.ts'
 
@@ -24,11 +25,9 @@ export function findGap({ feed }: Registry, nowMs: number): NewEntry | undefined
   if (lastMs === 0 || nowMs - lastMs < MIN_GAP_MS) return undefined
   return {
     id: `gap ${lastMs}`,
-    type: 'Gap',
-    object: { kind: CONTROL_PLANE, name: 'timeline' },
+    ...describeGap('NotRecorded'),
     start: toTime(lastMs),
     end: toTime(nowMs),
-    reason: 'NotRecorded',
     summary: 'has no record of this time',
     cause: 'no server was available, or the store was restored from a backup',
   }

@@ -1,7 +1,8 @@
 /** Opens, continues and ends the problems of one scope, from what the diagnosis finds now. Pure. */
-import { CONTROL_PLANE, type ObjectRef } from '../../lib/diagnosis/report.ts'
+import type { ObjectRef } from '../../lib/diagnosis/report.ts'
+import { DROPPED, describeGap } from './gap.ts'
 import { type StoredDescription, type StoredEntry, toTime } from './pages.ts'
-import { DROPPED, MAX_PAGE_ENTRIES } from './retention.ts'
+import { MAX_PAGE_ENTRIES } from './retention.ts'
 
 export interface Finding {
   readonly object: ObjectRef
@@ -101,10 +102,9 @@ function createEntry({ object, description, isDown }: Finding, startMs: number):
 }
 
 function createGap(namespace: string | undefined, nowMs: number): StoredEntry {
-  const object = { kind: CONTROL_PLANE, namespace, name: 'timeline' }
+  const start = toTime(nowMs)
   const cause = `only ${MAX_PAGE_ENTRIES} problems are recorded at a time`
-  const description = { reason: DROPPED, summary: 'is incomplete', cause }
-  return { ...createEntry({ object, description }, nowMs), type: 'Gap' }
+  return { id: `${start} ${DROPPED}`, ...describeGap(DROPPED, namespace), start, cause }
 }
 
 function continueEntry(entry: StoredEntry, { description, isDown, startMs }: DatedFinding, nowMs: number): StoredEntry {

@@ -1,6 +1,7 @@
 /** Keeps finished entries for 30 days, within limits that one namespace or object cannot use up for the others. */
-import { CONTROL_PLANE, formatRef } from '../../lib/diagnosis/report.ts'
+import { formatRef } from '../../lib/diagnosis/report.ts'
 import type { Store } from '../store/store.ts'
+import { DROPPED, describeGap, type Gap } from './gap.ts'
 import {
   DAY_MS,
   dayOf,
@@ -21,14 +22,12 @@ export const RETENTION_MS = 30 * DAY_MS
 export const MAX_PAGE_ENTRIES = 500
 const MAX_DAY_ENTRIES = 3_000
 const MAX_WRITE_ATTEMPTS = 5
-export const DROPPED = 'EntriesDropped'
 
 export const byStart = (a: { start: string }, b: { start: string }): number =>
   Number(a.start > b.start) - Number(a.start < b.start)
 
-function createGap({ section, scope }: Page, reason: string) {
-  const object = { kind: CONTROL_PLANE, namespace: namespaceOf(scope), name: 'timeline' }
-  return { id: `${reason} ${section}`, type: 'Gap', object, reason, summary: 'is incomplete' } as const
+function createGap({ section, scope }: Page, reason: string): Gap & Pick<StoredEntry, 'id'> {
+  return { id: `${reason} ${section}`, ...describeGap(reason, namespaceOf(scope)) }
 }
 
 /** A damaged page of a day reads as a gap. Open problems are found again. */
