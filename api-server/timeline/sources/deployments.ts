@@ -13,7 +13,7 @@ import { openTimeline } from '../../registry/history/timeline.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
 import { classifyChange } from '../../user-events/user-actions.ts'
-import { type Finding, toRef } from './detector.ts'
+import type { Finding } from './detector.ts'
 
 type Description = Pick<Finding, 'reason' | 'summary' | 'cause' | 'secretCause'>
 
@@ -31,12 +31,13 @@ export async function detectDeployment(registry: Registry, kind: Kind, change: C
   const stamp = findUserStamp(registry, kind, change)
   if (latest === undefined || stamp === undefined) return []
   const place = { kind, namespace: latest.namespace, name: latest.name }
-  const object = objectOf(latest)
-  const common = { type: 'Deployment', object: toRef(object), start: stamp.time, user: stamp.user } as const
-  if (!entry) return [{ ...common, reason: 'Deleted', summary: 'was deleted' }]
-  if (!previous) return [{ ...common, reason: 'Created', summary: 'was created' }]
+  const ref = { kind: kind.kind, group: kind.group, namespace: place.namespace, name: place.name }
+  const common = { type: 'Deployment', object: ref, start: stamp.time, user: stamp.user } as const
+  if (!entry) return [{ reason: 'Deleted', summary: 'was deleted', ...common }]
+  if (!previous) return [{ reason: 'Created', summary: 'was created', ...common }]
 
   const before = objectOf(previous)
+  const object = objectOf(entry)
   const edit = describeEdit(registry, kind, before, object)
   if (edit === undefined) return []
   const hasNewProgram = edit.reason === 'Deployed' && !sameJson(programOf(before), programOf(object))

@@ -5,10 +5,10 @@ import { Namespace } from '../../../crds/index.ts'
 import type { ApiObject, Author, Kind } from '../../../crds/kind/kind.ts'
 import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { sleep, systemClock } from '../../../lib/time/clock.ts'
-import { formatTime } from '../../../lib/time/format.ts'
 import { MINUTE_MS } from '../../../lib/usage/points.ts'
 import type { Change } from '../../registry/changes.ts'
 import { objectOf, parseShared } from '../../registry/entry.ts'
+import { timestamp } from '../../registry/prepare.ts'
 import { startInBackground } from '../../registry/reconciler.ts'
 import type { Registry } from '../../registry/registry.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
@@ -79,7 +79,7 @@ function watchChanges({ registry, log }: SourceDeps, recent: RecentEntries): (()
       await Promise.resolve()
       for (const [index, finding] of (await detect()).entries()) {
         const id = `${version} ${finding.reason} ${index}`
-        recent.add({ ...toEntry(id, finding), namespaceUid }, systemClock.monotonicMs())
+        recent.add(toEntry(id, finding, namespaceUid), systemClock.monotonicMs())
       }
     } catch (error) {
       log.warn({ err: error }, 'failed to add a change to the timeline')
@@ -87,10 +87,15 @@ function watchChanges({ registry, log }: SourceDeps, recent: RecentEntries): (()
   }
   const watch = (kind: Kind, deliver: (change: Change) => void): (() => void) =>
     registry.feed.cache(kind).watchers.add({ deliver }, undefined)
-  const edits = [...WORKLOADS, ...CONFIGURATION_KINDS].map((kind) =>
+  const deployments = WORKLOADS.map((kind) =>
     watch(kind, (change) => {
-      const detect = WORKLOADS.includes(kind) ? detectDeployment : detectConfigurationChange
-      if (isNewRevision(change)) void record(change, () => detect(registry, kind, change))
+      if (isNewRevision(change)) void record(change, () => detectDeployment(registry, kind, change))
+    }),
+  )
+  const edits = CONFIGURATION_KINDS.map((kind) =>
+    watch(kind, (change) => {
+      const isEditOrDeletion = change.previous !== undefined && isNewRevision(change)
+      if (isEditOrDeletion) void record(change, () => detectConfigurationChange(registry, kind, change))
     }),
   )
   const updates = DETECTORS.map(({ kind, isRelevant, detect }) =>
@@ -101,7 +106,7 @@ function watchChanges({ registry, log }: SourceDeps, recent: RecentEntries): (()
       void record(change, () => detect(objectOf(previous), parseShared(entry), related))
     }),
   )
-  return [...edits, ...updates]
+  return [...deployments, ...edits, ...updates]
 }
 
 /** The restart changes no spec, so only the server that handled the request knows of it. */
@@ -124,10 +129,10 @@ async function pollErrorBursts({ registry, usage, sink, log }: SourceDeps, signa
 }
 
 /** A time that is invalid or in the future comes from a machine's wrong clock, and is replaced. */
-function toEntry(id: string, finding: Finding): NewEntry {
+function toEntry(id: string, { start, end, ...details }: Finding, namespaceUid?: string): NewEntry {
   const nowMs = Date.now()
-  const clamp = (time = ''): string => formatTime(new Date(Math.min(Date.parse(time) || nowMs, nowMs)))
-  return { ...finding, id, start: clamp(finding.start), end: clamp(finding.end ?? finding.start) }
+  const clamp = (time = ''): string => timestamp(new Date(Math.min(Date.parse(time) || nowMs, nowMs)))
+  return { id, namespaceUid, start: clamp(start), end: clamp(end ?? start), ...details }
 }
 
 function findNamespaceUid(registry: Registry, name: string | undefined): string | undefined {
