@@ -36,8 +36,11 @@ const known = new WeakMap<TLSSocket, Credential | 'refused'>()
  * ambiguous or belongs to a removed machine.
  */
 export function identify(socket: TLSSocket, deps: AuthenticationDeps): Identity | undefined {
-  const credential = known.get(socket) ?? parsePeerCertificate(socket)
-  known.set(socket, credential)
+  let credential = known.get(socket)
+  if (credential === undefined) {
+    credential = parsePeerCertificate(socket)
+    known.set(socket, credential)
+  }
   if (credential === 'refused' || isPeerCertificateExpired(socket)) return undefined
   const { identity, machine } = credential
   if (machine && !deps.machineKeyHashes(machine.name)?.includes(machine.keyHash)) return undefined

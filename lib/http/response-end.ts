@@ -9,14 +9,17 @@ export function onResponseEnd(
   response: ServerResponse,
   onEnd: (code: number) => void,
 ): void {
-  const end = () => {
-    socket.off('close', end)
-    response.off('close', end)
+  // A pipelined response that still waits for the socket gets no event when the client disconnects.
+  const isQueued = response.socket === null
+  let hasEnded = false
+  const end = (): void => {
+    if (hasEnded) return
+    hasEnded = true
+    if (isQueued) socket.off('close', end)
     onEnd(response.headersSent ? response.statusCode : CLIENT_GONE)
   }
   response.on('close', end)
-  if (response.socket !== null) return
-  // A pipelined response that still waits for the socket gets no event when the client disconnects.
+  if (!isQueued) return
   socket.setMaxListeners(0)
   socket.on('close', end)
 }

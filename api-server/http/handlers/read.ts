@@ -1,5 +1,6 @@
 /** get, list and watch. */
 
+import type { Kind } from '../../../crds/kind/kind.ts'
 import { warningHeaders } from '../../../lib/http/warning-headers.ts'
 import { transformFormat } from '../../registry/changes.ts'
 import { selectsConvertedFields } from '../../registry/conversion.ts'
@@ -37,7 +38,8 @@ export async function get(call: Call): Promise<void> {
   const version = parseVersion(call.query.get('resourceVersion'))
   await ensureFresh(call)
   if (version !== undefined) await waitForRevision(call.registry, version)
-  const found = (await getMeasured(call)) ?? getMirror(call) ?? (await getStored(call))
+  const { metricsFor } = call.target.kind
+  const found = await (metricsFor ? getMeasured(call, metricsFor) : (getMirror(call) ?? getStored(call)))
   const entry = redactorFor(call, call.request.record.caller)?.(found) ?? found
   if (call.target.subresource === 'scale') sendBytes(call.reply, 200, toScale(call.target.kind, entry.bytes))
   else sendBytes(call.reply, 200, formatOf(call).render(entry))
@@ -50,11 +52,10 @@ function getStored(call: Call): RenderedObject | Promise<RenderedObject> {
   return needsConversion ? call.registry.conversion.entry(call.target.kind, entry) : entry
 }
 
-/** Serves a get in `metrics.k8s.io`; returns undefined for other kinds. Throws 404 if there are no metrics. */
-async function getMeasured(call: Call): Promise<RenderedObject | undefined> {
+/** Serves a get in `metrics.k8s.io`. Throws 404 if there are no metrics. */
+async function getMeasured(call: Call, measuredKind: Kind): Promise<RenderedObject> {
   const { kind } = call.target
-  if (kind.metricsFor === undefined) return undefined
-  const place = { ...objectRefOf(call), kind: kind.metricsFor }
+  const place = { ...objectRefOf(call), kind: measuredKind }
   const [measured] = await call.resourceMetrics.measure(kind, [call.registry.get(place)])
   if (measured === undefined) throw notFound(kind, place.name)
   return measured

@@ -133,15 +133,14 @@ async function forwardToAgent(
 
 async function serveResource(
   deps: ResourceDeps,
-  { verb, ...plan }: Plan,
+  { verb, target, query, guard }: Plan,
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<void> {
-  const { kind, subresource } = plan.target
+  const { kind, subresource } = target
   if (kind.deprecation) reply.raw.setHeader('warning', warningHeaders([kind.deprecation]).warning ?? [])
   const handle = SUBRESOURCE_HANDLERS.get(subresource) ?? HANDLERS[verb]
   const { registry, access, accountTokens, streams, resourceMetrics, predictEffects } = deps
-  const { target, query, guard } = plan
   if (!READS.has(verb) && isUncached(deps, target)) await registry.cacheSync.ensure()
   // Listed explicitly: spreading both objects takes V8 longer than reading the body.
   await handle({

@@ -21,6 +21,8 @@ declare module 'fastify' {
   interface FastifyRequest {
     /** Set if another server handles the request. */
     relay: Relay | undefined
+    /** `routeOptions.config`. fastify builds `routeOptions` again on every access. */
+    settings: FastifyContextConfig
   }
 }
 
@@ -35,7 +37,7 @@ interface HookDeps {
 }
 
 export function addHooks(app: FastifyInstance, deps: HookDeps): void {
-  for (const name of ['path', 'record', 'grant', 'limits', 'relay']) app.decorateRequest(name, undefined)
+  for (const name of ['path', 'record', 'grant', 'limits', 'relay', 'settings']) app.decorateRequest(name, undefined)
   for (const createHook of [
     audit,
     verifyToken,
@@ -56,6 +58,7 @@ function audit({ inFlight, recorder }: HookDeps): onRequestHookHandler {
     request.raw.url = request.originalUrl
     const { path, query } = splitUrl(request.originalUrl)
     request.path = trimTrailingSlashes(path)
+    request.settings = request.routeOptions.config
     request.record = new RequestRecord(query, request.raw.socket.remoteAddress)
     inFlight.add(reply.raw)
     recorder.track(request.record, request.raw, reply.raw)
@@ -77,7 +80,7 @@ function resolveTarget({ registry, findRelay }: HookDeps): onRequestHookHandler 
   return (request, reply, done) => {
     const { path, method, record } = request
     record.verb = method.toLowerCase()
-    record.isAudited = method !== 'GET' && method !== 'HEAD' && request.routeOptions.config.isAdministrative === true
+    record.isAudited = method !== 'GET' && method !== 'HEAD' && request.settings.isAdministrative === true
     request.relay = findRelay(request.raw, path, record.query)
     if (request.relay) {
       assignAuditId(Object.assign(record, request.relay.record), reply.raw)
@@ -106,7 +109,7 @@ function authenticate({ access }: HookDeps): onRequestHookHandler {
       if (error instanceof StatusError && isPeerCertificateExpired(request.raw.socket as TLSSocket))
         reply.raw.setHeader('warning', warningHeaders([error.message]).warning ?? [])
       // A legacy API rejects a request without a caller in its own error format.
-      if (!request.routeOptions.config.isLegacy) throw error
+      if (!request.settings.isLegacy) throw error
     }
     done()
   }
@@ -126,10 +129,10 @@ function trackCertificate({ certificates }: HookDeps): onRequestHookHandler {
 
 function authorize({ access }: HookDeps): onRequestHookHandler {
   return (request, reply, done) => {
-    const { config } = request.routeOptions
+    const { settings } = request
     if (request.relay) request.relay.authorize(access)
     else if (request.is404) authorizeUnrouted(access, request)
-    else if (config.authorize) request.grant = config.authorize(request)
+    else if (settings.authorize) request.grant = settings.authorize(request)
     else access.authorizePath(request.raw, request.method, request.path)
     closeOnRevocation(access, request, reply)
     done()
@@ -147,9 +150,9 @@ function closeOnRevocation(access: Access, { record, raw }: FastifyRequest, { ra
 }
 
 function prioritize({ priority }: HookDeps): onRequestHookHandler {
-  return ({ record, routeOptions: { config } }, _reply, done) => {
-    record.isProbe = config.isProbe === true
-    if (config.isLegacy) done()
+  return ({ record, settings }, _reply, done) => {
+    record.isProbe = settings.isProbe === true
+    if (settings.isLegacy) done()
     else record.seat = priority.enter(record, { start: done, reject: done })
   }
 }
