@@ -15,11 +15,16 @@ cat >flotilla <<SH
 unset NODE_OPTIONS NODE_EXTRA_CA_CERTS NODE_PATH
 launcher=\$(readlink -f "\$0")
 here=\${launcher%/*}
+# The snapshot works only with the Node.js that created it, which crashes without a message if it is damaged.
+has_valid_snapshot() {
+  ! [ "\$here/node" -nt "\$here/node.snapshot" ] &&
+    read -r snapshot_checksum <"\$here/node.snapshot.cksum" &&
+    [ "\$(cksum <"\$here/node.snapshot")" = "\$snapshot_checksum" ]
+}
 case \$1 in
   # The snapshot would stay in a daemon's memory.
   up | server | controllers | agent | dns | names | console) ;;
-  # It works only with the Node.js that created it.
-  *) if [ -r "\$here/node.snapshot" ] && ! [ "\$here/node" -nt "\$here/node.snapshot" ]; then
+  *) if has_valid_snapshot 2>/dev/null; then
     exec "\$here/node" --use-bundled-ca $FLAGS --snapshot-blob="\$here/node.snapshot" "\$here/dist/flotilla.js" "\$@"
   fi ;;
 esac
@@ -32,6 +37,7 @@ if [[ ${2:-} == --no-precompile ]]; then exit 0; fi
 # Node.js 20 exits if its snapshot was created on a CPU with other features, which this flag simulates.
 if ./node $FLAGS --no-enable-avx2 --snapshot-blob=node.snapshot "$PWD/dist/flotilla.js" get --help &>/dev/null; then
   ./node $FLAGS --snapshot-blob=node.snapshot "$PWD/dist/write-code-caches.js"
+  cksum <node.snapshot >node.snapshot.cksum
 else
   rm node.snapshot
   ./node dist/write-code-caches.js

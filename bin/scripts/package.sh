@@ -105,7 +105,7 @@ store_format() { grep -oP '^export const FORMAT = \K\d+' "api-server/store/$1"; 
 # The files in /usr/lib identify a build (installed-build.sh), but V8's output differs between runs.
 move_precompiled_code() {
   local file target=$root/usr/libexec/flotilla
-  for file in "$lib/node.snapshot" "$lib"/dist/*.cache; do
+  for file in "$lib"/node.snapshot{,.cksum} "$lib"/dist/*.cache; do
     [[ -f $file ]] || continue
     mkdir -p "$target"
     mv "$file" "$target/"

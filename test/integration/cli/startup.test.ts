@@ -1,6 +1,6 @@
 // deadline: 60 s
 import { once } from 'node:events'
-import { readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream'
@@ -109,6 +109,19 @@ test('a changed bundle, a damaged cache, another CPU or a missing snapshot only 
 
   rmSync(join(own, '../node.snapshot'), { force: true })
   assert.is((await run([own, ...GET])).stdout, 'namespace/default\n')
+})
+
+test('the snapshot is used only while it is intact', async () => {
+  const snapshot = join(launcher, '../node.snapshot')
+  // Node.js 20 creates none.
+  const intact = existsSync(snapshot) ? readFileSync(snapshot) : Buffer.alloc(0)
+  const trace = await run(['sh', '-x', launcher, '--version'])
+  assert.is(trace.stderr.includes('--snapshot-blob'), intact.length > 0)
+  const middle = Math.floor(intact.length / 2)
+  for (const damaged of [intact.subarray(0, middle), Buffer.from(intact).fill(0, middle)]) {
+    writeFileSync(snapshot, damaged)
+    assert.is((await run([launcher, ...GET])).stdout, 'namespace/default\n')
+  }
 })
 
 test.run()
