@@ -31,9 +31,14 @@ export function isApiError(error: unknown, ...codes: readonly number[]): error i
 
 /** Whether a create was refused because its namespace is being deleted. A retry cannot succeed. */
 export function isNamespaceTerminating(error: unknown): boolean {
-  if (!isApiError(error, 403) || !isObject(error.status)) return false
+  return isApiError(error, 403) && hasCause(error, 'NamespaceTerminating')
+}
+
+/** Whether an API error lists a cause with this reason. */
+export function hasCause(error: unknown, reason: string): boolean {
+  if (!isApiError(error) || !isObject(error.status)) return false
   const { details } = error.status as { readonly details?: { readonly causes?: readonly Cause[] } }
-  return details?.causes?.some(({ reason }) => reason === 'NamespaceTerminating') ?? false
+  return details?.causes?.some((cause) => cause.reason === reason) ?? false
 }
 
 /** A `catch` handler that turns API errors with one of `codes` into undefined. */

@@ -2,6 +2,8 @@
 
 /** GET takes a `LogQuery` as URL parameters, and streams one `LogRecord` per line as JSON. */
 export const LOGS_PATH = '/flotilla.dev/logs'
+/** The reason of a warning, or of a cause of a log's 503, if the machine is known to be down. */
+export const MACHINE_NOT_READY = 'MachineNotReady'
 export const MAX_TAIL = 10_000
 
 export interface LogQuery {
@@ -34,8 +36,8 @@ export interface ContainerLine {
 export interface LogWarning {
   /** `Unanswered`: the machine could not be searched. `Incomplete`: lines in the period were discarded or are damaged. */
   readonly type: 'Unanswered' | 'Incomplete'
-  /** The agent cannot search, but `pods/log` reads its current pods. Such a warning precedes all lines. */
-  readonly reason?: 'AgentTooOld' | undefined
+  /** `AgentTooOld`: it cannot search, but `pods/log` reads its current pods. Such a warning precedes all lines. */
+  readonly reason?: 'AgentTooOld' | typeof MACHINE_NOT_READY | undefined
   readonly machine: string
   readonly message: string
 }

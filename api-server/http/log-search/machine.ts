@@ -6,7 +6,7 @@ import { KEEPALIVE_MS } from '../../../lib/agent-api/log-search.ts'
 import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
 import { lacksDocker } from '../../../lib/images/holders.ts'
-import type { ContainerLine, LogWarning } from '../../../lib/logs/api.ts'
+import { type ContainerLine, type LogWarning, MACHINE_NOT_READY } from '../../../lib/logs/api.ts'
 import { parseTimestampUs, TIMESTAMP } from '../../../lib/logs/timestamp.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
@@ -69,7 +69,8 @@ export async function* searchMachine(
       warn({ type: 'Unanswered', reason: 'AgentTooOld', message })
     }
   } catch (error) {
-    warn({ type: 'Unanswered', message: isReady ? describeError(error) : 'the machine is not ready' })
+    if (isReady) warn({ type: 'Unanswered', message: describeError(error) })
+    else warn({ type: 'Unanswered', reason: MACHINE_NOT_READY, message: 'the machine is not ready' })
   } finally {
     outgoing?.destroy()
   }

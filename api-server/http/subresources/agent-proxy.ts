@@ -9,6 +9,7 @@
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
+import type { TLSSocket } from 'node:tls'
 import type { FastifyReply } from 'fastify'
 import { IMAGE_ARCHIVE, LoadedImage } from '../../../crds/image/loaded-image.ts'
 import { Machine, Namespace, PersistentVolumeClaim, Pod, Unit } from '../../../crds/index.ts'
@@ -28,9 +29,12 @@ import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { readResponseBody, readTruncatedText } from '../../../lib/http/response-body.ts'
 import { pipeUntilClosed } from '../../../lib/http/splice.ts'
 import { INGRESS_READY } from '../../../lib/ingress/class.ts'
+import { MACHINE_NOT_READY } from '../../../lib/logs/api.ts'
 import { IMAGES_SUBRESOURCE } from '../../../lib/server-api/namespace-images.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../../lib/time/timeouts.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { Tunnels } from '../../backends/dialer.ts'
 import type { ReverseTunnels } from '../../backends/reverse-tunnels.ts'
 import { objectOf } from '../../registry/entry.ts'
@@ -57,6 +61,7 @@ import { containerPath } from './pod-streams.ts'
 import { resolveVolumeStream } from './volume-streams.ts'
 
 const TCP_KEEP_ALIVE_MS = 30_000
+const NOT_READY_CONNECT_MS = 1_000
 const NO_QUERY = new URLSearchParams()
 
 export interface AgentProxy extends Tunnels {
@@ -150,7 +155,10 @@ export function createAgentProxy(
       if (method !== methodOf(target)) throw methodNotAllowed()
       if (reach.machine === '') return sendIngressMachines(registry, reply)
       const headersWithUser = { ...headers, 'flotilla-user': encodeURIComponent(user) }
-      return forward(dial({ ...reach, method, headers: headersWithUser }, query), reply)
+      const outgoing = dial({ ...reach, method, headers: headersWithUser }, query)
+      return target.subresource === 'log'
+        ? forwardLog(registry, reach.machine, outgoing, reply)
+        : forward(outgoing, reply)
     },
     getJson: (machine, path, timeoutMs, stop) =>
       withDeadline(stop, timeoutMs, async (signal) =>
@@ -290,6 +298,24 @@ async function forward(outgoing: Outgoing, reply: FastifyReply): Promise<void> {
   })
   response.flushHeaders()
   incoming.pipe(response)
+}
+
+/** A machine that is not ready may still answer, but must not hold back the logs that a client merges with its own. */
+async function forwardLog(registry: Registry, name: string, outgoing: Outgoing, reply: FastifyReply): Promise<void> {
+  const machine = objectOf(registry.get({ kind: Machine, namespace: undefined, name })) as MachineObject
+  if (isMachineReady(machine)) return forward(outgoing, reply)
+  const timer = setTimeout(() => {
+    const isConnected = (outgoing.socket as TLSSocket | null)?.authorized
+    if (!isConnected) outgoing.destroy(new Error(`machine "${name}" is not ready`))
+  }, scaledTimeout(NOT_READY_CONNECT_MS))
+  try {
+    await forward(outgoing, reply)
+  } catch (error) {
+    const causes = [{ reason: MACHINE_NOT_READY, message: `machine "${name}" is not ready`, field: '' }]
+    throw new StatusError(503, 'ServiceUnavailable', errorMessage(error), { causes })
+  } finally {
+    clearTimeout(timer)
+  }
 }
 
 const MAX_RESPONSE_BYTES = 8 * 1024 * 1024

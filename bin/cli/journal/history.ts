@@ -4,7 +4,14 @@ import { MAX_RUNNING_SEARCHES } from '../../../lib/agent-api/log-search.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { lineBatches } from '../../../lib/encoding/lines.ts'
-import { LOGS_PATH, type LogQuery, type LogRecord, type LogWarning, MAX_TAIL } from '../../../lib/logs/api.ts'
+import {
+  LOGS_PATH,
+  type LogQuery,
+  type LogRecord,
+  type LogWarning,
+  MACHINE_NOT_READY,
+  MAX_TAIL,
+} from '../../../lib/logs/api.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
 import { describeFailure } from '../client/api.ts'
 import { hasFeature } from '../client/fleet-info.ts'
@@ -24,7 +31,7 @@ export interface HistoryRequest extends ReadContext {
 }
 
 export interface PrintedHistory {
-  /** False if a search was interrupted, or the log of a current pod or unit could not be read. */
+  /** False if a search was interrupted, or the logs of current pods or units fail the rule of `printStoredLines`. */
   readonly isWhole: boolean
   /** False for a followed line that was already printed. */
   readonly isNew: (line: JournalLine) => boolean
@@ -68,9 +75,15 @@ export async function printHistory(request: HistoryRequest, print: Print): Promi
   }
   const isRead = await printStoredLines({ ...request, sources: [...journals, ...direct] }, printAndRecord, searches)
 
-  const unanswered = [...state.warnings.values()].filter(({ type, reason }) => type === 'Unanswered' && !reason)
-  const lacksCurrentPod = unanswered.some(({ machine }) => containers.some((source) => source.machine === machine))
-  return { isWhole: isRead && !lacksCurrentPod && !state.isInterrupted, isNew }
+  return { isWhole: isRead && !lacksCurrentPods(state) && !state.isInterrupted, isNew }
+}
+
+function lacksCurrentPods({ warnings, request: { sources } }: SearchState): boolean {
+  const unanswered = [...warnings.values()].filter(({ type }) => type === 'Unanswered')
+  const hasWarning = ({ machine }: Source, reason: LogWarning['reason']): boolean =>
+    unanswered.some((warning) => warning.machine === machine && warning.reason === reason)
+  const areAllDown = sources.length > 0 && sources.every((source) => hasWarning(source, MACHINE_NOT_READY))
+  return areAllDown || sources.some((source) => source.container && hasWarning(source, undefined))
 }
 
 /** Tells a deleted object from a misspelled name. False if the server cannot search. */
@@ -198,7 +211,7 @@ function claimContainer({ owners }: SearchState, query: LogQuery, line: JournalL
 
 function reportWarning({ warnings, request }: SearchState, warning: LogWarning): void {
   const { type, reason, machine, message } = warning
-  const isSilent = type === 'Unanswered' && !reason
+  const isSilent = type === 'Unanswered' && reason !== 'AgentTooOld'
   const effect = isSilent
     ? `${machine} did not answer, so its lines are missing`
     : `lines from ${machine} may be missing`

@@ -1,5 +1,8 @@
 /** Prints the lines that logs already contain, merged by time. */
+
 import { mapConcurrentlyInOrder } from '../../../lib/async/concurrently.ts'
+import { hasCause } from '../../../lib/client/api-error.ts'
+import { MACHINE_NOT_READY } from '../../../lib/logs/api.ts'
 import { mergeByTime } from '../../../lib/logs/merge.ts'
 import { type Api, describeFailure } from '../client/api.ts'
 import { MAX_OPEN } from './journal-follow.ts'
@@ -15,6 +18,8 @@ export interface ReadContext {
   readonly sources: readonly Source[]
   /** Limits the output to the newest lines that pass the filter. */
   readonly lines: number | undefined
+  /** Applies `lines` to each log, and prints one log after the other. */
+  readonly isTailPerLog?: boolean
   readonly filter?: LineFilter | undefined
   readonly signal: AbortSignal
   readonly onNotice: (text: string) => void
@@ -22,7 +27,16 @@ export interface ReadContext {
   readonly isStrict: boolean
 }
 
-/** Merges the sources with the results of `searches`. Returns false if any source could not be read. */
+/** The numbers of sources that could not be read, by cause. */
+interface Failures {
+  machineNotReady: number
+  other: number
+}
+
+/**
+ * Merges the sources with the results of `searches`. Returns false if a source could not be read. Machines that are not
+ * ready cause only a notice, unless they have all the logs.
+ */
 export async function printStoredLines(
   reading: ReadContext,
   print: Print,
@@ -33,14 +47,17 @@ export async function printStoredLines(
     throw new Error(
       `${sources.length} logs selected; pass --tail or select fewer (at most ${MAX_OPEN} can be read in full)`,
     )
-  const failures = { count: 0 }
+  const failures: Failures = { machineNotReady: 0, other: 0 }
   const logs = [...searches, ...sources.map((source) => readOrWarn(reading, source, failures))]
   // A container's log can span two instances, and each returns the requested number of lines.
   const isOneJournal = searches.length === 0 && sources.length === 1 && !sources[0]?.container
   const isLimitedByMachine = isOneJournal && !dropsLines(reading)
-  if (lines !== undefined && !isLimitedByMachine) await print(await readTails(logs, lines))
+  if (lines !== undefined && reading.isTailPerLog)
+    await mapConcurrentlyInOrder(logs, TAILS_AT_ONCE, (log) => readTails([log], lines), print)
+  else if (lines !== undefined && !isLimitedByMachine) await print(await readTails(logs, lines))
   else for await (const batch of mergeByTime(logs)) await print(batch)
-  return failures.count === 0
+  const areAllDown = logs.length > 0 && failures.machineNotReady === logs.length
+  return failures.other === 0 && !areAllDown
 }
 
 /** Whether lines are dropped after they were read, so that the machine cannot select the newest ones. */
@@ -63,7 +80,7 @@ async function readTails(logs: readonly Log[], lines: number): Promise<readonly 
   return newest.lines()
 }
 
-async function* readOrWarn(reading: ReadContext, source: Source, failures: { count: number }): Log {
+async function* readOrWarn(reading: ReadContext, source: Source, failures: Failures): Log {
   const { api, lines, filter, signal, onNotice, isStrict } = reading
   const tailLines = dropsLines(reading) ? undefined : lines
   // At least one line is needed to obtain a cursor for following.
@@ -75,7 +92,9 @@ async function* readOrWarn(reading: ReadContext, source: Source, failures: { cou
     }
   } catch (error) {
     if (isStrict || signal.aborted) throw error
-    failures.count++
-    onNotice(`the log of ${sourceName(source)} cannot be read: ${describeFailure(error)}`)
+    const isDown = hasCause(error, MACHINE_NOT_READY)
+    failures[isDown ? 'machineNotReady' : 'other']++
+    const cause = isDown ? 'the machine is not ready' : describeFailure(error)
+    onNotice(`the log of ${sourceName(source)} cannot be read: ${cause}`)
   }
 }

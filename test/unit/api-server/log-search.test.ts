@@ -49,7 +49,7 @@ test('lines are merged by time, and the tail covers all machines', async () => {
 
 test('silent machines and old agents are named before the first line', async () => {
   const records = await search({ ...HEALTHY, lost: () => {}, old: (response) => response.writeHead(404).end() })
-  assert.equal(records.slice(0, 2).toSorted(), ['lost Unanswered', 'old AgentTooOld'])
+  assert.equal(records.slice(0, 2).toSorted(), ['lost MachineNotReady', 'old AgentTooOld'])
   assert.is(records.length, 6)
 })
 

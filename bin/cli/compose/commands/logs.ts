@@ -109,13 +109,9 @@ function selectQueries(project: DeployedProject, names: readonly string[], index
 
 /** Whole logs are merged by time, but --tail applies to each container. */
 async function printContainerLogs(request: HistoryRequest, print: Print): Promise<PrintedHistory> {
-  const { lines, queries, sources } = request
+  const { lines, queries } = request
   if (!lines) return printHistory(request, print)
-  if (queries.length === 0) {
-    const results: boolean[] = []
-    for (const source of sources) results.push(await printStoredLines({ ...request, sources: [source] }, print))
-    return { isWhole: !results.includes(false), isNew: () => true }
-  }
+  if (queries.length === 0) return printHistory({ ...request, isTailPerLog: true }, print)
   const tails = new Map<string | undefined, JournalLine[]>()
   const history = await printHistory({ ...request, lines: undefined }, async (batch) => {
     for (const line of batch) {

@@ -17,15 +17,15 @@ async function* bodyOf(lines: readonly string[]): AsyncGenerator<Uint8Array> {
   for (const line of lines) yield Buffer.from(`${line}\n`)
 }
 
-/** The current pod runs on m1. Without `records`, the server cannot search. */
-async function read(records?: readonly LogRecord[]) {
+/** The current pods run on `machines`. Without `records`, the server cannot search. */
+async function read(records?: readonly LogRecord[], machines = ['m1']) {
   const found = (records ?? []).map((record) => JSON.stringify(record))
   const api = {
     request: async () => ({ value: { features: records ? ['LogSearch'] : [] } }),
     stream: async (path: string) => bodyOf(path === LOGS_PATH ? found : ['2027-01-01T04:00:00.000000000Z current']),
   } as unknown as Api
   const container = { namespace: 'shop', pod: 'new', name: 'c', id: '1', isRunning: true, hasPrevious: false }
-  const sources = [{ container, machine: 'm1', cursor: undefined, notBeforeUs: 0 }]
+  const sources = machines.map((machine) => ({ container, machine, cursor: undefined, notBeforeUs: 0 }))
   const output: string[] = []
   const onNotice = (text: string): void => void output.push(text)
   const reading = { api, sources, lines: undefined, signal: new AbortController().signal, onNotice, isStrict: false }
@@ -80,6 +80,12 @@ test('in the morning, an evening hour means yesterday', () => {
   assert.equal(parse('22:00', '03:00'), [at(4, 22), at(5, 3)])
   assert.equal(parse('07:00', '09:00'), [at(5, 7), at(5, 9)])
   assert.throws(() => parse('1h', '2h'), /is earlier than/)
+})
+
+test('a machine that is not ready is a failure only if it has all current pods', async () => {
+  const down: LogRecord = { type: 'Unanswered', reason: 'MachineNotReady', machine: 'm1', message: 'down' }
+  assert.is((await read([down, KEPT], ['m1', 'm2'])).isWhole, true)
+  assert.is((await read([down, KEPT], ['m1'])).isWhole, false)
 })
 
 test.run()
