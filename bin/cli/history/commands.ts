@@ -25,11 +25,13 @@ export function addHistoryCommands(program: Command, io: Io): void {
       parseRevision,
     )
     .option('--dry-run', 'show what would change, without changing it')
+    .option('--wait', 'wait until the object is healthy, and its replaced pods have stopped')
+    .option('--timeout <duration>', 'time limit of --wait; 0 means no limit', '5m')
     .action((word, options) =>
       runClient(io, options, async (session) => (await import('./history.ts')).undo(session, word, options)),
     )
   withExamples(undo, [
-    'flotilla undo deployment/shop',
+    'flotilla undo deployment/shop --wait',
     'flotilla undo configmap/staging/settings --to 2 --dry-run',
     'flotilla undo web.service',
   ])

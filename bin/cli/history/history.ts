@@ -1,6 +1,7 @@
 /** Requests and prints the history of an object, and the result of an undo. The server computes the diffs. */
 
 import { age } from '../../../crds/kind/age.ts'
+import { parseDurationMs } from '../../../crds/kind/duration.ts'
 import { CONFIG_HASH, PROJECT_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { ignoreApiError, isApiError } from '../../../lib/client/api-error.ts'
 import { isImmutableFieldChange, isUnknownPath } from '../../../lib/client/message-compat.ts'
@@ -22,10 +23,18 @@ import { formatReference, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { type Paint, printable } from '../terminal/output.ts'
 import { restartStuckPods } from '../workloads/stuck-pods.ts'
+import { awaitRollout, startsRollout } from './rollout.ts'
 
 interface Options {
   readonly namespace?: string
   readonly output?: 'json' | 'yaml'
+}
+
+interface UndoOptions extends Options {
+  readonly to?: number
+  readonly dryRun?: boolean
+  readonly wait?: boolean
+  readonly timeout: string
 }
 
 export async function showHistory(
@@ -47,12 +56,9 @@ export async function showHistory(
   await out.line(blocks.map((lines) => lines.join('\n')).join('\n\n'))
 }
 
-export async function undo(
-  session: Session,
-  word: string,
-  options: Options & { readonly to?: number; readonly dryRun?: boolean },
-): Promise<void> {
+export async function undo(session: Session, word: string, options: UndoOptions): Promise<void> {
   const { api, out, signal } = session
+  const timeoutMs = parseDurationMs(options.timeout)
   const { reference, path, subject } = await locate(session, word, options)
   if (reference.type.kind === NAMESPACES.kind && options.to === undefined) await refuseProject(session, reference.name)
   const request = { body: { to: options.to }, query: { dryRun: options.dryRun ? 'All' : undefined }, signal }
@@ -65,9 +71,13 @@ export async function undo(
   const result = value as UndoResult
   if (options.output) await out.write(serialize(result, options))
   else await out.line(formatUndoResult(subject, result, options.dryRun === true, out.paint))
+  if (options.dryRun) return
   const isStatefulSet = reference.type.kind === STATEFUL_SETS.kind && reference.type.group === STATEFUL_SETS.group
-  if (isStatefulSet && result.action === 'Updated' && !options.dryRun)
+  if (isStatefulSet && result.action === 'Updated')
     await restartStuckPods(session, reference).catch(warnIfForbidden(session, 'no failed pod was restarted'))
+  if (options.wait) await awaitRollout(session, reference, timeoutMs)
+  else if (startsRollout(reference, result))
+    out.note(`the replaced version runs until the rollout ends; check it with: flotilla status ${subject}`)
 }
 
 /** The undo would only change the labels of the Namespace, and no service. */

@@ -208,4 +208,18 @@ test('--wait does not accept a healthy container that keeps restarting', async (
   assert.match(stderr, /error: service web did not (stay up|become healthy)/)
 })
 
+test('a rollback does not succeed while a replaced container still runs', async () => {
+  const project = await createTenantProject(fleet, 'lingering')
+  for (const command of ['1', '2']) {
+    project.write({ web: { command, restart: 'always', scale: 2 } })
+    await project.apply(0, WAIT)
+  }
+  const body = { metadata: { finalizers: ['example.com/slow-shutdown'] } }
+  for (const { metadata } of (await project.pods('web')).filter((pod) => !pod.metadata.deletionTimestamp))
+    await fleet.admin.patch(Pod, metadata.name, { namespace: 'lingering', type: 'merge', body })
+  const output = await compose(project, `rollback ${WAIT} --wait-timeout 10`, 1)
+  assert.match(output, 'service web did not stop its previous containers')
+  assert.not.match(output, 'is back at its previous apply')
+})
+
 test.run()

@@ -19,7 +19,7 @@ import { graceSecondsOf } from '../writes.ts'
 import { describeHealth, describeStatus, explainFailedStart } from './container-status.ts'
 import { type DeployedProject, type DeployedService, hasEnded, readDeployed } from './deployed.ts'
 
-export type Goal = DependencyCondition | 'stopped'
+export type Goal = DependencyCondition | 'stopped' | 'replaced'
 
 export interface ServiceWaiter {
   /** Rejects if the service fails, or at the timeout. `replaced` are the UIDs of the pods that must be gone. */
@@ -33,6 +33,7 @@ const VERBS: Readonly<Record<Goal, string>> = {
   service_healthy: 'become healthy',
   service_completed_successfully: 'complete',
   stopped: 'stop',
+  replaced: 'stop its previous containers',
 }
 const POLL_MS = 200
 const PROGRESS_INTERVAL_MS = 10_000
@@ -136,6 +137,7 @@ export function evaluateGoal(
   replaced: ReadonlySet<string | undefined>,
   now: Date,
 ): 'met' | 'pending' | 'failed' {
+  if (goal === 'replaced') return containers.some(({ state }) => state === 'stopping') ? 'pending' : 'met'
   if (goal === 'stopped' || isStopped(workload)) {
     const awaited = containers.filter(mustConfirmStop)
     if (awaited.some(({ state }) => state === 'unknown')) return 'failed'

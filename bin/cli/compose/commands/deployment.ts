@@ -10,7 +10,7 @@ import { type PullOptions, pullProject } from '../images/pull.ts'
 import { loadSelectedProject } from '../options.ts'
 import { createReporter, type Reporter } from '../report.ts'
 import { rollbackProject } from '../rollback.ts'
-import { createServiceWaiter } from './await-service.ts'
+import { createServiceWaiter, type Goal } from './await-service.ts'
 import { readDeployed } from './deployed.ts'
 import type { LogFormatOptions } from './log-format.ts'
 import { logs } from './logs.ts'
@@ -51,7 +51,9 @@ export async function up(session: Session, services: readonly string[], flags: U
   const project = await loadSelectedProject(session, flags.files, options)
   await withDeferredSuccess(session, async (deferSuccess) => {
     await applyLoadedProject(inServiceTerms(session, flags), project, { ...options, deferSuccess })
-    await awaitStart(session, project.name, [...selectServices(project, options)], flags)
+    // An apply returns after its last write, but Compose only when the new containers have started.
+    if (!flags.wait && !flags.atomic)
+      await awaitServices(session, project.name, [...selectServices(project, options)], 'service_started', flags)
   })
   if (flags.detach || flags.wait || flags.atomic || flags.dryRun) return
 
@@ -90,7 +92,9 @@ export async function rollback(session: Session, _arguments: unknown, flags: Rol
     await rollbackProject(inServiceTerms(session, flags), name, { ...toDeployOptions(flags), deferSuccess })
     const { services } = await readDeployed(session, name)
     const serviceNames = services.map((service) => service.name)
-    await awaitStart(session, name, serviceNames, flags)
+    // A healthy service may still have replaced containers, which serve their open connections.
+    const goal = flags.wait || flags.atomic ? 'replaced' : 'service_started'
+    await awaitServices(session, name, serviceNames, goal, flags)
   })
 }
 
@@ -105,16 +109,16 @@ async function withDeferredSuccess(
   for (const message of messages) report.note(message)
 }
 
-/** An apply returns after its last write, but Compose only when the new containers have started. */
-async function awaitStart(
+async function awaitServices(
   session: Session,
   projectName: string,
   services: readonly string[],
+  goal: Goal,
   flags: RolloutFlags,
 ): Promise<void> {
-  if (flags.wait || flags.atomic || flags.dryRun) return
+  if (flags.dryRun) return
   const waiter = createServiceWaiter(session, createReporter(session), projectName, flags.waitTimeout)
-  await collectProblems(services.map((name) => waiter.until(name, 'service_started')))
+  await collectProblems(services.map((name) => waiter.until(name, goal)))
 }
 
 function toDeployOptions({ waitTimeout, ...flags }: RolloutFlags): DeployOptions {
