@@ -88,15 +88,30 @@ export async function checkOwnedPods(owner: PartialObject, view: View): Promise<
 
 export async function assessWorkload(workload: Workload, view: View): Promise<Assessment> {
   if (matchesNoMachine(workload)) return assessUnmatchedDaemonSet(workload, view)
-  const pods = await checkOwnedPods(workload, view)
+  const owned = await checkOwnedPods(workload, view)
+  const skipped = listSkippedPods(workload, owned)
+  const pods = owned.filter((each) => !skipped.includes(each))
   const rollout = discountUnavailable(workload, pods, view)
   const result = checkDeletion(workload, view) ?? (await checkWorkload(workload, rollout, pods, view))
   const shown = result.health === 'healthy' ? [] : pods
-  const verdict = describeRollout(workload, rollout, result)
+  const verdict = describeRollout(workload, rollout, result) + describeSkipped(skipped)
   const explained = await assessWithPods(workload, verdict, result, shown, view)
   const assessment = await withReplicaAvailability(workload, explained, rollout, view)
   const isStatefulRollout = workload.kind === 'StatefulSet' && rollout.toUpdate === rollout.desired
   return isStatefulRollout ? explainBlockingPod(workload, assessment, pods, view) : assessment
+}
+
+/** The outdated pods that a DaemonSet leaves on machines that are not ready. Its status counts them as misscheduled. */
+function listSkippedPods(workload: Workload, pods: readonly CheckedPod[]): CheckedPod[] {
+  const { numberMisscheduled = 0, numberUnavailable = 0 } = (workload as DaemonSet).status ?? {}
+  const stranded = pods.filter(({ pod, cause }) => isActive(pod) && cause?.reason === 'MachineNotReady')
+  // Pods are also misscheduled for other reasons, such as a taint.
+  const mayBeCounted = numberUnavailable > 0 && !isAnyProgressing(pods)
+  return stranded.length > numberMisscheduled || mayBeCounted ? [] : stranded
+}
+
+function describeSkipped(pods: readonly CheckedPod[]): string {
+  return pods.map(({ pod }) => `; ${pod.spec.nodeName} is not ready, and is updated when it returns`).join('')
 }
 
 /** A StatefulSet does not replace a pod that is not ready, even after its template was corrected. */

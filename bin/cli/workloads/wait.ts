@@ -84,6 +84,7 @@ const FINAL_REASONS = new Set([
   'Refused',
 ])
 
+const STALL_REASONS = new Set(['CrashLoop', 'MachineNotReady'])
 const UNAVAILABLE = new Set(['Forbidden', 'NotFound'])
 
 /** As in kubectl, a timeout of 0 means no limit. */
@@ -206,7 +207,7 @@ function createWaiter(session: Session, targets: readonly WaitTarget[], options:
   const names = new Set(targets.map(formatReference))
   const running = targets.filter(({ type }) => hasPods(type) || isSameType(type, UNITS) || isSameType(type, PODS))
   const report = createProgress(session)
-  const reportCrashLoops = createCrashLoopReporter(session)
+  const reportStalls = createStallReporter(session)
   const findOverdue = trackProgressDeadlines(session, targets)
   let period: StablePeriod | undefined
   let hasRelapsed = false
@@ -224,7 +225,7 @@ function createWaiter(session: Session, targets: readonly WaitTarget[], options:
     const unhealthy = checked.filter(({ assessment }) => assessment.health !== 'healthy')
     const final = await describeFinalFailure(unhealthy, findOverdue)
     if (final !== undefined) return { ...relapse(final, unhealthy), isFinal: true }
-    await reportCrashLoops(unhealthy)
+    await reportStalls(unhealthy)
     if (unhealthy.length > 0 || isRepairing) return relapse('timed out before everything was healthy', unhealthy)
     if (stableMs === 0) return 'done'
     if (period !== undefined && performance.now() < period.endMs) return 'settling'
@@ -276,12 +277,12 @@ function createProgress(session: Session): (checked: readonly Checked[]) => void
   }
 }
 
-/** A unit's crash loop may pass, so the wait continues. Prints its cause and last log lines once for each target. */
-function createCrashLoopReporter(session: Session): (unhealthy: readonly Checked[]) => Promise<void> {
+/** A unit's crash loop or a machine's outage may pass, so the wait continues. Explains it once for each target. */
+function createStallReporter(session: Session): (unhealthy: readonly Checked[]) => Promise<void> {
   const explained = new Set<string>()
   return async (unhealthy) => {
-    const looping = unhealthy.filter(({ assessment }) => assessment.cause?.reason === 'CrashLoop')
-    const unexplained = looping.filter(({ target }) => !explained.has(formatReference(target)))
+    const stalled = unhealthy.filter(({ assessment }) => STALL_REASONS.has(assessment.cause?.reason ?? ''))
+    const unexplained = stalled.filter(({ target }) => !explained.has(formatReference(target)))
     const selected = unexplained.slice(0, MAX_EXPLAINED - explained.size)
     for (const { target } of selected) explained.add(formatReference(target))
     const details = await Promise.all(selected.map((each) => explain(session, each)))
@@ -311,10 +312,16 @@ export async function explainFailure(session: Session, { summary, unhealthy }: W
   return [`error: ${summary}`, ...lines].join('\n')
 }
 
+function suggestMachineRecovery({ object, machine = object.name }: Cause): string {
+  const removal = `an administrator can run "flotilla machine remove ${machine} --force"`
+  return printable(`bring ${machine} back; if it is permanently gone, ${removal}`)
+}
+
 async function explain(session: Session, { assessment: { cause, because } }: Checked): Promise<readonly string[]> {
   if (cause === undefined) return because.map(printable)
   const describe = (signal: AbortSignal): Promise<string[]> => describeCause({ ...session, signal }, cause)
   const lines = await withDeadline(session.signal, EXPLAIN_MS, describe).catch(() => [printable(cause.message)])
+  if (cause.reason === 'MachineNotReady') return [...lines, suggestMachineRecovery(cause)]
   // A missed deadline alone does not say what the pods or instances are waiting for.
   const lacksDetails = cause.reason === 'ProgressDeadlineExceeded' && cause.logPath === undefined
   return lacksDetails ? [...lines, ...because.map(printable)] : lines

@@ -14,6 +14,7 @@ export interface Observed {
   /** Machines that should run a pod, and machines that may keep an existing one. */
   readonly shouldRun: ReadonlySet<string>
   readonly shouldContinueRunning: ReadonlySet<string>
+  readonly notReady: ReadonlySet<string>
   /** The hash of the current template. */
   readonly hash: string
   readonly nowMs: number
@@ -43,7 +44,8 @@ export const NO_MATCHING_MACHINE = 'NoMatchingMachine'
 /** A failed pod is kept this long, so that a pod that always fails is not recreated in a tight loop. */
 const FAILED_POD_BACKOFF_MS = 10_000
 
-export function plan(observed: Observed): Plan {
+export function plan(fleet: Observed): Plan {
+  const observed = skipUnreadyMachines(fleet)
   const { set, pods, shouldRun, shouldContinueRunning, nowMs } = observed
   const byMachine = new Map<string, Readonly<Pod>[]>()
   for (const pod of pods)
@@ -58,7 +60,7 @@ export function plan(observed: Observed): Plan {
   const rolled =
     set.spec.updateStrategy?.type === 'OnDelete'
       ? NOTHING
-      : planRollout(podsByMachine, limitsOf(set, shouldRun.size), isAvailable)
+      : planRollout(omitEarlierFailures(podsByMachine, observed.notReady), limitsOf(set, shouldRun.size), isAvailable)
   const empty = podsByMachine.filter(({ updated, outdated, isBusy }) => !updated && !outdated && !isBusy)
   return {
     create: [...empty, ...rolled.create].map(({ machine }) => machine),
@@ -71,6 +73,27 @@ export function plan(observed: Observed): Plan {
     status: computeStatus(observed, podsByMachine, misscheduled, isAvailable),
     requeueAfterMs: shortestDelay([...backoffs, untilNextAvailableMs(pods, set.spec, nowMs)]),
   }
+}
+
+/** A machine that is not ready cannot start the current pod, so it keeps its previous one and is not counted. */
+function skipUnreadyMachines(observed: Observed): Observed {
+  const { pods, shouldRun, notReady, hash } = observed
+  const current = pods.filter((pod) => isActive(pod) && pod.metadata.labels?.[REVISION_HASH] === hash)
+  const updated = new Set(current.map(({ spec }) => spec.nodeName))
+  const remaining = [...shouldRun].filter((machine) => !notReady.has(machine) || updated.has(machine))
+  // A rollout that reaches no machine is not complete.
+  return remaining.length === 0 ? observed : { ...observed, shouldRun: new Set(remaining) }
+}
+
+/**
+ * A machine that fails after its update counts as unavailable, because the new pod may be the cause. It does not if its
+ * pod predates the outdated ones, as in a rollback.
+ */
+function omitEarlierFailures(podsByMachine: readonly MachinePods[], notReady: ReadonlySet<string>): MachinePods[] {
+  const createdMs = (pod: Readonly<Pod> | undefined): number => Date.parse(pod?.metadata.creationTimestamp ?? '')
+  const predatesRollout = ({ updated }: MachinePods): boolean =>
+    podsByMachine.some(({ outdated }) => createdMs(updated) < createdMs(outdated))
+  return podsByMachine.filter((each) => !(notReady.has(each.machine) && predatesRollout(each)))
 }
 
 function groupPods(machine: string, pods: readonly Readonly<Pod>[], hash: string): MachinePods {

@@ -1,8 +1,10 @@
 /** Builds a DaemonSet's pod, pinned to one machine by node affinity, and finds the machines that need one. Pure. */
+
 import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import type { Draft } from '../../../lib/client/client.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { machinesForDaemon } from '../../scheduler/pods.ts'
 import { type PodTemplate, podFromTemplate } from '../shared/pods.ts'
 
@@ -26,12 +28,15 @@ export function newPod(set: Readonly<DaemonSet>, hash: string, machine: string):
   }
 }
 
-/** Returns the machines that should run a pod, and those that may keep one despite a NoSchedule taint. */
+/** Returns the machines that should run a pod, that may keep one despite a NoSchedule taint, and that are not ready. */
 export function eligibleMachines(set: Readonly<DaemonSet>, machines: readonly Readonly<Machine>[], now: Date) {
   const { nodeName, ...spec } = daemonPodSpec(set)
   const candidates = nodeName ? machines.filter(({ metadata }) => metadata.name === nodeName) : machines
   const { wanted, bearing } = machinesForDaemon({ metadata: set.metadata, spec }, candidates, now)
-  return { shouldRun: wanted, shouldContinueRunning: bearing }
+  const notReady = new Set(
+    candidates.filter((machine) => !isMachineReady(machine)).map(({ metadata }) => metadata.name),
+  )
+  return { shouldRun: wanted, shouldContinueRunning: bearing, notReady }
 }
 
 /** The automatic tolerations replace the template's own for the same taints, which might be limited in time. */

@@ -1,7 +1,9 @@
 /** DaemonSets with the real kubectl: rollout, rollback and drain. */
+
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DaemonSet, Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
+import { runCommand, startCommand } from '../../support/cli.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
@@ -60,6 +62,20 @@ test('a new machine gets a pod, and a drained machine keeps only that pod', asyn
   await until(async () => (await running('web')).join() === 'm2 one,m2 one', { what: 'both on the other' })
   await registerSimulatedMachine(fleet.admin, 'm3', {})
   await until(async () => (await running('agent')).join() === 'm1 one,m2 one,m3 one', { what: 'one on the third' })
+})
+
+test('a restart skips a lost machine, and a wait that needs the machine gives advice', async () => {
+  await fleet.lose('m1')
+  const isLost = async () => (await runCommand(['why', 'ds/agent'], fleet)).stdout.includes('2 of 3 pods available')
+  await until(isLost, { what: 'the loss of m1', timeoutMs: 30_000 })
+  const { code, stderr } = await runCommand(['restart', 'ds/agent', '--timeout=30s'], fleet)
+  assert.is(code, 0, stderr)
+  assert.match(stderr, 'has 2 of 2 pods available; m1 is not ready, and is updated when it returns')
+  await kubectl('rollout', 'status', 'ds/agent', '--timeout=20s')
+
+  const undo = startCommand(['undo', 'ds/agent', '--wait'], fleet)
+  await undo.waitForOutput(/bring m1 back; .*flotilla machine remove m1/)
+  await undo.interrupt()
 })
 
 test.run()

@@ -110,7 +110,15 @@ for (const { title, spec, pods = [], shouldRun = ['m1', 'm2', 'm3'], expect, req
   test(title, () => {
     const set = { metadata: { name: 'd' }, spec: { template: {}, ...spec } } as unknown as DaemonSet
     const shouldContinueRunning = new Set(['m1', 'm2', 'm3'])
-    const next = plan({ set, pods, shouldRun: new Set(shouldRun), shouldContinueRunning, hash: 'new', nowMs: NOW_MS })
+    const next = plan({
+      set,
+      pods,
+      shouldRun: new Set(shouldRun),
+      shouldContinueRunning,
+      notReady: new Set(),
+      hash: 'new',
+      nowMs: NOW_MS,
+    })
     const removed = next.remove.map(({ metadata }) => `-${metadata.name}`)
     assert.is([...next.create.map((name) => `+${name}`), ...removed].join(' '), expect)
     assert.is(next.requeueAfterMs, requeueAfterMs)
@@ -125,6 +133,7 @@ test('a condition reports that no machine matches anymore, until one matches aga
       pods: [],
       shouldRun: new Set(machines),
       shouldContinueRunning: new Set(),
+      notReady: new Set(),
       hash: 'new',
       nowMs: NOW_MS,
     })
@@ -224,5 +233,20 @@ for (const fault of [
     const { remove } = plan({ set, pods: OLD, ...eligible, hash: 'new', nowMs: NOW_MS })
     assert.is(remove.map(({ metadata }) => metadata.name).join(), 'm2 old')
   })
+
+test('a machine that is not ready blocks a rollout only if that rollout has updated it', () => {
+  const set = setOf('a')
+  const machines = [machine('m1', { ready: 'Unknown' }), machine('m2'), machine('m3')]
+  const eligible = eligibleMachines(set, machines, new Date(NOW_MS))
+  const listRemoved = (facts: Facts): string => {
+    const pods = [pod('m1', { ready: false, ...facts }), ...OLD.slice(1)]
+    const { remove } = plan({ set, pods, ...eligible, hash: 'new', nowMs: NOW_MS })
+    return remove.map(({ metadata }) => metadata.name).join()
+  }
+  assert.is(listRemoved({ old: true }), 'm2 old')
+  assert.is(listRemoved({ old: true, ...GOING }), 'm2 old')
+  assert.is(listRemoved({ metadata: { creationTimestamp: before(200) } }), 'm2 old')
+  assert.is(listRemoved({ metadata: { creationTimestamp: before(10) } }), '')
+})
 
 test.run()
