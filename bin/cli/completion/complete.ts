@@ -1,5 +1,5 @@
 /** The hidden `__complete` command. A shell blocks on it, so it prints nothing if the server is slow. */
-import type { Command } from 'commander'
+import type { Command, Option } from 'commander'
 import {
   collectionPath,
   DAEMON_SETS,
@@ -20,58 +20,64 @@ import {
 } from '../../../lib/client/resources.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { type Api, openApi } from '../client/api.ts'
-import type { KubeconfigChoice } from '../client/kubeconfig.ts'
-import { LINE_COUNT } from '../client/namespace-options.ts'
 import type { Io } from '../terminal/io.ts'
-import { type CommandDescription, describeProgram } from './scripts.ts'
+import { describeProgram } from './scripts.ts'
+import { findArgument, readChoice, readLine, type TypedLine, valuesOf } from './typed-line.ts'
 
 const DEADLINE_MS = 1_500
 
 /** Never rejects: a completion that fails offers nothing. */
 export async function complete(program: Command, io: Io, words: readonly string[]): Promise<void> {
-  const line = readLine(words, describeProgram(program))
-  const steps = line.before.length > 0 ? [] : subcommandsOf(program, line.command)
-  if (steps.length > 0) {
-    for (const step of steps) if (step.startsWith(line.current)) io.stdout.write(`${step}\n`)
-    return
-  }
-  try {
-    const api = openApi(line.choice, io.env)
-    const found = await withDeadline(undefined, DEADLINE_MS, (signal) => candidates(api, line, signal)).finally(() =>
-      api.close(),
-    )
-    for (const word of found) io.stdout.write(`${word}\n`)
-  } catch {
-    // The command itself reports the error when it is run.
-  }
+  const line = readLine(words, program)
+  // The command itself reports an error when it is run.
+  const found = listFixedWords(line) ?? (await queryServer(io, line).catch(() => []))
+  for (const word of found) if (word.startsWith(line.current)) io.stdout.write(`${word}\n`)
 }
 
-function subcommandsOf(program: Command, name: string): string[] {
-  if (name === 'help') return describeProgram(program).map((each) => each.name)
-  const group = program.commands.find((each) => each.name() === name || each.aliases().includes(name))
-  const subcommands = group?.createHelp().visibleCommands(group) ?? []
-  return subcommands.map((each) => each.name()).filter((each) => each !== 'help')
+/** Subcommands and choices. Undefined if the candidates depend on the server. */
+function listFixedWords(line: TypedLine): readonly string[] | undefined {
+  const { command, path, before, option } = line
+  if (option) return option.argChoices
+  if ([...path, ...before].join(' ') === 'help')
+    return describeProgram(command.parent ?? command).map(({ name }) => name)
+  if (command.commands.length === 0 || before.length > 0) return findArgument(line)?.argChoices
+  const subcommands = command.createHelp().visibleCommands(command)
+  return subcommands.map((each) => each.name()).filter((name) => name !== 'help')
+}
+
+async function queryServer(io: Io, line: TypedLine): Promise<string[]> {
+  const api = openApi(readChoice(line), io.env)
+  const query = (signal: AbortSignal): Promise<string[]> =>
+    line.option ? optionValues({ api, signal }, line.option) : argumentValues({ api, signal }, line)
+  return await withDeadline(undefined, DEADLINE_MS, query).finally(() => api.close())
 }
 
 const MAX_NAMES = 500
 const ACCEPT = 'application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io,application/json'
 
-/** Returns the candidates that start with the current word. */
-async function candidates(api: Api, line: TypedLine, signal: AbortSignal): Promise<string[]> {
-  const { command, before, current } = line
-  const all =
-    command === 'compose'
-      ? await composeServices({ api, signal }, line)
-      : await candidatesOf({ api, signal }, command, before, current)
-  return all.filter((word) => word.startsWith(current))
+/** By the name of an argument. */
+const ARGUMENT_TYPES: Readonly<Record<string, ResourceType>> = {
+  unit: UNITS,
+  machine: MACHINES,
+  machines: MACHINES,
+  namespace: NAMESPACES,
 }
 
-async function composeServices(requestContext: RequestContext, { before, choice }: TypedLine): Promise<string[]> {
-  const [verb, service] = before
-  if (verb === 'rollback' || ((verb === 'exec' || verb === 'run') && service !== undefined)) return []
+async function optionValues(requestContext: RequestContext, { flags }: Option): Promise<string[]> {
+  if (/(?:--|<)namespace\b|--project-name/.test(flags)) return await namesOf(requestContext, NAMESPACES)
+  return /--machine |<machine>/.test(flags) ? await namesOf(requestContext, MACHINES) : []
+}
+
+async function composeServices(requestContext: RequestContext, line: TypedLine): Promise<string[]> {
   const { findProjectName } = await import('../compose/commands/project-name.ts')
   const { readDeployed } = await import('../compose/commands/deployed.ts')
-  const project = choice.namespace ?? (await findProjectName({ files: [] }, requestContext.signal))
+  const flags = {
+    ...readChoice(line),
+    files: valuesOf(line, '--file'),
+    envFile: valuesOf(line, '--env-file'),
+    projectDirectory: valuesOf(line, '--project-directory').at(-1),
+  }
+  const project = await findProjectName(flags, requestContext.signal)
   const { services } = await readDeployed(requestContext, project)
   return services.map(({ name }) => name)
 }
@@ -81,50 +87,42 @@ interface RequestContext {
   readonly signal: AbortSignal
 }
 
-async function candidatesOf(
-  requestContext: RequestContext,
-  command: string,
-  before: readonly string[],
-  current: string,
-): Promise<string[]> {
-  switch (command) {
+async function argumentValues(requestContext: RequestContext, line: TypedLine): Promise<string[]> {
+  const {
+    path: [verb = ''],
+    before,
+    current,
+  } = line
+  const argument = findArgument(line)?.name() ?? ''
+  const type = ARGUMENT_TYPES[argument] ?? (KIND_NAME_VERBS.includes(verb) ? knownType(before[0] ?? '') : undefined)
+  if (type) return await namesOf(requestContext, type)
+  if (argument === '' || argument === 'command') return []
+  switch (verb) {
+    case 'compose':
+      return await composeServices(requestContext, line)
     case 'get':
     case 'delete':
-      return await kindsAndNames(requestContext, before, current)
     case 'watch':
-      return before.length > 1 ? [] : await kindsAndNames(requestContext, before, current)
-    case 'cat':
-    case 'reload':
-    case 'kill':
-    case 'start':
-    case 'stop':
-    case 'load':
-    case 'unload':
-      return await namesOf(requestContext, UNITS)
+      return await kindsAndNames(requestContext, before, current)
     case 'journal':
-    case 'logs':
-      return await references(requestContext, current, RUNNING)
+      return await references(requestContext, current, [...RUNNING, 'ingress', 'namespace'])
     case 'restart':
       return await references(requestContext, current, RESTARTABLE)
     case 'status':
+    case 'why':
       return await references(requestContext, current, EXPLAINED)
     case 'history':
     case 'undo':
-      return before.length > 0 ? [] : await references(requestContext, current, await editedKinds(requestContext))
-    case 'drain':
-      return before.length > 0 ? [] : await namesOf(requestContext, MACHINES)
-    case 'cordon':
-    case 'uncordon':
-    case 'reboot':
-      return await namesOf(requestContext, MACHINES)
+      return await references(requestContext, current, await editedKinds(requestContext))
+    case 'set':
+    case 'expose':
+      return before.length > 0 ? [] : await references(requestContext, current, APPLICATIONS)
     case 'update':
-      return await namesOf(requestContext, UPDATE_POLICIES)
-    case 'why':
-      return before.length > 0 ? [] : await references(requestContext, current, EXPLAINED)
+      return argument === 'policy' ? await namesOf(requestContext, UPDATE_POLICIES) : []
     case 'top':
       return [...(before.length > 0 ? [] : TOP_LISTS), ...(await references(requestContext, current, RUNNING))]
     case 'exec':
-      return before.length > 0 ? [] : await references(requestContext, current, RUNNING, MACHINES)
+      return await references(requestContext, current, RUNNING, MACHINES)
     default:
       return []
   }
@@ -146,6 +144,9 @@ const singulars = (types: readonly ResourceType[]): string[] => types.map(({ sin
 
 const RUNNING = singulars([UNITS, MACHINES, PODS, SERVICES, ...WORKLOAD_TYPES])
 const RESTARTABLE = singulars([UNITS, PODS, DEPLOYMENTS, REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS])
+const APPLICATIONS = singulars([UNITS, DEPLOYMENTS, STATEFUL_SETS])
+/** They also accept `KIND NAME` as two words. */
+const KIND_NAME_VERBS = ['journal', 'restart', 'status', 'why', 'history', 'undo']
 const EXPLAINED = [...RUNNING, 'ingress', 'persistentvolumeclaim', 'persistentvolume', 'updatepolicy']
 const TOP_LISTS = [MACHINES, PODS, UNITS, ...WORKLOAD_TYPES].map(({ plural }) => plural)
 
@@ -201,38 +202,4 @@ async function namesOf(
   const { value } = await api.request('GET', path, { query: { limit: String(MAX_NAMES) }, accept: ACCEPT, signal })
   const { items = [] } = value as { items?: readonly { readonly metadata: { readonly name: string } }[] }
   return items.map(({ metadata }) => metadata.name)
-}
-
-interface TypedLine {
-  readonly command: string
-  /** Arguments before the one that is being typed. */
-  readonly before: readonly string[]
-  readonly current: string
-  readonly choice: KubeconfigChoice
-}
-
-/** `words` begins with the subcommand and ends with the word under the cursor, which may be empty. */
-export function readLine(words: readonly string[], commands: readonly CommandDescription[]): TypedLine {
-  const [command = '', ...rest] = words
-  let scope = commands.find(({ name }) => name === command)
-  let choice: KubeconfigChoice = {}
-  const before: string[] = []
-  const typed = rest.slice(0, -1)
-  for (let at = 0; at < typed.length; at++) {
-    const word = typed[at] ?? ''
-    scope = scope?.subcommands?.find(({ name }) => name === word) ?? scope
-    const option = scope?.options.find(({ names }) => names.includes(word))
-    const value = option?.takesValue ? (typed[++at] ?? '') : undefined
-    if (value) choice = { ...choice, ...readChoice(word, value) }
-    if (value === undefined && !word.startsWith('-')) before.push(word)
-  }
-  return { command, before, current: rest.at(-1) ?? '', choice }
-}
-
-function readChoice(flag: string, value: string): KubeconfigChoice {
-  if (flag === '--kubeconfig') return { kubeconfig: value }
-  if (flag === '--data-dir') return { dataDir: value }
-  const isNamespace =
-    ['--namespace', '--project-name', '-p'].includes(flag) || (flag === '-n' && !LINE_COUNT.test(value))
-  return isNamespace ? { namespace: value } : {}
 }

@@ -215,4 +215,22 @@ test('completion offers the objects of the namespace on the line', async () => {
   assert.is(await outputOf('__complete -- authority r'), 'rotate\n')
 })
 
+test('completion follows options, groups and both forms of a reference', async () => {
+  const expected = {
+    'get pods -n sh': 'shop',
+    'logs -n sh': 'shop',
+    'compose -p sh': 'shop',
+    'set isolation sh': 'shop',
+    '-n shop get deployments w': 'web',
+    'logs --namespace=shop deployment w': 'web',
+    'set replicas -n shop deployment/w': 'deployment/web',
+    'history -o y': 'yaml',
+    'ingress dns st': 'status',
+    'help und': 'undo',
+    'get namespaces -l sh': '',
+  }
+  for (const [line, word] of Object.entries(expected))
+    assert.is((await outputOf(`__complete -- ${line}`)).trim(), word, line)
+})
+
 test.run()

@@ -81,6 +81,8 @@ test('bash completes commands, options, kinds and names with the generated scrip
   assert.equal(await completed('flotilla get names'), ['namespaces'])
   assert.equal(await completed('flotilla get namespaces def'), ['default'])
   assert.equal(await completed('flotilla get namespace/def'), ['namespace/default'])
+  assert.equal(await completed('flotilla get pods -n def'), ['default'])
+  assert.equal(await completed('flotilla -n status logs --fo'), ['--follow'])
   assert.equal(await completed('flotilla completion z'), ['zsh'])
   assert.equal(await completed('flotilla apply -f /etc/hostn'), ['/etc/hostname'])
 })

@@ -1,6 +1,7 @@
+import { Command } from 'commander'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { readLine } from '../../../../../bin/cli/completion/complete.ts'
+import { readChoice, readLine } from '../../../../../bin/cli/completion/typed-line.ts'
 import { parseSinceMs } from '../../../../../bin/cli/journal/since.ts'
 import { unitNameOf } from '../../../../../bin/cli/units/units.ts'
 import { parseDurationMs } from '../../../../../crds/kind/duration.ts'
@@ -105,20 +106,11 @@ test('an unknown kind is reported with the available ones', () => {
 })
 
 test('completion ignores the flags on the command line', () => {
-  const option = { description: '', takesValue: true, isPath: false }
-  const commands = [
-    {
-      name: 'get',
-      description: '',
-      choices: [],
-      options: [
-        { ...option, names: ['--selector', '-l'] },
-        { ...option, names: ['--kubeconfig'] },
-      ],
-    },
-  ]
-  const line = readLine(['get', '-l', 'a=b', '--kubeconfig', 'k', '--watch', 'units', 'we'], commands)
-  assert.equal(line, { command: 'get', before: ['units'], current: 'we', choice: { kubeconfig: 'k' } })
+  const program = new Command()
+  program.command('get').option('-l, --selector <labels>').option('--kubeconfig <file>')
+  const line = readLine(['get', '-l', 'a=b', '--kubeconfig', 'k', '--watch', 'units', 'we'], program)
+  assert.equal([line.path, line.before, line.current], [['get'], ['units'], 'we'])
+  assert.equal(readChoice(line), { kubeconfig: 'k' })
 })
 
 test.run()
