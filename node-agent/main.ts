@@ -37,6 +37,7 @@ import { type MachineFacts, statusChange } from './machine/status.ts'
 import { initialSubsystemState, reportTo, type SubsystemState } from './machine/subsystem-state.ts'
 import { createMachineFactsReader } from './machine-facts.ts'
 import { createLogLinks } from './monitoring/log-links.ts'
+import { createRestartGuard, type RestartGuard } from './network/docker/restart-guard.ts'
 import { createMachineNetwork, type MachineNetwork, type NetworkState } from './network/index.ts'
 import { createPolicies } from './network-policy/index.ts'
 import type { AgentOptions } from './options.ts'
@@ -76,6 +77,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
   const uploads = createUploads()
   const loadedImages = openLoadedImages({ ...options, machineName: name, events, logArchive })
+  const restartGuard = createRestartGuard()
   const copies = createDataCopies({ ...options, machineName: name })
   const { informer: records, checkRollback } = copies
   const { usage, load, traffic } = createMeters(options, manager, identities, copies)
@@ -90,7 +92,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     access: createDelegatedAccess(client, name),
     dockerSocket: options.dockerSocket,
     dataDir,
-    upgrades: new Map([...createVolumeStreams(options, uploads), ...createImageSessions(loadedImages)]),
+    upgrades: new Map([...createVolumeStreams(options, uploads), ...createImageSessions(loadedImages, restartGuard)]),
     log,
     checkRestart: stateCopies.checkRestart,
     onAction: (actionEvent: ActionEvent) => recordManualAction(actionEvent, events, log),
@@ -104,7 +106,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const { register, updates } = await createRegistrationAndUpdates(options, manager, reporters, loadedImages)
   renewal?.onCheck(register.wake)
   pressure.subscribe(register.wake)
-  const network = await createNetwork(options, manager, register)
+  const network = await createNetwork(options, manager, register, restartGuard)
   const own = await openManifests(options, manager, register)
   const leaseDurationMs = options.leaseDurationMs ?? DEFAULT_LEASE_DURATION_MS
   const exclusive = createExclusive({ driver, leaseDurationMs, nowUs: monotonicUs, log })
@@ -362,6 +364,7 @@ async function createNetwork(
   options: AgentOptions,
   subsystems: SubsystemState,
   register: Registration,
+  restartGuard: RestartGuard,
 ): Promise<MachineNetwork> {
   const { machineID = '' } = await readFacts({ hasSystemd: false })
   const onState = (state: NetworkState | undefined): void => {
@@ -370,6 +373,6 @@ async function createNetwork(
   }
   const isPodAddress = (address: string) =>
     subsystems.pods.some(({ sandboxes }) => sandboxes.some((sandbox) => sandbox.address === address))
-  const shared = { ...options, isPodAddress }
+  const shared = { ...options, isPodAddress, restartGuard }
   return createMachineNetwork({ ...shared, machineName: options.name, machineID, onState })
 }

@@ -17,6 +17,7 @@ import { splitUrl } from '../../lib/http/query.ts'
 import { compressBlocks } from '../../lib/images/compression.ts'
 import { LAYER_OFFER, MachineLayerOffer, readLayerOffer } from '../../lib/images/layer-offer.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import type { RestartGuard } from '../network/docker/restart-guard.ts'
 import { exitStatus, failureStatus } from '../server/channels.ts'
 import { acceptClient, type CommandClient, type RequestedStreams } from '../server/pods/client.ts'
 import type { UpgradeHandler } from '../server/server.ts'
@@ -32,7 +33,7 @@ const PULL_QUEUE: QueueBound = {
 }
 
 /** The handlers by path. */
-export function createImageSessions(images: LoadedImages): ReadonlyMap<string, UpgradeHandler> {
+export function createImageSessions(images: LoadedImages, guard: RestartGuard): ReadonlyMap<string, UpgradeHandler> {
   const limitPulls = keyedLimiter(PULLS_PER_NAMESPACE, PULL_QUEUE)
   const load: Session = async ({ stdin, stdout, disconnected }, query) => {
     if (stdin === undefined || stdout === undefined) return
@@ -84,18 +85,19 @@ export function createImageSessions(images: LoadedImages): ReadonlyMap<string, U
     if (stdout) await pipeline([JSON.stringify(result)], stdout)
   }
   return new Map([
-    [IMAGE_PULL_PATH, toHandler(pull, { stderr: true })],
-    [IMAGE_LOAD_PATH, toHandler(load, { stdin: true })],
-    [IMAGE_EXPORT_PATH, toHandler(send, {})],
+    [IMAGE_PULL_PATH, toHandler(pull, guard, { stderr: true })],
+    [IMAGE_LOAD_PATH, toHandler(load, guard, { stdin: true })],
+    [IMAGE_EXPORT_PATH, toHandler(send, guard, {})],
   ])
 }
 
-function toHandler(session: Session, { stdin = false, stderr = false }: Partial<RequestedStreams>): UpgradeHandler {
+function toHandler(session: Session, guard: RestartGuard, { stdin = false, stderr = false }: Partial<RequestedStreams>): UpgradeHandler {
   return async (request, socket, head) => {
     const { query } = splitUrl(request.url ?? '/')
     const client = await acceptClient(request, socket, head, { stdin, stdout: true, stderr, tty: false })
     if (client === undefined) return
-    const status = await session(client, query, request.headers).then(
+    const outcome = guard.use(() => session(client, query, request.headers))
+    const status = await outcome.then(
       () => exitStatus(0),
       (error: unknown) => failureStatus(errorMessage(error)),
     )

@@ -29,6 +29,7 @@ import type { NetworkState } from './probe/verdict.ts'
 import { createReconciler, type LocalRange } from './reconciler.ts'
 import type { ServiceNetwork } from './service-overlap.ts'
 import { type ServiceRangeOptions, watchServiceRange } from './service-range.ts'
+import { createRestartGuard, type RestartGuard } from './docker/restart-guard.ts'
 import { createTable, type Table } from './table.ts'
 import { SUBNETS_FILE } from './teardown.ts'
 import { createWireguardCheck } from './wireguard/check.ts'
@@ -50,6 +51,8 @@ export interface NetworkOptions
   readonly isTemporary?: boolean | undefined
   /** Puts Docker's default bridge into the machine's range. */
   readonly dockerOverlay?: boolean | undefined
+  /** Shared with the agent's other users of Docker. */
+  readonly restartGuard?: RestartGuard
   /** How long to wait for the API server before using the checkpoint. Default 5,000. */
   readonly serverWaitMs?: number | undefined
   readonly log: Logger
@@ -94,7 +97,7 @@ const RETRY = { firstMs: 500, maxMs: RESYNC_MS }
 const COALESCE = { minMs: 50, maxMs: 1_000 }
 
 export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
-  const { log, serverWaitMs = 5_000 } = options
+  const { log, serverWaitMs = 5_000, restartGuard = createRestartGuard() } = options
   const { wake, run } = createLoop()
   const source = createSubnetSource(options, wake)
   const { informer, checkpoint, subnets, isAbsent } = source
@@ -132,6 +135,7 @@ export function createMachineNetwork(options: NetworkOptions): MachineNetwork {
   const probe = createProbe({ ...options, target: reconciler.probeTarget, onVerdict: status.setProbe, onMiss: wake })
   const overlay = createDockerOverlay({
     ...options,
+    restartGuard,
     target: () => dockerTarget(reconciler.localRange()) ?? (isAbsent() ? 'none' : undefined),
     onState: (state) => {
       status.setDocker(state)

@@ -5,6 +5,8 @@ import { Namespace, NetworkPolicy, Pod, Service } from '../../crds/index.ts'
 import { Machine } from '../../crds/machine/machine.ts'
 import { contains, parseEnclosingRange } from '../../crds/subnet/ipv4-range.ts'
 import { Subnet } from '../../crds/subnet/subnet.ts'
+import { IMAGE_LOAD_PATH } from '../../lib/agent-api/images.ts'
+import { LAYER_OFFER } from '../../lib/images/layer-offer.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
 import { isActive, type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
@@ -24,6 +26,8 @@ let fleet: LabFleet
 let faults: LabFaults
 /** The state of m2 while its Docker ran a container from before the network existed. */
 let busy: { readonly before: string; readonly after: string; readonly message: string }
+/** The PID of m1's Docker, which ran no container, at the start and the end of an image session. */
+let loading: { readonly before: string; readonly after: string }
 /** The addresses of the container `web` on each machine, and of the pod `web` on m2. */
 let web: { readonly m1: string; readonly m2: string; readonly pod: string }
 
@@ -79,10 +83,17 @@ test.before(async () => {
   await on('m2', `docker run -d --name old ${IMAGE} sleep 600`)
   const pids = () => on('m2', 'systemctl show -P MainPID docker; docker inspect -f {{.State.Pid}} old')
   const before = await pids()
+  const dockerPid = () => on('m1', 'systemctl show -P MainPID docker')
+  const sessionPath = `/apis/flotilla.dev/v1/machines/m1${IMAGE_LOAD_PATH}?${LAYER_OFFER}=true`
+  const imageSession = await fleet.product.admin.openSocket(sessionPath, new AbortController().signal)
+  const pidBefore = await dockerPid()
   await fleet.product.admin.create(Subnet, { metadata: { name: 'flannel' }, spec: { cidr: '10.244.0.0/16' } })
   await networkReady('m2', 'DockerRestartPending')
+  await eventually('m1 has configured Docker', () => on('m1', 'grep bip /etc/docker/daemon.json'))
   const { stdout: message } = await flotilla(['status'], fleet.product)
   busy = { before, after: await pids(), message }
+  loading = { before: pidBefore, after: await dockerPid() }
+  imageSession.terminate()
   await on('m2', 'docker rm -f old')
   const [m1 = '', m2 = ''] = await Promise.all(fleet.machines.map(startWebContainer))
   web = { m1, m2, pod: await startWebPod() }
@@ -94,6 +105,10 @@ test.after(async () => {
 test('Docker is not restarted while it runs a container, and the machine reports that', () => {
   assert.is(busy.after, busy.before)
   assert.match(busy.message, /machine\/m2: .*Docker restarts once it runs no containers/)
+})
+
+test('Docker is not restarted during an image transfer', () => {
+  assert.is(loading.after, loading.before)
 })
 
 test("a container has an address in its machine's range, and the administrator's Docker settings are kept", async () => {

@@ -25,6 +25,7 @@ import {
   readService,
   restartDocker,
 } from './daemon.ts'
+import type { RestartGuard } from './restart-guard.ts'
 import {
   DAEMON_FILE,
   missingSettings,
@@ -42,6 +43,7 @@ export interface OverlayState {
 
 export interface OverlayOptions {
   readonly dockerOverlay?: boolean | undefined
+  readonly restartGuard: RestartGuard
   readonly dataDir: string
   readonly log: Logger
   /** `none` if the fleet has no pod network; undefined while that or the range is unknown. */
@@ -73,7 +75,8 @@ export function createDockerOverlay(options: OverlayOptions) {
       current = { target, restarts: 0, sinceMs: systemClock.monotonicMs() }
       options.onState(undefined)
     }
-    const { isBrief, ...state } = await round(current)
+    const attempt = current
+    const { isBrief, ...state } = await options.restartGuard.reconfigure(() => round(attempt))
     if (isBrief && systemClock.monotonicMs() - current.sinceMs < scaledTimeout(PATIENCE_MS))
       return { requeueAfterMs: BUSY_MS }
     if (options.target() === target && !isDeepStrictEqual(state, current.state)) {
@@ -111,6 +114,7 @@ interface Tools {
   readonly file: ReturnType<typeof daemonFile>
   readonly docker: () => Promise<Dockerode>
   readonly log: Logger
+  readonly restartGuard: RestartGuard
   readonly attempt: Attempt
 }
 
@@ -123,9 +127,9 @@ interface Attempt {
 }
 
 /** The returned function never rejects. */
-function createRound({ dockerOverlay, dataDir, log }: OverlayOptions) {
+function createRound({ dockerOverlay, restartGuard, dataDir, log }: OverlayOptions) {
   const warnOnce = createWarnOnce(log)
-  const shared = { file: daemonFile(dataDir), docker: async () => (await openEngine()).docker, log }
+  const shared = { file: daemonFile(dataDir), docker: async () => (await openEngine()).docker, restartGuard, log }
   return async (attempt: Attempt): Promise<Outcome> => {
     const { target } = attempt
     const tools = { ...shared, attempt }
@@ -190,9 +194,9 @@ async function applySettings(wanted: OverlaySettings, service: DockerService, to
   }
   if (await isApplied()) return {}
   const activity = await readActivity(docker, service)
-  if (activity === 'work') return { ...pending('Docker is busy, and restarts once it is idle'), isBrief: true }
   if (activity === 'containers')
     return pending('Docker restarts once it runs no containers; stop them, or reboot the machine')
+  if (activity === 'work' || tools.restartGuard.isInUse()) return { ...pending('Docker is busy, and restarts once it is idle'), isBrief: true }
   if (++tools.attempt.restarts > MAX_RESTARTS)
     throw new OverlayConflict(`Docker ignores the settings in ${DAEMON_FILE}; see "journalctl -u docker"`)
   tools.log.info('restarting the idle Docker daemon to move its default bridge into the pod network')
@@ -207,7 +211,8 @@ async function applySettings(wanted: OverlaySettings, service: DockerService, to
   return (await isApplied()) ? {} : { ...pending('Docker has not applied the settings'), isBrief: true }
 }
 
-async function restartIfIdle({ docker }: Tools): Promise<void> {
+async function restartIfIdle({ docker, restartGuard }: Tools): Promise<void> {
+  if (restartGuard.isInUse()) return
   const service = await readService()
   if (service?.state === 'active' && (await readActivity(await docker(), service)) === undefined) await restartDocker()
 }

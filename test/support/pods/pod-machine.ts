@@ -12,6 +12,7 @@ import type { ApiClient } from '../../../lib/client/client.ts'
 import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { type LoadedImages, openLoadedImages } from '../../../node-agent/images/index.ts'
+import { createRestartGuard } from '../../../node-agent/network/docker/restart-guard.ts'
 import { createImageSessions } from '../../../node-agent/images/sessions.ts'
 import { openLogArchive } from '../../../node-agent/logs/archive.ts'
 import { createLogSearch } from '../../../node-agent/logs/endpoint.ts'
@@ -187,7 +188,7 @@ async function startPodAgent(
     port: 0,
     tls,
     dockerSocket: dockerd.socket,
-    upgrades: createImageSessions(loadedImages),
+    upgrades: createImageSessions(loadedImages, createRestartGuard()),
     searchLogs: createLogSearch({ machineName, archive: logArchive, identities, runtime }),
     driver,
     load: createMachineStats({ machineName, driver, pods: () => observed, dataDir }),
