@@ -16,6 +16,8 @@ import { type Counters, readUsage, type Usage } from './idle/usage.ts'
 
 /** Including the servers. */
 const MACHINES = Number(process.env.FLOTILLA_BENCH_MACHINES ?? 30)
+/** A host with slow cores cannot renew the default leases of 30 machines. */
+const LEASE = process.env.FLOTILLA_BENCH_LEASE
 const MIN_MACHINES = SERVERS.length + 1
 const SETTLE_MS = 60_000
 /** A multiple of the periods of nearly all timers. */
@@ -37,7 +39,8 @@ export const idle: Benchmark = {
   lacking: () => FLEET_REQUIREMENTS.map((name) => requirement(name)).find((reason) => reason !== undefined),
   async run({ quick, report }) {
     if (!(MACHINES >= MIN_MACHINES)) throw new Error(`FLOTILLA_BENCH_MACHINES must be at least ${MIN_MACHINES}`)
-    await using fleet = await startInstalledFleet(quick ? MIN_MACHINES : MACHINES, report)
+    const flags = LEASE === undefined ? '' : `--lease-duration=${LEASE}`
+    await using fleet = await startInstalledFleet(quick ? MIN_MACHINES : MACHINES, report, flags)
     report('measuring')
     await delay(quick ? QUICK_MS : SETTLE_MS)
     const counts = await readApiCounts(fleet)
@@ -48,6 +51,7 @@ export const idle: Benchmark = {
       figures: figures.toSorted((a, b) => a.what.localeCompare(b.what) || a.who.localeCompare(b.who)),
       notes: [
         `${fleet.hosts.length} machines, including the servers; "machine" is the mean of the others`,
+        `lease duration: ${LEASE ?? 'the default'}`,
         'the first server normally leads etcd and the controllers',
         "Flotilla's CPU time and memory include etcd; wireguard-go, for a kernel without WireGuard, is in the whole host's only",
         'the hosts share the pages of their programs, so a separate host needs more than the PSS and less than the RSS',
