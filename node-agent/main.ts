@@ -67,7 +67,8 @@ import { createVolumeStreams } from './volume-transfers/streams.ts'
  * or the data directory is unreadable). Waits for an unreachable server or service manager.
  */
 export async function runAgent(options: AgentOptions): Promise<void> {
-  const { client, name, driver, dataDir, renewal, log, signal } = options
+  const { client, name, driver, dataDir, renewal, leaseDurationMs = DEFAULT_LEASE_DURATION_MS, log, signal } = options
+  const machineOptions = { ...options, machineName: name }
   const pressure = await openPressureMonitor(options)
   await guardName(options)
   const stopping = new AbortController()
@@ -76,12 +77,12 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const identities = await openPodIdentities(options)
   const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
   const uploads = createUploads()
-  const loadedImages = openLoadedImages({ ...options, machineName: name, events, logArchive })
+  const loadedImages = openLoadedImages({ ...machineOptions, events, logArchive })
   const restartGuard = createRestartGuard()
-  const copies = createDataCopies({ ...options, machineName: name })
+  const copies = createDataCopies(machineOptions)
   const { informer: records, checkRollback } = copies
   const { usage, load, traffic } = createMeters(options, manager, identities, copies)
-  const stateCopies = await openStateCopies({ ...options, machineName: name, records, checkRollback })
+  const stateCopies = await openStateCopies({ ...machineOptions, records, checkRollback })
   const serving = {
     driver,
     load,
@@ -108,26 +109,24 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   pressure.subscribe(register.wake)
   const network = await createNetwork(options, manager, register, restartGuard)
   const own = await openManifests(options, manager, register)
-  const leaseDurationMs = options.leaseDurationMs ?? DEFAULT_LEASE_DURATION_MS
   const exclusive = createExclusive({ driver, leaseDurationMs, nowUs: monotonicUs, log })
-  const membership = createMembership(client, log)
+  const membership = createMembership(client, register, log)
   const asMember = { ...options, client: membership.client }
   const services = createServicesRunnable({ ...options, events }, network, manager, register)
   const unitDeps = { events, exclusive, stateCopies, staticUnits: own.units, isInRotation: services.isInRotation }
   const units = await createUnitsRunnable(asMember, manager, register, unitDeps)
-  const policies = createPolicies({ ...options, machineName: name, network, events })
-  const transfers = createVolumeReceiver({ ...options, machineName: name, uploads, stateCopies, loadedImages })
+  const policies = createPolicies({ ...machineOptions, network, events })
+  const transfers = createVolumeReceiver({ ...machineOptions, uploads, stateCopies, loadedImages })
   const podDeps = { events, network, services, policies, pressure, loadedImages, staticPods: own.pods, transfers }
   const podHistory = { identities, logArchive, onVolumeSize: usage.sizes.setVolume }
   const pods = createPodsRunnable(asMember, manager, register, { ...podDeps, ...podHistory, copies })
-  const lease = { client, machineName: name, leaseDurationMs, log }
   const onRenewed = (sentAtUs: number): Promise<void> => {
     register.onLeaseRenewed()
     return exclusive.renewed(sentAtUs)
   }
-  const beat = heartbeat({ ...lease, reboots, onRenewed, onOutcome: membership.observe })
+  const beat = heartbeat({ ...machineOptions, leaseDurationMs, reboots, onRenewed, onOutcome: membership.observe })
   const onState = reportTo(manager, 'ingress', register)
-  const ingress = ingressRunnable({ ...options, machineName: name, network, events, traffic, onState })
+  const ingress = ingressRunnable({ ...machineOptions, network, events, traffic, onState })
   const work = [network, services, policies, pressure, own, units, pods, updates, ingress, transfers, loadedImages]
   const stores = [copies, stateCopies, identities, logArchive]
   const { dockerDirectories } = pressure

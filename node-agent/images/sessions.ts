@@ -91,7 +91,11 @@ export function createImageSessions(images: LoadedImages, guard: RestartGuard): 
   ])
 }
 
-function toHandler(session: Session, guard: RestartGuard, { stdin = false, stderr = false }: Partial<RequestedStreams>): UpgradeHandler {
+function toHandler(
+  session: Session,
+  guard: RestartGuard,
+  { stdin = false, stderr = false }: Partial<RequestedStreams>,
+): UpgradeHandler {
   return async (request, socket, head) => {
     const { query } = splitUrl(request.url ?? '/')
     const client = await acceptClient(request, socket, head, { stdin, stdout: true, stderr, tty: false })

@@ -1,8 +1,14 @@
 /**
- * Handles the deletion of this machine's Machine. The server then rejects every request, so the informers would never
- * see the units and pods disappear. Once the server confirms the deletion they get empty lists, and the reconcilers
- * stop everything. Neither an outage nor any other 401 has this effect.
+ * Adapts the reconcilers of units and pods to a Machine that is deleted or lost.
+ *
+ * After a deletion, the server rejects every request, so the informers would never see the units and pods disappear.
+ * Once the server confirms the deletion they get empty lists, and the reconcilers stop everything. Neither an outage nor
+ * any other 401 has this effect.
+ *
+ * While the machine is lost, a controller resets each status to Unknown. Status writes therefore wait for the next
+ * heartbeat, or the two would overwrite each other and prolong the overload that made the lease expire.
  */
+import { EventEmitter, once } from 'node:events'
 import type { Logger } from 'pino'
 import type { Kind } from '../../crds/kind/kind.ts'
 import { Pod } from '../../crds/kubernetes/index.ts'
@@ -10,23 +16,31 @@ import { MACHINE_DELETED } from '../../crds/machine/machine-removal.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { ApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
+import { findCondition } from '../../lib/controller/conditions.ts'
+import type { Registration } from './registration.ts'
 
 export interface Membership {
   /** Takes the outcome of each heartbeat: its error, or undefined if it succeeded. */
   observe(error: unknown): void
-  /** For the informers of units and pods. */
+  /** For the reconcilers of units and pods. */
   readonly client: ApiClient
 }
 
 /** The resourceVersion of an empty list. Entering or leaving the deleted state invalidates an informer's version. */
 const EMPTY = 'deleted'
 
-export function createMembership(client: ApiClient, log: Logger): Membership {
+export function createMembership(client: ApiClient, registration: Registration, log: Logger): Membership {
   let isDeleted = false
+  let isHeartbeatFailing = false
+  const heartbeats = new EventEmitter().setMaxListeners(0)
+  const isLost = (): boolean =>
+    isHeartbeatFailing && !isDeleted && findCondition(registration.conditions(), 'Ready')?.status === 'Unknown'
   // Only these kinds: a volume or Secret that seemed deleted would lose its data on this machine.
   const isGone = (kind: Kind): boolean => isDeleted && (kind === Unit || kind === Pod)
   return {
     observe: (error) => {
+      isHeartbeatFailing = error !== undefined
+      heartbeats.emit('outcome')
       if (error === undefined) isDeleted = false
       if (isDeleted || !confirmsDeletion(error)) return
       isDeleted = true
@@ -37,6 +51,11 @@ export function createMembership(client: ApiClient, log: Logger): Membership {
       get: async (kind, name, options) => {
         if (isGone(kind)) throw new ApiError(404, { reason: 'NotFound' })
         return client.get(kind, name, options)
+      },
+      patch: async (kind, name, options) => {
+        while (options.subresource === 'status' && isLost())
+          await once(heartbeats, 'outcome', { signal: options.signal })
+        return client.patch(kind, name, options)
       },
       list: async (kind, options) =>
         isGone(kind) ? { metadata: { resourceVersion: EMPTY }, items: [] } : client.list(kind, options),

@@ -1,8 +1,10 @@
 /** A machine of the control plane fixture: the real agent with the process driver, in the test's process. */
 import { join } from 'node:path'
 import { Machine } from '../../crds/machine/machine.ts'
+import type { ApiClient } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { runAgent } from '../../node-agent/main.ts'
+import type { AgentOptions } from '../../node-agent/options.ts'
 import { openProcessDriver } from '../../node-agent/units/process/driver.ts'
 import type { TestServer } from './api-server.ts'
 import { log } from './log.ts'
@@ -16,7 +18,12 @@ export interface UnitMachine {
   stop(): Promise<void>
 }
 
-export async function startUnitMachine(server: TestServer, name: string): Promise<UnitMachine> {
+/** `configure` receives the machine's client, and returns options that replace the defaults. */
+export async function startUnitMachine(
+  server: TestServer,
+  name: string,
+  configure?: (client: ApiClient) => Partial<AgentOptions>,
+): Promise<UnitMachine> {
   const dataDir = tempDir()
   const { client, tls } = await connectAsMachine(server, name)
   const driver = await openProcessDriver({
@@ -29,7 +36,8 @@ export async function startUnitMachine(server: TestServer, name: string): Promis
   const serve = { host: '127.0.0.1', port: 0, tls }
   // The agent must not manage the containers of the host's own Docker.
   const dockerSocket = join(dataDir, 'no-docker.sock')
-  const running = runAgent({ client, name, driver, dataDir, dockerSocket, serve, log, signal: stopping.signal })
+  const defaults = { client, name, driver, dataDir, dockerSocket, serve, log, signal: stopping.signal }
+  const running = runAgent({ ...defaults, ...configure?.(client) })
   const isReady = async () => {
     const { status } = await server.admin.get(Machine, name)
     return findCondition(status?.conditions, 'Ready')?.status === 'True'

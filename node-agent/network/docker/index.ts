@@ -196,7 +196,8 @@ async function applySettings(wanted: OverlaySettings, service: DockerService, to
   const activity = await readActivity(docker, service)
   if (activity === 'containers')
     return pending('Docker restarts once it runs no containers; stop them, or reboot the machine')
-  if (activity === 'work' || tools.restartGuard.isInUse()) return { ...pending('Docker is busy, and restarts once it is idle'), isBrief: true }
+  if (activity === 'work' || tools.restartGuard.isInUse())
+    return { ...pending('Docker is busy, and restarts once it is idle'), isBrief: true }
   if (++tools.attempt.restarts > MAX_RESTARTS)
     throw new OverlayConflict(`Docker ignores the settings in ${DAEMON_FILE}; see "journalctl -u docker"`)
   tools.log.info('restarting the idle Docker daemon to move its default bridge into the pod network')
