@@ -75,7 +75,7 @@ fill_lib_directory() {
   mkdir -p "$lib"/{dist,licences,manifests}
   cp -r dist/*.js dist/package.json dist/console "$lib/dist/"
   cp -r manifests/* "$lib/manifests/"
-  cp -r README.md CONTRIBUTING.md SECURITY.md docs "$lib/"
+  cp -r --parents README.md CONTRIBUTING.md SECURITY.md test/README.md docs "$lib/"
   rm -r "$lib/manifests/install/deb"
   cp LICENSE "$lib/licences/flotilla.txt"
   cat dist/*.LEGAL.txt >"$lib/licences/packages.txt"

@@ -10,8 +10,9 @@ const listPages = (directory: string, recursive: boolean): string[] =>
     .filter((name) => name.endsWith('.md'))
     .map((name) => join(directory, name))
 
+const allPages = [...listPages(ROOT, false), ...listPages(join(ROOT, 'docs'), true), join(ROOT, 'test/README.md')]
 const named = process.argv.slice(2)
-for (const path of named.length > 0 ? named : [...listPages(ROOT, false), ...listPages(join(ROOT, 'docs'), true)]) {
+for (const path of named.length > 0 ? named : allPages) {
   const text = readFileSync(path, 'utf8')
   const wrapped = wrapProse(text)
   if (wrapped !== text) writeFileSync(path, wrapped)

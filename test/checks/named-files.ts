@@ -2,7 +2,7 @@ import { posix } from 'node:path'
 import type { Outcome } from './check.ts'
 import type { Source } from './sources.ts'
 
-export const isPage = (path: string) => /^(?:docs\/.+|README|CONTRIBUTING|SECURITY)\.md$/.test(path)
+export const isPage = (path: string) => /^(?:docs\/.+|README|test\/README|CONTRIBUTING|SECURITY)\.md$/.test(path)
 const QUOTED = /`([^`\n]+)`/g
 const LINK = /\]\(([^)#:\s]+)(?:#[^)\s]*)?\)/g
 const ANCHOR_LINK = /\]\(([^)#:\s]*)#([^)\s]+)\)/g
