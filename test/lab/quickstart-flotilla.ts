@@ -4,6 +4,7 @@ import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'
 import { parseTableRows } from '../support/expect-kubectl.ts'
 import { flotilla, type Product, QUICKSTART, startFlotilla } from '../support/product.ts'
+import { followQuickStart } from '../support/quick-start.ts'
 import { scenario } from '../support/scenario.ts'
 import { until } from '../support/until.ts'
 
@@ -63,7 +64,7 @@ step('exec passes its arguments unchanged', async () => {
 
 step('journal -f shows past output and follows new output', async () => {
   await using journal = await startFlotilla(['journal', 'web.service', '-f'], product.kubeconfig)
-  await journal.waitForLine(/listening on port 8080/)
+  await journal.waitForLine(/listening on http:/)
   const get = 'exec 3<>/dev/tcp/127.0.0.1/8080; printf "GET /seen HTTP/1.0\\r\\n\\r\\n" >&3; cat <&3'
   assert.match(await run('exec', 'unit/web.service', '--', 'bash', '-c', get), /hello from the fleet/)
   await journal.waitForLine(/request: GET \/seen/)
@@ -96,6 +97,13 @@ step('delete stops the units and removes their files', async () => {
   ]
   const left = async () => (await flotilla(script, product)).stdout.trim() === 'inactive'
   await until(left, { what: 'nothing of web.service to be left' })
+})
+
+step("the README's quick start leads to a page that this host can open", async () => {
+  const url = await followQuickStart(product)
+  assert.match(url, 'http://10.77.')
+  assert.match(await (await fetch(url)).text(), /hello from the fleet/)
+  await run('delete', 'unit', 'web.service')
 })
 
 /** Declares the tests. They need a running instance without units. */

@@ -14,6 +14,7 @@ import {
 } from '../../support/lab/host-sandbox.ts'
 import { type Finished, runProcess } from '../../support/process.ts'
 import { flotilla, type Product, QUICKSTART, startProduct } from '../../support/product.ts'
+import { followQuickStart } from '../../support/quick-start.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until, untilMatches } from '../../support/until.ts'
 
@@ -104,13 +105,16 @@ scenario('up reports why it uses this host as the machine, and which driver it c
   assert.is(machine?.status?.unitDriver, 'process')
 })
 
+scenario("the README's quick start leads to a page", async ({ product, port }) => {
+  const url = await followQuickStart(product, port)
+  assert.match(await (await fetch(url)).text(), /hello from the fleet/)
+})
+
 scenario("the quickstart's services run", async ({ product, port, uid }) => {
   const { code, stderr } = await flotilla(['apply', '-f', '-'], { ...product, input: quickstart(port) })
   assert.is(code, 0, stderr)
   for (const pid of await pids(product)) assert.is(uidOf(pid), uid)
   await units(product, ['once.service'], 'Completed')
-  const response = await until(() => fetch(`http://127.0.0.1:${port}/`), { what: 'web.service to listen' })
-  assert.match(await response.text(), /hello from the fleet/)
 })
 
 scenario(
