@@ -1,8 +1,7 @@
 /** Changes a directory tree, from a seed, in the ways that copying programs get wrong. */
 import { createHash } from 'node:crypto'
 import * as fs from 'node:fs'
-import { join } from 'node:path'
-import { type RunningProcess, runProcess, startProcess } from './process.ts'
+import { runProcess } from './process.ts'
 import { type Random, seeded } from './random.ts'
 
 interface Tree {
@@ -93,15 +92,6 @@ export function changeTree(root: string, seed: number, count: number): void {
     else if (files.length < NAMES.length) createFile(tree.unusedPath(), random)
     else random.pick(Object.values(CHANGES))(tree)
   }
-}
-
-/** Starts a process that keeps changing the tree until it is stopped. Resolves after its first changes. */
-export async function startTreeWriter(root: string, seed: number): Promise<RunningProcess> {
-  const program = join(import.meta.dirname, 'tree-writer.ts')
-  const argv = [process.execPath, '--import', 'tsx', program, root, String(seed)]
-  const writer = await startProcess(argv, { cwd: join(import.meta.dirname, '../..') })
-  await writer.waitForLine(/^writing$/, { timeoutMs: 60_000 })
-  return writer
 }
 
 /** A shell script that describes the working directory with GNU stat and sha256sum. Equal trees give equal output. */

@@ -38,12 +38,6 @@ export type EtcdCompare = { readonly result: 0 | 1; readonly key: Uint8Array } &
   | { readonly target: 2; readonly mod_revision: string }
 )
 
-export interface TxnRequest {
-  readonly compare: readonly EtcdCompare[]
-  readonly success: readonly RequestOp[]
-  readonly failure: readonly RequestOp[]
-}
-
 export interface TxnResponse extends EtcdResponse {
   readonly succeeded: boolean
   readonly responses: readonly { readonly response_range?: RangeResponse }[]

@@ -1,7 +1,7 @@
 /** Defines Kubernetes' built-in kinds. Unlike other kinds, they accept a PUT without a resourceVersion. */
 import type * as z from 'zod'
 import type { JsonSchema } from '../../kind/json-schema.ts'
-import { type ApiObject, defineKind, type Kind, type KindOptions } from '../../kind/kind.ts'
+import { defineKind, type Kind, type KindOptions } from '../../kind/kind.ts'
 import { isRecord } from '../../kind/record.ts'
 import { FIELD_TABLES, warnAboutIgnoredFields } from '../fields/index.ts'
 
@@ -71,5 +71,3 @@ export function setDefaults(
   if (target === undefined) return
   for (const [field, value] of Object.entries(defaults)) if (target[field] === undefined) target[field] = value
 }
-
-export type Defaulter = (object: ApiObject, previous: ApiObject | undefined) => void
