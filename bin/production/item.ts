@@ -22,7 +22,7 @@ export interface Item<Needed extends FactName = FactName> {
   readonly judge: (facts: Pick<Facts, Needed>) => readonly Finding[]
 }
 
-export const ADD_MACHINE = 'flotilla machine add root@HOST'
+export const ADD_MACHINE_COMMAND = 'flotilla machine add root@HOST'
 export const UPGRADE = 'flotilla upgrade PACKAGE'
 
 /** Lets `judge` use only the facts in `needs`. */

@@ -7,7 +7,7 @@ import type { MachineFile, MachineUnit } from '../lab/machine-files.ts'
 const DOCKERD = ['/usr/bin/dockerd', '/usr/sbin/dockerd'].find(existsSync)
 
 /** A notice for `up` to print; undefined if machines can run pods. */
-export const WITHOUT_DOCKER =
+export const MISSING_DOCKER_NOTICE =
   DOCKERD === undefined
     ? `Machines cannot run pods: Docker is not installed on this host; ${installAdvice('docker.io')}.`
     : undefined

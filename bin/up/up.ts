@@ -13,7 +13,7 @@ import { machineNameOfHost } from '../daemons/machine-name.ts'
 import { type Lab, type Machine as LabMachine, missingForLab, openLab } from '../lab/index.ts'
 import { openSigner } from '../os/host/bundle.ts'
 import { prepareControllers } from './controllers.ts'
-import { WITHOUT_DOCKER } from './docker.ts'
+import { MISSING_DOCKER_NOTICE } from './docker.ts'
 import { bootLabMachine, CREDENTIAL_FILES, connectLabMachine, supervise } from './lab-machines.ts'
 import { createProgress, detectInvocation, type Progress } from './progress.ts'
 import { serveReleases } from './releases.ts'
@@ -142,7 +142,7 @@ async function openReleases({ hostAddress: host }: Lab, running: Running): Promi
 
 async function bootAll(lab: Lab, count: number, running: Running): Promise<void> {
   const { flags, progress, signal } = running
-  if (WITHOUT_DOCKER !== undefined) progress.print(WITHOUT_DOCKER)
+  if (MISSING_DOCKER_NOTICE !== undefined) progress.print(MISSING_DOCKER_NOTICE)
   const releaseAuthority = await openReleases(lab, running)
   const { leaseDuration: leaseDurationMs, allowedHosts = [] } = flags
   const common = { leaseDurationMs, allowedHosts, releaseAuthority, signal }

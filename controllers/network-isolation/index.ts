@@ -18,7 +18,14 @@ import {
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
 import { systemClock } from '../../lib/time/clock.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../lib/time/timeouts.ts'
-import { type Action, type Connectivity, computeDelays, plan, type Report, readConnectivity } from './plan.ts'
+import {
+  type Action,
+  type Connectivity,
+  type ConnectivityReport,
+  computeDelays,
+  plan,
+  readConnectivity,
+} from './plan.ts'
 
 export interface NetworkIsolationOptions extends ControllerDeps {
   readonly client: Pick<ApiWriter, 'patch'>
@@ -66,7 +73,7 @@ export function createNetworkIsolation(options: NetworkIsolationOptions): Runnab
 }
 
 /** Measures the age of each report on this process's clock, because those of the machines may be wrong. */
-function createObserver(): (machines: readonly Readonly<Machine>[], nowMs: number) => Report[] {
+function createObserver(): (machines: readonly Readonly<Machine>[], nowMs: number) => ConnectivityReport[] {
   let transitions = new Map<string, { readonly connectivity: Connectivity; readonly atMs: number }>()
   return (machines, nowMs) => {
     const previous = transitions

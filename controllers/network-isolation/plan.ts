@@ -13,7 +13,7 @@ import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 /** `inconclusive`: the agent is starting, or its fault does not show whether traffic passes. */
 export type Connectivity = 'connected' | 'disconnected' | 'inconclusive' | 'down'
 
-export interface Report {
+export interface ConnectivityReport {
   readonly machine: Readonly<Machine>
   readonly connectivity: Connectivity
   /** How long the connectivity has been unchanged. */
@@ -48,7 +48,7 @@ export function computeDelays(leaseDurationMs: number): Delays {
   }
 }
 
-export function plan(reports: readonly Report[], delays: Delays): Action[] {
+export function plan(reports: readonly ConnectivityReport[], delays: Delays): Action[] {
   // A machine that is down has no vote, and keeps its condition so that a reboot does not end its isolation.
   const running = reports.filter(({ connectivity }) => connectivity !== 'down')
   const isolated = running.filter(({ machine }) => isIsolated(machine))
@@ -63,14 +63,18 @@ export function plan(reports: readonly Report[], delays: Delays): Action[] {
   ]
 }
 
-function isFleetWideFault(members: readonly Report[]): boolean {
+function isFleetWideFault(members: readonly ConnectivityReport[]): boolean {
   // The last member has only isolated peers, so it is expected to reach none.
   if (members.length === 1 && members.every(blamesPeers)) return false
   return members.every(isDisconnected)
 }
 
 /** The disconnected members, provided that at least as many machines stay connected as would be isolated. */
-function findOutvoted(members: readonly Report[], isolatedCount: number, delays: Delays): Report[] {
+function findOutvoted(
+  members: readonly ConnectivityReport[],
+  isolatedCount: number,
+  delays: Delays,
+): ConnectivityReport[] {
   // Both sides must be stable, or the first to report a fleet-wide fault and the last to recover would be blamed.
   const stable = members.filter(({ ageMs }) => ageMs >= delays.isolateAfterMs)
   const connectedCount = stable.filter(({ connectivity }) => connectivity === 'connected').length
@@ -80,10 +84,10 @@ function findOutvoted(members: readonly Report[], isolatedCount: number, delays:
   return connectedCount >= 2 ? suspects : suspects.filter((suspect) => !blamesPeers(suspect))
 }
 
-function isDisconnected({ connectivity }: Report): boolean {
+function isDisconnected({ connectivity }: ConnectivityReport): boolean {
   return connectivity === 'disconnected'
 }
 
-function blamesPeers({ machine }: Report): boolean {
+function blamesPeers({ machine }: ConnectivityReport): boolean {
   return findDisconnection(machine)?.reason === PEERS_UNREACHABLE
 }

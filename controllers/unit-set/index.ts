@@ -35,7 +35,7 @@ import { createHealthTracker, type HealthTracker } from './health-tracker.ts'
 import { untilAvailableMs } from './min-ready.ts'
 import { machineOfUnit, placedOn, placeGlobal, placeOfPod } from './neighbors.ts'
 import { type Action, type Observed, plan } from './plan.ts'
-import type { Report } from './status.ts'
+import type { ParentStatusReport } from './status.ts'
 
 export interface UnitSetOptions extends Omit<ApplyDeps, 'clock' | 'recordWrite'> {
   readonly machines: Pick<Informer<Machine>, 'get' | 'list' | 'subscribe'>
@@ -335,7 +335,7 @@ const NO_COUNTS = {
 async function report(
   deps: ApplyDeps,
   parent: Readonly<Unit>,
-  statusReport: Report,
+  statusReport: ParentStatusReport,
   signal: AbortSignal,
 ): Promise<void> {
   const { name, resourceVersion, generation } = parent.metadata

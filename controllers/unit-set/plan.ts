@@ -14,7 +14,7 @@ import {
 import { byKey, type Instance, instancesOf, type Spec, withBinding, withoutRolledFields } from './instances.ts'
 import { type AvailableTimes, inheritsReadiness, minReadyMs, PROBE_CHANGED_ANNOTATION } from './min-ready.ts'
 import { type Member, planRollout } from './rollout.ts'
-import { planStatus, type Report } from './status.ts'
+import { type ParentStatusReport, planStatus } from './status.ts'
 
 export interface Observed extends AvailableTimes {
   readonly now: Date
@@ -31,7 +31,7 @@ export type Action =
   | { readonly do: 'delete'; readonly child: Readonly<Unit>; readonly reason: string }
   | (InstanceContent & { readonly do: 'create'; readonly name: string })
   | (InstanceContent & { readonly do: 'update'; readonly child: Readonly<Unit> })
-  | { readonly do: 'report'; readonly report: Report; readonly reason: string }
+  | { readonly do: 'report'; readonly report: ParentStatusReport; readonly reason: string }
 
 type Deletion = Extract<Action, { do: 'delete' }>
 

@@ -44,7 +44,7 @@ interface Counts {
 }
 
 /** Has no status fields if the unit is no longer a parent. */
-export interface Report {
+export interface ParentStatusReport {
   readonly counts?: Counts
   readonly condition?: NewCondition
   readonly rollout?: RolloutStatus | undefined
@@ -58,7 +58,7 @@ type Problem = Pick<NewCondition, 'reason' | 'message'>
 const MAX_LISTED = 3
 
 /** Undefined if the status is up to date. */
-export function planStatus(set: SetState, now: Date): Report | undefined {
+export function planStatus(set: SetState, now: Date): ParentStatusReport | undefined {
   const { parent, rollout } = set
   const { metadata, status } = parent
   if (!isParent(parent)) return status?.desiredReplicas === undefined ? undefined : { shouldRecordEvent: false }

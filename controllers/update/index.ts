@@ -29,7 +29,7 @@ import { createChannelPoller } from './channels.ts'
 import { shiftTimes, watchClock } from './clock-step.ts'
 import { type Change, hasUpdateState } from './machine-change.ts'
 import type { UpdateOptions } from './options.ts'
-import { type MachinePrecondition, plan, type Report } from './plan.ts'
+import { type MachinePrecondition, type PolicyStatusReport, plan } from './plan.ts'
 import { createRebalancer } from './rebalancer.ts'
 import { createUpgrader } from './upgrade/index.ts'
 
@@ -151,7 +151,7 @@ async function areMachinesUnchanged(
 
 async function writeStatus(
   { client, events }: UpdateOptions,
-  { policy, status, events: clockEvents }: Omit<Report, 'preconditions'>,
+  { policy, status, events: clockEvents }: Omit<PolicyStatusReport, 'preconditions'>,
   signal: AbortSignal,
 ): Promise<void> {
   await client.update(UpdatePolicy, { ...policy, status }, { subresource: 'status', signal })

@@ -27,7 +27,7 @@ export interface Observed {
   readonly now: Date
 }
 
-export interface Report {
+export interface PolicyStatusReport {
   readonly policy: Readonly<UpdatePolicy>
   readonly status: Status
   readonly events: readonly RolloutEvent[]
@@ -43,7 +43,7 @@ export interface MachinePrecondition {
 
 export interface Plan {
   /** These grant and release the locks. Nothing may act on a report before it is stored. */
-  readonly reports: readonly Report[]
+  readonly reports: readonly PolicyStatusReport[]
   readonly changes: readonly Change[]
   /** When to requeue without an event. */
   readonly requeueAt: Date | undefined

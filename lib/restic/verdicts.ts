@@ -8,18 +8,18 @@ import type { Repository } from './repository.ts'
 import { type ResticOptions, restic } from './run.ts'
 import { encodeTag, tagOptions } from './snapshots.ts'
 
-const Confirmation = z.object({
+const SnapshotConfirmation = z.object({
   snapshotID: z.string(),
   /** The instant of the data. restic's own time is that of the upload. */
   snapshotTime: z.string(),
   totalBytes: z.number().optional(),
   warnings: z.array(z.string()).optional(),
 })
-export type Confirmation = z.output<typeof Confirmation>
+export type SnapshotConfirmation = z.output<typeof SnapshotConfirmation>
 
 export const Verdict = z.object({
   /** All snapshots of one set. */
-  confirmed: z.array(Confirmation).optional(),
+  confirmed: z.array(SnapshotConfirmation).optional(),
   /** Names of the set's claims or Unit, by which a set that has lost a snapshot is recognized. */
   members: z.array(z.string()).optional(),
   /** IDs of snapshots that must never be restored. */

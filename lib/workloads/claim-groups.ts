@@ -90,7 +90,10 @@ function usedClaims({ spec }: ClaimUser): readonly string[] {
   return podSources(spec).claims
 }
 
-/** False for a finished Job, and for a ReplicaSet or Job whose owner has the current template. */
+/**
+ * Whether future pods come from this workload's template. A finished Job creates no pods, and the template of a
+ * Deployment or CronJob supersedes those of its ReplicaSets or Jobs.
+ */
 function createsPods({ metadata, status }: Workload): boolean {
   const ownerKind = controllerOf(metadata)?.kind
   const hasFinished = recordsAt(status, 'conditions').some(

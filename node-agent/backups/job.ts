@@ -3,7 +3,7 @@ import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
 import type { Repository } from '../../lib/restic/repository.ts'
 import type { SnapshotTags } from '../../lib/restic/snapshots.ts'
-import type { Confirmation } from '../../lib/restic/verdicts.ts'
+import type { SnapshotConfirmation } from '../../lib/restic/verdicts.ts'
 import type { Host, Target } from './target.ts'
 
 /** A claim or Unit. */
@@ -30,7 +30,7 @@ export interface Job {
 }
 
 /** A snapshot that has passed the checks of its method, and awaits the verdict. */
-export interface Saved extends Confirmation, Pick<BackupStatus, 'method' | 'pauseSeconds'> {
+export interface Saved extends SnapshotConfirmation, Pick<BackupStatus, 'method' | 'pauseSeconds'> {
   readonly member: Member
 }
 

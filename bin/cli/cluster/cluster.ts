@@ -7,7 +7,7 @@ import { describeServerOutage } from '../../../lib/diagnosis/server-outage.ts'
 import { CONTROL_PLANE_PATH, type Condition, type MemberReport } from '../../../lib/server-api/control-plane.ts'
 import { findHostMachines } from '../../../lib/server-api/membership.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
-import { leaveRemovedServer } from '../client/removed-server.ts'
+import { awaitFailoverFromRemovedServer } from '../client/removed-server.ts'
 import type { Session } from '../client/session.ts'
 import { checkFormat } from '../status/assessment-text.ts'
 import { formatCondition } from '../terminal/condition.ts'
@@ -91,7 +91,7 @@ export async function remove(session: Session, member: string): Promise<number> 
     removed: string
   }
   await session.out.line(`${removed} removed from the cluster`)
-  await leaveRemovedServer(session, removed)
+  await awaitFailoverFromRemovedServer(session, removed)
   return 0
 }
 

@@ -19,7 +19,7 @@ import {
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { hasFeature } from '../client/fleet-info.ts'
 import { hasPermission } from '../client/permissions.ts'
-import { leaveRemovedServer } from '../client/removed-server.ts'
+import { awaitFailoverFromRemovedServer } from '../client/removed-server.ts'
 import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
@@ -138,7 +138,7 @@ export async function reportMember(session: Session, name: string, member: Membe
     out.note(`warning: ${name} is still an etcd member; an administrator must run: flotilla etcd remove ${memberName}`)
     return
   }
-  await leaveRemovedServer(session, member.name)
+  await awaitFailoverFromRemovedServer(session, member.name)
   await out.line(`etcd member ${memberName} removed: ${name} is no longer a server`)
   out.note(
     `${name} still holds the CA key and a copy of the Secrets: run "apt purge flotilla" on it, or "flotilla ca rotate" if you cannot erase it`,

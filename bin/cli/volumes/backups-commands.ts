@@ -16,7 +16,7 @@ const COMMANDS = [
 ] as const
 
 /** `flotilla backup disable` is valid, and writes a file of that name. Undefined for any other file. */
-export function describeMistakenFile(file: string): string | undefined {
+export function describeSubcommandUsedAsFile(file: string): string | undefined {
   if (!COMMANDS.some(({ name }) => name === file)) return undefined
   return `this writes a backup to the file "${file}"; did you mean "flotilla backups ${file}"?`
 }

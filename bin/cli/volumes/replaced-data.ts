@@ -50,19 +50,19 @@ export async function finishReplacement(
   timeoutMs: number,
 ): Promise<number> {
   const hasRecovered = await awaitApplication(session, transfers, timeoutMs)
-  if (hasRecovered) await noteReplacedData(session, transfers)
-  else await noteRevert(session, transfers)
+  if (hasRecovered) await printReplacedDataHints(session, transfers)
+  else await printRevertHint(session, transfers)
   return hasRecovered ? 0 : 1
 }
 
 /** Prints the commands for the data that the transfers of one application have replaced. */
-async function noteReplacedData(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
+async function printReplacedDataHints(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
   const { revert, discards } = await readHints(session, transfers)
   if (revert) session.out.note(`to switch back: ${revert}`)
   for (const command of discards) session.out.note(`to delete the replaced data: ${command}`)
 }
 
-async function noteRevert(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
+async function printRevertHint(session: Session, transfers: readonly VolumeTransfer[]): Promise<void> {
   const { revert } = await readHints(session, transfers)
   if (revert) session.out.note(`to switch back: ${revert}`)
 }

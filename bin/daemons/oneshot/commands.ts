@@ -9,7 +9,7 @@ import {
 } from '../../cli/client/session.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 import { jsonOutputOption } from '../../cli/terminal/options.ts'
-import { describeMistakenFile, withRepositoryOptions } from '../../cli/volumes/backups-commands.ts'
+import { describeSubcommandUsedAsFile, withRepositoryOptions } from '../../cli/volumes/backups-commands.ts'
 import { etcdBinaryOption, etcdOptions } from '../etcd-flags.ts'
 import { parseAdvertiseHost } from '../server-flags.ts'
 import type { BackupFlags } from './backup.ts'
@@ -52,7 +52,7 @@ function addBackup(program: Command, io: Io): void {
   for (const option of [...etcdOptions(), etcdBinaryOption()]) command.addOption(option)
   command.action((file, flags) =>
     runLocalCommand(io, (context) => {
-      const mistake = describeMistakenFile(file)
+      const mistake = describeSubcommandUsedAsFile(file)
       if (mistake) context.note(`warning: ${mistake}`)
       return takeBackup(file, flags, context)
     }),

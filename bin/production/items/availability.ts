@@ -7,7 +7,7 @@ import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import type { Impact } from '../../../lib/workloads/simulation.ts'
 import { APPLICATION_FACTS, type Application, listApplications } from '../applications.ts'
 import type { Facts } from '../facts.ts'
-import { ADD_MACHINE, about, defineItem, type Finding, failed, type Item, unknown } from '../item.ts'
+import { ADD_MACHINE_COMMAND, about, defineItem, type Finding, failed, type Item, unknown } from '../item.ts'
 import { dns } from './dns.ts'
 
 const WANTED_SERVERS = 3
@@ -55,7 +55,7 @@ const spareRoom = defineItem({
   needs: [...APPLICATION_FACTS, 'machines', 'machineLosses'],
   judge(facts) {
     if (facts.machines.filter(isMachineReady).length < 2)
-      return [failed('fewer than two machines are ready', ADD_MACHINE)]
+      return [failed('fewer than two machines are ready', ADD_MACHINE_COMMAND)]
     const movable = new Set(
       listApplications(facts)
         .filter(canFailOver)
@@ -85,7 +85,7 @@ function judgeLoss({ findings }: Impact, movable: ReadonlySet<string>): Finding 
     stranded.map(({ ref }) => ref),
     MAX_NAMED,
   )
-  return failed(`without it, ${names} would stay down: ${first.message ?? 'no machine fits'}`, ADD_MACHINE)
+  return failed(`without it, ${names} would stay down: ${first.message ?? 'no machine fits'}`, ADD_MACHINE_COMMAND)
 }
 
 export const AVAILABILITY_ITEMS: readonly Item[] = [servers, spareRoom, dns]

@@ -11,7 +11,7 @@ import { findSupportProblem } from '../../../lib/os/node-support.mjs'
 import type { Facts } from '../facts.ts'
 import type { Hardware, Host } from '../hosts.ts'
 import {
-  ADD_MACHINE,
+  ADD_MACHINE_COMMAND,
   about,
   defineItem,
   exempt,
@@ -58,7 +58,7 @@ const hardware = defineItem({
       const serverSize = facts.hosts.size > SMALL_FLEET_MACHINES ? LARGE_FLEET_SERVER : SMALL_FLEET_SERVER
       const shortfalls = listShortfalls(actual, isServer ? serverSize : MACHINE)
       if (shortfalls.length === 0) return undefined
-      const add = isServer ? `${ADD_MACHINE} --server` : ADD_MACHINE
+      const add = isServer ? `${ADD_MACHINE_COMMAND} --server` : ADD_MACHINE_COMMAND
       return failed(
         `only ${shortfalls.join(', ')}; enlarge ${name}, or replace it`,
         add,

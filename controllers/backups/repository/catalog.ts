@@ -13,7 +13,7 @@ import {
   VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
 import { decodeTag, FIRST_PASS, SERVER_SOURCE, type Snapshot } from '../../../lib/restic/snapshots.ts'
-import { type Confirmation, Verdict } from '../../../lib/restic/verdicts.ts'
+import { type SnapshotConfirmation, Verdict } from '../../../lib/restic/verdicts.ts'
 import { groupBy } from '../../../lib/util/group-by.ts'
 
 type Backup = Readonly<VolumeBackup>
@@ -30,7 +30,7 @@ export interface Catalog {
   readonly unsavedVerdicts: readonly Verdict[]
 }
 
-interface ConfirmedSnapshot extends Confirmation {
+interface ConfirmedSnapshot extends SnapshotConfirmation {
   readonly members: string[] | undefined
 }
 

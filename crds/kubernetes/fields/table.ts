@@ -63,7 +63,7 @@ export function honoredWithNote(note: string): Field {
   return { note }
 }
 
-/** A use of a limitation in an object. */
+/** A field that the object sets and Flotilla ignores. */
 export interface IgnoredField {
   /** Such as `spec.volumes[0].csi`. */
   readonly path: string

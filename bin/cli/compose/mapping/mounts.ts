@@ -5,7 +5,7 @@ import type { ComposeConfig, ComposeMount, ComposeVolume } from '../schema.ts'
 
 type Definitions = Pick<ComposeConfig, 'services' | 'volumes'>
 
-export interface ListedMount extends ComposeMount {
+export interface MountWithOwner extends ComposeMount {
   /** The service that declares it, which differs for `volumes_from`. */
   readonly owner: string
 }
@@ -32,7 +32,7 @@ export function isMachineSpecific(path: string): boolean {
 }
 
 /** Expands `volumes_from`, and replaces a volume that is an alias of a path with a bind mount. Paths are normalized. */
-export function listMounts(project: Definitions, name: string, visited: readonly string[] = []): ListedMount[] {
+export function listMounts(project: Definitions, name: string, visited: readonly string[] = []): MountWithOwner[] {
   const service = project.services[name]
   if (service === undefined || visited.includes(name)) return []
   const inherited = (service.volumes_from ?? []).flatMap((entry) => {

@@ -3,7 +3,7 @@ import { basename, dirname, relative } from 'node:path'
 import { isWithin, namespaceName, toObjectName } from '../../../../lib/compose/names.ts'
 import type { Reporter } from './findings.ts'
 import type { LocalFile, LocalPath, MappingInput } from './input.ts'
-import { type ListedMount, listMounts } from './mounts.ts'
+import { listMounts, type MountWithOwner } from './mounts.ts'
 import { hasOnlyPlaceholders } from './placeholders.ts'
 import { quoteForShell } from './process.ts'
 
@@ -20,7 +20,7 @@ const DATA_TARGET = /^\/var\/lib\/[^/]+$|\/(?:data|db|database|storage|uploads)$
 /** Undefined if the mount is refused. All mounts of a path get the same plan. */
 export function planProjectPath(
   input: MappingInput,
-  mount: ListedMount,
+  mount: MountWithOwner,
   report: Reporter,
 ): ProjectPathPlan | undefined {
   const { source: path = '' } = mount
@@ -74,12 +74,12 @@ function isPlaceholder({ localPaths }: MappingInput, path: string): boolean {
   return content?.type === 'directory' && hasOnlyPlaceholders(content.files)
 }
 
-function expectsFile({ source = '', target, bind }: ListedMount): boolean {
+function expectsFile({ source = '', target, bind }: MountWithOwner): boolean {
   return bind?.create_host_path === false || FILE_NAME.test(basename(source)) || FILE_NAME.test(basename(target))
 }
 
 /** Why the content cannot be a read-only copy. An empty claim in its place would look like data loss. */
-function findProblem(content: LocalPath, writers: readonly ListedMount[]): string | undefined {
+function findProblem(content: LocalPath, writers: readonly MountWithOwner[]): string | undefined {
   if (content.type === 'unusable') return content.problem
   if (!('files' in content) || writers.length === 0) return undefined
   if (content.databaseFile !== undefined) return `holds a database (${content.databaseFile})`

@@ -8,7 +8,7 @@ import { readVolumeExtension } from './extension.ts'
 import { type Owners, planDeclaredAccess, planUpload } from './file-access.ts'
 import type { Findings } from './findings.ts'
 import type { LocalFile } from './input.ts'
-import { type ListedMount, listMounts } from './mounts.ts'
+import { listMounts, type MountWithOwner } from './mounts.ts'
 import { displayPath, planProjectPath } from './project-paths.ts'
 
 export interface ClaimStorage {
@@ -66,7 +66,7 @@ export function listClaims(mounts: readonly ResolvedMount[]): ClaimStorage[] {
   return mounts.flatMap(({ storage }) => (storage.type === 'claim' ? storage : []))
 }
 
-function resolveMount(context: ServiceContext, mount: ListedMount, findings: Findings): ResolvedMount | undefined {
+function resolveMount(context: ServiceContext, mount: MountWithOwner, findings: Findings): ResolvedMount | undefined {
   const { type, source, target, read_only: isReadOnly = false } = mount
   if (type === 'tmpfs') return resolveTmpfsMount(mount)
   if (type === 'bind') return resolveBind(context, mount)
@@ -82,7 +82,7 @@ function resolveMount(context: ServiceContext, mount: ListedMount, findings: Fin
   return storage && { storage, target, isReadOnly, subPath: mount.volume?.subpath, fillsFromImage }
 }
 
-function resolveBind(context: ServiceContext, mount: ListedMount): ResolvedMount | undefined {
+function resolveBind(context: ServiceContext, mount: MountWithOwner): ResolvedMount | undefined {
   const { source: path = '', target, read_only: isReadOnly = false } = mount
   if (!context.project.relativeSources.has(path))
     return { storage: { type: 'host', path }, target, isReadOnly, propagation: mount.bind?.propagation }
@@ -97,7 +97,7 @@ function resolveBind(context: ServiceContext, mount: ListedMount): ResolvedMount
 }
 
 /** Compose keeps an anonymous volume when it recreates the container. */
-function resolveAnonymousVolume({ project, report }: ServiceContext, { owner, target }: ListedMount): Storage {
+function resolveAnonymousVolume({ project, report }: ServiceContext, { owner, target }: MountWithOwner): Storage {
   const { scale, deploy } = project.services[owner] ?? {}
   if ((scale ?? deploy?.replicas ?? 1) <= 1)
     return { type: 'claim', claimName: toObjectName(`${owner}-${target}`), origin: `${target} of ${owner}` }
@@ -149,7 +149,7 @@ function resolveTmpfs({ report }: ServiceContext, entry: string): ResolvedMount 
   return { ...memoryMount(target, findSize(options)), tmpfsOptions: options.filter(isTmpfsOption) }
 }
 
-function resolveTmpfsMount({ target, tmpfs = {}, read_only: isReadOnly = false }: ListedMount): ResolvedMount {
+function resolveTmpfsMount({ target, tmpfs = {}, read_only: isReadOnly = false }: MountWithOwner): ResolvedMount {
   const { size, mode } = tmpfs
   const tmpfsOptions = [size ? `size=${size}` : [], mode ? `mode=${(mode & 0o7777).toString(8)}` : []].flat()
   return { ...memoryMount(target, size), isReadOnly, tmpfsOptions }

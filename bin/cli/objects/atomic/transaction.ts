@@ -59,7 +59,7 @@ export interface Transaction {
   /** The dry-run results of the manifests that have passed. */
   readonly planned: Map<Manifest, Change>
   readonly applied: Map<Manifest, Change>
-  /** In order. */
+  /** The changes that a revert must undo, in the order in which they were written. */
   readonly changes: Change[]
   /** The objects of the changed definitions, as they were before. */
   readonly snapshots: Change[]

@@ -1,6 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { computeDelays, plan, type Report, readConnectivity } from '../../../../controllers/network-isolation/plan.ts'
+import {
+  type ConnectivityReport,
+  computeDelays,
+  plan,
+  readConnectivity,
+} from '../../../../controllers/network-isolation/plan.ts'
 import { isolated, reporting } from '../../../support/network-conditions.ts'
 import { machine } from '../../../support/objects.ts'
 
@@ -19,7 +24,7 @@ const STARTING: State = { reason: 'Probing' }
 const DOWN: State = { ...OK, isDown: true }
 const ISOLATED: State = { ...SILENT, isIsolated: true }
 
-function buildReport({ reason, isIsolated, isDown, ageMs = 600_000 }: State, index: number): Report {
+function buildReport({ reason, isIsolated, isDown, ageMs = 600_000 }: State, index: number): ConnectivityReport {
   let built = machine(`m${index + 1}`, { ready: isDown ? 'Unknown' : 'True' })
   if (reason) built = reporting(built, reason)
   if (isIsolated) built = isolated(built)
