@@ -3,6 +3,7 @@
  * because an accept in one table does not override a drop in another.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { chainsIn, type SavedChain, type SavedChains } from '../../lib/firewall/iptables-save.ts'
 import { runOrThrow, runToExit } from '../../lib/os/command.ts'
 import type { Mesh } from './mesh.ts'
 import { BRIDGE, DOCKER_BRIDGE, PROBE_LINK, PROBE_PORT, reservedAddresses, WIREGUARD_DEVICE } from './names.ts'
@@ -20,13 +21,6 @@ const BRIDGE_RULES = [`-i ${BRIDGE}`, `-o ${BRIDGE} -m conntrack --ctstate RELAT
 const ROUTED_TO_BRIDGE = `-o ${BRIDGE} -m conntrack ! --ctstate RELATED,ESTABLISHED,DNAT`
 
 type Network = Pick<Mesh, 'ranges' | 'routes'>
-
-interface Chain {
-  /** `-` for a chain that is not built in. */
-  readonly policy: string
-  readonly rules: string[]
-}
-type Chains = ReadonlyMap<string, Chain>
 
 /** The output of iptables-save; empty if iptables is not installed. */
 export async function readIptables(tool = 'iptables'): Promise<string> {
@@ -92,34 +86,21 @@ function formatTransactions(changes: Readonly<Record<string, readonly string[]>>
   )
 }
 
-export function chainsIn(saved: string, table: string): Chains {
-  const chains = new Map<string, Chain>()
-  let current = ''
-  for (const line of saved.split('\n')) {
-    if (line.startsWith('*')) current = line.slice(1)
-    if (current !== table) continue
-    const [first = '', second = '', ...rest] = line.split(' ')
-    if (first.startsWith(':')) chains.set(first.slice(1), { policy: second, rules: [] })
-    if (first === '-A') chains.get(second)?.rules.push(rest.join(' ').replaceAll('/32 ', ' '))
-  }
-  return chains
-}
-
 const isOurs = (rule: string): boolean => rule.includes(`${COMMENT} `)
 const accepting = (match: string): string => `${match} ${COMMENT} -j ACCEPT`
 
-function isFiltered(chain: Chain | undefined): boolean {
+function isFiltered(chain: SavedChain | undefined): boolean {
   return chain !== undefined && (chain.policy !== 'ACCEPT' || !chain.rules.every(isOurs))
 }
 
 /** Docker 28 and later drop packets that are routed to a container in the raw table, before DOCKER-USER. */
-function dropsDirectAccess(filter: Chains, raw: Chains): boolean {
+function dropsDirectAccess(filter: SavedChains, raw: SavedChains): boolean {
   const rules = raw.get('PREROUTING')?.rules ?? []
   return filter.has('DOCKER-FORWARD') || rules.some((rule) => rule.includes(`! -i ${BRIDGE} `))
 }
 
 /** Missing rules go to the top. Existing ones stay where they are, so an administrator can put a rule above them. */
-function planLeadingRules(chains: Chains, name: string, matches: readonly string[]): string[] {
+function planLeadingRules(chains: SavedChains, name: string, matches: readonly string[]): string[] {
   const wanted = new Set(matches.map(accepting))
   const present = new Set(chains.get(name)?.rules.filter(isOurs))
   return [
@@ -130,7 +111,7 @@ function planLeadingRules(chains: Chains, name: string, matches: readonly string
 
 /** These override only the chain's default: they follow the administrator's rules, which may close a port to pods. */
 function planTrailingRules(
-  chains: Chains,
+  chains: SavedChains,
   name: string,
   matches: readonly string[],
   drops: readonly string[] = [],
@@ -150,7 +131,7 @@ function planTrailingRules(
 }
 
 /** Like the containers of any other Docker network, pods reach those on Docker's bridges only at published ports. */
-function isolationRules(filter: Chains): string[] {
+function isolationRules(filter: SavedChains): string[] {
   const rules = [...filter.values()].flatMap((chain) => chain.rules.filter((rule) => !isOurs(rule)))
   const bridges = new Set(rules.flatMap((rule) => /^-o (\S+) -j DOCKER$/.exec(rule)?.[1] ?? []))
   return [...bridges]

@@ -12,8 +12,13 @@
     firewall-cmd --zone="$zone" --list-all | sed 's/^/firewalld=/'
   fi
   iptables-save | sed -n '/^\*filter/,/^COMMIT/s/^/iptables=/p'
-  nft list tables | grep -Ev ' (flotilla.*|firewalld)$' | while read -r table; do
-    # A block list may have a million elements.
-    nft "list $table" | grep -Ev '^\s+[0-9a-f]+[.:]' | sed 's/^/nftables=/'
-  done
+  nft list tables | grep -Ev ' (flotilla.*|firewalld)$' | while read -r _ table; do
+    nft --json --terse "list table $table" || continue
+    # Adds the elements of sets and maps, except addresses: a block list may have a million.
+    nft --terse "list table $table" |
+      awk '$1 == "set" || $1 == "map" { found = $1 " " $2 } $1 ~ /^type(of)?$/ && !/addr| hook / { print found }' |
+      while read -r kind name; do
+        nft --json "list $kind $table $name" || true
+      done
+  done | sed 's/^/nftables=/'
 } 2>/dev/null

@@ -2,15 +2,15 @@
 import { networkInterfaces } from 'node:os'
 import { type Ipv4Range, parseRange } from '../../../crds/subnet/ipv4-range.ts'
 import { SPECIAL_RANGES } from '../../../crds/subnet/service-range.ts'
+import { isBlocked, type Packet } from '../../../lib/firewall/chains.ts'
+import { matchIptables } from '../../../lib/firewall/iptables.ts'
+import { isFilterChain, matchNftables, type NftEntry } from '../../../lib/firewall/nftables.ts'
 import { INGRESS_PORTS } from '../../../lib/ingress/class.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { FLOATING_LABEL } from '../../../lib/os/external-address.ts'
 import { readIptables } from '../../network/firewall.ts'
 import { isDockerBridge, isPodNetworkLink, PROBE_LINK } from '../../network/names.ts'
 import { TABLE } from '../../network/rules.ts'
-import { isBlocked, type Packet } from './chains.ts'
-import { matchIptables } from './iptables.ts'
-import { isInputFilter, matchNftables, type NftEntry } from './nftables.ts'
 
 export interface BlockedPort {
   readonly port: number
@@ -39,7 +39,7 @@ export async function findBlockedPorts(fleet: FleetAddresses): Promise<BlockedPo
   const skippedTables = saved.includes('*filter') ? [TABLE, 'ip filter'] : [TABLE]
   const firewalls = [toIptablesFirewall(saved), ...(await readNftablesFirewalls(skippedTables))]
   return INGRESS_PORTS.flatMap((port) => {
-    const firewall = firewalls.find((each) => each.blocks({ port, links, internalRanges }))
+    const firewall = firewalls.find((each) => each.blocks({ protocol: 'tcp', port, links, internalRanges }))
     return firewall ? { port, command: firewall.formatOpenCommand(port) } : []
   })
 }
@@ -67,7 +67,7 @@ function toIptablesFirewall(saved: string): Firewall {
 async function readNftablesFirewalls(skippedTables: readonly string[]): Promise<Firewall[]> {
   const firewalls: Firewall[] = []
   for (const { chain } of await listNftables('chains')) {
-    if (chain === undefined || !isInputFilter(chain)) continue
+    if (chain === undefined || !isFilterChain(chain, 'input')) continue
     const table = `${chain.family} ${chain.table}`
     if (skippedTables.includes(table)) continue
     const entries = await listNftables('table', chain.family, chain.table)

@@ -1,7 +1,16 @@
-/** The agent's reading of real iptables and nftables rules. */
+/** The agent's and the installer's reading of real iptables and nftables rules. */
 
 import { networkInterfaces } from 'node:os'
 import * as assert from 'uvu/assert'
+import {
+  blocks,
+  type Firewall,
+  formatOpening,
+  listMissingPodRules,
+  type Opening,
+  parseFirewalls,
+} from '../../../bin/install/remote/checks/firewalls.ts'
+import { loadScript } from '../../../bin/install/remote/scripts.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { findBlockedPorts } from '../../../node-agent/ingress/firewall/blocked-ports.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
@@ -59,6 +68,16 @@ const CASES: Readonly<Record<string, readonly [script: string, blocked: readonly
   ],
 }
 
+async function replaceRules(script: string): Promise<void> {
+  await shell(`${iptables('-P INPUT ACCEPT', '-F', '-X')}; nft 'add table inet host; delete table inet host'`)
+  await shell(script)
+}
+
+/** The stub keeps the script from querying the systemd of the test's host. */
+async function readAsInstaller(): Promise<Firewall[]> {
+  return parseFirewalls(await shell(`systemctl() { false; }\n${loadScript('firewalls')}`))
+}
+
 test.before(async () => {
   await shell(
     'ip link add eth0 up type veth peer name peer0; ip link set peer0 up; ip address add 192.0.2.1/24 dev eth0',
@@ -68,8 +87,7 @@ test.before(async () => {
 
 for (const [name, [script, expected]] of Object.entries(CASES))
   test(`${name}: ${expected.join(' and ') || 'no port'} is reported, until the printed command opens it`, async () => {
-    await shell(`${iptables('-P INPUT ACCEPT', '-F', '-X')}; nft 'add table inet host; delete table inet host'`)
-    await shell(script)
+    await replaceRules(script)
     const blocked = await findBlockedPorts(FLEET)
     assert.equal(
       blocked.map(({ port }) => port),
@@ -78,5 +96,43 @@ for (const [name, [script, expected]] of Object.entries(CASES))
     for (const { command } of blocked) await shell(command)
     assert.equal(await findBlockedPorts(FLEET), [])
   })
+
+const TUNNEL: Opening = { port: { number: 8472, protocol: 'udp', purpose: 'VXLAN' }, source: '192.0.2.2' }
+const portSet = (port: number) => `set open { type inet_service; elements = { ${port} }; };`
+const portMap = (port: number) => `map open { type inet_service : verdict; elements = { ${port} : accept }; };`
+const TUNNEL_CASES: Readonly<Record<string, readonly [script: string, isBlocked: boolean]>> = {
+  'a final drop': [iptables('-A INPUT -p tcp --dport 8472 -j ACCEPT', '-A INPUT -j DROP'), true],
+  'a trusted network': [iptables(...DENY, '-A INPUT -s 192.0.2.0/24 -j ACCEPT'), false],
+  'an unused chain': [iptables(...DENY, '-N unused', '-A unused -p udp --dport 8472 -j ACCEPT'), true],
+  'another sender': [nft('drop', 'iifname "flannel*" accept; ip saddr 192.0.2.3 udp dport 8472 accept'), true],
+  'a drop before the accept': [nft('accept', 'udp dport 8472 drop; udp dport 8000-9000 accept'), true],
+  'a set with the port': [nft('drop', 'udp dport @open accept', portSet(8472)), false],
+  'a set without the port': [nft('drop', 'udp dport @open accept', portSet(53)), true],
+  'a map with the port': [nft('drop', 'udp dport vmap @open', portMap(8472)), false],
+  'a map without the port': [nft('drop', 'udp dport vmap @open', portMap(53)), true],
+  'a concatenation': [nft('drop', 'ip saddr . udp dport { 192.0.2.2 . 8472 } accept'), false],
+}
+
+for (const [name, [script, isBlocked]] of Object.entries(TUNNEL_CASES))
+  test(`${name}: the installer finds the tunnel ${isBlocked ? 'closed, until its command runs' : 'open'}`, async () => {
+    const findBlocking = async () => (await readAsInstaller()).filter((firewall) => blocks(firewall, TUNNEL))
+    await replaceRules(script)
+    const blocking = await findBlocking()
+    assert.is(blocking.length, isBlocked ? 1 : 0)
+    for (const firewall of blocking) await shell(formatOpening(firewall, TUNNEL))
+    assert.equal(await findBlocking(), [])
+  })
+
+test("the installer's rules for pods are needed once, and open no port", async () => {
+  const forward = 'chain forward { type filter hook forward priority 0; counter reject; };'
+  await replaceRules(nft('drop', 'iif lo accept; ct state established accept; tcp dport 22 accept', forward))
+  const commands = (await readAsInstaller()).flatMap(listMissingPodRules).join('\n')
+  assert.match(commands, 'inet host input')
+  assert.match(commands, 'inet host forward')
+  await shell(commands)
+  const firewalls = await readAsInstaller()
+  assert.equal(firewalls.flatMap(listMissingPodRules), [])
+  assert.ok(firewalls.some((firewall) => firewall.deniesByDefault && blocks(firewall, { port: TUNNEL.port })))
+})
 
 test.run()

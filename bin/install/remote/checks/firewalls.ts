@@ -4,6 +4,15 @@
  */
 import { isIPv6 } from 'node:net'
 import { contains, parseEnclosingRange } from '../../../../crds/subnet/ipv4-range.ts'
+import { type Chain, isBlocked, type Packet, type Rule } from '../../../../lib/firewall/chains.ts'
+import { matchIptables } from '../../../../lib/firewall/iptables.ts'
+import {
+  isFilterChain,
+  matchNftables,
+  type NftChain,
+  type NftEntry,
+  selectTable,
+} from '../../../../lib/firewall/nftables.ts'
 import { BRIDGE, PROBE_LINK } from '../../../../node-agent/network/names.ts'
 import { parseList } from '../scripts.ts'
 import type { Port } from './ports.ts'
@@ -13,7 +22,12 @@ export interface Firewall {
   /** Where rules are added: firewalld's zone, or the family, table and name of an nftables chain. */
   readonly place: string
   readonly deniesByDefault: boolean
-  readonly rules: readonly string[]
+  /** The rules as ufw or firewalld lists them. */
+  readonly rules?: readonly string[]
+  /** The input chain of iptables or nftables. */
+  readonly input?: BaseChain
+  /** Whether an nftables table already names Flotilla's links. */
+  readonly hasPodRules?: boolean
   /** The chains of an nftables table that deny forwarding by default. */
   readonly forwardChains?: readonly string[]
 }
@@ -24,10 +38,11 @@ export interface Opening {
   readonly source?: string | undefined
 }
 
-interface NftablesChain {
+/** A chain in which the kernel starts to filter a packet. */
+interface BaseChain {
   readonly name: string
-  readonly hook: string | undefined
-  readonly deniesByDefault: boolean
+  /** Matches the packet against all chains of the table. */
+  readonly match: (packet: Packet) => ReadonlyMap<string, Chain>
 }
 
 const DENIAL = /\b(?:deny|drop|reject)\b/i
@@ -39,15 +54,12 @@ const SERVICE_PORTS = new Map(
 export function parseFirewalls(output: string): Firewall[] {
   const iptables = parseList(output, 'iptables')
   const frontEnds = [...parseUfw(parseList(output, 'ufw')), ...parseFirewalld(parseList(output, 'firewalld'))]
-  const tables = parseList(output, 'nftables')
-    .join('\n')
-    .split(/^table /m)
-    .slice(1)
-  // nft also lists the tables of iptables.
-  const ownTables = tables.filter(
-    (table) => iptables.length === 0 || !/^ip6? filter /.test(table) || !table.includes('chain INPUT '),
+  const entries = parseList(output, 'nftables').flatMap(parseNftablesListing)
+  // nft also lists the table of iptables, but not the meaning of its matches.
+  const nftables = findNftablesFirewalls(entries).filter(
+    ({ place }) => iptables.length === 0 || place !== 'ip filter INPUT',
   )
-  return [...(frontEnds.length > 0 ? frontEnds : parseIptables(iptables)), ...ownTables.flatMap(parseNftablesTable)]
+  return [...(frontEnds.length > 0 ? frontEnds : parseIptables(iptables)), ...nftables]
 }
 
 function parseUfw(lines: readonly string[]): Firewall[] {
@@ -65,57 +77,85 @@ function parseFirewalld([title, ...rules]: readonly string[]): Firewall[] {
 
 function parseIptables(lines: readonly string[]): Firewall[] {
   if (lines.length === 0) return []
-  const deniesByDefault = lines.some((line) => /^(?::INPUT|-A INPUT -j) (?:DROP|REJECT)/.test(line))
-  const rules = lines.filter((line) => /^-A (?!OUTPUT|FORWARD|DOCKER)/.test(line))
-  return [{ kind: 'iptables', place: '', deniesByDefault, rules }]
+  const input: BaseChain = { name: 'INPUT', match: (packet) => matchIptables(lines.join('\n'), packet) }
+  return [{ kind: 'iptables', place: '', deniesByDefault: hasDefaultDenial(input), input }]
 }
 
-/** A packet must pass every input chain, so each is a firewall. */
-function parseNftablesTable(text: string): Firewall[] {
-  const [table = ''] = text.split(' {')
-  if (!/^(?:ip|inet) /.test(table)) return []
-  const chains = text
-    .split(/^\tchain /m)
-    .slice(1)
-    .map(parseNftablesChain)
-  const forwardChains = chains
-    .filter(({ hook, deniesByDefault }) => hook === 'forward' && deniesByDefault)
-    .map(({ name }) => `${table} ${name}`)
-  const rules = text.split('\n')
-  return chains
-    .filter(({ hook }) => hook === 'input')
-    .map(({ name, deniesByDefault }) => ({
-      kind: 'nftables',
-      place: `${table} ${name}`,
-      deniesByDefault,
-      rules,
-      forwardChains,
-    }))
-}
-
-function parseNftablesChain(text: string): NftablesChain {
-  const [name = ''] = text.split(' ')
-  const hasFinalDenial = text
-    .split('\n')
-    .some((line) => /^\t\t(?:counter|log|drop|reject)\b/.test(line) && DENIAL.test(line))
-  return {
-    name,
-    hook: /type filter hook (\w+)/.exec(text)?.[1],
-    deniesByDefault: text.includes('policy drop;') || hasFinalDenial,
+function parseNftablesListing(json: string): NftEntry[] {
+  try {
+    return (JSON.parse(json) as { nftables: NftEntry[] }).nftables
+  } catch {
+    return [] // an unreadable table must not prevent the probes
   }
 }
 
-/** Ignores the rules that name no port, such as those for a whole interface. */
-export function blocks({ deniesByDefault, rules }: Firewall, opening: Opening): boolean {
-  const matching = rules.filter((rule) => matches(rule, opening))
+/** A packet must pass every input chain, so each is a firewall. */
+function findNftablesFirewalls(entries: readonly NftEntry[]): Firewall[] {
+  return listFilterChains(entries, 'input').map((chain): Firewall => {
+    const table = selectTable(entries, chain)
+    const match: BaseChain['match'] = (packet) => matchNftables(table, packet)
+    const isDenying = ({ name }: NftChain): boolean => hasDefaultDenial({ name, match })
+    return {
+      kind: 'nftables',
+      place: formatChain(chain),
+      deniesByDefault: isDenying(chain),
+      input: { name: chain.name, match },
+      forwardChains: listFilterChains(table, 'forward').filter(isDenying).map(formatChain),
+      hasPodRules: JSON.stringify(table).includes('"flotilla'),
+    }
+  })
+}
+
+function listFilterChains(entries: readonly NftEntry[], hook: 'input' | 'forward'): NftChain[] {
+  return entries.flatMap(({ chain }) => (chain && isFilterChain(chain, hook) ? chain : []))
+}
+
+function formatChain({ family, table, name }: NftChain): string {
+  return `${family} ${table} ${name}`
+}
+
+/** Whether the chain drops a packet for whose port, sender and link it has no rule. */
+function hasDefaultDenial(base: BaseChain): boolean {
+  const isGeneral = (rule: Rule): boolean => !rule.namesPort && isCertain(rule)
+  return (['tcp', 'udp'] as const).some((protocol) => isBlockedByRules(base, { protocol, port: 0 }, isGeneral))
+}
+
+function isCertain({ matches }: Rule): boolean {
+  return !matches.includes(undefined)
+}
+
+function isBlockedByRules(base: BaseChain, packet: Packet, applies: (rule: Rule, chain: string) => boolean): boolean {
+  const chains = new Map<string, Chain>()
+  for (const [name, { policy, rules }] of base.match(packet))
+    chains.set(name, { policy, rules: rules.filter((rule) => applies(rule, name)) })
+  return isBlocked(chains, base.name)
+}
+
+/**
+ * Whether the firewall closes the port. If it denies by default, an exception for all ports, such as a trusted
+ * interface, is ignored unless it is known to cover the sender.
+ */
+export function blocks(firewall: Firewall, opening: Opening): boolean {
+  const { input, deniesByDefault } = firewall
+  if (input === undefined) return isBlockedByFrontEnd(firewall, opening)
+  const { port, source } = opening
+  if (isIPv6(source ?? '')) return false
+  const isForOthers = (rule: Rule, chain: string): boolean =>
+    deniesByDefault && chain === input.name && rule.verdict === 'accept' && !rule.namesPort && !isCertain(rule)
+  const packet: Packet = { protocol: port.protocol, port: port.number, source }
+  return isBlockedByRules(input, packet, (rule, chain) => !isForOthers(rule, chain))
+}
+
+function isBlockedByFrontEnd({ deniesByDefault, rules = [] }: Firewall, opening: Opening): boolean {
+  const matching = rules.filter((rule) => coversOpening(rule, opening))
   if (matching.some((rule) => !DENIAL.test(rule))) return false
   return deniesByDefault || matching.length > 0
 }
 
-function matches(rule: string, { port, source }: Opening): boolean {
+function coversOpening(rule: string, { port, source }: Opening): boolean {
   const otherProtocol = port.protocol === 'tcp' ? 'udp' : 'tcp'
   if (rule.includes(otherProtocol) && !rule.includes(port.protocol)) return false
-  const words = rule.replace(/packets \d+ bytes \d+/, '').split(/[^\w.:/-]/)
+  const words = rule.split(/[^\w.:/-]/)
   if (!words.some((word) => coversPort(word, port))) return false
   const address = parseEnclosingRange(`${source}/32`)
   const ranges = words.flatMap((word) => parseEnclosingRange(word) ?? parseEnclosingRange(`${word}/32`) ?? [])
@@ -128,8 +168,14 @@ function coversPort(word: string, { number }: Port): boolean {
 }
 
 /** The agent adds the exceptions for pods to every firewall but the administrator's own nftables tables. */
-export function listMissingPodRules({ kind, place, deniesByDefault, rules, forwardChains = [] }: Firewall): string[] {
-  if (kind !== 'nftables' || rules.some((rule) => rule.includes('"flotilla'))) return []
+export function listMissingPodRules({
+  kind,
+  place,
+  deniesByDefault,
+  hasPodRules,
+  forwardChains = [],
+}: Firewall): string[] {
+  if (kind !== 'nftables' || hasPodRules) return []
   const fromPods = [BRIDGE, PROBE_LINK, 'flannel*'].map((link) => `iifname "${link}"`)
   const forwarded = [...fromPods, 'ct status dnat', 'ct state established,related']
   return [
@@ -138,7 +184,7 @@ export function listMissingPodRules({ kind, place, deniesByDefault, rules, forwa
   ]
 }
 
-export function formatOpening({ kind, place, rules }: Firewall, { port, source }: Opening): string {
+export function formatOpening({ kind, place, rules = [] }: Firewall, { port, source }: Opening): string {
   const { number, protocol } = port
   const isVersion6 = isIPv6(source ?? '')
   switch (kind) {

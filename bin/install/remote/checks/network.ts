@@ -112,7 +112,7 @@ function isRequiredFlow({ from, port }: Probe): boolean {
 function hasFailed(probe: Probe, firewalls: readonly Firewall[]): boolean {
   const { outcome, isIndirect, port } = probe
   if (!isIndirect) return outcome !== undefined && outcome !== 'open'
-  // A refusal shows that the sender passes the firewall's default, so only a rule against the port can stop it.
+  // A refusal suggests that an exception covers the sender, so the firewall's default alone does not close the port.
   const applicable = firewalls.map((firewall) =>
     outcome === 'silent' ? firewall : { ...firewall, deniesByDefault: false },
   )

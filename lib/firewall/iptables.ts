@@ -1,6 +1,16 @@
 /** Matches a packet against the `filter` table in the output of iptables-save, which includes ufw's rules. Pure. */
-import { chainsIn } from '../../network/firewall.ts'
-import { type Chain, type Match, matchLink, matchSource, negate, type Packet, type Rule } from './chains.ts'
+
+import {
+  type Chain,
+  type Match,
+  matchLink,
+  matchProtocol,
+  matchSource,
+  negate,
+  type Packet,
+  type Rule,
+} from './chains.ts'
+import { chainsIn } from './iptables-save.ts'
 
 const VERDICTS: Readonly<Record<string, Rule['verdict']>> = {
   ACCEPT: 'accept',
@@ -11,6 +21,7 @@ const VERDICTS: Readonly<Record<string, Rule['verdict']>> = {
   NFQUEUE: 'accept',
   SYNPROXY: 'accept',
 }
+const PORT_OPTIONS = ['--dport', '--dports', '--ports', '--ctorigdstport']
 
 export function matchIptables(saved: string, packet: Packet): ReadonlyMap<string, Chain> {
   const chains = new Map<string, Chain>()
@@ -28,26 +39,27 @@ function matchRule(text: string, packet: Packet): Rule {
     .replaceAll('\\"', '')
     .replaceAll(/"[^"]*"/g, 'text')
     .split(' ')
+  const namesPort = words.some((word) => PORT_OPTIONS.includes(word))
   const matches: Match[] = []
   for (const [index, option] of words.entries()) {
     const value = words[index + 1] ?? ''
-    if (option === '-j') return { matches, verdict: VERDICTS[value] ?? 'jump', target: value }
-    if (option === '-g') return { matches, verdict: 'goto', target: value }
+    if (option === '-j') return { matches, namesPort, verdict: VERDICTS[value] ?? 'jump', target: value }
+    if (option === '-g') return { matches, namesPort, verdict: 'goto', target: value }
     if (!option.startsWith('-')) continue
     const match = matchOption(option, value, packet)
     matches.push(words[index - 1] === '!' ? negate(match) : match)
   }
-  return { matches, verdict: 'continue' }
+  return { matches, namesPort, verdict: 'continue' }
 }
 
 function matchOption(option: string, value: string, packet: Packet): Match {
   switch (option) {
     case '-m':
-      return ['tcp', 'multiport', 'conntrack', 'state', 'comment'].includes(value) ? true : undefined
+      return ['tcp', 'udp', 'multiport', 'conntrack', 'state', 'comment'].includes(value) ? true : undefined
     case '--comment':
       return true
     case '-p':
-      return value === 'tcp' || value === '6'
+      return matchProtocol(value, packet)
     case '-i':
       return matchLink(value, packet)
     case '-s':

@@ -1,23 +1,30 @@
 /**
- * Follows a client's first packet through a firewall's chains. The client's address is unknown and not every match is
+ * Follows a client's first packet through a firewall's chains. The client may be unknown and not every match is
  * understood, so a port counts as blocked only if no path can accept the packet. Pure.
  */
-import { contains, type Ipv4Range, parseEnclosingRange } from '../../../crds/subnet/ipv4-range.ts'
+import { contains, type Ipv4Range, parseEnclosingRange } from '../../crds/subnet/ipv4-range.ts'
 
-/** A TCP SYN over IPv4, from outside the fleet. */
+/** The first packet of a connection from another host, over IPv4. */
 export interface Packet {
+  readonly protocol: 'tcp' | 'udp'
   readonly port: number
-  /** It arrives on one of these. */
-  readonly links: readonly string[]
-  /** Its source is in none of these. */
-  readonly internalRanges: readonly Ipv4Range[]
+  /** It arrives on one of these. Defaults to any link but the loopback. */
+  readonly links?: readonly string[]
+  /** The sender's address, if it is known. */
+  readonly source?: string | undefined
+  /** An unknown sender is in none of these. */
+  readonly internalRanges?: readonly Ipv4Range[]
 }
+
+const PROTOCOL_NUMBERS = { tcp: '6', udp: '17' } as const
 
 /** Undefined if it depends on the client, or is not understood. */
 export type Match = boolean | undefined
 
 export interface Rule {
   readonly matches: readonly Match[]
+  /** Whether one of the matches tests the destination port. */
+  readonly namesPort: boolean
   readonly verdict: 'accept' | 'drop' | 'return' | 'jump' | 'goto' | 'continue'
   /** The chain of a jump or goto. */
   readonly target?: string | undefined
@@ -62,13 +69,21 @@ export function negate(match: Match): Match {
 
 /** A trailing `+` or `*` matches any suffix. */
 export function matchLink(pattern: string, { links }: Packet): Match {
+  if (links === undefined) return pattern === 'lo' ? false : undefined
   const isPrefix = pattern.endsWith('+') || pattern.endsWith('*')
   const matching = links.filter((link) => (isPrefix ? link.startsWith(pattern.slice(0, -1)) : link === pattern))
   if (matching.length === 0) return false
   return matching.length === links.length ? true : undefined
 }
 
-export function matchSource(source: string, { internalRanges }: Packet): Match {
-  const range = parseEnclosingRange(source.includes('/') ? source : `${source}/32`)
-  return range && internalRanges.some((internal) => contains(internal, range)) ? false : undefined
+export function matchProtocol(nameOrNumber: string, { protocol }: Packet): boolean {
+  return nameOrNumber === protocol || nameOrNumber === PROTOCOL_NUMBERS[protocol]
+}
+
+export function matchSource(addressOrRange: string, { source, internalRanges = [] }: Packet): Match {
+  const range = parseEnclosingRange(addressOrRange.includes('/') ? addressOrRange : `${addressOrRange}/32`)
+  if (range === undefined) return undefined
+  const sender = source === undefined ? undefined : parseEnclosingRange(`${source}/32`)
+  if (sender) return contains(range, sender)
+  return internalRanges.some((internal) => contains(internal, range)) ? false : undefined
 }
