@@ -174,7 +174,10 @@ export interface ObjectCache {
   groups(groupOf: IndexFunction): ObjectIndex['groups']
   put(object: ApiObject): void
   remove(object: ApiObject): void
-  /** Replaces the contents and notifies of added, changed and removed keys. */
+  /**
+   * Replaces the contents and notifies of added, changed and removed keys. An unchanged object keeps its identity,
+   * which subscribers such as the scheduler compare.
+   */
   replace(objects: readonly ApiObject[]): void
   subscribe(onChange: ChangeHandler<ApiObject>): () => void
 }
@@ -267,11 +270,17 @@ export function createObjectCache(log: Logger): ObjectCache {
     },
     replace: (list) => {
       const before = objects
-      objects = new Map(list.map((object) => [keyOf(object), stripManagedFields(object)]))
+      objects = new Map()
+      for (const listed of list.map(stripManagedFields)) {
+        const key = keyOf(listed)
+        const known = before.get(key)
+        const isUnchanged = known !== undefined && isSame(known, listed) && isDeepStrictEqual(known, listed)
+        objects.set(key, isUnchanged ? known : listed)
+      }
       // Rebuilt on next use.
       indexes.clear()
       for (const [key, previous] of before) if (!objects.has(key)) notify(key, previous)
-      for (const [key, object] of objects) if (!isSame(before.get(key), object)) notify(key, before.get(key))
+      for (const [key, object] of objects) if (before.get(key) !== object) notify(key, before.get(key))
     },
     subscribe: (onChange) => {
       handlers.add(onChange)

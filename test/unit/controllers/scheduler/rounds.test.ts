@@ -173,6 +173,27 @@ test('an inconsistent cache is rebuilt', () => {
   assert.is(second.findInconsistency([], listed), undefined)
 })
 
+test('a relist does not make the cache inconsistent', () => {
+  const machines = createObjectCache(log)
+  const units = createObjectCache(log)
+  const relist = (content: string): void => {
+    machines.replace([{ ...machine('m1'), metadata: { name: 'm1', resourceVersion: '1' } }])
+    const base = unit('a.service')
+    const metadata = { ...base.metadata, resourceVersion: '2' }
+    const listed: Unit = { ...base, metadata, spec: { ...base.spec, content } }
+    units.replace([listed])
+  }
+  const informers = { machines: informerOf<Machine>(machines), units: informerOf<Unit>(units) }
+  const feed = createCacheSync({ ...informers, clock: systemClock, log, checkEveryMs: 0 })
+  for (const source of feed.sources) source.subscribe((key) => source.isRelevant?.(key))
+  relist('[Service]')
+  const first = feed.upToDate()
+  relist('[Service]')
+  assert.ok(feed.upToDate() === first, 'rebuilt for unchanged objects')
+  relist('[Unit]')
+  assert.ok(feed.upToDate() === first, 'rebuilt for other content at the same version')
+})
+
 test('a failed round leaves no partial state', () => {
   const cache = createObjectCache(log)
   const informer = { ...informerOf<never>(cache), get: () => undefined, list: () => [] }
