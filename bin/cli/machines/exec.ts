@@ -2,6 +2,7 @@
 import type WebSocket from 'ws'
 import { attach, type Captured, captureOutput, runOnMachine, sendWindowSize } from '../../../lib/client/exec.ts'
 import { MACHINES, objectPath, PODS, UNITS } from '../../../lib/client/resources.ts'
+import { errorMessage } from '../../../lib/util/errors.ts'
 import { resolveKindWord, resolveReference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { findExecTarget } from '../workloads/exec-target.ts'
@@ -27,10 +28,38 @@ export async function exec(
   const leading = await resolveKindWord(session, [where, ...words.slice(0, 1)], options, MACHINES)
   const [target = where, ...command] = [...leading, ...words.slice(1)]
   if (command.length === 0) throw new Error(`specify a command after --: flotilla exec ${target} -- uptime`)
+  const isMachineList = target.includes(',') && !target.includes('/')
+  if (isMachineList) return await execOnMachines(session, target.split(','), command, options)
   const { path, container } = await resolveDestination(session, target, options)
   const query = new URLSearchParams(command.map((word): [string, string] => ['command', word]))
   if (container !== undefined) query.set('container', container)
   return await connectStreams(session, `${path}/exec`, query, options)
+}
+
+/** Continues after a failure, and returns the first exit code that is not 0. */
+async function execOnMachines(
+  session: Session,
+  machines: readonly string[],
+  command: readonly string[],
+  options: ExecOptions,
+): Promise<number> {
+  const { out, signal } = session
+  if (options.stdin || options.tty) throw new Error('--stdin and --tty require a single machine')
+  if (machines.includes('')) throw new Error('separate the machines with commas and no spaces, such as m1,m2')
+  let firstFailure = 0
+  for (const machine of new Set(machines)) {
+    out.note(`${machine}:`)
+    try {
+      const code = await exec(session, `machine/${machine}`, command, options)
+      if (code !== 0) out.note(`error: ${machine}: exit status ${code}`)
+      firstFailure ||= code
+    } catch (error) {
+      signal.throwIfAborted()
+      out.note(`error: ${machine}: ${errorMessage(error)}`)
+      firstFailure ||= 1
+    }
+  }
+  return firstFailure
 }
 
 /** Connects the standard streams to the `exec` or `attach` subresource at `path`, and returns the exit code. */

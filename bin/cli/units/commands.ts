@@ -92,7 +92,7 @@ function addExec(program: Command, io: Io): void {
   )
     .argument(
       '<where>',
-      'KIND/[NAMESPACE/]NAME of a pod, or of a workload or Service for one of its pods; a machine name; or unit/NAME for the machine that runs the unit',
+      'KIND/[NAMESPACE/]NAME of a pod, or of a workload or Service for one of its pods; a machine name, or several with commas, to run it on each in turn; or unit/NAME for the machine that runs the unit',
     )
     .argument('[command...]', 'after --: the command and its arguments')
     .option('-c, --container <name>', "container of the pod (default: the pod's default container, or its first)")
@@ -106,7 +106,7 @@ function addExec(program: Command, io: Io): void {
   withExamples(withNamespace(command), [
     'flotilla exec deployment/shop -n shop -- env',
     'flotilla exec -it pod/db-0 -c postgres -- psql',
-    'flotilla exec m1 -- systemctl list-units --failed',
+    'flotilla exec m1,m2,m3 -- systemctl list-units --failed',
     'flotilla exec unit/web.service -- ss -ltn',
     'flotilla exec -it m1 -- bash',
     'tar c site | flotilla exec -i m1 -- tar x -C /srv',

@@ -228,6 +228,18 @@ test('exec passes output, errors, input and the exit code', async () => {
   assert.is((await flotilla('exec unit/ticks.service -- true')).code, 0)
 })
 
+test('exec runs on each machine of a list, even after a failure', async () => {
+  const run = (...words: string[]) => runCommand(['exec', ...words], { kubeconfig: fleet.kubeconfig })
+  const repeated = await run('m1,m1', '--', 'echo', 'ran')
+  assert.equal([repeated.code, repeated.stdout], [0, 'ran\n'])
+  const partial = await run('missing,m1', '--', 'echo', 'ran')
+  assert.equal([partial.code, partial.stdout], [1, 'ran\n'])
+  assert.match(partial.stderr, 'error: missing:')
+  assert.is((await run('m1,missing', '--', 'sh', '-c', 'exit 7')).code, 7)
+  assert.match((await run('-i', 'm1,m2', '--', 'cat')).stderr, 'a single machine')
+  assert.match((await run('m1,', 'm2', '--', 'true')).stderr, 'no spaces')
+})
+
 test('exec carries megabytes both ways unchanged', async () => {
   const text = 'All units of the fleet report.\n'.repeat(100_000)
   const { code, stdout } = await runCommand(['exec', '-i', 'm1', '--', 'cat'], {
