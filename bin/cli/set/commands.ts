@@ -3,6 +3,7 @@ import type { Command } from 'commander'
 import { withNamespace } from '../client/namespace-options.ts'
 import { runClient, withExamples, withKubeconfig } from '../client/session.ts'
 import type { Io } from '../terminal/io.ts'
+import type { Settings } from './plan.ts'
 
 export function addSetCommands(program: Command, io: Io): void {
   const set = program
@@ -17,6 +18,21 @@ export function addSetCommands(program: Command, io: Io): void {
       .argument('<application>', 'a unit, or KIND/[NAMESPACE/]NAME of a Deployment, StatefulSet or DaemonSet')
 
   addSetting(
+    'application',
+    'change several settings with one rollout',
+    'deployment/shop --cpu 100m --memory 128Mi --probe-port 8080 --spread --replicas 2',
+  )
+    .option('--cpu <cores>', 'CPU request, such as 100m or 2')
+    .option('--memory <bytes>', 'memory request, such as 128Mi')
+    .option('--probe-port <port>', 'number or name of the TCP port for the readiness probe')
+    .option('--probe-path <path>', 'probe with an HTTP request for this path (default: only connect)')
+    .option('-c, --container <name>', 'container to change (default: as for "set requests" and "set probe")')
+    .option('--spread', 'prefer a different machine for each replica')
+    .option('--replicas <count>', "number of replicas, or the minimum of the application's autoscaler")
+    .option('--max-unavailable <count>', 'number or percentage of replicas that drains may stop at once')
+    .option('--failover <mode>', 'for a unit: reschedule, exclusive or none')
+    .action((word, options) => change(io, options, word, options))
+  addSetting(
     'requests',
     'set the resources that the scheduler reserves; pods are replaced',
     'deployment/shop --cpu 100m --memory 128Mi',
@@ -24,36 +40,36 @@ export function addSetCommands(program: Command, io: Io): void {
     .option('--cpu <cores>', 'such as 100m or 2')
     .option('--memory <bytes>', 'such as 128Mi')
     .option('-c, --container <name>', 'container to change (default: the only one, or those without that request)')
-    .action((word, options) =>
-      runClient(io, options, async (session) =>
-        (await import('./applications.ts')).setRequests(session, word, options),
-      ),
-    )
+    .action((word, options) => change(io, options, word, options))
   addSetting('probe', 'set the readiness probe; pods are replaced', 'deployment/shop --port 8080 --path /healthz')
     .requiredOption('--port <port>', 'number or name of a TCP port')
     .option('--path <path>', 'send an HTTP request for this path (default: only connect)')
     .option('-c, --container <name>', 'container to change (default: the one with the port, or the first)')
     .action((word, options) =>
-      runClient(io, options, async (session) => (await import('./applications.ts')).setProbe(session, word, options)),
+      change(io, options, word, { probePort: options.port, probePath: options.path, container: options.container }),
     )
   addSetting('replicas', "set the number of replicas, or the minimum of the application's autoscaler", 'web@.service 3')
     .argument('<count>', 'number of replicas')
-    .action((word, count, options) =>
-      runClient(io, options, async (session) => (await import('./applications.ts')).setReplicas(session, word, count)),
-    )
+    .action((word, replicas, options) => change(io, options, word, { replicas }))
   addSetting('spread', 'prefer a different machine for each replica; pods are replaced', 'deployment/shop').action(
-    (word, options) =>
-      runClient(io, options, async (session) => (await import('./applications.ts')).setSpread(session, word)),
+    (word, options) => change(io, options, word, { spread: true }),
   )
   addSetting('budget', 'create or change the PodDisruptionBudget', 'deployment/prod/shop')
     .option('--max-unavailable <count>', 'number or percentage of replicas that drains may stop at once', '1')
-    .action((word, options) =>
-      runClient(io, options, async (session) =>
-        (await import('./applications.ts')).setBudget(session, word, options.maxUnavailable),
-      ),
-    )
+    .action((word, options) => change(io, options, word, options))
   addFailover(set, io)
   addIsolation(set, io)
+}
+
+async function change(
+  io: Io,
+  options: Parameters<typeof runClient>[1],
+  word: string,
+  settings: Settings,
+): Promise<void> {
+  await runClient(io, options, async (session) =>
+    (await import('./applications.ts')).setApplication(session, word, settings),
+  )
 }
 
 function addFailover(set: Command, io: Io): void {
@@ -61,9 +77,7 @@ function addFailover(set: Command, io: Io): void {
     .description('set what happens to a unit when its machine is lost')
     .argument('<unit>', 'name of the unit')
     .argument('<mode>', 'reschedule, exclusive, or none, which keeps the unit with its state')
-    .action((word, mode, options) =>
-      runClient(io, options, async (session) => (await import('./applications.ts')).setFailover(session, word, mode)),
-    )
+    .action((word, failover, options) => change(io, options, word, { failover }))
   withExamples(command, ['flotilla set failover db.service none'])
 }
 

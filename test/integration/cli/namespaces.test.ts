@@ -68,6 +68,7 @@ const CASES: readonly (readonly [command: string, args: string, found: RegExp])[
   ['set replicas', 'deployment/web 2', /shop\/web configured/],
   ['set spread', 'deployment/web', /shop\/web configured/],
   ['set budget', 'deployment/web', /poddisruptionbudget\/shop\/web/],
+  ['set application', 'deployment/web --memory 16Mi', /shop\/web configured/],
   ['undo', 'deployment/web --dry-run', /shop\/web restored to revision/],
   ['restart', 'deployment/web --timeout 1s', /deployment\/shop\/web is /],
   ['volume list', 'pvc/data', CLAIM],

@@ -28,7 +28,7 @@ export const FLEET_READS = [
 /** They change or run something, and their objects may have a namespace. */
 export const NAMESPACED_ACTIONS = [
   ...['apply', 'delete', 'undo', 'restart', 'exec', 'expose', 'user create', 'image load', 'image remove'],
-  ...['set requests', 'set probe', 'set replicas', 'set spread', 'set budget'],
+  ...['set application', 'set requests', 'set probe', 'set replicas', 'set spread', 'set budget'],
   ...['volume backup', 'volume restore', 'volume revert', 'volume discard', 'volume move'],
   ...['volume import', 'volume export', 'volume check', 'volume reset', 'volume accept'],
 ]

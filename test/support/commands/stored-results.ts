@@ -203,7 +203,8 @@ export const STORED_RESULTS: readonly StoredResult[] = [...SETUP, ...VOLUMES, ..
 /** Their result is in the store, like that of `apply`, and the fleet derives everything else from it. */
 export const STORE_ONLY_COMMANDS = [
   ...['delete', 'undo', 'restart', 'expose', 'start', 'stop', 'load', 'unload', 'image remove', 'token delete'],
-  ...['set requests', 'set probe', 'set replicas', 'set spread', 'set budget', 'set failover', 'set isolation'],
+  ...['set application', 'set requests', 'set probe', 'set replicas', 'set spread', 'set budget'],
+  ...['set failover', 'set isolation'],
   ...['volume check', 'volume accept', 'volume schedule', 'backups disable', 'notify add', 'notify remove'],
   ...['ingress add-class', 'ingress exclude', 'ingress include', 'network set', 'discovery new'],
   ...['ingress dns add', 'ingress dns remove', 'ingress dns set-address'],

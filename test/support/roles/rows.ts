@@ -71,6 +71,7 @@ export const OBJECT_ROWS: readonly Row[] = [
     needs: 'edit',
     prepare: [[web, unit('job-{n}.service')]],
   },
+  { command: `set application ${WEB} --cpu 10m --max-unavailable 1`, needs: 'tenant', prepare: [[web]], result: WEB },
   { command: `set requests ${WEB} --cpu 10m --memory 16Mi`, needs: 'tenant', prepare: [[web]], result: WEB },
   { command: `set probe ${WEB} --port 80`, needs: 'tenant', prepare: [[web]], result: WEB },
   { command: `set replicas ${WEB} 3`, needs: 'tenant', prepare: [[web]], result: WEB },
