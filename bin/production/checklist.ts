@@ -7,10 +7,11 @@ import { BACKUP_ITEMS } from './items/backups.ts'
 import { HOST_ITEMS } from './items/hosts.ts'
 import { MAINTENANCE_ITEMS } from './items/maintenance.ts'
 import { SECURITY_ITEMS } from './items/security.ts'
+import { combineRemedies } from './remedies.ts'
 
 export interface ItemResult extends Pick<Item, 'id' | 'title'> {
   readonly state: 'passed' | 'failed' | 'unknown' | 'skipped'
-  readonly findings: readonly Finding[]
+  readonly findings: readonly Finding<string>[]
 }
 
 /** Each is `ID` or `ID:SUBJECT`. */
@@ -44,15 +45,26 @@ export function listNeededFacts(skips: Skips): FactName[] {
 }
 
 export function judgeChecklist(observations: Observations, skips: Skips): ItemResult[] {
-  return ITEMS.map((item) => {
-    const { id, title } = item
-    if (skips.has(id)) return { id, title, state: 'skipped', findings: [] }
-    const findings = judgeItem(item, observations).map(
-      (finding): Finding =>
-        skips.has(`${id}:${finding.subject}`) ? { ...finding, state: 'skipped', commands: [] } : finding,
-    )
-    return { id, title, state: worstState(findings), findings }
+  const judged = ITEMS.map((item) => {
+    const findings = skips.has(item.id) ? [] : judgeItem(item, observations)
+    return { item, findings: findings.map((finding) => applySkips(item.id, finding, skips)) }
   })
+  const toCommand = combineRemedies(judged.flatMap(({ findings }) => findings).flatMap(({ commands }) => commands))
+  return judged.map(({ item: { id, title }, findings }) => ({
+    id,
+    title,
+    state: skips.has(id) ? 'skipped' : worstState(findings),
+    findings: findings.map((finding) => ({ ...finding, commands: [...new Set(finding.commands.map(toCommand))] })),
+  }))
+}
+
+function applySkips(itemId: string, finding: Finding, skips: Skips): Finding {
+  const isSkipped = (id: string): boolean => skips.has(id) || skips.has(`${id}:${finding.subject}`)
+  if (isSkipped(itemId)) return { ...finding, state: 'skipped', commands: [] }
+  const commands = finding.commands.filter(
+    (remedy) => typeof remedy === 'string' || !isSkipped(remedy.anticipates ?? itemId),
+  )
+  return { ...finding, commands }
 }
 
 export function worstState(parts: readonly (Finding | ItemResult)[]): 'passed' | 'failed' | 'unknown' {

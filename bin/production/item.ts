@@ -1,14 +1,16 @@
 /** An item of the checklist, and the findings that it reports. */
 import type { FactName, Facts, ObservedByName } from './facts.ts'
+import type { Remedy } from './remedies.ts'
 
-export interface Finding {
+/** In the report, the remedies have been combined into strings. */
+export interface Finding<Command extends Remedy = Remedy> {
   /** `exempt`: the item does not apply to the subject, which the user should know. */
   readonly state: 'failed' | 'unknown' | 'exempt' | 'skipped'
   /** A machine, an object or a host name, as `--skip` accepts it. Absent if the finding is about the fleet. */
   readonly subject?: string
   readonly message: string
   /** The `flotilla` commands that fix it, in order. The user replaces the words in capitals. */
-  readonly commands: readonly string[]
+  readonly commands: readonly Command[]
 }
 
 export interface Item<Needed extends FactName = FactName> {
@@ -30,7 +32,7 @@ export function defineItem<Needed extends FactName>(item: Item<Needed>): Item {
   return item
 }
 
-export function failed(message: string, ...commands: string[]): Finding {
+export function failed(message: string, ...commands: Remedy[]): Finding {
   return { state: 'failed', message, commands }
 }
 

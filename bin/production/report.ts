@@ -12,6 +12,8 @@ const EXIT_CODES = { passed: 0, failed: 1, unknown: 3 }
 const TONES = { passed: 'good', failed: 'bad', unknown: 'warn', skipped: 'dim' } as const
 const INDENT = ' '.repeat('unknown  '.length)
 const ID_WIDTH = Math.max(...ITEMS.map(({ id }) => id.length))
+/** Two commands with such a word may be about different subjects, although their text is the same. */
+const SUBJECT_PLACEHOLDER = /\b(HOST|MACHINE|VOLUME|FILE)\b/
 
 /** Resolves with the exit code. */
 export async function printChecklist(session: Session, options: ProductionOptions): Promise<number> {
@@ -21,15 +23,28 @@ export async function printChecklist(session: Session, options: ProductionOption
   const items = judgeChecklist(await observe(session, listNeededFacts(skips)), skips)
   const state = worstState(items)
   if (options.output === 'json') await out.json({ state, items })
-  else
-    await out.line(
-      [...items.flatMap((item) => formatItem(item, out.paint)), '', ...formatSummary(items, options)].join('\n'),
-    )
+  else await out.line([...formatItems(items, out.paint), '', ...formatSummary(items, options)].join('\n'))
   return options.check ? Number(state !== 'passed') : EXIT_CODES[state]
 }
 
+/** Prints each command under the first finding that it fixes. */
+export function formatItems(items: readonly ItemResult[], paint: Paint): string[] {
+  const printedUnder = new Map<string, string>()
+  const formatCommand = (command: string, id: string): string => {
+    const earlierId = printedUnder.get(command)
+    if (earlierId) return paint('dim', `see the command under "${earlierId}"`)
+    if (!SUBJECT_PLACEHOLDER.test(command)) printedUnder.set(command, id)
+    return paint('bold', printable(command))
+  }
+  return items.flatMap((item) => formatItem(item, paint, (command) => formatCommand(command, item.id)))
+}
+
 /** Subjects with the same finding share a line. */
-function formatItem({ id, title, state, findings }: ItemResult, paint: Paint): string[] {
+function formatItem(
+  { id, title, state, findings }: ItemResult,
+  paint: Paint,
+  formatCommand: (command: string) => string,
+): string[] {
   const heading = `${paint(TONES[state], state.padEnd(INDENT.length))}${id.padEnd(ID_WIDTH)}  ${title}`
   const describe = (finding: Finding): string =>
     finding.state === state ? finding.message : `${finding.message} (${finding.state})`
@@ -38,7 +53,7 @@ function formatItem({ id, title, state, findings }: ItemResult, paint: Paint): s
     const commands = [...new Set(group.flatMap((finding) => finding.commands))]
     return [
       printable(subjects ? `${subjects}: ${message}` : message),
-      ...commands.map((command) => `  ${paint('bold', printable(command))}`),
+      ...new Set(commands.map((command) => `  ${formatCommand(command)}`)),
     ]
   })
   return [heading, ...details.map((line) => INDENT + line)]

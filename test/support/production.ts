@@ -12,8 +12,8 @@ export function splitArguments(line: string): string[] {
   return words.slice(1).map((word) => word.replaceAll("'", ''))
 }
 
-export function statusCommand(id: string): string {
-  const others = ITEMS.map((item) => item.id).filter((other) => other !== id)
+export function statusCommand(...ids: string[]): string {
+  const others = ITEMS.map((item) => item.id).filter((other) => !ids.includes(other))
   return `flotilla status --production --skip ${others.join()}`
 }
 

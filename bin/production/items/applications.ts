@@ -2,7 +2,7 @@
 
 import { isTemplate } from '../../../crds/unit/unit-name.ts'
 import { isParent, parentUid } from '../../../crds/unit/unit-set.ts'
-import { formatRef } from '../../../lib/diagnosis/report.ts'
+import { formatRef, type ObjectRef } from '../../../lib/diagnosis/report.ts'
 import { budgetSelects } from '../../../lib/workloads/disruption.ts'
 import { mayLeaveState } from '../../../lib/workloads/unit-failover.ts'
 import { shellWord } from '../../install/remote/scripts.ts'
@@ -10,6 +10,12 @@ import { APPLICATION_FACTS, type Application, type ApplicationFacts, listApplica
 import { suggestReplication } from '../databases.ts'
 import type { Facts } from '../facts.ts'
 import { about, defineItem, exempt, type Finding, failed, type Item, unknown } from '../item.ts'
+import type { CommandPart } from '../remedies.ts'
+
+type ReplicaFacts = Pick<Facts, 'autoscalers' | 'budgets'>
+
+const SPREAD = '--spread'
+const BUDGET = '--max-unavailable 1'
 
 function judgeApplications(
   facts: ApplicationFacts,
@@ -19,8 +25,17 @@ function judgeApplications(
   return all.flatMap((application) => about(formatRef(application.object), judge(application, all)))
 }
 
-function setCommand(setting: string, { object }: Application, ...args: string[]): string {
-  return ['flotilla set', setting, shellWord(formatRef(object)), ...args].join(' ')
+function setCommand({ object }: Pick<Application, 'object'>, ...args: string[]): CommandPart {
+  return { prefix: `flotilla set application ${shellWord(formatRef(object))}`, args }
+}
+
+/** A rollout may put all new pods on one machine, and spreading them afterwards would take a second one. */
+function rolloutCommand(application: Application, ...args: string[]): CommandPart[] {
+  const { object, replicas: count = 0, services, spreadsOverMachines, hasData, isPinned } = application
+  const isMovable = object.kind === 'Deployment' && !hasData && !isPinned
+  const needsRule = isMovable && count > 1 && services.length > 0 && !spreadsOverMachines
+  const change = setCommand(application, ...args)
+  return needsRule ? [change, { ...setCommand(application, SPREAD), anticipates: 'replicas' }] : [change]
 }
 
 const requests = defineItem({
@@ -34,7 +49,7 @@ const requests = defineItem({
       const flags = missingRequests.map((resource) => `--${resource} ${resource.toUpperCase()}`)
       return failed(
         `no request for ${missingRequests.join(' and ')}; "flotilla top" shows the usage`,
-        setCommand('requests', application, ...flags),
+        ...rolloutCommand(application, ...flags),
       )
     }),
 })
@@ -50,31 +65,34 @@ const probes = defineItem({
         .flatMap(({ spec }) => spec.ports ?? [])
         .find(({ protocol }) => protocol === 'TCP')
       if (port === undefined) return exempt('no Service has a TCP port to probe')
-      return failed('no readiness probe', setCommand('probe', application, `--port ${port.targetPort ?? port.port}`))
+      return failed(
+        'no readiness probe',
+        ...rolloutCommand(application, `--probe-port ${port.targetPort ?? port.port}`),
+      )
     }),
 })
 
 const replicas = defineItem({
   id: 'replicas',
   title: 'Applications behind a Service run on at least two machines',
-  needs: [...APPLICATION_FACTS, 'autoscalers'],
-  judge: (facts) => judgeApplications(facts, (application, all) => judgeReplicas(application, all, facts.autoscalers)),
+  needs: [...APPLICATION_FACTS, 'autoscalers', 'budgets'],
+  judge: (facts) => judgeApplications(facts, (application, all) => judgeReplicas(application, all, facts)),
 })
 
 function judgeReplicas(
   application: Application,
   all: readonly Application[],
-  autoscalers: Facts['autoscalers'],
+  facts: ReplicaFacts,
 ): Finding | undefined {
   const { object, namespace, services } = application
-  if (application.replicatesData) return judgeReplicatedData(application)
+  if (application.replicatesData) return judgeReplicatedData(application, facts)
   if (services.length === 0) return undefined
-  const autoscaler = autoscalers.find(
+  const autoscaler = facts.autoscalers.find(
     ({ metadata, spec: { scaleTargetRef: target } }) =>
       metadata.namespace === namespace && target.kind === object.kind && target.name === object.name,
   )
   if (autoscaler && (autoscaler.spec.minReplicas ?? 1) < 2 && !application.hasData)
-    return failed('the autoscaler may leave only one replica', ...scaleUpCommands(application))
+    return failed('the autoscaler may leave only one replica', ...scaleUpCommand(application, 2, facts))
 
   // Separate Units, or a canary, are replicas of each other if they serve the same Services.
   const peers = all.filter((other) => services.every((service) => other.services.includes(service)))
@@ -82,7 +100,7 @@ function judgeReplicas(
   if (new Set(placements).size > 1) return undefined
   if (application.isPinned)
     return exemptWithAdvice('pinned to a machine, and down whenever that machine is', application)
-  if (application.replicas === 1) return judgeSingleReplica(application)
+  if (application.replicas === 1) return judgeSingleReplica(application, facts)
   if (placements.length < 2)
     return failed('fewer than two replicas are scheduled', `flotilla why ${shellWord(formatRef(object))}`)
   if (application.hasData)
@@ -90,13 +108,13 @@ function judgeReplicas(
   const needsRule = application.isScalable && !application.spreadsOverMachines
   return failed(
     `all replicas run on ${placements[0]}`,
-    needsRule ? setCommand('spread', application) : 'flotilla rebalance',
+    needsRule ? setCommand(application, SPREAD) : 'flotilla rebalance',
   )
 }
 
 /** Two members on one machine are lost together, which costs a set of three its quorum. */
-function judgeReplicatedData(application: Application): Finding | undefined {
-  if (application.replicas === 1) return failed('only one member', setCommand('replicas', application, '3'))
+function judgeReplicatedData(application: Application, facts: ReplicaFacts): Finding | undefined {
+  if (application.replicas === 1) return failed('only one member', ...scaleUpCommand(application, 3, facts))
   const placements = application.members.flatMap(({ machine }) => machine || [])
   if (placements.length < 2)
     return failed('fewer than two members are scheduled', `flotilla why ${shellWord(formatRef(application.object))}`)
@@ -113,20 +131,23 @@ function exemptWithAdvice(message: string, application: Application): Finding {
   return exempt(advice ? `${message}; ${advice}` : message)
 }
 
-function scaleUpCommands(application: Application): string[] {
-  const scale = setCommand('replicas', application, '2')
-  return application.spreadsOverMachines ? [scale] : [setCommand('spread', application), scale]
+function scaleUpCommand(application: Application, count: number, facts: ReplicaFacts): CommandPart[] {
+  const { spreadsOverMachines, hasData, services } = application
+  const spread = spreadsOverMachines || hasData ? [] : [SPREAD]
+  const scale = setCommand(application, ...spread, `--replicas ${count}`)
+  const needsBudget = services.length > 0 && findBudgets(application, facts.budgets).length === 0
+  return needsBudget ? [scale, { ...setCommand(application, BUDGET), anticipates: 'budgets' }] : [scale]
 }
 
-function judgeSingleReplica(application: Application): Finding {
-  if (application.mayLeaveState) return reportUnprotectedState(formatRef(application.object))
+function judgeSingleReplica(application: Application, facts: ReplicaFacts): Finding {
+  if (application.mayLeaveState) return reportUnprotectedState(application.object)
   if (application.hasData)
     return exemptWithAdvice(
       'one replica with its own data, which is unavailable while its machine is down',
       application,
     )
   if (application.isExclusive) return exempt('an exclusive unit, which restarts on another machine')
-  if (application.isScalable) return failed('only one replica', ...scaleUpCommands(application))
+  if (application.isScalable) return failed('only one replica', ...scaleUpCommand(application, 2, facts))
   return failed(
     'a single unit; replace it with a template NAME@.service that has "replicas: 2"',
     'flotilla apply -f FILE',
@@ -140,12 +161,16 @@ const budgets = defineItem({
   judge: (facts) => judgeApplications(facts, (application) => judgeBudget(application, facts.budgets)),
 })
 
-function judgeBudget(application: Application, all: Facts['budgets']): Finding | undefined {
-  const { object, namespace, labels, replicas: count, services } = application
-  if (count === undefined) return undefined // a drain does not evict it
+function findBudgets({ object, namespace, labels }: Application, all: Facts['budgets']): Facts['budgets'] {
   const member = { metadata: { name: object.name, labels } }
-  const [budget, second] = all.filter((each) => each.metadata.namespace === namespace && budgetSelects(each, member))
-  const fix = setCommand('budget', application)
+  return all.filter((budget) => budget.metadata.namespace === namespace && budgetSelects(budget, member))
+}
+
+function judgeBudget(application: Application, all: Facts['budgets']): Finding | undefined {
+  const { namespace, replicas: count, services } = application
+  if (count === undefined) return undefined // a drain does not evict it
+  const [budget, second] = findBudgets(application, all)
+  const fix = setCommand(application, BUDGET)
   if (budget === undefined) return count > 1 && services.length > 0 ? failed('no budget', fix) : undefined
   const { metadata, status } = budget
   if (second)
@@ -170,15 +195,15 @@ const unitState = defineItem({
       const { name } = unit.metadata
       const isPlainTemplate = isTemplate(unit.spec.unitName ?? name) && !isParent(unit)
       if (isPlainTemplate || parentUid(unit) || !mayLeaveState(unit)) return []
-      const subject = formatRef({ kind: 'Unit', name })
-      return about(subject, reportUnprotectedState(subject))
+      const object: ObjectRef = { kind: 'Unit', name }
+      return about(formatRef(object), reportUnprotectedState(object))
     }),
 })
 
-function reportUnprotectedState(subject: string): Finding {
+function reportUnprotectedState(object: ObjectRef): Finding {
   return failed(
     'a failover or a drain starts it without its state; add "failover: none", or "disposableState: true" if that is harmless',
-    `flotilla set failover ${shellWord(subject)} none`,
+    setCommand({ object }, '--failover none'),
   )
 }
 

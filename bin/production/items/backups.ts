@@ -10,6 +10,7 @@ import { expectsBackups } from '../../../lib/backups/schedule.ts'
 import { shellWord } from '../../install/remote/scripts.ts'
 import type { Facts } from '../facts.ts'
 import { about, defineItem, exempt, type Finding, failed, type Item, unknown } from '../item.ts'
+import type { CommandPart } from '../remedies.ts'
 
 const VOLUME_FACTS = ['claims', 'volumes', 'units', 'backupPolicies'] as const
 const ENABLE = 'flotilla backups enable --repository REPOSITORY'
@@ -52,13 +53,17 @@ function judgeVolumes(
   })
 }
 
+function scheduleCommand(policy: Readonly<BackupPolicy> | undefined, ...args: string[]): CommandPart {
+  return { prefix: `flotilla volume schedule ${policy?.metadata.name ?? '--all'}`, args }
+}
+
 const volumeBackups = defineItem({
   id: 'volume-backups',
   title: 'Each volume has a schedule and a recent backup',
   needs: [...VOLUME_FACTS, 'backups', 'copies', 'now'],
   judge: (facts) =>
     judgeVolumes(facts, (source, policy) => {
-      if (policy === undefined) return failed('not selected by a BackupPolicy', 'flotilla volume schedule --all')
+      if (policy === undefined) return failed('not selected by a BackupPolicy', scheduleCommand(policy))
       const backUp = `flotilla volume backup ${shellWord(sourceKey(source))}`
       const { backups, copies, now } = facts
       const { latest, latestOfCurrent, problems } = judgeBackups(source, { backups, copies, policy, now })
@@ -78,10 +83,7 @@ const restoreTests = defineItem({
   judge: (facts) =>
     judgeVolumes(facts, (source, policy) => {
       if (policy?.spec.restoreTest?.schedule === undefined)
-        return failed(
-          'no scheduled restore test',
-          `flotilla volume schedule ${policy?.metadata.name ?? '--all'} --restore-tests '0 5 * * 0'`,
-        )
+        return failed('no scheduled restore test', scheduleCommand(policy, "--restore-tests '0 5 * * 0'"))
       const check = `flotilla volume check ${shellWord(sourceKey(source))}`
       const failure = checkRestoreTest(source, facts.restoreTests)
       if (failure) return failed(failure.message, check)

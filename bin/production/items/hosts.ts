@@ -22,6 +22,7 @@ import {
   UPGRADE,
   unknown,
 } from '../item.ts'
+import { execOn } from '../remedies.ts'
 
 export const HOST_FACTS = ['hosts', 'announcedServers'] as const
 
@@ -89,7 +90,7 @@ const services = defineItem({
       if (disabledServices.length === 0) return undefined
       return failed(
         `${disabledServices.join(', ')} would not start after a reboot`,
-        `flotilla exec ${name} -- systemctl enable ${disabledServices.join(' ')}`,
+        execOn(name, `systemctl enable ${disabledServices.join(' ')}`),
       )
     }),
 })
@@ -109,6 +110,8 @@ const nodeRelease = defineItem({
     }),
 })
 
+const SYNCHRONIZE = "sh -c 'timedatectl set-ntp true || apt-get -y install systemd-timesyncd'"
+
 const clocks = defineItem({
   id: 'clocks',
   title: 'Clocks are synchronized',
@@ -118,18 +121,17 @@ const clocks = defineItem({
       if (isClockSynchronized === undefined) return unknown('timedatectl reports no state')
       return isClockSynchronized
         ? undefined
-        : failed('the clock is not synchronized with a time server', synchronizeCommand(name))
+        : failed('the clock is not synchronized with a time server', execOn(name, SYNCHRONIZE))
     })
     const { cause } = facts.clocks
     if (cause === undefined) return findings
     const isSkewed = cause.reason === 'ClockSkew'
-    return [...findings, isSkewed ? failed(cause.message, synchronizeCommand('MACHINE')) : unknown(cause.message)]
+    return [
+      ...findings,
+      isSkewed ? failed(cause.message, `flotilla exec MACHINE -- ${SYNCHRONIZE}`) : unknown(cause.message),
+    ]
   },
 })
-
-function synchronizeCommand(machine: string): string {
-  return `flotilla exec ${machine} -- sh -c 'timedatectl set-ntp true || apt-get -y install systemd-timesyncd'`
-}
 
 const machineIds = defineItem({
   id: 'machine-ids',
@@ -143,8 +145,11 @@ const machineIds = defineItem({
       if (!status?.machineID) return about(name, unknown('no machine ID was reported'))
       const original = oldestFirst.find((other) => other.status?.machineID === status.machineID)?.metadata.name
       if (original === name) return []
-      const replaceId = `flotilla exec ${name} -- sh -c 'systemd-id128 new >/etc/machine-id; rm -f /var/lib/dbus/machine-id'`
-      return about(name, failed(`the same machine ID as ${original}`, replaceId, `flotilla reboot ${name}`))
+      const replaceId = execOn(name, "sh -c 'systemd-id128 new >/etc/machine-id; rm -f /var/lib/dbus/machine-id'")
+      return about(
+        name,
+        failed(`the same machine ID as ${original}`, replaceId, { prefix: 'flotilla reboot', args: [name] }),
+      )
     })
   },
 })

@@ -5,6 +5,7 @@ import { strategyOf } from '../../../crds/update-policy/reboot-locks.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { assignMachines } from '../../../lib/update/reboot-membership.ts'
 import { about, defineItem, exempt, type Finding, failed, type Item, unknown } from '../item.ts'
+import type { CommandPart } from '../remedies.ts'
 import { HOST_FACTS, judgeHosts, usesSystemImages } from './hosts.ts'
 
 const SET_WINDOW = 'flotilla update window 02:00'
@@ -46,7 +47,7 @@ const autoUpdates = defineItem({
     judgeHosts(facts, ({ apt, isInstalled }, name) => {
       if (usesSystemImages(facts.machines, name)) return exempt('updated with system images')
       if (apt === undefined || !isInstalled) return unknown('only installed hosts with apt can be checked')
-      const fix = `flotilla machine auto-updates ${name}`
+      const fix: CommandPart = { prefix: 'flotilla machine auto-updates', args: [name] }
       if (!apt.installsUpdates) return failed('unattended-upgrades is missing or turned off', fix)
       return apt.rebootsItself ? failed('unattended-upgrades reboots without a drain or a reboot lock', fix) : undefined
     }),

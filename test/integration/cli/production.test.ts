@@ -5,7 +5,8 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Machine, NetworkPolicy } from '../../../crds/index.ts'
+import { Deployment, Machine, NetworkPolicy, StatefulSet, Unit } from '../../../crds/index.ts'
+import { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
 import { runCommand } from '../../support/cli.ts'
 import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
@@ -69,22 +70,34 @@ step('the example site passes as it is', async () => {
     await untilItem(run, id, 'passed')
 })
 
-step('applications pass after the printed commands, and a database keeps its single replica', async () => {
+step('applications pass after one command and one rollout each, and a database keeps its single replica', async () => {
   const unit = serviceUnit('api@.service', 'ExecStart=/bin/sleep infinity', {
     replicas: 1,
     ports: [{ port: 80 }],
     template: { labels: { app: 'api' } },
   })
   await apply(deployment('shop'), workload('StatefulSet', 'db'), unit, service('shop'), service('db'), service('api'))
-  await fixItem(run, 'requests', { CPU: '10m', MEMORY: '16Mi' })
-  await fixItem(run, 'probes')
+  const ids = ['requests', 'probes', 'replicas', 'budgets']
+  const { output: report } = await run(statusCommand(...ids))
+  const commands = report.match(/^ +flotilla .*/gm) ?? []
+  assert.is(commands.length, 3, report)
+  for (const command of commands) {
+    const { code, output } = await run(command.replace('CPU', '10m').replace('MEMORY', '16Mi'))
+    assert.is(code, 0, output)
+  }
   await using _pods = simulatePods(fleet.admin, { onlyBound: true })
-  const { findings } = await fixItem(run, 'replicas')
+  for (const id of ids) await untilItem(run, id, 'passed')
+  const applications = [
+    await fleet.admin.get(Deployment, 'shop', { namespace: 'default' }),
+    await fleet.admin.get(StatefulSet, 'db', { namespace: 'default' }),
+    await fleet.admin.get(Unit, 'api@.service'),
+  ]
+  for (const { metadata } of applications) assert.is(metadata.generation, 2, metadata.name)
+  const { findings } = await untilItem(run, 'replicas', 'passed')
   assert.equal(
     findings.map(({ subject, state }) => `${subject} ${state}`),
     ['statefulset/default/db exempt'],
   )
-  await fixItem(run, 'budgets')
   await run('flotilla set budget deployment/shop --max-unavailable 0')
   await fixItem(run, 'budgets')
 })
@@ -147,6 +160,17 @@ step('a missing permission makes an item unknown, with an exit code of its own',
   assert.is((await run(`${statusCommand('requests')} --skip requests:deployment/default/large`)).code, 0)
 })
 
+step('with an autoscaler, --replicas sets its minimum, and the other settings still apply', async () => {
+  const scope = { namespace: 'default' }
+  const scaleTargetRef = { apiVersion: 'apps/v1', kind: 'Deployment', name: 'shop' }
+  await apply(
+    manifest('autoscaling/v2', 'HorizontalPodAutoscaler', 'shop', { spec: { scaleTargetRef, maxReplicas: 4 } }),
+  )
+  await run('flotilla set application deployment/shop --replicas 3 --probe-port 80 --probe-path /ready')
+  assert.is((await fleet.admin.get(HorizontalPodAutoscaler, 'shop', scope)).spec.minReplicas, 3)
+  assert.match(JSON.stringify((await fleet.admin.get(Deployment, 'shop', scope)).spec), '"path":"/ready"')
+})
+
 step('bad input is rejected with its cause', async () => {
   const errors = {
     'status --production --skip backup': 'there is no item "backup"',
@@ -155,6 +179,9 @@ step('bad input is rejected with its cause', async () => {
     'set requests deployment/shop --memory 128': 'at least 1Mi',
     'set requests api@1 --cpu 1': 'change api@.service instead',
     'set probe deployment/shop --port http': 'no port named',
+    'set application deployment/shop': 'at least one setting',
+    'set application deployment/shop --probe-path /': 'requires --probe-port',
+    'set application deployment/shop --cpu 1 --failover none': 'is not a unit',
     'set replicas site 2': 'has no replicas',
     'set budget service/shop': 'is not a unit',
     'update window 25:00': 'invalid window',

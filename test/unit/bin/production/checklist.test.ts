@@ -2,10 +2,12 @@ import type { Command } from 'commander'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { processIo } from '../../../../bin/cli/terminal/io.ts'
+import { plain } from '../../../../bin/cli/terminal/output.ts'
 import { ITEMS, type ItemResult, judgeChecklist } from '../../../../bin/production/checklist.ts'
 import { type FactName, LISTED_KINDS } from '../../../../bin/production/facts.ts'
 import type { Host } from '../../../../bin/production/hosts.ts'
 import { findMaintainedName } from '../../../../bin/production/maintained-names.ts'
+import { formatItems } from '../../../../bin/production/report.ts'
 import type { DNSName } from '../../../../crds/dns/dns-name.ts'
 import { programWith } from '../../../support/cli.ts'
 import { splitArguments } from '../../../support/production.ts'
@@ -141,12 +143,12 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
   ['dns', 'fewer than two addresses', { ...site([OTHER], dnsName('True', M1)), ...TRUSTED }],
   ['dns', 'fewer than two machines can hold', { ...site([OTHER]), ...floating(1) }],
   ['requests', '--cpu CPU --memory MEMORY', web(1)],
-  ['probes', '--port 80', web(1)],
-  ['replicas', 'set replicas', web(1)],
+  ['probes', '--probe-port 80', web(1)],
+  ['replicas', '--replicas 2', web(1)],
   ['replicas', 'flotilla why', web(2)],
   ['replicas', 'only one member', database('etcd', ['m1'], DECLARED)],
   ['replicas', 'members are on m1', database('etcd', ['m1', 'm1', 'm2'], DECLARED)],
-  ['replicas', 'set spread', CROWDED],
+  ['replicas', '--spread', CROWDED],
   [
     'replicas',
     'rebalance',
@@ -168,7 +170,7 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
   ],
   ['budgets', 'no budget', web(2)],
   ['budgets', 'overlap', { ...web(2), budgets: [budget('a'), budget('b')] }],
-  ['unit-state', 'set failover unit/git.service none', STATE],
+  ['unit-state', 'unit/git.service --failover none', STATE],
   ['backups', 'not enabled', {}],
   [
     'backups',
@@ -205,10 +207,19 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
   ['notifications', 'no receiver has a heartbeat', { receivers: [named('chat')] }],
 ]
 
-function judge(id: string, overrides: Overrides = {}): ItemResult {
+function judgeItems(ids: string[], overrides: Overrides, skips: string[] = []): ItemResult[] {
   const entries = Object.entries({ ...DEFAULTS, ...overrides }).map(([name, value]) => [name, { value }])
-  const others = new Set(ITEMS.map((item) => item.id).filter((other) => other !== id))
-  return judgeChecklist(Object.fromEntries(entries), others).find((item) => item.id === id) as ItemResult
+  const others = ITEMS.map(({ id }) => id).filter((id) => !ids.includes(id))
+  return judgeChecklist(Object.fromEntries(entries), new Set([...others, ...skips]))
+}
+
+function judge(id: string, overrides: Overrides = {}): ItemResult {
+  return judgeItems([id], overrides).find((item) => item.id === id) as ItemResult
+}
+
+function listPrinted(ids: string[], overrides: Overrides, ...skips: string[]): string[] {
+  const lines = formatItems(judgeItems(ids, overrides, skips), plain)
+  return lines.map((line) => line.trim()).filter((line) => line.startsWith('flotilla '))
 }
 
 test('every item reports its failures', () => {
@@ -236,6 +247,41 @@ test('every printed command parses', async () => {
     assert.match(line, /^flotilla /)
     await program.parseAsync(splitArguments(line.replace('FORMAT', 'slack')), { from: 'user' })
   }
+})
+
+test('one command covers all hosts that are not skipped, but each small host needs a replacement', () => {
+  const value: Host = {
+    ...HOST,
+    hardware: { cores: 1, memoryGiB: 1, diskGiB: 10 },
+    isClockSynchronized: false,
+    disabledServices: ['flotilla-agent'],
+    apt: { installsUpdates: false, rebootsItself: false },
+  }
+  const facts = { hosts: new Map(['m1', 'm2', 'm3'].map((name) => [name, { value }])) }
+  assert.equal(listPrinted(['services', 'clocks', 'auto-updates'], facts, 'clocks:m2'), [
+    'flotilla exec m1,m2,m3 -- systemctl enable flotilla-agent',
+    "flotilla exec m1,m3 -- sh -c 'timedatectl set-ntp true || apt-get -y install systemd-timesyncd'",
+    'flotilla machine auto-updates m1 m2 m3',
+  ])
+  assert.is(listPrinted(['hardware'], facts).filter((line) => line.includes('machine add')).length, 3)
+})
+
+test("an application's command includes what would fail next, unless that is skipped", () => {
+  const ids = ['probes', 'replicas', 'budgets']
+  const probe = 'flotilla set application deployment/default/web --probe-port 80'
+  assert.equal(listPrinted(ids, web(1)), [`${probe} --spread --replicas 2 --max-unavailable 1`])
+  assert.equal(listPrinted(ids, web(1), 'budgets:deployment/default/web'), [`${probe} --spread --replicas 2`])
+  assert.equal(listPrinted(ids, { ...web(1), budgets: [budget('a')] }), [`${probe} --spread --replicas 2`])
+  assert.equal(listPrinted(ids, web(1), 'replicas'), [probe])
+  const apartByChance = { ...web(2), pods: database('web', ['m1', 'm2']).pods }
+  assert.equal(listPrinted(ids, apartByChance, 'budgets'), [`${probe} --spread`])
+  assert.equal(listPrinted(['probes'], apartByChance), [probe])
+})
+
+test('one command schedules backups and restore tests', () => {
+  assert.equal(listPrinted(['volume-backups', 'restore-tests'], STATE), [
+    "flotilla volume schedule --all --restore-tests '0 5 * * 0'",
+  ])
 })
 
 test('a typical rented server passes', () => {
