@@ -3,6 +3,7 @@
  * then 24 hours. The functions take the backups of one source, newest first. Pure.
  */
 import { backupSourceKey, backupTimeMs, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
+import { formatTime } from '../time/format.ts'
 
 type History = readonly Readonly<VolumeBackup>[]
 
@@ -26,7 +27,7 @@ export function describeBackoff(history: History, now: Date): string | undefined
   if (last === undefined || exceededPauseSeconds === undefined || policyName === undefined) return undefined
   const endMs = backoffEndMs(history, exceededPauseSeconds)
   if (endMs <= now.getTime()) return undefined
-  const endTime = new Date(endMs).toISOString().replace(/\.\d+Z$/, 'Z')
+  const endTime = formatTime(new Date(endMs))
   const command = `flotilla volume backup ${backupSourceKey(last)}`
   return `scheduled backups with this pause limit wait until ${endTime}, but "${command}" tries at once`
 }

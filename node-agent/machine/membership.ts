@@ -14,7 +14,7 @@ import type { Kind } from '../../crds/kind/kind.ts'
 import { Pod } from '../../crds/kubernetes/index.ts'
 import { MACHINE_DELETED } from '../../crds/machine/machine-removal.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { ApiError, isApiError } from '../../lib/client/api-error.ts'
+import { ApiError, hasCause, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import type { Registration } from './registration.ts'
@@ -53,9 +53,10 @@ export function createMembership(client: ApiClient, registration: Registration, 
         return client.get(kind, name, options)
       },
       patch: async (kind, name, options) => {
-        while (options.subresource === 'status' && isLost())
-          await once(heartbeats, 'outcome', { signal: options.signal })
-        return client.patch(kind, name, options)
+        if (options.subresource !== 'status' || !isLost()) return client.patch(kind, name, options)
+        while (isLost()) await once(heartbeats, 'outcome', { signal: options.signal })
+        // The status may be outdated by now. After a conflict, the caller retries with the current one.
+        throw new ApiError(409, { reason: 'Conflict' })
       },
       list: async (kind, options) =>
         isGone(kind) ? { metadata: { resourceVersion: EMPTY }, items: [] } : client.list(kind, options),
@@ -69,7 +70,5 @@ export function createMembership(client: ApiClient, registration: Registration, 
 }
 
 function confirmsDeletion(error: unknown): boolean {
-  if (!isApiError(error, 401)) return false
-  const { details } = (error.status ?? {}) as { details?: { causes?: unknown } }
-  return Array.isArray(details?.causes) && details.causes.some((cause) => cause?.reason === MACHINE_DELETED)
+  return isApiError(error, 401) && hasCause(error, MACHINE_DELETED)
 }
