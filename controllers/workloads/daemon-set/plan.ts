@@ -1,7 +1,7 @@
 /** Decides on which machines a DaemonSet creates and deletes pods, and its status. Pure. */
 import type { DaemonSet, Pod } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
-import { isActive, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { finishedAt, isAvailableFor, untilNextAvailableMs } from '../shared/pods.ts'
 import { byAge, scaleIntOrPercent, shortestDelay, timestamp } from '../shared/values.ts'
 import { targetMachine } from './pod.ts'
@@ -123,7 +123,8 @@ function planRollout(
   { surge, unavailable }: Limits,
   isAvailable: IsAvailable,
 ): Rollout {
-  const old = podsByMachine.filter(({ outdated }) => outdated !== undefined)
+  // A pod on a returning machine may still be serving, so it is kept until the agent has reported on it.
+  const old = podsByMachine.filter(({ outdated }) => outdated !== undefined && !isOnLostMachine(outdated))
   const replaceable = old.filter(({ outdated, updated }) => !isAvailable(outdated) || isAvailable(updated))
   const serving = old.filter((machinePods) => !replaceable.includes(machinePods))
   const gone = (from: readonly MachinePods[]) => from.flatMap(({ outdated }) => outdated ?? [])

@@ -249,4 +249,12 @@ test('a machine that is not ready blocks a rollout only if that rollout has upda
   assert.is(listRemoved({ metadata: { creationTimestamp: before(10) } }), '')
 })
 
+test('a stalled rollout does not spread to a machine that has just returned', () => {
+  const set = setOf('a')
+  const eligible = eligibleMachines(set, [machine('m1'), machine('m2')], new Date(NOW_MS))
+  const conditions = [{ type: 'Ready', status: 'False' as const, reason: 'NodeLost' }]
+  const pods = [{ ...pod('m1', { old: true }), status: { conditions } }, pod('m2', { ready: false })]
+  assert.equal(plan({ set, pods, ...eligible, hash: 'new', nowMs: NOW_MS }).remove, [])
+})
+
 test.run()
