@@ -13,7 +13,7 @@ import { closingLine, createReport, sumTotals } from './runner/report.ts'
 import { BATCH_MAIN } from './runner/run-file.ts'
 import { type GroupResult, runGroup } from './runner/run-group.ts'
 import { SMOKE_PATHS } from './runner/smoke.ts'
-import { bundle } from './support/bundle.ts'
+import { bundle } from './support/builds/bundle.ts'
 import { ALLOWED_TO_LACK_IN_CI, addInstalledProgramsToPath, requirement } from './support/requirements.ts'
 
 const root = process.env.FLOTILLA_TEST_ROOT ?? resolve(import.meta.dirname, '..')

@@ -1,7 +1,7 @@
 /** `--against COMMIT`: runs each benchmark alternately on this build and on an earlier one. */
 import { join } from 'node:path'
 import { runOrThrow } from '../../lib/os/command.ts'
-import { extractCommit } from '../support/commit-tree.ts'
+import { extractCommit } from '../support/builds/commit-tree.ts'
 import { RELEASE_COMMITS } from '../support/requirements.ts'
 import { DEFAULT_DIST, withBuild } from './flotilla/bundle.ts'
 import { compareBuilds, type RoundPair } from './harness/compare-builds.ts'

@@ -1,8 +1,8 @@
 /** Measures short commands from start to exit, as installed, beside kubectl with a warm discovery cache. */
 import { copyFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { createLauncher } from '../support/launcher.ts'
-import { runProcess } from '../support/process.ts'
+import { createLauncher } from '../support/builds/launcher.ts'
+import { runProcess } from '../support/processes/process.ts'
 import { newKubectl } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle, DEFAULT_DIST, INSTALLED_FLAGS, withBuild } from './flotilla/bundle.ts'

@@ -1,5 +1,5 @@
 /** `flotilla apply` of a Compose project: its time beside Compose's, the cost of no change, and its memory. */
-import { COMPOSE_FLEET_REQUIREMENTS } from '../support/compose-fleet.ts'
+import { COMPOSE_FLEET_REQUIREMENTS } from '../support/compose/compose-fleet.ts'
 import { requirement } from '../support/requirements.ts'
 import { openBenchContext, startBenchDocker } from './compose/context.ts'
 import { measureMemory } from './compose/memory.ts'

@@ -3,8 +3,8 @@
  * a user types and scrolls during 100 changes per second.
  */
 import type { Browser, CDPSession, Page } from 'playwright-core'
-import { openBrowser, visit } from '../support/browser.ts'
-import { runProcess } from '../support/process.ts'
+import { openBrowser, visit } from '../support/clients/browser.ts'
+import { runProcess } from '../support/processes/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { bundle } from './flotilla/bundle.ts'

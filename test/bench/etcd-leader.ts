@@ -8,10 +8,10 @@ import {
   memberNotes,
   restartFromDataDir,
   startFirst,
-} from '../support/managed-etcd.ts'
-import { flotilla, type Product } from '../support/product.ts'
+} from '../support/etcd/managed-etcd.ts'
+import { IN_DEFAULT } from '../support/objects/sample-app.ts'
+import { flotilla, type Product } from '../support/processes/product.ts'
 import { requirement } from '../support/requirements.ts'
-import { IN_DEFAULT } from '../support/sample-app.ts'
 import { until } from '../support/until.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'
 import { collector, countRounds } from './harness/rounds.ts'

@@ -1,7 +1,7 @@
 /** Measures reading a long journal through the API server, compared with journalctl through `exec`. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { runProcess } from '../support/process.ts'
+import { runProcess } from '../support/processes/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 import { bundle } from './flotilla/bundle.ts'

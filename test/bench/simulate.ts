@@ -1,7 +1,7 @@
 /** Measures `flotilla simulate failure --each`. */
 import { join } from 'node:path'
 import type { SimulationReport } from '../../lib/workloads/simulation.ts'
-import { runProcess } from '../support/process.ts'
+import { runProcess } from '../support/processes/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'
 import { readCpuSeconds } from './flotilla/proc.ts'

@@ -1,5 +1,5 @@
 /** Measures the time from process start to the ready line, compared with bare Node.js startup. */
-import { runProcess } from '../support/process.ts'
+import { runProcess } from '../support/processes/process.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { bundle } from './flotilla/bundle.ts'
 import { startBenchFleet } from './flotilla/running.ts'

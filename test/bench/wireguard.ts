@@ -1,7 +1,7 @@
 /** Measures the wireguard backend against a manually configured tunnel, and the cost of one machine's change. */
 import { resolve } from 'node:path'
 import { runInOwnNamespaces } from '../support/lab/own-namespaces.ts'
-import { runProcess, startProcess } from '../support/process.ts'
+import { runProcess, startProcess } from '../support/processes/process.ts'
 import { requirement } from '../support/requirements.ts'
 import { startBenchFleet } from './flotilla/running.ts'
 import { atMost, type Benchmark } from './harness/figure.ts'

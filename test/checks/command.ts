@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { runProcess } from '../support/process.ts'
+import { runProcess } from '../support/processes/process.ts'
 import type { Outcome } from './check.ts'
 
 const TIMEOUT_MS = 120_000

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { runProcess } from '../support/process.ts'
+import { runProcess } from '../support/processes/process.ts'
 import type { Outcome } from './check.ts'
 
 interface Manifest {

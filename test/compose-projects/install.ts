@@ -1,8 +1,8 @@
 /** Puts a project's stand-in images where its real ones would be. */
 import { join } from 'node:path'
-import { type UserDocker, writeFiles } from '../support/compose.ts'
-import type { ComposeFleet } from '../support/compose-fleet.ts'
-import { type ImageArchive, withoutDigest, writeImageArchive } from '../support/image-archive.ts'
+import { type UserDocker, writeFiles } from '../support/compose/compose.ts'
+import type { ComposeFleet } from '../support/compose/compose-fleet.ts'
+import { type ImageArchive, withoutDigest, writeImageArchive } from '../support/compose/image-archive.ts'
 import type { Project } from './project.ts'
 import { deriveStandIns, standInName } from './stand-ins.ts'
 

@@ -8,16 +8,16 @@ import { parseArgs } from 'node:util'
 import { Namespace } from '../../crds/index.ts'
 import { ALLOWED_PORTS } from '../../lib/ports/allowed-ports.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
-import { startUserDocker, type UserDocker } from '../support/compose.ts'
+import { createUser } from '../support/auth/team.ts'
+import { startUserDocker, type UserDocker } from '../support/compose/compose.ts'
 import {
   COMPOSE_FLEET_REQUIREMENTS,
   type ComposeFleet,
   recordWrites,
   startComposeFleet,
-} from '../support/compose-fleet.ts'
+} from '../support/compose/compose-fleet.ts'
 import { moveToOwnNetwork } from '../support/lab/own-namespaces.ts'
 import { addInstalledProgramsToPath, requirement } from '../support/requirements.ts'
-import { createUser } from '../support/team.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { installStandIns } from './install.ts'
 import { readProject } from './project.ts'

@@ -1,5 +1,5 @@
 /** A project as Compose resolves it. It is read independently of Flotilla, because it defines what Flotilla must do. */
-import type { UserDocker } from '../support/compose.ts'
+import type { UserDocker } from '../support/compose/compose.ts'
 
 export interface Service {
   readonly name: string

@@ -4,7 +4,7 @@
  * on `NAME_PORT` and on its published ports.
  */
 import { posix } from 'node:path'
-import type { ImageDefinition } from '../support/image-archive.ts'
+import type { ImageDefinition } from '../support/compose/image-archive.ts'
 import { isAwaited, isTask, type Project, type Service } from './project.ts'
 
 export const NAME_PORT = 7999

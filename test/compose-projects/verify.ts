@@ -3,7 +3,12 @@ import { posix } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { Pod } from '../../crds/index.ts'
 import { isReady } from '../../lib/workloads/pod-state.ts'
-import { type ComposeFleet, type PodContainer, runInContainer, SERVICE_LABEL } from '../support/compose-fleet.ts'
+import {
+  type ComposeFleet,
+  type PodContainer,
+  runInContainer,
+  SERVICE_LABEL,
+} from '../support/compose/compose-fleet.ts'
 import { isTask, listNames, type Project, type Service, sharesNetwork } from './project.ts'
 import { ENTRYPOINT, NAME_PORT } from './stand-ins.ts'
 

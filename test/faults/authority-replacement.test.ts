@@ -5,9 +5,15 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Lease } from '../../crds/index.ts'
 import { type ApiClient, connect } from '../../lib/client/client.ts'
-import { startCommand } from '../support/cli.ts'
-import { crashServers, etcdPid, memberNotes, restartFromDataDir, startThreeServers } from '../support/managed-etcd.ts'
-import { flotilla, type Product } from '../support/product.ts'
+import { startCommand } from '../support/clients/cli.ts'
+import {
+  crashServers,
+  etcdPid,
+  memberNotes,
+  restartFromDataDir,
+  startThreeServers,
+} from '../support/etcd/managed-etcd.ts'
+import { flotilla, type Product } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { scenario } from '../support/scenario.ts'
 import { until } from '../support/until.ts'

@@ -1,7 +1,7 @@
 // deadline: 2400 s
 /** The long form of test/lab/exclusive.test.ts. */
 import { exclusiveRoundsSuite } from '../suites/exclusive-rounds.ts'
-import { stressCount } from '../support/stress-count.ts'
+import { stressCount } from '../support/inputs/stress-count.ts'
 
 const seed = Number(process.env.FLOTILLA_TEST_SEED ?? Date.now() % 1_000_000)
 console.log(`seed ${seed} (FLOTILLA_TEST_SEED)`)

@@ -1,9 +1,9 @@
 // deadline: 900 s
 /** The long form of test/integration/store/linearizable.test.ts. */
 import { embeddedRun, etcdRun } from '../suites/linearizable.ts'
+import { stressCount } from '../support/inputs/stress-count.ts'
 import { NAMESPACE_REQUIREMENTS } from '../support/lab/own-namespaces.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { stressCount } from '../support/stress-count.ts'
 
 const OPERATIONS = stressCount(20_000)
 const KILLS = stressCount(20)

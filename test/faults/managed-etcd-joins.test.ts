@@ -1,7 +1,7 @@
 // deadline: 300 s
 /** Kills a joining server repeatedly, at points spread over the whole join. */
 import { interruptedJoins } from '../suites/interrupted-joins.ts'
-import { startFirst } from '../support/managed-etcd.ts'
+import { startFirst } from '../support/etcd/managed-etcd.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 const SEEDS = [1, 2, 3, 4, 5, 6, 8, 9]

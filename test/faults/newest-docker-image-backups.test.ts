@@ -1,7 +1,7 @@
 // deadline: 600 s
 /** The backups of loaded images, with the containerd image store and Debian 13's restic. */
 import { NEWEST_DOCKER, overlayPackages } from '../support/lab/debian-packages.ts'
-import { expectTestsToPass } from '../support/nested-run.ts'
+import { expectTestsToPass } from '../support/processes/nested-run.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 overlayPackages(NEWEST_DOCKER, { name: 'restic-trixie', suite: 'trixie', packages: ['restic'] })

@@ -2,8 +2,8 @@
 /** The pod and network suites, unchanged, with the newest Docker that Debian has. */
 import * as assert from 'uvu/assert'
 import { NEWEST_DOCKER, overlayPackages } from '../support/lab/debian-packages.ts'
-import { expectTestsToPass } from '../support/nested-run.ts'
-import { runProcess } from '../support/process.ts'
+import { expectTestsToPass } from '../support/processes/nested-run.ts'
+import { runProcess } from '../support/processes/process.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 overlayPackages(NEWEST_DOCKER)

@@ -4,8 +4,8 @@
  * eventually succeed.
  */
 import * as assert from 'uvu/assert'
+import { seeded } from '../support/inputs/random.ts'
 import { RAUC_HOST_REQUIREMENTS, type RaucHost, releases, startRaucHost } from '../support/lab/rauc-host.ts'
-import { seeded } from '../support/random.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 const CUTS = 40

@@ -10,14 +10,11 @@ import { listReadyEndpoints } from '../../lib/diagnosis/report.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { isActive, isReady } from '../../lib/workloads/pod-state.ts'
 import type { SimulationReport } from '../../lib/workloads/simulation.ts'
-import { runCommand } from '../support/cli.ts'
+import { runCommand } from '../support/clients/cli.ts'
+import { seeded } from '../support/inputs/random.ts'
 import { buildClaimPod, IDLE } from '../support/lab/claim-workloads.ts'
 import { holdFault, type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
-import { type Product, startProduct } from '../support/product.ts'
-import { seeded } from '../support/random.ts'
-import { suiteOf } from '../support/requirements.ts'
-import { apartFrom, spreadOver } from '../support/running-objects.ts'
-import { until } from '../support/until.ts'
+import { apartFrom, spreadOver } from '../support/objects/running-objects.ts'
 import {
   claim,
   deployment,
@@ -27,7 +24,10 @@ import {
   service,
   serviceUnit,
   workload,
-} from '../support/workload-objects.ts'
+} from '../support/objects/workload-objects.ts'
+import { type Product, startProduct } from '../support/processes/product.ts'
+import { suiteOf } from '../support/requirements.ts'
+import { until } from '../support/until.ts'
 
 const test = suiteOf('predictions against reality', { needs: ['lab', 'nftables', 'docker'] })
 const SEEDS = process.env.SEEDS?.split(',').map(Number) ?? Array.from({ length: 20 }, (_, at) => at + 1)

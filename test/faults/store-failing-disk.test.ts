@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { openEmbeddedStore } from '../../api-server/store/embedded/embedded.ts'
 import { type Store, UnavailableError } from '../../api-server/store/store.ts'
 import { ALL, failure, put, text, write } from '../suites/store-backend.ts'
+import { failingDisk } from '../support/disks/small-disk.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { failingDisk } from '../support/small-disk.ts'
 import { until } from '../support/until.ts'
 
 const test = suiteOf('embedded store: failing disk', { needs: ['root', 'loop devices'] })

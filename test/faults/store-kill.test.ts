@@ -2,9 +2,9 @@
 /** The long form of test/integration/store/kill.test.ts. */
 import { suite } from 'uvu'
 import { killRounds } from '../suites/store-kills/rounds.ts'
-import { startEtcd } from '../support/etcd.ts'
+import { startEtcd } from '../support/etcd/etcd.ts'
+import { stressCount } from '../support/inputs/stress-count.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { stressCount } from '../support/stress-count.ts'
 import { tempDir } from '../support/temp-dir.ts'
 
 const ROUNDS = stressCount(300)

@@ -5,10 +5,10 @@ import { Machine, PersistentVolume, type Pod, VolumeTransfer } from '../../crds/
 import { isFinished } from '../../crds/machine/volume-transfer.ts'
 import type { WatchEvent } from '../../lib/client/watch.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
-import { findControllersPid } from '../support/kills.ts'
 import { buildClaimPod, claimWorkloads } from '../support/lab/claim-workloads.ts'
 import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
-import { flotilla, type Product, startProduct } from '../support/product.ts'
+import { findControllersPid } from '../support/processes/kills.ts'
+import { flotilla, type Product, startProduct } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

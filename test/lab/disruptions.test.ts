@@ -2,10 +2,10 @@
 /** A Job that ignores disruptions survives the operations that stop its pod on a real machine. */
 import * as assert from 'uvu/assert'
 import { Job, UpdatePolicy } from '../../crds/index.ts'
-import { createDisruptedJob } from '../support/disrupted-job.ts'
 import { buildClaimPod, claimWorkloads } from '../support/lab/claim-workloads.ts'
 import { labFaults } from '../support/lab/lab-faults.ts'
-import { flotilla, type Product, startProduct } from '../support/product.ts'
+import { createDisruptedJob } from '../support/objects/disrupted-job.ts'
+import { flotilla, type Product, startProduct } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 
 const test = suiteOf('disrupted Jobs', { needs: ['lab', 'nftables', 'docker', 'rsync'] })

@@ -11,7 +11,7 @@ import { LAYER_OFFER } from '../../lib/images/layer-offer.ts'
 import { type LabFaults, labFaults } from '../support/lab/lab-faults.ts'
 import { isActive, type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { importBusyboxScript } from '../support/pods/import-busybox.ts'
-import { flotilla } from '../support/product.ts'
+import { flotilla } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

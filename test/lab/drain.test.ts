@@ -2,10 +2,10 @@
 /** Drains of real machines, verified against their systemd instances and journals. */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'
-import { bindKubectl } from '../support/expect-kubectl.ts'
-import { kubectls } from '../support/kubectl.ts'
+import { bindKubectl } from '../support/clients/expect-kubectl.ts'
+import { kubectls } from '../support/clients/kubectl.ts'
 import { findLabResources } from '../support/lab/traces.ts'
-import { flotilla, type Product, startProduct } from '../support/product.ts'
+import { flotilla, type Product, startProduct } from '../support/processes/product.ts'
 import { requirement, suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

@@ -17,7 +17,7 @@ import {
   type UnitInvocation,
 } from '../support/lab/lab-inspector.ts'
 import { findLabResources } from '../support/lab/traces.ts'
-import { type Product, startProduct } from '../support/product.ts'
+import { type Product, startProduct } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

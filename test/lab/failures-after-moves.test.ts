@@ -1,7 +1,7 @@
 // extended, deadline: 240 s
 /** `volume move` and `drain` report an application that does not run on its new machine. */
 import * as assert from 'uvu/assert'
-import { runCommand } from '../support/cli.ts'
+import { runCommand } from '../support/clients/cli.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../support/lab/claim-workloads.ts'
 import { type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'

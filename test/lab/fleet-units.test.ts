@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'
-import type { FleetUnit, Option } from '../support/fleetctl-requests.ts'
+import type { FleetUnit, Option } from '../support/clients/fleetctl-requests.ts'
 import { labFaults } from '../support/lab/lab-faults.ts'
 import { activeReason, buildUnitFile, isActive, type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
 import { suiteOf } from '../support/requirements.ts'

@@ -2,9 +2,9 @@
 import type { Test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../crds/unit/unit.ts'
-import { parseTableRows } from '../support/expect-kubectl.ts'
-import { flotilla, type Product, QUICKSTART, startFlotilla } from '../support/product.ts'
-import { followQuickStart } from '../support/quick-start.ts'
+import { parseTableRows } from '../support/clients/expect-kubectl.ts'
+import { followQuickStart } from '../support/clients/quick-start.ts'
+import { flotilla, type Product, QUICKSTART, startFlotilla } from '../support/processes/product.ts'
 import { scenario } from '../support/scenario.ts'
 import { until } from '../support/until.ts'
 

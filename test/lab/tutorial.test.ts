@@ -2,10 +2,10 @@
 /** Runs the commands of docs/getting-started/tutorial.md on real machines and compares their output with the page. */
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { createManualRunner, parseManual, type Shell } from '../support/clients/manual.ts'
 import { startLabFleet } from '../support/lab/lab-fleet.ts'
-import { createManualRunner, parseManual, type Shell } from '../support/manual.ts'
-import { runProcess } from '../support/process.ts'
-import { BUNDLE } from '../support/product.ts'
+import { runProcess } from '../support/processes/process.ts'
+import { BUNDLE } from '../support/processes/product.ts'
 import { commandPath, suiteOf } from '../support/requirements.ts'
 
 const test = suiteOf('the tutorial', { needs: ['lab', 'nftables', 'docker', 'kubectl'] })

@@ -25,7 +25,7 @@ import { LIMITS_DROP_IN, renderUnit } from '../../node-agent/units/render.ts'
 import { openSystemdDriver } from '../../node-agent/units/systemd/driver.ts'
 import { SLEEPER, type UnitDriverRig, unitDriverSuite } from '../suites/unit-driver-suite.ts'
 import { noSources } from '../support/fakes/no-sources.ts'
-import { seeded } from '../support/random.ts'
+import { seeded } from '../support/inputs/random.ts'
 import { until } from '../support/until.ts'
 
 const MODES = {

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { Machine } from '../../crds/machine/machine.ts'
 import { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { findLabResources } from '../support/lab/traces.ts'
-import { flotilla, type Product, startProduct } from '../support/product.ts'
+import { flotilla, type Product, startProduct } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

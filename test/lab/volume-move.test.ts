@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { Pod } from '../../crds/index.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../support/lab/claim-workloads.ts'
 import { type LabFleet, startLabFleet } from '../support/lab/lab-fleet.ts'
-import { flotilla } from '../support/product.ts'
+import { flotilla } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 

@@ -20,9 +20,9 @@ const PARENT_PATH = /\.\.\/[\w./-]{1,200}/g
 
 /** These name a directory only to find the files that their callers name. */
 const LOOKUP_MODULES = [
-  'test/support/bundle.ts',
-  'test/support/manual.ts',
-  'test/support/nested-run.ts',
+  'test/support/builds/bundle.ts',
+  'test/support/clients/manual.ts',
+  'test/support/processes/nested-run.ts',
   'test/run.ts',
   'test/runner/',
 ]

@@ -1,4 +1,4 @@
-import type { Bundle } from '../support/bundle.ts'
+import type { Bundle } from '../support/builds/bundle.ts'
 import { combineFiles, createBatches, evaluateBatch } from './batch.ts'
 import type { Group, TestFile } from './groups.ts'
 import { runInLanes } from './lanes.ts'

@@ -1,10 +1,10 @@
 /** The clients outside the fleet: compare-and-swap through both APIs, a ledger of unique writes, and the Ingress. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { send } from '../support/ingress/objects.ts'
+import type { Random } from '../support/inputs/random.ts'
 import { createCaller } from '../support/linearizability/caller.ts'
 import type { Action, Operation, Outcome, State } from '../support/linearizability/history.ts'
 import type { Target } from '../support/linearizability/target.ts'
-import type { Random } from '../support/random.ts'
 import type { Acknowledgment } from './evidence.ts'
 import { type SoakFleet, V2_PORT } from './fleet.ts'
 import { nowS, V2_LEDGER } from './records.ts'

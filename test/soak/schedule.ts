@@ -1,5 +1,5 @@
 /** Derives the rounds of faults from a seed. The same seed gives the same rounds, whatever the fleet does. */
-import { type Random, seeded } from '../support/random.ts'
+import { type Random, seeded } from '../support/inputs/random.ts'
 
 export const SERVERS = ['s1', 's2', 's3'] as const
 export const MACHINES = ['m1', 'm2', 'm3'] as const

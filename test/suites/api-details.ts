@@ -1,7 +1,7 @@
 /** Details of the Kubernetes API. These tests run against Flotilla and against kube-apiserver. */
 import type { Test } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Json, MERGE, type RawClient } from '../support/raw-api.ts'
+import { type Json, MERGE, type RawClient } from '../support/api/raw-api.ts'
 import { until } from '../support/until.ts'
 
 type Server = () => Pick<RawClient, 'request'>

@@ -8,7 +8,7 @@ import { withDockerSource } from '../../bin/cli/images/docker-source.ts'
 import type { ImageSource } from '../../bin/cli/images/source.ts'
 import { computeDigest } from '../../lib/images/archive.ts'
 import { runOrThrow } from '../../lib/os/command.ts'
-import { USER_DOCKER_REQUIREMENTS } from '../support/compose.ts'
+import { USER_DOCKER_REQUIREMENTS } from '../support/compose/compose.ts'
 import { BUSYBOX, type Dockerd, type DockerdOptions, startDockerd } from '../support/pods/dockerd.ts'
 import { suiteOf } from '../support/requirements.ts'
 

@@ -1,7 +1,7 @@
 /** kill -9 of a server on the embedded store, in the middle of many writes through its etcd v2 API. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Product, startProduct } from '../support/product.ts'
+import { type Product, startProduct } from '../support/processes/product.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 

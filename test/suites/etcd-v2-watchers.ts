@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { RawConnection } from '../support/etcd-v2/raw-client.ts'
-import { type Product, startProduct } from '../support/product.ts'
+import { type Product, startProduct } from '../support/processes/product.ts'
 import { until } from '../support/until.ts'
 
 /** Server memory only, excluding kernel socket buffers. */

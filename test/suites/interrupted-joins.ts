@@ -1,9 +1,9 @@
 /** Kills a joining server at random moments and restarts it with the same arguments until it is a member. */
 import * as assert from 'uvu/assert'
-import { joinArguments, joinServer, memberNotes } from '../support/managed-etcd.ts'
-import { startProcess } from '../support/process.ts'
-import { BUNDLE, flotilla, type Product } from '../support/product.ts'
-import { seeded } from '../support/random.ts'
+import { joinArguments, joinServer, memberNotes } from '../support/etcd/managed-etcd.ts'
+import { seeded } from '../support/inputs/random.ts'
+import { startProcess } from '../support/processes/process.ts'
+import { BUNDLE, flotilla, type Product } from '../support/processes/product.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { within } from '../support/within.ts'
 

@@ -3,11 +3,11 @@
  * sequence into two servers on three etcd members. Prints the results and exits with 1 on a violation.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { EtcdMember } from '../support/etcd.ts'
-import { type EtcdNetwork, startEtcdNetwork } from '../support/etcd-network.ts'
+import type { EtcdMember } from '../support/etcd/etcd.ts'
+import { type EtcdNetwork, startEtcdNetwork } from '../support/etcd/etcd-network.ts'
 import { longestGapMs, type Recording } from '../support/linearizability/recorder.ts'
 import { loadTarget } from '../support/linearizability/target.ts'
-import { type Product, startProduct } from '../support/product.ts'
+import { type Product, startProduct } from '../support/processes/product.ts'
 import { type Fault, progress, runUnderFaults } from './linearizable.ts'
 
 /** Writes between one fault and the next, and while one lasts. */

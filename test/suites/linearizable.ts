@@ -10,7 +10,7 @@ import { findViolation } from '../support/linearizability/check.ts'
 import { PATH, type Recording, startRecording } from '../support/linearizability/recorder.ts'
 import { loadTarget, type Target } from '../support/linearizability/target.ts'
 import { startWatcher, verifyEvents, type Watcher } from '../support/linearizability/watcher.ts'
-import { type Product, startProduct } from '../support/product.ts'
+import { type Product, startProduct } from '../support/processes/product.ts'
 import { until } from '../support/until.ts'
 
 /** A fault that is injected while the clients run. */

@@ -2,7 +2,6 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { buildTestProgram } from '../support/built-program.ts'
 import {
   type Endpoint,
   loadEndpoint,
@@ -10,9 +9,10 @@ import {
   openIdleConnections,
   openWatches,
   readMetric,
-} from '../support/idle-clients.ts'
-import { startProcess } from '../support/process.ts'
-import { type Product, startProduct } from '../support/product.ts'
+} from '../support/api/idle-clients.ts'
+import { buildTestProgram } from '../support/builds/built-program.ts'
+import { startProcess } from '../support/processes/process.ts'
+import { type Product, startProduct } from '../support/processes/product.ts'
 import { until } from '../support/until.ts'
 
 export interface Counts {
@@ -20,7 +20,7 @@ export interface Counts {
   readonly watches: number
 }
 
-const WATCH_HOLDER = join(import.meta.dirname, '../support/watch-holder.ts')
+const WATCH_HOLDER = join(import.meta.dirname, '../support/api/watch-holder.ts')
 const UNITS = '/apis/flotilla.dev/v1/units?watch=1'
 const KIB = 1024
 /** TLS state, parser and buffers of a connection that has nothing to do. */

@@ -1,7 +1,7 @@
 /** What the kinds that are only stored must do like Kubernetes. It runs against Flotilla and against kube-apiserver. */
 import type { Test } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Json, MERGE, type RawClient } from '../support/raw-api.ts'
+import { type Json, MERGE, type RawClient } from '../support/api/raw-api.ts'
 
 export interface StoredKind {
   readonly path: string

@@ -7,8 +7,8 @@ import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { Command, Option } from 'commander'
 import { runOrThrow } from '../../lib/os/command.ts'
+import { extractCommit } from '../support/builds/commit-tree.ts'
 import { createLineParser, isGroup, listCommands } from '../support/commands/parse.ts'
-import { extractCommit } from '../support/commit-tree.ts'
 import { RELEASE_COMMITS } from '../support/requirements.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')

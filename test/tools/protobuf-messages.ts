@@ -7,7 +7,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import protobuf from 'protobufjs'
-import { API_TYPES, goPackage } from '../support/kubernetes-sources.ts'
+import { API_TYPES, goPackage } from '../support/api/kubernetes-sources.ts'
 
 const OUTPUT = resolve(import.meta.dirname, '../../api-server/http/protobuf/messages.json')
 

@@ -43,7 +43,7 @@ import { expandVariables } from '../../node-agent/pods/container-options.ts'
 import { acceptSpdy } from '../../node-agent/server/spdy/connection.ts'
 import { parseCommands } from '../../node-agent/units/process/command-line.ts'
 import { ListingCheck } from '../../node-agent/volume-transfers/import/listing.ts'
-import { assertLinear, type Parser, type Shape } from '../support/growth.ts'
+import { assertLinear, type Parser, type Shape } from '../support/inputs/growth.ts'
 
 const bytes = (text: string) => Buffer.from(text, 'latin1')
 const KIND = ConfigMap as Kind

@@ -1,7 +1,7 @@
 /** The peak memory of the command, the server and the agents while an image or a directory of each size is sent. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { writeProject } from '../../support/compose.ts'
+import { writeProject } from '../../support/compose/compose.ts'
 import { agentPid } from '../flotilla/machines.ts'
 import type { Collector } from '../harness/rounds.ts'
 import { APPLY, type BenchContext, expectSuccess, writeRandomFile } from './context.ts'

@@ -1,6 +1,6 @@
 /** Times ten services from the start of the command until it reports that they are up. */
-import { writeProject } from '../../support/compose.ts'
-import { writeImageArchive } from '../../support/image-archive.ts'
+import { writeProject } from '../../support/compose/compose.ts'
+import { writeImageArchive } from '../../support/compose/image-archive.ts'
 import { atMost } from '../harness/figure.ts'
 import type { Collector } from '../harness/rounds.ts'
 import { APPLY, type BenchContext, timeSeconds } from './context.ts'

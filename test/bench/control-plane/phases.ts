@@ -7,7 +7,7 @@ import type { ApiClient } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { type SimulatedNodes, WATCH_SILENCE_MS } from '../../support/fakes/simulated-nodes.ts'
-import { appContainer, createApp, IN_DEFAULT } from '../../support/sample-app.ts'
+import { appContainer, createApp, IN_DEFAULT } from '../../support/objects/sample-app.ts'
 
 export const REPLICAS = 5
 export const PHASES = ['create', 'roll', 'delete'] as const

@@ -6,7 +6,7 @@ import { storeKey } from '../../../api-server/registry/entry.ts'
 import { Deployment, EndpointSlice, Machine, Namespace, Pod, ReplicaSet, Service, Unit } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { connect } from '../../../lib/client/client.ts'
-import { deployment, manifest, podSpec, service, serviceUnit } from '../../support/workload-objects.ts'
+import { deployment, manifest, podSpec, service, serviceUnit } from '../../support/objects/workload-objects.ts'
 
 export interface FleetSize {
   readonly machines: number

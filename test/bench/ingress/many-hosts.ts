@@ -14,7 +14,7 @@ import { runOrThrow } from '../../../lib/os/command.ts'
 import { sendCommand } from '../../../node-agent/ingress/admin-socket.ts'
 import { pathTo, ruleOf, send } from '../../support/ingress/objects.ts'
 import { ADDRESS, startStage } from '../../support/ingress/stage.ts'
-import { startProcess } from '../../support/process.ts'
+import { startProcess } from '../../support/processes/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

@@ -2,7 +2,7 @@
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
-import { buildTestProgram } from '../../support/built-program.ts'
+import { buildTestProgram } from '../../support/builds/built-program.ts'
 import { within } from '../../support/within.ts'
 import type {
   Agents,

@@ -7,7 +7,7 @@ import { runOrThrow } from '../../../lib/os/command.ts'
 import { apply, observe } from '../../../node-agent/network/kernel.ts'
 import { buildMesh, type Mesh } from '../../../node-agent/network/mesh.ts'
 import { plan } from '../../../node-agent/network/plan.ts'
-import { SERVICE_NETWORK } from '../../support/service-network.ts'
+import { SERVICE_NETWORK } from '../../support/network/service-network.ts'
 
 export interface Taken {
   readonly firstMs: number

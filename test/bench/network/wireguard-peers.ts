@@ -6,7 +6,7 @@ import { createCheckpoint } from '../../../node-agent/last-known.ts'
 import { createReconciler, type ReconcilerDeps } from '../../../node-agent/network/reconciler.ts'
 import { createTable } from '../../../node-agent/network/table.ts'
 import { createWireguardMonitor } from '../../../node-agent/network/wireguard/monitor.ts'
-import { SERVICE_NETWORK } from '../../support/service-network.ts'
+import { SERVICE_NETWORK } from '../../support/network/service-network.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { median } from '../harness/statistics.ts'
 

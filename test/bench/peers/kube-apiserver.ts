@@ -14,8 +14,8 @@ import {
   signLeaf,
   validity,
 } from '../../../lib/pki/certificates.ts'
-import { freePorts } from '../../support/free-ports.ts'
-import { type RunningProcess, startProcess } from '../../support/process.ts'
+import { freePorts } from '../../support/network/free-ports.ts'
+import { type RunningProcess, startProcess } from '../../support/processes/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { call, callText } from '../flotilla/call.ts'

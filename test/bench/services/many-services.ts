@@ -3,7 +3,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
-import { runProcess } from '../../support/process.ts'
+import { runProcess } from '../../support/processes/process.ts'
 import { type NetworkNamespace, type SimulatedFleet, startSimulatedFleet } from '../../support/services/fleet.ts'
 import { until } from '../../support/until.ts'
 

@@ -1,6 +1,6 @@
 /** Starts the process that has the store open, with one job. */
 import { join } from 'node:path'
-import { runProcess } from '../../support/process.ts'
+import { runProcess } from '../../support/processes/process.ts'
 import type { FillJob, FillResult, Job, SpeedJob, SpeedResult } from './job.ts'
 
 const WORKER = join(import.meta.dirname, 'worker.ts')

@@ -2,10 +2,10 @@
 /** Three managed etcd members near their quota, while clients write. */
 import * as assert from 'uvu/assert'
 import { ConfigMap } from '../../../crds/index.ts'
-import { runCommand } from '../../support/cli.ts'
-import { joinArguments, restartFromDataDir, startFirst, startWriters } from '../../support/managed-etcd.ts'
-import { type Product, startProduct } from '../../support/product.ts'
-import { startReceiver } from '../../support/receiver.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { joinArguments, restartFromDataDir, startFirst, startWriters } from '../../support/etcd/managed-etcd.ts'
+import { startReceiver } from '../../support/network/receiver.ts'
+import { type Product, startProduct } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 

@@ -1,9 +1,9 @@
 // deadline: 120 s
 /** Flux checks the server's version, and its manifests use many recent fields. Its controllers are not run. */
 import * as assert from 'uvu/assert'
-import { startTestServer } from '../../support/api-server.ts'
-import { recentKubectl } from '../../support/kubectl.ts'
-import { runProcess } from '../../support/process.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
+import { recentKubectl } from '../../support/clients/kubectl.ts'
+import { runProcess } from '../../support/processes/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 

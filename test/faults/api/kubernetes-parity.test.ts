@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { type KubeApiServer, startKubeApiServer } from '../../integration/rbac/kube-apiserver.ts'
 import { addApiDetailTests } from '../../suites/api-details.ts'
 import { addStoredKindTests } from '../../suites/stored-kinds.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import type { Json, RawClient } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import type { Json, RawClient } from '../../support/api/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
 type Server = Pick<RawClient, 'request'>

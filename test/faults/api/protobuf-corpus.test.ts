@@ -6,7 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { decodeProtobuf } from '../../../api-server/http/protobuf/index.ts'
 import { MESSAGES } from '../../../api-server/http/protobuf/tables.ts'
-import { API_TYPES, goPackage } from '../../support/kubernetes-sources.ts'
+import { API_TYPES, goPackage } from '../../support/api/kubernetes-sources.ts'
 
 const test = suite('protobuf corpus')
 

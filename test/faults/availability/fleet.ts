@@ -22,7 +22,7 @@ import {
 } from '../../support/availability/workloads.ts'
 import { labFaults } from '../../support/lab/lab-faults.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
-import { flotilla } from '../../support/product.ts'
+import { flotilla } from '../../support/processes/product.ts'
 import { until, untilMatches } from '../../support/until.ts'
 
 export const SERVICES = ['units', 'pods'] as const

@@ -6,9 +6,6 @@ import * as assert from 'uvu/assert'
 import { readKeyFile } from '../../../api-server/backups/key-files.ts'
 import { verifySnapshot } from '../../../api-server/store/snapshot/file.ts'
 import { Secret } from '../../../crds/index.ts'
-import { joinArguments, startFirst } from '../../support/managed-etcd.ts'
-import { flotilla, startProduct } from '../../support/product.ts'
-import { suiteOf } from '../../support/requirements.ts'
 import {
   backupStatuses,
   backupsIn,
@@ -18,7 +15,10 @@ import {
   NO_SERVER,
   nextBackup,
   verifyAll,
-} from '../../support/scheduled-backups.ts'
+} from '../../support/backups/scheduled-backups.ts'
+import { joinArguments, startFirst } from '../../support/etcd/managed-etcd.ts'
+import { flotilla, startProduct } from '../../support/processes/product.ts'
+import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

@@ -6,8 +6,13 @@ import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import { parseBootstrapUrl } from '../../../lib/join/bootstrap-url.ts'
-import { createBootstrapHosts, createBootstrapUrl, expectOneFleet, hasCaKey } from '../../support/bootstrap-hosts.ts'
-import { startEtcd } from '../../support/etcd.ts'
+import { startEtcd } from '../../support/etcd/etcd.ts'
+import {
+  createBootstrapHosts,
+  createBootstrapUrl,
+  expectOneFleet,
+  hasCaKey,
+} from '../../support/processes/bootstrap-hosts.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
 const test = suiteOf('bootstrap with --discovery', { needs: ['etcd'] })

@@ -15,7 +15,7 @@ import {
   expectOneFleet,
   hasCaKey,
   peersFlag,
-} from '../../support/bootstrap-hosts.ts'
+} from '../../support/processes/bootstrap-hosts.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 

@@ -2,18 +2,18 @@
 /** `flotilla apply` builds on the user's Docker, and the machines run the result without a registry. */
 import * as assert from 'uvu/assert'
 import { Deployment } from '../../../crds/index.ts'
+import { createTenant, type TestUser } from '../../support/auth/team.ts'
 import {
   startUserDocker,
   USER_DOCKER_REQUIREMENTS,
   type UserDocker,
   writeFiles,
   writeProject,
-} from '../../support/compose.ts'
+} from '../../support/compose/compose.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
-import { flotilla } from '../../support/product.ts'
+import { flotilla } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
-import { createTenant, type TestUser } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 
 const test = suiteOf('builds of a Compose project', {

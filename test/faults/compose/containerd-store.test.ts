@@ -1,8 +1,8 @@
 // deadline: 400 s
 /** Builds and pulls, with BuildKit and the containerd image store of Debian's newest Docker, as in Docker Desktop. */
-import { USER_DOCKER_REQUIREMENTS } from '../../support/compose.ts'
+import { USER_DOCKER_REQUIREMENTS } from '../../support/compose/compose.ts'
 import { NEWEST_DOCKER, overlayPackages } from '../../support/lab/debian-packages.ts'
-import { expectTestsToPass } from '../../support/nested-run.ts'
+import { expectTestsToPass } from '../../support/processes/nested-run.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
 overlayPackages(NEWEST_DOCKER, { name: 'docker-buildx-sid', suite: 'sid', packages: ['docker-buildx'] })

@@ -4,14 +4,18 @@ import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
-import { startUserDocker, type UserDocker, writeFiles, writeProject } from '../../support/compose.ts'
-import { COMPOSE_FLEET_REQUIREMENTS, type ComposeFleet, startComposeFleet } from '../../support/compose-fleet.ts'
+import { createTenant } from '../../support/auth/team.ts'
+import { startUserDocker, type UserDocker, writeFiles, writeProject } from '../../support/compose/compose.ts'
+import {
+  COMPOSE_FLEET_REQUIREMENTS,
+  type ComposeFleet,
+  startComposeFleet,
+} from '../../support/compose/compose-fleet.ts'
 import type { Packages } from '../../support/lab/debian-packages.ts'
 import { importDebianImage } from '../../support/pods/debian-image.ts'
+import { tolerateSlowHost } from '../../support/processes/slow-host.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
-import { tolerateSlowHost } from '../../support/slow-host.ts'
-import { createTenant } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 import { buildNginxImages, buildPostgresImage } from '../guides/images.ts'
 

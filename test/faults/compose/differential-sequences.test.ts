@@ -6,20 +6,20 @@
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/index.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
-import { startUserDocker, type UserDocker, writeFiles, writeProject } from '../../support/compose.ts'
+import { createTenant } from '../../support/auth/team.ts'
+import { startUserDocker, type UserDocker, writeFiles, writeProject } from '../../support/compose/compose.ts'
 import {
   COMPOSE_FLEET_REQUIREMENTS,
   type ComposeFleet,
   listMachines,
   runInContainer,
   startComposeFleet,
-} from '../../support/compose-fleet.ts'
+} from '../../support/compose/compose-fleet.ts'
 import { labFaults } from '../../support/lab/lab-faults.ts'
 import { findInitPid } from '../../support/lab/traces.ts'
-import { type Finished, runProcess } from '../../support/process.ts'
+import { type Finished, runProcess } from '../../support/processes/process.ts'
+import { tolerateSlowHost } from '../../support/processes/slow-host.ts'
 import { composeCommand, suiteOf } from '../../support/requirements.ts'
-import { tolerateSlowHost } from '../../support/slow-host.ts'
-import { createTenant } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 import { type Registry, startRegistry } from './registry.ts'
 import { type Instance, listInstances, listUndisturbed, readOutcome } from './sequences/outcome.ts'

@@ -1,8 +1,12 @@
 // deadline: 600 s
 /** Runs the same projects under Compose and on a fleet of two machines, and compares what their containers see. */
 import * as assert from 'uvu/assert'
-import { startUserDocker, type UserDocker, writeProject } from '../../support/compose.ts'
-import { COMPOSE_FLEET_REQUIREMENTS, type ComposeFleet, startComposeFleet } from '../../support/compose-fleet.ts'
+import { startUserDocker, type UserDocker, writeProject } from '../../support/compose/compose.ts'
+import {
+  COMPOSE_FLEET_REQUIREMENTS,
+  type ComposeFleet,
+  startComposeFleet,
+} from '../../support/compose/compose-fleet.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { buildProbeImages, type Probe, type ProbedProject } from './probe.ts'

@@ -2,19 +2,19 @@
 /** What happens to a tenant's Compose project when it is applied again, changed, disrupted and deleted. */
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/index.ts'
-import { startUserDocker, type UserDocker, writeFiles, writeProject } from '../../support/compose.ts'
+import { createTenant, type TestUser } from '../../support/auth/team.ts'
+import { startUserDocker, type UserDocker, writeFiles, writeProject } from '../../support/compose/compose.ts'
 import {
   COMPOSE_FLEET_REQUIREMENTS,
   type ComposeFleet,
   recordWrites,
   runInContainer,
   startComposeFleet,
-} from '../../support/compose-fleet.ts'
+} from '../../support/compose/compose-fleet.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
-import { createTenant, type TestUser } from '../../support/team.ts'
 import { until } from '../../support/until.ts'
 import { buildProbeImages, PROBE_IMAGE } from './probe.ts'
 

@@ -1,6 +1,6 @@
 /** The questions that the differential test puts to a project, and the image that its services run. */
 import { join } from 'node:path'
-import { type ProjectFiles, type UserDocker, writeProject } from '../../support/compose.ts'
+import { type ProjectFiles, type UserDocker, writeProject } from '../../support/compose/compose.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 

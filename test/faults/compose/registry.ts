@@ -1,9 +1,9 @@
 /** Debian's image registry. Docker allows plain HTTP only on loopback, so each host runs one on the same storage. */
 import { join } from 'node:path'
-import { type UserDocker, writeProject } from '../../support/compose.ts'
+import { type UserDocker, writeProject } from '../../support/compose/compose.ts'
 import { type Packages, rootOf, unpack } from '../../support/lab/debian-packages.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
-import { type RunningProcess, startProcess } from '../../support/process.ts'
+import { type RunningProcess, startProcess } from '../../support/processes/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const PACKAGES: Packages = { name: 'docker-registry', suite: 'bookworm', packages: ['docker-registry'] }

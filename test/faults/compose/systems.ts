@@ -2,9 +2,14 @@
 import { Namespace, Pod } from '../../../crds/index.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
-import type { UserDocker } from '../../support/compose.ts'
-import { type ComposeFleet, type RunningContainer, runInContainer, SERVICE_LABEL } from '../../support/compose-fleet.ts'
-import { createTenant } from '../../support/team.ts'
+import { createTenant } from '../../support/auth/team.ts'
+import type { UserDocker } from '../../support/compose/compose.ts'
+import {
+  type ComposeFleet,
+  type RunningContainer,
+  runInContainer,
+  SERVICE_LABEL,
+} from '../../support/compose/compose-fleet.ts'
 import { until } from '../../support/until.ts'
 import { PROBE_IMAGE, type Probe, type ProbedProject, STRANGER } from './probe.ts'
 

@@ -4,8 +4,8 @@ import { copyFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { Lab, Machine } from '../../../bin/lab/index.ts'
-import { writeFiles } from '../../support/compose.ts'
-import { COMPOSE_FLEET_REQUIREMENTS } from '../../support/compose-fleet.ts'
+import { writeFiles } from '../../support/compose/compose.ts'
+import { COMPOSE_FLEET_REQUIREMENTS } from '../../support/compose/compose-fleet.ts'
 import {
   installHosts,
   on,

@@ -4,7 +4,7 @@ import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
-import { type UserDocker, writeProject } from '../../support/compose.ts'
+import { type UserDocker, writeProject } from '../../support/compose/compose.ts'
 import type { Packages } from '../../support/lab/debian-packages.ts'
 import { importDebianImage } from '../../support/pods/debian-image.ts'
 

@@ -8,10 +8,10 @@ import { sourceFor, sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { type RestoreOptions, restoreSnapshot } from '../../../lib/restic/restore.ts'
 import { restic } from '../../../lib/restic/run.ts'
 import { listSnapshots, tagOptions } from '../../../lib/restic/snapshots.ts'
-import { startRestServer } from '../../support/backup-repository.ts'
-import { describeTree } from '../../support/changing-tree.ts'
+import { startRestServer } from '../../support/backups/backup-repository.ts'
+import { describeTree } from '../../support/backups/changing-tree.ts'
+import { startStorageProxy } from '../../support/backups/storage-proxy.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { startStorageProxy } from '../../support/storage-proxy.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suiteOf('downloading a snapshot', { needs: ['root', 'restic', 'rclone'] })

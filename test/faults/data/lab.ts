@@ -1,10 +1,10 @@
 /** A lab fleet with a backup repository, for the tests of backups, restores and moves. */
 import * as assert from 'uvu/assert'
 import { BackupPolicy, Namespace } from '../../../crds/index.ts'
-import { startRestServer } from '../../support/backup-repository.ts'
+import { startRestServer } from '../../support/backups/backup-repository.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
-import { flotilla } from '../../support/product.ts'
+import { flotilla } from '../../support/processes/product.ts'
 import type { Requirement } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 

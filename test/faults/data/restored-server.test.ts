@@ -3,7 +3,7 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { BackupRepository } from '../../../crds/index.ts'
-import { flotilla, startProduct } from '../../support/product.ts'
+import { flotilla, startProduct } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'

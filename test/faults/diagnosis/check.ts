@@ -2,8 +2,8 @@
 import * as assert from 'uvu/assert'
 import type { Message } from '../../../api-server/notifications/message.ts'
 import { type FleetReport, formatRef } from '../../../lib/diagnosis/report.ts'
-import { runCommand } from '../../support/cli.ts'
-import type { Receiver } from '../../support/receiver.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import type { Receiver } from '../../support/network/receiver.ts'
 import { until } from '../../support/until.ts'
 
 export interface Expectation {

@@ -5,16 +5,10 @@ import * as assert from 'uvu/assert'
 import { Machine, PersistentVolumeClaim } from '../../../crds/index.ts'
 import { formatRef } from '../../../lib/diagnosis/report.ts'
 import { DOCKER_SOCKET, openEngine } from '../../../node-agent/pods/engine.ts'
-import { runCommand } from '../../support/cli.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../../support/lab/lab-faults.ts'
 import { findInitPid } from '../../support/lab/traces.ts'
-import { importBusybox } from '../../support/pods/dockerd.ts'
-import { flotilla, type Product, startProduct } from '../../support/product.ts'
-import { type Receiver, startReceiver } from '../../support/receiver.ts'
-import { suiteOf } from '../../support/requirements.ts'
-import { scenario } from '../../support/scenario.ts'
-import { removeTree, tempDir } from '../../support/temp-dir.ts'
-import { until, untilMatches } from '../../support/until.ts'
+import { type Receiver, startReceiver } from '../../support/network/receiver.ts'
 import {
   claim,
   deployment,
@@ -28,7 +22,13 @@ import {
   service,
   serviceUnit,
   workload,
-} from '../../support/workload-objects.ts'
+} from '../../support/objects/workload-objects.ts'
+import { importBusybox } from '../../support/pods/dockerd.ts'
+import { flotilla, type Product, startProduct } from '../../support/processes/product.ts'
+import { suiteOf } from '../../support/requirements.ts'
+import { scenario } from '../../support/scenario.ts'
+import { removeTree, tempDir } from '../../support/temp-dir.ts'
+import { until, untilMatches } from '../../support/until.ts'
 import { type Expectation, expectFault, expectNotified, expectResolved, readStatus } from './check.ts'
 import { FAST_PROBE, SERVE, WORKLOAD_FAULTS } from './workload-faults.ts'
 

@@ -12,7 +12,7 @@ import {
   service,
   serviceUnit,
   workload,
-} from '../../support/workload-objects.ts'
+} from '../../support/objects/workload-objects.ts'
 import type { Expectation } from './check.ts'
 
 export interface Fault extends Expectation {

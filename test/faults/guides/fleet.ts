@@ -2,8 +2,8 @@
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { startUserDocker, USER_DOCKER_REQUIREMENTS, type UserDocker } from '../../support/compose.ts'
-import { commandsBelow, createManualRunner, type ManualRunner, type Shell } from '../../support/manual.ts'
+import { commandsBelow, createManualRunner, type ManualRunner, type Shell } from '../../support/clients/manual.ts'
+import { startUserDocker, USER_DOCKER_REQUIREMENTS, type UserDocker } from '../../support/compose/compose.ts'
 import { openSshHosts, type SshHosts } from '../machine-add/hosts.ts'
 
 export const GUIDE_REQUIREMENTS = [

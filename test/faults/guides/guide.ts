@@ -2,7 +2,13 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { commandsBelow, commandsOn, type ManualCommand, type ManualRunner, readPage } from '../../support/manual.ts'
+import {
+  commandsBelow,
+  commandsOn,
+  type ManualCommand,
+  type ManualRunner,
+  readPage,
+} from '../../support/clients/manual.ts'
 
 /** A code block whose first line is a comment with a file name. */
 const NAMED_FILE = /^```\w+\n(# (\S+)\n[\s\S]*?)^```$/gm

@@ -2,10 +2,10 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
-import type { UserDocker } from '../../support/compose.ts'
+import type { UserDocker } from '../../support/compose/compose.ts'
 import type { Packages } from '../../support/lab/debian-packages.ts'
 import { importDebianImage } from '../../support/pods/debian-image.ts'
-import { runProcess } from '../../support/process.ts'
+import { runProcess } from '../../support/processes/process.ts'
 
 const BUILD_TIMEOUT_MS = 900_000
 const WITH_DEPENDENCIES = { suite: 'bookworm', architecture: architecture(process.arch) }

@@ -6,7 +6,7 @@ import { IS_DEFAULT } from '../../../lib/ingress/class.ts'
 import { pathTo, ruleOf, send } from '../../support/ingress/objects.ts'
 import { ADDRESS, STAGE_REQUIREMENTS, startStage } from '../../support/ingress/stage.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
-import { startProcess } from '../../support/process.ts'
+import { startProcess } from '../../support/processes/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 

@@ -3,7 +3,7 @@
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { startTestServer } from '../../support/api-server.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { openSshHosts, PASSWORD, type Reply, type SshHosts } from './hosts.ts'

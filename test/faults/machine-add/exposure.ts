@@ -1,7 +1,7 @@
 /** What a local user and an observer of the network can do in a fleet on installed hosts. */
 import { randomUUID } from 'node:crypto'
 import * as assert from 'uvu/assert'
-import { capture } from '../../support/capture.ts'
+import { capture } from '../../support/network/capture.ts'
 import { until } from '../../support/until.ts'
 import type { SshHosts } from './hosts.ts'
 

@@ -1,7 +1,7 @@
 // deadline: 400 s
 /** The items of `flotilla status --production` that inspect an installed host. */
 import * as assert from 'uvu/assert'
-import { fixItem, untilItem } from '../../support/production.ts'
+import { fixItem, untilItem } from '../../support/clients/production.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { openSshHosts, type SshHosts } from './hosts.ts'
 

@@ -3,7 +3,7 @@
 import { copyFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { commandsBelow, createManualRunner } from '../../support/manual.ts'
+import { commandsBelow, createManualRunner } from '../../support/clients/manual.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'

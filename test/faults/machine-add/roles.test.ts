@@ -3,7 +3,7 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
-import { writeImageArchive } from '../../support/image-archive.ts'
+import { writeImageArchive } from '../../support/compose/image-archive.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { HOST_ROWS } from '../../support/roles/rows.ts'
 import { RoleTable } from '../../support/roles/table.ts'

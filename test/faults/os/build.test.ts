@@ -3,7 +3,7 @@
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { runProcess, startProcess } from '../../support/process.ts'
+import { runProcess, startProcess } from '../../support/processes/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { mountsBelow, tempDir } from '../../support/temp-dir.ts'
 import { HOME, ROOT, STEP } from '../../support/vm/host.ts'

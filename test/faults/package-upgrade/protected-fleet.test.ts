@@ -3,8 +3,8 @@
 import { copyFileSync } from 'node:fs'
 import * as assert from 'uvu/assert'
 import packageFile from '../../../package.json' with { type: 'json' }
-import { type Storage, startRestServer } from '../../support/backup-repository.ts'
-import { type Receiver, startReceiver } from '../../support/receiver.ts'
+import { type Storage, startRestServer } from '../../support/backups/backup-repository.ts'
+import { type Receiver, startReceiver } from '../../support/network/receiver.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until, untilMatches } from '../../support/until.ts'

@@ -1,7 +1,7 @@
 // deadline: 900 s
 /** Upgrades a highly available fleet of release 0.2.0 that was installed by hand, while it serves requests. */
 import * as assert from 'uvu/assert'
-import { commandsBelow } from '../../support/manual.ts'
+import { commandsBelow } from '../../support/clients/manual.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { openUpgradeHosts, PACKAGES, signalAt, type UpgradeHosts } from './hosts.ts'

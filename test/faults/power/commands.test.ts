@@ -4,7 +4,7 @@
 import * as assert from 'uvu/assert'
 import { REPEATED_CRASHES } from '../../../crds/machine/host-crash.ts'
 import type { FleetReport } from '../../../lib/diagnosis/report.ts'
-import { type Storage, startRestServer } from '../../support/backup-repository.ts'
+import { type Storage, startRestServer } from '../../support/backups/backup-repository.ts'
 import { SHELL_FUNCTIONS, STORED_RESULTS } from '../../support/commands/stored-results.ts'
 import { buildImageArchive } from '../../support/pods/image-archive.ts'
 import { suiteOf } from '../../support/requirements.ts'

@@ -2,7 +2,7 @@
 /** Loaded images across power cuts. */
 import * as assert from 'uvu/assert'
 import { Event, Pod } from '../../../crds/index.ts'
-import { writeImageArchive } from '../../support/image-archive.ts'
+import { writeImageArchive } from '../../support/compose/image-archive.ts'
 import { isReady } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'

@@ -2,8 +2,8 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { commandsBelow, createManualRunner } from '../../support/clients/manual.ts'
 import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
-import { commandsBelow, createManualRunner } from '../../support/manual.ts'
 import { until } from '../../support/until.ts'
 
 export const DATA = '/var/lib/flotilla'

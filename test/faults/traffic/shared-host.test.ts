@@ -7,7 +7,7 @@ import { FIREWALLS, overlayPackages, rootOf } from '../../support/lab/debian-pac
 import { FAULT_REQUIREMENTS, holdFault, labFaults } from '../../support/lab/lab-faults.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
 import { findInitPid } from '../../support/lab/traces.ts'
-import { flotilla } from '../../support/product.ts'
+import { flotilla } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { removeTree } from '../../support/temp-dir.ts'
 import { untilMatches } from '../../support/until.ts'

@@ -15,7 +15,7 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import { isReady } from '../../../lib/workloads/pod-state.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
 import { buildHostMountedPod } from '../../support/pods/host-mounted-pod.ts'
-import { flotilla } from '../../support/product.ts'
+import { flotilla } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 

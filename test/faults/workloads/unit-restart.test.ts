@@ -5,9 +5,9 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { readRestartStamp } from '../../../crds/unit/unit-restart.ts'
 import { parentName } from '../../../crds/unit/unit-set.ts'
 import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
-import { killCommandWhen, startKillableControllers } from '../../support/kills.ts'
 import { type LabFleet, startLabFleet, type TestUnitSpec } from '../../support/lab/lab-fleet.ts'
-import { flotilla } from '../../support/product.ts'
+import { killCommandWhen, startKillableControllers } from '../../support/processes/kills.ts'
+import { flotilla } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
 const test = suiteOf('rolling restarts of units', { needs: ['lab'] })

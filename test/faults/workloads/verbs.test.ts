@@ -2,9 +2,9 @@
 /** `apply --atomic`, `restart`, `top` and `journal` on machines with systemd and Docker. */
 import * as assert from 'uvu/assert'
 import { PersistentVolumeClaim, Pod } from '../../../crds/kubernetes/index.ts'
-import { type CommandResult, type RunningCommand, startCommand } from '../../support/cli.ts'
+import { type CommandResult, type RunningCommand, startCommand } from '../../support/clients/cli.ts'
+import { commandsBelow } from '../../support/clients/manual.ts'
 import { type LabFleet, startLabFleet } from '../../support/lab/lab-fleet.ts'
-import { commandsBelow } from '../../support/manual.ts'
 import { findNodeBinary } from '../../support/pods/host-mounted-pod.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until, untilMatches } from '../../support/until.ts'

@@ -8,8 +8,8 @@ import {
   readCaRotation,
 } from '../../../crds/access/ca-rotation.ts'
 import { Secret } from '../../../crds/index.ts'
-import { startTestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('CA rotation with a lost server')

@@ -6,7 +6,7 @@ import * as assert from 'uvu/assert'
 import { startApiServer } from '../../../api-server/main.ts'
 import { Namespace } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
-import { fetchServedCertificate } from '../../support/served-certificate.ts'
+import { fetchServedCertificate } from '../../support/auth/served-certificate.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

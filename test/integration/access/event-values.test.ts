@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { WebSocket } from 'ws'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { bindRole, type Caller, type Json, RBAC } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { bindRole, type Caller, type Json, RBAC } from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('values in user action Events')

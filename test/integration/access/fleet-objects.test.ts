@@ -1,8 +1,8 @@
 /** Permissions in the `default` namespace do not reach the objects there that the whole fleet depends on. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { EVENTS, LEASES, MERGE, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { EVENTS, LEASES, MERGE, UNITS } from '../../support/api/raw-api.ts'
 
 const test = suite('fleet objects in the default namespace')
 const RBAC = '/apis/rbac.authorization.k8s.io/v1'

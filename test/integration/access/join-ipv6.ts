@@ -2,9 +2,9 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { runProcess } from '../../support/process.ts'
-import { flotilla, startFlotilla, startProduct } from '../../support/product.ts'
-import { smallTmpfs } from '../../support/small-disk.ts'
+import { smallTmpfs } from '../../support/disks/small-disk.ts'
+import { runProcess } from '../../support/processes/process.ts'
+import { flotilla, startFlotilla, startProduct } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

@@ -2,8 +2,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Caller, MACHINES, MERGE, RBAC, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Caller, MACHINES, MERGE, RBAC, UNITS, unitBody } from '../../support/api/raw-api.ts'
 
 const test = suite('write permissions of machines')
 

@@ -8,7 +8,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { API_AUDIENCE, createAccountTokens, type KubernetesClaim } from '../../../api-server/auth/account-tokens.ts'
 import { openPki } from '../../../api-server/pki/files.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import {
   type ApiResponse,
   type Json,
@@ -17,7 +17,7 @@ import {
   MERGE,
   type RawRequestOptions,
   UNITS,
-} from '../../support/raw-api.ts'
+} from '../../support/api/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

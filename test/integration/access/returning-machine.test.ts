@@ -11,7 +11,7 @@ import { isApiError } from '../../../lib/client/api-error.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { requestCertificate } from '../../../node-agent/machine/certificate.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('a returning machine')

@@ -11,8 +11,8 @@ import { newUserToken, userTokenName, userTokenSecret } from '../../../crds/acce
 import { ClusterRoleBinding, Secret, ServiceAccount } from '../../../crds/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { NAMESPACES, UNITS, WatchReader } from '../../support/raw-api.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { NAMESPACES, UNITS, WatchReader } from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 

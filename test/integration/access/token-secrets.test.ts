@@ -3,7 +3,7 @@ import { createLocalJWKSet, jwtVerify } from 'jose'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { generatePrivateKey, signCaCertificate, validity } from '../../../lib/pki/certificates.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('ServiceAccount token Secrets')

@@ -5,8 +5,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Namespace } from '../../../crds/index.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
-import { runProcess } from '../../support/process.ts'
-import { flotilla, type Product, startProduct } from '../../support/product.ts'
+import { runProcess } from '../../support/processes/process.ts'
+import { flotilla, type Product, startProduct } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('users')

@@ -7,7 +7,7 @@ import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
-import type { TestServer } from '../../support/api-server.ts'
+import type { TestServer } from '../../support/api/api-server.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 /** Returns the function that stops it. Its log lines and Events are appended to `output`. */

@@ -8,8 +8,8 @@ import { Ingress, IngressClass } from '../../../crds/kubernetes/network.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
 import { restartHash } from '../../../lib/workloads/unit-hash.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 
 const test = suite('flotilla expose')
 const content = '[Service]\nExecStart=/bin/sleep infinity\n'

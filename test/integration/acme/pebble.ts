@@ -12,8 +12,8 @@ import {
   signLeaf,
   validity,
 } from '../../../lib/pki/certificates.ts'
-import { freePorts } from '../../support/free-ports.ts'
-import { startProcess } from '../../support/process.ts'
+import { freePorts } from '../../support/network/free-ports.ts'
+import { startProcess } from '../../support/processes/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

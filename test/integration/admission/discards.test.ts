@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { SWITCHED_TOGETHER } from '../../../crds/machine/volume-transfer.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { MACHINES, MERGE } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { MACHINES, MERGE } from '../../support/api/raw-api.ts'
 
 const test = suite('requests on DataCopies')
 const BASE = '/apis/flotilla.dev/v1/namespaces/kube-system'

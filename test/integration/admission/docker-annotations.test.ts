@@ -10,7 +10,7 @@ import {
   SERVICE_ALIASES,
 } from '../../../crds/kubernetes/docker-annotations.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 
 const test = suite("annotations for Docker's behavior")
 const IN_DEFAULT = { namespace: 'default' }

@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Lease } from '../../../crds/kubernetes/lease.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Json, LEASES, MERGE } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Json, LEASES, MERGE } from '../../support/api/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('validation rules of the built-in kinds')

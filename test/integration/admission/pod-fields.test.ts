@@ -5,8 +5,8 @@ import { CONTROLLERS_USER } from '../../../crds/access/identity.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Deployment } from '../../../crds/kubernetes/apps.ts'
 import { requestsOf } from '../../../crds/kubernetes/pod/requests.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type ApiResponse, EVENTS, type Json, LEASES, MERGE, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, EVENTS, type Json, LEASES, MERGE, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('validation of pods and selectors')

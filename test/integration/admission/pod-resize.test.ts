@@ -7,8 +7,8 @@ import * as assert from 'uvu/assert'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { KUBELET_1_34 } from '../../../crds/machine/agent-features.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type ApiResponse, type Json, MACHINES, MERGE, NAMESPACES, STRATEGIC } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, type Json, MACHINES, MERGE, NAMESPACES, STRATEGIC } from '../../support/api/raw-api.ts'
 import { editStored, warningsOf, workloadBody } from './support.ts'
 
 const test = suite('resizes and pod-level resources')

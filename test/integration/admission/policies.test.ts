@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Json, NAMESPACES, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Json, NAMESPACES, UNITS } from '../../support/api/raw-api.ts'
 import { warningsOf, workloadBody } from './support.ts'
 import { REGISTRATION, ruleFor } from './webhook-server.ts'
 

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert'
-import { startTestServer } from '../../support/api-server.ts'
-import { startEtcd } from '../../support/etcd.ts'
-import { NAMESPACES } from '../../support/raw-api.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
+import { NAMESPACES } from '../../support/api/raw-api.ts'
+import { startEtcd } from '../../support/etcd/etcd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 

@@ -1,7 +1,7 @@
 import { managedFieldsOf, objectOf, storeKey } from '../../../api-server/registry/entry.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
-import type { TestServer } from '../../support/api-server.ts'
-import type { ApiResponse, Json } from '../../support/raw-api.ts'
+import type { TestServer } from '../../support/api/api-server.ts'
+import type { ApiResponse, Json } from '../../support/api/raw-api.ts'
 
 export function podBody(name: string, spec: object = {}, container: object = {}): Json {
   return { metadata: { name }, spec: { containers: [{ name: 'c', image: 'app:1', ...container }], ...spec } }

@@ -4,8 +4,8 @@ import type { Kind } from '../../../crds/kind/kind.ts'
 import { Deployment, StatefulSet } from '../../../crds/kubernetes/apps.ts'
 import { Job } from '../../../crds/kubernetes/batch.ts'
 import { applyPodDefaults } from '../../../crds/kubernetes/pod/pod-defaults.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type ApiResponse, type Json, MERGE, STRATEGIC } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, type Json, MERGE, STRATEGIC } from '../../support/api/raw-api.ts'
 import { editStored, podBody, workloadBody } from './support.ts'
 
 const test = suite('pod-only defaults in templates')

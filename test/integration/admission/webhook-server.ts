@@ -5,7 +5,7 @@ import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { json } from 'node:stream/consumers'
 import type { Pki } from '../../../api-server/pki/files.ts'
-import type { Json } from '../../support/raw-api.ts'
+import type { Json } from '../../support/api/raw-api.ts'
 
 export const REGISTRATION = '/apis/admissionregistration.k8s.io/v1'
 

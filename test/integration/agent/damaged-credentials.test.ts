@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
-import { startTestServer } from '../../support/api-server.ts'
-import { flotilla } from '../../support/product.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
+import { flotilla } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('damaged credentials of an agent')

@@ -10,7 +10,7 @@ import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { heartbeat } from '../../../node-agent/machine/heartbeat.ts'
 import { registration } from '../../../node-agent/machine/registration.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { log } from '../../support/log.ts'
 import { until } from '../../support/until.ts'
 

@@ -20,7 +20,7 @@ import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { runAgent } from '../../../node-agent/main.ts'
 import packageFile from '../../../package.json' with { type: 'json' }
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { type FakeUnitDriver, openFakeDriver } from '../../support/fakes/fake-driver.ts'
 import { log } from '../../support/log.ts'
 import { tempDir } from '../../support/temp-dir.ts'

@@ -25,7 +25,7 @@ import { copyVolume } from '../../../node-agent/volume-transfers/move.ts'
 import { withSpaceReserve } from '../../../node-agent/volume-transfers/root-disk.ts'
 import { fillStaging } from '../../../node-agent/volume-transfers/staging.ts'
 import type { Work } from '../../../node-agent/volume-transfers/work.ts'
-import { changeTree, describeTree } from '../../support/changing-tree.ts'
+import { changeTree, describeTree } from '../../support/backups/changing-tree.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 

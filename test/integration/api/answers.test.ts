@@ -4,8 +4,8 @@
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Json, MERGE, RBAC, STRATEGIC, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Json, MERGE, RBAC, STRATEGIC, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite<{ api: TestServer }>('responses match kube-apiserver')

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { addApiDetailTests, LABEL_KEYS } from '../../suites/api-details.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { editStored } from '../admission/support.ts'
 
 const test = suite('details of the Kubernetes API')

@@ -2,8 +2,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../../api-server/registry/managed-fields/ownership.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { JSON_PATCH, type Json, LEASES, MERGE, type RawRequestOptions, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { JSON_PATCH, type Json, LEASES, MERGE, type RawRequestOptions, UNITS } from '../../support/api/raw-api.ts'
 
 const test = suite('server-side apply requests')
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type ApiResponse, bindRole, type Caller, MERGE, RBAC, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, bindRole, type Caller, MERGE, RBAC, UNITS } from '../../support/api/raw-api.ts'
 
 const test = suite('authorization and reviews')
 

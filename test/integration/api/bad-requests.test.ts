@@ -1,8 +1,8 @@
 /** Every bad request gets the exact Kubernetes Status, stores nothing and leaves the server running. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import type { ApiResponse, Caller } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import type { ApiResponse, Caller } from '../../support/api/raw-api.ts'
 import { prepare, THERE } from '../bad-requests/fixtures.ts'
 import { BAD_REQUESTS } from '../bad-requests/index.ts'
 import type { ExpectedStatus, Row, Who } from '../bad-requests/row.ts'

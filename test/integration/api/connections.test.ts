@@ -2,8 +2,8 @@
 import type { TLSSocket } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 

@@ -1,8 +1,8 @@
 /** Custom resources through the API while their CRDs are created and changed. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Json, MERGE, NAMESPACES, openWatch } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Json, MERGE, NAMESPACES, openWatch } from '../../support/api/raw-api.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'

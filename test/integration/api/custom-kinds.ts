@@ -1,7 +1,7 @@
 /** A custom kind modeled on the Kubernetes documentation: two versions, columns, scale, status and rules. */
 import * as assert from 'uvu/assert'
-import type { TestServer } from '../../support/api-server.ts'
-import type { Json } from '../../support/raw-api.ts'
+import type { TestServer } from '../../support/api/api-server.ts'
+import type { Json } from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 export const DEFINITIONS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net'
 import pino from 'pino'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer } from '../../support/api-server.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
 import { createCaller } from '../../support/linearizability/caller.ts'
 import { loadTarget } from '../../support/linearizability/target.ts'
 

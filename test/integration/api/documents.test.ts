@@ -4,8 +4,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { KINDS } from '../../../crds/index.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { EVENTS, type Json, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { EVENTS, type Json, UNITS, unitBody } from '../../support/api/raw-api.ts'
 
 const test = suite<{ api: TestServer }>('discovery and response formats')
 

@@ -1,8 +1,8 @@
 /** The API as `kubectl drain` sees it, request by request. No controllers run, so nothing is moved. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type ApiResponse, bindRole, type Caller, MACHINES, MERGE, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, bindRole, type Caller, MACHINES, MERGE, UNITS } from '../../support/api/raw-api.ts'
 
 const test = suite('units as seen by kubectl drain')
 const ROLES = '/apis/rbac.authorization.k8s.io/v1/clusterroles'

@@ -7,9 +7,9 @@ import { Event } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { createRecorder, type EventRecorder } from '../../../lib/controller/events.ts'
 import { fieldEquals } from '../../../lib/http/query.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { log } from '../../support/log.ts'
-import { unit } from '../../support/objects.ts'
+import { unit } from '../../support/objects/objects.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('events')

@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { ConfigMap } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Caller, LEASES, MERGE } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Caller, LEASES, MERGE } from '../../support/api/raw-api.ts'
 import { within } from '../../support/within.ts'
 
 const test = suite('priority and fairness')

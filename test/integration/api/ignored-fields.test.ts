@@ -3,9 +3,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FIELD_ROWS } from '../../../bin/scripts/kubernetes-fields.ts'
 import { CORE_KINDS } from '../../../crds/index.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, type Json, MERGE } from '../../support/api/raw-api.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
-import { type ApiResponse, type Json, MERGE } from '../../support/raw-api.ts'
 import {
   CLAIM_EXAMPLES,
   claimSpec,

@@ -3,8 +3,8 @@ import { connect as connectTcp, type Socket } from 'node:net'
 import { type ConnectionOptions, connect as connectTls } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { openWatch, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { openWatch, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { within } from '../../support/within.ts'
 
 const test = suite<{ api: TestServer }>('slow clients')

@@ -9,7 +9,7 @@ import * as assert from 'uvu/assert'
 import { encodeOpenApiV2, OPENAPI_V2_PROTOBUF } from '../../../api-server/http/routes/openapi.ts'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { writeKubeconfig } from '../../../lib/client/kubeconfig.ts'
-import { type Kubectl, kubectls } from '../../support/kubectl.ts'
+import { type Kubectl, kubectls } from '../../support/clients/kubectl.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const UNITS = '/apis/flotilla.dev/v1/units'

@@ -6,7 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createServerList } from '../../../lib/client/server-list.ts'
 import { type Forward, forwardEtcdV2 } from '../../../node-agent/etcd-v2-forward/forward.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { RawConnection } from '../../support/etcd-v2/raw-client.ts'
 
 const test = suite('listeners without TLS')

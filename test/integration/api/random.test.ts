@@ -2,8 +2,8 @@
 import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type ApiResponse, LEASES, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, LEASES, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { APPLY, CONFIG_MAPS, PROTOBUF, THERE } from '../bad-requests/fixtures.ts'
 import { json, mutatedProtobuf, patch, path, request, selector, token } from '../random/arbitraries.ts'
 

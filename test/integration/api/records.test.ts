@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type ApiResponse, bindRole, type Caller, type Json, UNITS } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, bindRole, type Caller, type Json, UNITS } from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('audit log, metrics and health')

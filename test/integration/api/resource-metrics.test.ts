@@ -9,7 +9,7 @@ import { ClusterRoleBinding, Machine, Unit } from '../../../crds/index.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
 import type { StatsSummary } from '../../../lib/agent-api/stats-summary.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('metrics of machines and units')

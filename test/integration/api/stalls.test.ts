@@ -6,8 +6,8 @@ import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setTimeout as rest } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { JSON_PATCH, MERGE, type RawRequestOptions, STRATEGIC, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { JSON_PATCH, MERGE, type RawRequestOptions, STRATEGIC, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { APPLY, CONFIG_MAPS, POD, PODS, PROTOBUF, podBody, THERE } from '../bad-requests/fixtures.ts'
 
 const test = suite<{ api: TestServer }>('expensive requests')

@@ -5,8 +5,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createCsr, generatePrivateKey } from '../../../lib/pki/certificates.ts'
 import { addStoredKindTests, STORED_KINDS, type StoredKind, sampleOf } from '../../suites/stored-kinds.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { MERGE, NAMESPACES } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { MERGE, NAMESPACES } from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('kinds that are only stored')

@@ -1,8 +1,8 @@
 /** Values are preserved by every write method. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type ApiResponse, JSON_PATCH, type Json, MERGE, openWatch, STRATEGIC } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, JSON_PATCH, type Json, MERGE, openWatch, STRATEGIC } from '../../support/api/raw-api.ts'
 import { customKinds, DEFINITIONS } from './custom-kinds.ts'
 
 const test = suite('values round-trip through the API')

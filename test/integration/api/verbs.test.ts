@@ -1,7 +1,7 @@
 /** Kubernetes semantics of get, list, create, update, patch and delete, over TLS and on both stores. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import {
   type ApiResponse,
   JSON_PATCH,
@@ -12,7 +12,7 @@ import {
   STRATEGIC,
   UNITS,
   unitBody,
-} from '../../support/raw-api.ts'
+} from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 let count = 0

@@ -4,7 +4,7 @@
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { within } from '../../support/within.ts'
 
 const test = suite<{ api: TestServer }>('HTTP framing')

@@ -1,5 +1,5 @@
 /** Server-side apply: conflicts and mistakes. */
-import { UNITS, unitBody } from '../../support/raw-api.ts'
+import { UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { APPLY, CONFIG_MAPS } from './fixtures.ts'
 import {
   bad,

@@ -1,5 +1,5 @@
 /** Authentication and authorization failures: 401, 403 and impersonation. */
-import { NAMESPACES, UNITS, unitBody } from '../../support/raw-api.ts'
+import { NAMESPACES, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { CONFIG_MAPS, PODS, THERE } from './fixtures.ts'
 import { bad, type ExpectedStatus, forbiddenStatus, type Row, row, rows, UNAUTHORIZED } from './row.ts'
 

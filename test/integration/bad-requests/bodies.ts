@@ -1,5 +1,5 @@
 /** Bodies that cannot be decoded or do not match the request. */
-import { UNITS, unitBody } from '../../support/raw-api.ts'
+import { UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { CONFIG_MAPS, PROTOBUF } from './fixtures.ts'
 import {
   bad,

@@ -1,5 +1,5 @@
 /** Validation and immutable fields of the Kubernetes kinds other than Pod. */
-import { EVENTS, MERGE } from '../../support/raw-api.ts'
+import { EVENTS, MERGE } from '../../support/api/raw-api.ts'
 import { CONFIG_MAPS, SECRETS, SERVICES } from './fixtures.ts'
 import {
   duplicate,

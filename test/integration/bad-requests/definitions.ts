@@ -1,6 +1,6 @@
 /** Validation and immutable fields of CustomResourceDefinitions. */
 
-import { type Json, MERGE } from '../../support/raw-api.ts'
+import { type Json, MERGE } from '../../support/api/raw-api.ts'
 import { cronTabs, DEFINITIONS, definitionAt } from '../api/custom-kinds.ts'
 import { forbidden, invalid, type Row, required, row, unsupported, wrong } from './row.ts'
 

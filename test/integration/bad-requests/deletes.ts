@@ -1,5 +1,5 @@
 /** Deletions, their options and conditions. */
-import { NAMESPACES, UNITS } from '../../support/raw-api.ts'
+import { NAMESPACES, UNITS } from '../../support/api/raw-api.ts'
 import { CONFIG_MAPS, THERE } from './fixtures.ts'
 import {
   bad,

@@ -1,7 +1,7 @@
 /** Paths and preexisting objects that the bad requests refer to. */
 
 import * as assert from 'uvu/assert'
-import type { TestServer } from '../../support/api-server.ts'
+import type { TestServer } from '../../support/api/api-server.ts'
 import {
   bindRole,
   type Caller,
@@ -13,7 +13,7 @@ import {
   RBAC,
   UNITS,
   unitBody,
-} from '../../support/raw-api.ts'
+} from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 import { cronTabs, DEFINITIONS } from '../api/custom-kinds.ts'
 import { THERE_GROUP } from './definitions.ts'

@@ -1,5 +1,5 @@
 /** JSON patches that cannot be parsed or applied. */
-import { JSON_PATCH } from '../../support/raw-api.ts'
+import { JSON_PATCH } from '../../support/api/raw-api.ts'
 import { THERE } from './fixtures.ts'
 import {
   conflict,

@@ -1,5 +1,5 @@
 /** Selectors, pages, versions, watches. */
-import { UNITS } from '../../support/raw-api.ts'
+import { UNITS } from '../../support/api/raw-api.ts'
 import { PODS } from './fixtures.ts'
 import { bad, type ExpectedStatus, forbidden, invalidPart, type Row, row, unsupported } from './row.ts'
 

@@ -1,5 +1,5 @@
 /** Invalid names, labels, owners and other metadata, and creates that conflict or are not allowed. */
-import { LEASES, NAMESPACES, UNITS, unitBody } from '../../support/raw-api.ts'
+import { LEASES, NAMESPACES, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { CONFIG_MAPS } from './fixtures.ts'
 import {
   bad,

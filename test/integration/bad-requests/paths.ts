@@ -1,5 +1,5 @@
 /** Unknown paths, unsupported methods and unsupported response formats. */
-import { LEASES, NAMESPACES, UNITS, unitBody } from '../../support/raw-api.ts'
+import { LEASES, NAMESPACES, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { LEASE, POD, THERE, WEB } from './fixtures.ts'
 import { bad, NO_PATH, NOT_ALLOWED, notFound, type Row, row, rows } from './row.ts'
 

@@ -1,5 +1,5 @@
 /** Validation and immutable fields of Pods. */
-import { MERGE, STRATEGIC } from '../../support/raw-api.ts'
+import { MERGE, STRATEGIC } from '../../support/api/raw-api.ts'
 import { container, POD, PODS, podBody } from './fixtures.ts'
 import {
   duplicate,

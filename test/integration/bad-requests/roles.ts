@@ -1,5 +1,5 @@
 /** Invalid access reviews, roles and bindings, and privilege escalation. */
-import { MERGE, RBAC } from '../../support/raw-api.ts'
+import { MERGE, RBAC } from '../../support/api/raw-api.ts'
 import {
   bad,
   type ExpectedStatus,

@@ -2,7 +2,7 @@
  * A bad request and its exact expected Status. Expectations are built from the Kubernetes documentation and not from
  * the server's code, so that mistakes in the server are detected.
  */
-import type { RawRequestOptions } from '../../support/raw-api.ts'
+import type { RawRequestOptions } from '../../support/api/raw-api.ts'
 
 export type Who = 'admin' | 'anonymous' | 'alice' | 'editor' | 'viewer'
 

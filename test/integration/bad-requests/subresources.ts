@@ -1,5 +1,5 @@
 /** Status, scale, eviction, log and exec. */
-import { JSON_PATCH, MACHINES, MERGE, UNITS, unitBody } from '../../support/raw-api.ts'
+import { JSON_PATCH, MACHINES, MERGE, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { POD, PODS, THERE, WEB } from './fixtures.ts'
 import {
   bad,

@@ -1,5 +1,5 @@
 /** Schema and validation errors of Flotilla's own kinds. */
-import { MACHINES, UNITS, unitBody } from '../../support/raw-api.ts'
+import { MACHINES, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { invalid, type Row, required, row, tooLong, typed, unsupported, wrong } from './row.ts'
 
 type Cause = Parameters<typeof invalid>[2]

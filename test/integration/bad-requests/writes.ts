@@ -1,5 +1,5 @@
 /** Updates; merge patches and strategic ones. */
-import { JSON_PATCH, MERGE, NAMESPACES, STRATEGIC, UNITS, unitBody } from '../../support/raw-api.ts'
+import { JSON_PATCH, MERGE, NAMESPACES, STRATEGIC, UNITS, unitBody } from '../../support/api/raw-api.ts'
 import { APPLY, CONFIG_MAPS, GOING, POD, THERE } from './fixtures.ts'
 import {
   bad,

@@ -1,8 +1,8 @@
 /** Manifests and commands that the tests of `apply --atomic` share. */
 import * as assert from 'uvu/assert'
-import type { TestServer } from '../../support/api-server.ts'
-import { type CommandResult, type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
-import type { Json } from '../../support/raw-api.ts'
+import type { TestServer } from '../../support/api/api-server.ts'
+import type { Json } from '../../support/api/raw-api.ts'
+import { type CommandResult, type RunningCommand, runCommand, startCommand } from '../../support/clients/cli.ts'
 
 export const SLEEP = 'exec sleep 1000'
 export const unit = (name: string, script: string, spec: object = {}) => ({

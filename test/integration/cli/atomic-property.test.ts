@@ -8,9 +8,9 @@ import * as assert from 'uvu/assert'
 import { LAST_APPLIED } from '../../../crds/kubernetes/well-known-keys.ts'
 import type { FleetReport } from '../../../lib/diagnosis/report.ts'
 import { editableContent } from '../../../lib/history/content.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
-import { type Random, seeded } from '../../support/random.ts'
+import { type Random, seeded } from '../../support/inputs/random.ts'
 import { until } from '../../support/until.ts'
 import {
   commandsFor,

@@ -6,7 +6,7 @@ import { createFleetDefaults } from '../../../bin/install/cloud-config-defaults.
 import { Subnet } from '../../../crds/subnet/subnet.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import type { DaemonSettings } from '../../../node-agent/cloud-config/daemon-settings.ts'
-import { startProduct } from '../../support/product.ts'
+import { startProduct } from '../../support/processes/product.ts'
 
 const test = suite('fleet defaults from a cloud-config')
 

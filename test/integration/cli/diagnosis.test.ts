@@ -9,13 +9,13 @@ import { Event, Lease, Machine, Pod } from '../../../crds/index.ts'
 import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { DIAGNOSIS_PATH, type FleetReport, formatRef, type ObjectReport } from '../../../lib/diagnosis/report.ts'
-import { runCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { machine } from '../../support/objects.ts'
-import { tolerateSlowHost } from '../../support/slow-host.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { machine } from '../../support/objects/objects.ts'
+import { deployment, inNamespace, listOf, manifest, podSpec, service } from '../../support/objects/workload-objects.ts'
+import { tolerateSlowHost } from '../../support/processes/slow-host.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { deployment, inNamespace, listOf, manifest, podSpec, service } from '../../support/workload-objects.ts'
 
 // A late renewal or release of the leader lease would change the report.
 tolerateSlowHost()

@@ -8,8 +8,8 @@ import * as assert from 'uvu/assert'
 import { parseAllDocuments } from 'yaml'
 import { expandVariables } from '../../../node-agent/units/process/command-line.ts'
 import { parseService } from '../../../node-agent/units/process/service-spec.ts'
-import { freePorts } from '../../support/free-ports.ts'
-import { startProcess } from '../../support/process.ts'
+import { freePorts } from '../../support/network/free-ports.ts'
+import { startProcess } from '../../support/processes/process.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('the web servers of the examples')

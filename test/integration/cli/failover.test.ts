@@ -9,8 +9,7 @@ import { requestUpstream } from '../../../bin/console/server/proxy.ts'
 import { createFileSource, createUpstream } from '../../../bin/console/server/upstream.ts'
 import { ConfigMap } from '../../../crds/index.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
-import { runCommand, startCommand } from '../../support/cli.ts'
-import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
+import { runCommand, startCommand } from '../../support/clients/cli.ts'
 import {
   crashServers,
   joinServer,
@@ -18,9 +17,10 @@ import {
   PORTS,
   restartFromDataDir,
   startThreeServers,
-} from '../../support/managed-etcd.ts'
-import { runProcess } from '../../support/process.ts'
-import { flotilla, type Product } from '../../support/product.ts'
+} from '../../support/etcd/managed-etcd.ts'
+import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
+import { runProcess } from '../../support/processes/process.ts'
+import { flotilla, type Product } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { tempDir } from '../../support/temp-dir.ts'

@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { ConfigMap, LoadedImage, Unit } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { COMMAND_USER_AGENT } from '../../../lib/server-api/client-config.ts'
-import { runCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 
 const test = suite('removing loaded images')
 let fleet: ControlPlane

@@ -13,8 +13,8 @@ import {
 } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { REPLACED_BY } from '../../../crds/machine/volume-directories.ts'
-import { runCommand, startCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { runCommand, startCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('a kept copy that is newer than the backup')

@@ -4,8 +4,8 @@ import { type AddressInfo, createServer } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Machine, Unit } from '../../../crds/index.ts'
-import { runCommand } from '../../support/cli.ts'
-import { startControlPlane } from '../../support/control-plane.ts'
+import { startControlPlane } from '../../support/api/control-plane.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('logs with a lost machine')

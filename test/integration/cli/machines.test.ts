@@ -3,8 +3,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { type CommandOptions, type CommandResult, runCommand, startCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { type CommandOptions, type CommandResult, runCommand, startCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'
 import { openBreakableEndpoint } from './breakable-endpoint.ts'
 

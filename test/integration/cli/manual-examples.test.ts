@@ -6,9 +6,9 @@ import * as assert from 'uvu/assert'
 import { parse } from 'yaml'
 import { loadConfig } from '../../../bin/os/build/config.ts'
 import { Namespace } from '../../../crds/index.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
-import { flotilla } from '../../support/product.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { flotilla } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('examples in the manual')

@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Namespace } from '../../../crds/kubernetes/index.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Finished, runProcess, startProcess } from '../../support/process.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Finished, runProcess, startProcess } from '../../support/processes/process.ts'
 import { until } from '../../support/until.ts'
 
 /** Runs the bundled CLI as separate processes. */

@@ -2,13 +2,13 @@
 /** The backup items of `flotilla status --production`, with real restic. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { startRestServer } from '../../support/backup-repository.ts'
-import { runCommand } from '../../support/cli.ts'
-import { startControlPlane } from '../../support/control-plane.ts'
-import { fixItem, type RunLine, splitArguments } from '../../support/production.ts'
+import { startControlPlane } from '../../support/api/control-plane.ts'
+import { startRestServer } from '../../support/backups/backup-repository.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { fixItem, type RunLine, splitArguments } from '../../support/clients/production.ts'
+import { claim, listOf, manifest } from '../../support/objects/workload-objects.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
-import { claim, listOf, manifest } from '../../support/workload-objects.ts'
 
 const test = suiteOf('the production checks of backups', { needs: ['restic', 'rclone'] })
 

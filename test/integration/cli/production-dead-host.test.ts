@@ -6,8 +6,8 @@ import { Worker } from 'node:worker_threads'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/index.ts'
-import { runCommand } from '../../support/cli.ts'
-import { startControlPlane } from '../../support/control-plane.ts'
+import { startControlPlane } from '../../support/api/control-plane.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 
 const test = suite('the production checks beside a dead host')

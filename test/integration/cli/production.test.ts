@@ -7,15 +7,12 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, Machine, NetworkPolicy, StatefulSet, Unit } from '../../../crds/index.ts'
 import { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
-import { runCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { fixItem, type RunLine, splitArguments, statusCommand, untilItem } from '../../support/clients/production.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { simulatePods } from '../../support/fakes/simulated-pods.ts'
-import { fixItem, type RunLine, splitArguments, statusCommand, untilItem } from '../../support/production.ts'
-import { startReceiver } from '../../support/receiver.ts'
-import { scenario } from '../../support/scenario.ts'
-import { tempDir } from '../../support/temp-dir.ts'
-import { until } from '../../support/until.ts'
+import { startReceiver } from '../../support/network/receiver.ts'
 import {
   deployment,
   ingress,
@@ -26,7 +23,10 @@ import {
   service,
   serviceUnit,
   workload,
-} from '../../support/workload-objects.ts'
+} from '../../support/objects/workload-objects.ts'
+import { scenario } from '../../support/scenario.ts'
+import { tempDir } from '../../support/temp-dir.ts'
+import { until } from '../../support/until.ts'
 
 const test = suite('the production checks')
 const step = scenario(test)

@@ -4,12 +4,12 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, Machine, Pod, Unit } from '../../../crds/index.ts'
-import { type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { type RunningCommand, runCommand, startCommand } from '../../support/clients/cli.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
+import { deployment, podSpec } from '../../support/objects/workload-objects.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { deployment, podSpec } from '../../support/workload-objects.ts'
 
 const test = suite('a stalled rollout')
 const kubeconfig = join(tempDir(), 'kubeconfig')

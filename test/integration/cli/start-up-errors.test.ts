@@ -7,7 +7,7 @@ import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { MACHINES_GROUP, machineUser } from '../../../crds/access/identity.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
-import { flotilla, startFlotilla } from '../../support/product.ts'
+import { flotilla, startFlotilla } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('components that fail to start')

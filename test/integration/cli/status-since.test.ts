@@ -7,10 +7,10 @@ import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-l
 import { formatTime } from '../../../lib/time/format.ts'
 import type { TimelineReport } from '../../../lib/timeline/api.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { deployment, jobSpec, podSpec, serviceUnit, workload } from '../../support/objects/workload-objects.ts'
 import { until } from '../../support/until.ts'
-import { deployment, jobSpec, podSpec, serviceUnit, workload } from '../../support/workload-objects.ts'
 
 const test = suite('flotilla status --since')
 let server: TestServer

@@ -7,9 +7,9 @@ import { openApi } from '../../../bin/cli/client/api.ts'
 import { DataCopy, Machine, Unit } from '../../../crds/index.ts'
 import { withDrain } from '../../../crds/machine/drain.ts'
 import { HELD_BY } from '../../../crds/machine/volume-directories.ts'
-import { type CommandResult, runCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { copyOn } from '../../support/running-objects.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { type CommandResult, runCommand } from '../../support/clients/cli.ts'
+import { copyOn } from '../../support/objects/running-objects.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('failover of units with state')

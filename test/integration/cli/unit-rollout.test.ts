@@ -3,8 +3,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { gatherEvidence } from '../../../lib/diagnosis/evidence.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { type CountingSet, createCountingSet } from '../../support/counting-set.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { type CountingSet, createCountingSet } from '../../support/objects/counting-set.ts'
 import { until } from '../../support/until.ts'
 import { commandsFor } from './atomic-manifests.ts'
 

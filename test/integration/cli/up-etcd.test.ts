@@ -2,7 +2,7 @@ import { existsSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Namespace } from '../../../crds/index.ts'
-import { flotilla, startProduct } from '../../support/product.ts'
+import { flotilla, startProduct } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 

@@ -5,16 +5,16 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { freePorts } from '../../support/free-ports.ts'
+import { followQuickStart } from '../../support/clients/quick-start.ts'
 import {
   createRootSandbox,
   createUnprivilegedSandbox,
   type HostSandbox,
   NOBODY,
 } from '../../support/lab/host-sandbox.ts'
-import { type Finished, runProcess } from '../../support/process.ts'
-import { flotilla, type Product, QUICKSTART, startProduct } from '../../support/product.ts'
-import { followQuickStart } from '../../support/quick-start.ts'
+import { freePorts } from '../../support/network/free-ports.ts'
+import { type Finished, runProcess } from '../../support/processes/process.ts'
+import { flotilla, type Product, QUICKSTART, startProduct } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until, untilMatches } from '../../support/until.ts'
 

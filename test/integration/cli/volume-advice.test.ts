@@ -2,10 +2,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { BackupRepository, PersistentVolumeClaim, VolumeBackup } from '../../../crds/index.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { completedBackup } from '../../support/backup-records.ts'
-import { type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
-import { createTenant, type TestUser } from '../../support/team.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { createTenant, type TestUser } from '../../support/auth/team.ts'
+import { completedBackup } from '../../support/backups/backup-records.ts'
+import { type RunningCommand, runCommand, startCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('the advice of the volume commands')

@@ -13,8 +13,8 @@ import {
   VolumeBackup,
   VolumeTransfer,
 } from '../../../crds/index.ts'
-import { type RunningCommand, startCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { type RunningCommand, startCommand } from '../../support/clients/cli.ts'
 import { claimWorkloads } from '../../support/lab/claim-workloads.ts'
 import { until } from '../../support/until.ts'
 

@@ -3,10 +3,10 @@ import { KubeConfig, type KubernetesObject, type V1ConfigMap } from '@kubernetes
 import { ConfigMap } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { importClientNode } from '../../support/client-node.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { importClientNode } from '../../support/api/client-node.ts'
 import { log } from '../../support/log.ts'
-import { Relay } from '../../support/moving-relay.ts'
+import { Relay } from '../../support/network/moving-relay.ts'
 
 export const PATH = '/api/v1/namespaces/default/configmaps'
 const AGAIN_MS = 50

@@ -9,7 +9,7 @@ import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { CLIENT_CONFIG_PATH } from '../../../lib/server-api/client-config.ts'
-import { runCommand } from '../../support/cli.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('commands with an old server')

@@ -1,9 +1,9 @@
 /** The timeline, the history and the previews of a rollback describe a Compose service's changes without hashes or values. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { runCommand } from '../../support/cli.ts'
-import { writeFiles } from '../../support/compose.ts'
-import { startControlPlane } from '../../support/control-plane.ts'
+import { startControlPlane } from '../../support/api/control-plane.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { writeFiles } from '../../support/compose/compose.ts'
 import { simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'

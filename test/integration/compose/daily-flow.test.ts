@@ -1,14 +1,14 @@
 /** The main flow of `flotilla compose` for a tenant. The extended `commands.test.ts` has the details. */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { type CommandResult, runCommand } from '../../support/cli.ts'
-import { USER_DOCKER_REQUIREMENTS, writeFiles, writeProject } from '../../support/compose.ts'
+import { createTenant, type TestUser } from '../../support/auth/team.ts'
+import { type CommandResult, runCommand } from '../../support/clients/cli.ts'
+import { USER_DOCKER_REQUIREMENTS, writeFiles, writeProject } from '../../support/compose/compose.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { startPodFleet } from '../../support/pods/pod-fleet.ts'
 import type { PodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
-import { createTenant, type TestUser } from '../../support/team.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suiteOf('a Compose project from up to down', { needs: USER_DOCKER_REQUIREMENTS })

@@ -2,7 +2,7 @@
 /** The commands of a project whose claim was deleted. The pods are simulated. */
 import * as assert from 'uvu/assert'
 import { PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
-import { startControlPlane } from '../../support/control-plane.ts'
+import { startControlPlane } from '../../support/api/control-plane.ts'
 import { simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'

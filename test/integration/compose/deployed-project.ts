@@ -2,11 +2,11 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
-import type { TestServer } from '../../support/api-server.ts'
-import { type CommandResult, type RunningCommand, runCommand, startCommand } from '../../support/cli.ts'
-import { type ProjectFiles, writeFiles, writeProject } from '../../support/compose.ts'
-import type { Json } from '../../support/raw-api.ts'
-import { createTenant } from '../../support/team.ts'
+import type { TestServer } from '../../support/api/api-server.ts'
+import type { Json } from '../../support/api/raw-api.ts'
+import { createTenant } from '../../support/auth/team.ts'
+import { type CommandResult, type RunningCommand, runCommand, startCommand } from '../../support/clients/cli.ts'
+import { type ProjectFiles, writeFiles, writeProject } from '../../support/compose/compose.ts'
 
 /** By service, its keys other than the image. */
 export type Services = Readonly<Record<string, object>>

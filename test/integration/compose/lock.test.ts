@@ -3,7 +3,7 @@
 import * as assert from 'uvu/assert'
 import { LOCK_NAME } from '../../../bin/cli/compose/lock.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { createProject, createTenantProject, isPodOf } from './deployed-project.ts'

@@ -10,9 +10,9 @@ import { NetworkPolicy, Service } from '../../../crds/kubernetes/index.ts'
 import { IngressClass } from '../../../crds/kubernetes/network.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
 import { isComposeFile } from '../../../lib/manifests/compose-file.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
-import { type ProjectFiles, writeProject } from '../../support/compose.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { type ProjectFiles, writeProject } from '../../support/compose/compose.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
 const test = suiteOf('the mapping of Compose projects', { needs: ['compose'] })

@@ -11,11 +11,11 @@ import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { HTTPS_REDIRECT, SHARE_HOSTS } from '../../../lib/ingress/annotations.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
-import { runCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import type { Json } from '../../support/raw-api.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import type { Json } from '../../support/api/raw-api.ts'
+import { createTenant, createUser } from '../../support/auth/team.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { createTenant, createUser } from '../../support/team.ts'
 import {
   ALL_KINDS,
   createProject,

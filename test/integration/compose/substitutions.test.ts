@@ -3,8 +3,8 @@
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { loadProject } from '../../../bin/cli/compose/project.ts'
-import { writeFiles, writeProject } from '../../support/compose.ts'
-import { startControlPlane } from '../../support/control-plane.ts'
+import { startControlPlane } from '../../support/api/control-plane.ts'
+import { writeFiles, writeProject } from '../../support/compose/compose.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { createProject } from './deployed-project.ts'
 

@@ -2,8 +2,8 @@
 /** The results of `up` and `down` when their wait for the containers does not end normally. */
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
-import { type CommandResult, runCommand } from '../../support/cli.ts'
-import { writeProject } from '../../support/compose.ts'
+import { type CommandResult, runCommand } from '../../support/clients/cli.ts'
+import { writeProject } from '../../support/compose/compose.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { useWorkloadFleet } from '../workloads/fleet.ts'

@@ -9,8 +9,8 @@ import * as assert from 'uvu/assert'
 import { type SharedConsole, startSharedConsole } from '../../../bin/console/server/shared.ts'
 import { Secret, ServiceAccount } from '../../../crds/kubernetes/index.ts'
 import { connect } from '../../../lib/client/client.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type OpenId, SITE, startOpenId } from '../../support/openid.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type OpenId, SITE, startOpenId } from '../../support/auth/openid.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suite('shared console')

@@ -6,7 +6,7 @@ import { INACTIVE } from '../../../crds/kind/inactive.ts'
 import { HorizontalPodAutoscaler } from '../../../crds/kubernetes/autoscaling.ts'
 import { UnitMetrics } from '../../../crds/machine/resource-metrics.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('autoscaling of units')

@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { watchReaders } from '../../../controllers/backups/repository/readers.ts'
 import { RestoreTest, VolumeTransfer } from '../../../crds/index.ts'
-import { startTestServer } from '../../support/api-server.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('readers of the backup repository')

@@ -24,7 +24,7 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { setControllerObserver } from '../../../lib/controller/controller.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import {
   NODE_LEASE_SECONDS,
   podConditions,
@@ -32,7 +32,7 @@ import {
   simulateNodes,
 } from '../../support/fakes/simulated-nodes.ts'
 import { log } from '../../support/log.ts'
-import { appContainer, createApp, createFullApp, IN_DEFAULT } from '../../support/sample-app.ts'
+import { appContainer, createApp, createFullApp, IN_DEFAULT } from '../../support/objects/sample-app.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('the cost of a change')

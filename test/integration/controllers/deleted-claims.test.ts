@@ -6,7 +6,7 @@ import { Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../.
 import { isDeletedInUse } from '../../../crds/machine/deleted-claims.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('deleted claims')

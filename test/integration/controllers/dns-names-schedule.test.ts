@@ -5,9 +5,9 @@ import { createReconcile } from '../../../controllers/dns-names/index.ts'
 import { DNSName } from '../../../crds/dns/dns-name.ts'
 import { Secret } from '../../../crds/kubernetes/index.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
-import { startControlPlane } from '../../support/control-plane.ts'
+import { startControlPlane } from '../../support/api/control-plane.ts'
 import { log } from '../../support/log.ts'
-import { addressOf, proxyMachine } from '../../support/proxy-machines.ts'
+import { addressOf, proxyMachine } from '../../support/objects/proxy-machines.ts'
 import { rateLimited, startCloudflare, TOKEN } from '../acme/cloudflare.ts'
 
 const test = suite('the schedule of a DNSName')

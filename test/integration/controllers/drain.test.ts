@@ -5,12 +5,12 @@ import * as assert from 'uvu/assert'
 import { Event } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import { runCommand, startCommand } from '../../support/cli.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { bindKubectl } from '../../support/expect-kubectl.ts'
-import { kubectls } from '../../support/kubectl.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { type Observed, trackWatches } from '../../support/api/watch-progress.ts'
+import { runCommand, startCommand } from '../../support/clients/cli.ts'
+import { bindKubectl } from '../../support/clients/expect-kubectl.ts'
+import { kubectls } from '../../support/clients/kubectl.ts'
 import { until } from '../../support/until.ts'
-import { type Observed, trackWatches } from '../../support/watch-progress.ts'
 
 const test = suite('drains')
 const clients = await kubectls()

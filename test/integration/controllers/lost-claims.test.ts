@@ -6,7 +6,7 @@ import { directoryFor, PROTECTION } from '../../../controllers/persistent-volume
 import { PersistentVolume, PersistentVolumeClaim } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import type { EventDetails } from '../../../lib/controller/events.ts'
-import { startTestServer } from '../../support/api-server.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
 import { log } from '../../support/log.ts'
 
 const test = suite('lost claims')

@@ -6,7 +6,7 @@ import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Deployment, Event, Lease, Machine, Pod, Upgrade } from '../../../crds/index.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { registerSimulatedMachine, renewLeases } from '../../support/fakes/simulated-machine.ts'
-import { type Product, startProduct } from '../../support/product.ts'
+import { type Product, startProduct } from '../../support/processes/product.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('pods on silent and tainted machines')

@@ -10,7 +10,7 @@ import { openApi } from '../../../bin/cli/client/api.ts'
 import { MACHINES_GROUP, machineUser } from '../../../crds/access/identity.ts'
 import { Machine, Unit } from '../../../crds/index.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { flotilla, type Product, startFlotilla, startProduct } from '../../support/product.ts'
+import { flotilla, type Product, startFlotilla, startProduct } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

@@ -6,7 +6,7 @@ import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { DataCopy, Lease, Machine, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
 import { PINNED_TO, SHARED_PATH } from '../../../crds/machine/volume-affinity.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('pinned volumes')

@@ -16,9 +16,9 @@ import { CLAIMS_ANNOTATION, PRIMARY_ANNOTATION } from '../../../crds/kubernetes/
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-import { startTestServer } from '../../support/api-server.ts'
-import { completedBackup, ofReplicas } from '../../support/backup-records.ts'
-import { runCommand } from '../../support/cli.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
+import { completedBackup, ofReplicas } from '../../support/backups/backup-records.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 
 const test = suite('admission for replicas')
 const namespace = 'default'

@@ -3,8 +3,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Deployment, Pod } from '../../../crds/index.ts'
-import { freezeFor } from '../../support/freeze.ts'
-import { flotilla, startProduct } from '../../support/product.ts'
+import { freezeFor } from '../../support/processes/freeze.ts'
+import { flotilla, startProduct } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

@@ -8,13 +8,13 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { bindKubectl } from '../../support/expect-kubectl.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Observed, trackWatches } from '../../support/api/watch-progress.ts'
+import { bindKubectl } from '../../support/clients/expect-kubectl.ts'
+import { kubectls } from '../../support/clients/kubectl.ts'
 import { registerSimulatedMachine, SIMULATED_LEASE_MS } from '../../support/fakes/simulated-machine.ts'
-import { kubectls } from '../../support/kubectl.ts'
 import { log } from '../../support/log.ts'
 import { until } from '../../support/until.ts'
-import { type Observed, trackWatches } from '../../support/watch-progress.ts'
 
 const test = suite('sets of units, with kubectl')
 const [client] = await kubectls()

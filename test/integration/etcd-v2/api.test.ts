@@ -7,7 +7,7 @@ import type { LogBounds } from '../../../api-server/legacy/etcd-v2/maintenance.t
 import { openStore } from '../../../api-server/store/open.ts'
 import { type EtcdV2Server, serveEtcdV2Api, startEtcdV2Api } from '../../support/etcd-v2/pair.ts'
 import { RawConnection, requestBytes } from '../../support/etcd-v2/raw-client.ts'
-import { seeded } from '../../support/random.ts'
+import { seeded } from '../../support/inputs/random.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { difference } from '../../support/etcd-v2/difference.ts'
 import { type Pair, PairConnection, startPair } from '../../support/etcd-v2/pair.ts'
 import type { RawRequest } from '../../support/etcd-v2/raw-client.ts'
-import { runProcess } from '../../support/process.ts'
+import { runProcess } from '../../support/processes/process.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { AUTH_CASES } from './auth-cases.ts'
 

@@ -1,7 +1,7 @@
 /** Bootstraps real etcd clusters through the discovery service. */
 import * as assert from 'uvu/assert'
 import { type NewMember, startMembers } from '../../support/etcd-v2/new-members.ts'
-import { type Product, startProduct } from '../../support/product.ts'
+import { type Product, startProduct } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { etcdctl } from '../lock/contender.ts'

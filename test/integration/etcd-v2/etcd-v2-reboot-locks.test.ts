@@ -4,11 +4,11 @@ import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { MACHINES, MERGE } from '../../support/api/raw-api.ts'
 import { type EtcdV2Client, etcdV2Client } from '../../support/etcd-v2/json-client.ts'
 import { type Locksmith, locksmith } from '../../support/etcd-v2/locksmith.ts'
 import { firstStatus } from '../../support/fakes/simulated-update.ts'
-import { MACHINES, MERGE } from '../../support/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('reboot locks for legacy clients')

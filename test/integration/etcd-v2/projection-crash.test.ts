@@ -1,5 +1,6 @@
 /** Subnets and their keys, through kubectl and etcdctl and across kill -9. */
 import * as assert from 'uvu/assert'
+import { kubectls } from '../../support/clients/kubectl.ts'
 import { etcdV2Client } from '../../support/etcd-v2/json-client.ts'
 import {
   keysAsText,
@@ -7,9 +8,8 @@ import {
   runCompetingWriter,
   type SubnetClients,
 } from '../../support/etcd-v2/subnet-writers.ts'
-import { kubectls } from '../../support/kubectl.ts'
-import { runProcess } from '../../support/process.ts'
-import { type Product, startProduct } from '../../support/product.ts'
+import { runProcess } from '../../support/processes/process.ts'
+import { type Product, startProduct } from '../../support/processes/product.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'

@@ -7,8 +7,8 @@ import { openStore } from '../../../api-server/store/open.ts'
 import { Pod, Subnet } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import { connect } from '../../../lib/client/client.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type EtcdMember, startEtcd } from '../../support/etcd/etcd.ts'
 import { etcdV2Client } from '../../support/etcd-v2/json-client.ts'
 import {
   keysAsText,

@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { ClusterRoleBinding, Event, Subnet } from '../../../crds/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { type EtcdV2Client, etcdV2Client } from '../../support/etcd-v2/json-client.ts'
 import { until } from '../../support/until.ts'
 

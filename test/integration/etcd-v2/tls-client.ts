@@ -1,7 +1,7 @@
 /** A client for the etcd v2 API on the server's TLS port. */
 import { Agent, request } from 'node:https'
 import { text } from 'node:stream/consumers'
-import type { Endpoint } from '../../support/idle-clients.ts'
+import type { Endpoint } from '../../support/api/idle-clients.ts'
 import { within } from '../../support/within.ts'
 
 const TIMEOUT_MS = 10_000

@@ -1,8 +1,8 @@
 /** Requests that the history tests share. Each fails the test unless the server accepts it. */
 import * as assert from 'uvu/assert'
 import type { History, UndoRequest, UndoResult } from '../../../lib/history/api.ts'
-import type { TestServer } from '../../support/api-server.ts'
-import { type Json, MERGE, type RawRequestOptions } from '../../support/raw-api.ts'
+import type { TestServer } from '../../support/api/api-server.ts'
+import { type Json, MERGE, type RawRequestOptions } from '../../support/api/raw-api.ts'
 
 export const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'
 export const SECRETS = '/api/v1/namespaces/default/secrets'

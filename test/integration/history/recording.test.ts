@@ -2,9 +2,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { prefixRange } from '../../../api-server/store/store.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
-import { bindRole, LEASES, NAMESPACES, RBAC, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { bindRole, LEASES, NAMESPACES, RBAC, UNITS, unitBody } from '../../support/api/raw-api.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'
 import {
   base64,

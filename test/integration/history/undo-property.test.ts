@@ -2,9 +2,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { canonicalJson } from '../../../lib/encoding/json.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type Random, seeded } from '../../support/random.ts'
-import { type Json, UNITS, unitBody } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Json, UNITS, unitBody } from '../../support/api/raw-api.ts'
+import { type Random, seeded } from '../../support/inputs/random.ts'
 import { collection, cronTab, customKinds } from '../api/custom-kinds.ts'
 import { base64, CONFIG_MAPS, DEPLOYMENTS, deployment, historyClient, SECRETS, SERVICES } from './client.ts'
 

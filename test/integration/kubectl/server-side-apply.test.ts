@@ -5,9 +5,9 @@
 import * as assert from 'uvu/assert'
 import { formatFieldPath, pathsOf } from '../../../api-server/registry/managed-fields/field-set.ts'
 import type { Entry } from '../../../api-server/registry/managed-fields/ownership.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type BoundKubectl, bindKubectl } from '../../support/expect-kubectl.ts'
-import { type KubectlResult, recentKubectl } from '../../support/kubectl.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type BoundKubectl, bindKubectl } from '../../support/clients/expect-kubectl.ts'
+import { type KubectlResult, recentKubectl } from '../../support/clients/kubectl.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
 const test = suiteOf('kubectl apply --server-side', { needs: ['kubectl 1.34'] })

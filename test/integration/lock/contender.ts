@@ -1,7 +1,7 @@
 /** A lock contender in its own process, whose command records when it ran. */
 import { existsSync, readFileSync } from 'node:fs'
-import { type RunningProcess, runProcess, startProcess } from '../../support/process.ts'
-import { BUNDLE } from '../../support/product.ts'
+import { type RunningProcess, runProcess, startProcess } from '../../support/processes/process.ts'
+import { BUNDLE } from '../../support/processes/product.ts'
 import { commandPath } from '../../support/requirements.ts'
 
 /** Ignores the developer's environment. */

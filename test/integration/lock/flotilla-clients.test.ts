@@ -1,4 +1,4 @@
-import { startProduct } from '../../support/product.ts'
+import { startProduct } from '../../support/processes/product.ts'
 import { lockSuite } from './client-suite.ts'
 
 lockSuite('the API of Flotilla', async () => {

@@ -5,8 +5,8 @@ import { runOrThrow, toolEnv } from '../../../lib/os/command.ts'
 import type { Elements } from '../../../node-agent/network/listing.ts'
 import { copyNftToMemory } from '../../../node-agent/network/nft.ts'
 import { createTable } from '../../../node-agent/network/table.ts'
+import { mountCuttableDisk } from '../../support/disks/loop-disk.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
-import { mountCuttableDisk } from '../../support/loop-disk.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 
 moveToOwnNetwork()

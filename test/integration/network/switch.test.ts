@@ -14,8 +14,8 @@ import {
 } from '../../../crds/subnet/backend.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
 import { SUPPORT_ANNOTATION, SUPPORTED } from '../../../crds/subnet/wireguard.ts'
-import { startTestServer } from '../../support/api-server.ts'
-import { machine } from '../../support/objects.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
+import { machine } from '../../support/objects/objects.ts'
 
 const test = suite('a switch to WireGuard')
 const WIREGUARD = { type: 'wireguard' } as const

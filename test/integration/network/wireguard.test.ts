@@ -6,8 +6,8 @@ import { describePeers } from '../../../api-server/diagnosis/explain/pod-network
 import { VXLAN_SOURCES_ANNOTATION } from '../../../crds/subnet/backend.ts'
 import { Subnet } from '../../../crds/subnet/subnet.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
-import { capture } from '../../support/capture.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
+import { capture } from '../../support/network/capture.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import {

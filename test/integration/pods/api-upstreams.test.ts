@@ -8,7 +8,7 @@ import { serverOf } from '../../../lib/client/server-addresses.ts'
 import { ServerConnection } from '../../../lib/client/server-connection.ts'
 import { createServerList } from '../../../lib/client/server-list.ts'
 import { createUpstreams } from '../../../node-agent/pods/api-upstreams.ts'
-import { startTestServer } from '../../support/api-server.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('API relay upstreams')

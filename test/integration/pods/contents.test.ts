@@ -8,7 +8,7 @@ import { connect } from '../../../lib/client/client.ts'
 import { type EngineContainer, LABEL } from '../../../node-agent/pods/engine.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { isReady, type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
-import { startProcess } from '../../support/process.ts'
+import { startProcess } from '../../support/processes/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 

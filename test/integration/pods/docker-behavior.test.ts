@@ -20,10 +20,10 @@ import { DIRECTORY_MACHINE, DIRECTORY_PROVISIONER, DIRECTORY_STATE } from '../..
 import { createDnsManager } from '../../../node-agent/dns/index.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { log } from '../../support/log.ts'
+import { SERVICE_NETWORK } from '../../support/network/service-network.ts'
 import { importDirectory } from '../../support/pods/dockerd.ts'
 import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
-import { SERVICE_NETWORK } from '../../support/service-network.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

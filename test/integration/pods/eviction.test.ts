@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { openPressureMonitor, type PressureMonitor } from '../../../node-agent/pods/pressure/monitor.ts'
+import { type SmallDisk, smallTmpfs } from '../../support/disks/small-disk.ts'
 import { createFakeClock } from '../../support/fakes/fake-clock.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { type SmallDisk, smallTmpfs } from '../../support/small-disk.ts'
 import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()

@@ -2,7 +2,7 @@
 /** `flotilla exec` into the containers of a real Docker engine. */
 import * as assert from 'uvu/assert'
 import { Namespace, Pod, Service, StatefulSet } from '../../../crds/kubernetes/index.ts'
-import { runCommand } from '../../support/cli.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { isReady, type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'

@@ -3,9 +3,9 @@
 import * as assert from 'uvu/assert'
 import { findBlockingField } from '../../../crds/kubernetes/fields/index.ts'
 import { Pod } from '../../../crds/kubernetes/index.ts'
+import type { Json } from '../../support/api/raw-api.ts'
 import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { type PodMachine, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
-import type { Json } from '../../support/raw-api.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { POD_EXAMPLES } from '../api/ignored-field-examples.ts'
 

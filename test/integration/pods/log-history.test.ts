@@ -2,10 +2,10 @@
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
 import { LOGS_PATH } from '../../../lib/logs/api.ts'
-import { runCommand } from '../../support/cli.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { type PodMachine, startPodMachine } from '../../support/pods/pod-machine.ts'
-import { startFlotilla } from '../../support/product.ts'
+import { startFlotilla } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 

@@ -2,7 +2,7 @@
 /** A followed log is complete although Docker rotates its files. */
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
-import { kubectls } from '../../support/kubectl.ts'
+import { kubectls } from '../../support/clients/kubectl.ts'
 import { isReady, shell, startPodMachine } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 

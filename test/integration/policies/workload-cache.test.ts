@@ -7,7 +7,7 @@ import type { ApiClient } from '../../../lib/client/client.ts'
 import { systemClock } from '../../../lib/time/clock.ts'
 import { createWorkloadCache } from '../../../node-agent/network-policy/workload-cache.ts'
 import type { Workload } from '../../../node-agent/network-policy/workloads.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('the workloads of NetworkPolicies')

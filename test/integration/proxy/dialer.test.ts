@@ -9,7 +9,7 @@ import { createServiceAgent } from '../../../api-server/backends/service-agent.t
 import { startBackends } from '../../../api-server/running-backends.ts'
 import type { Cleanup } from '../../../api-server/running-registry.ts'
 import { Namespace, Pod } from '../../../crds/index.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { createService, exposeUnit, IN_DEFAULT, listenOnLoopback } from './support.ts'
 
 const test = suite('dialing Services through agents')

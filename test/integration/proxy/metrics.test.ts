@@ -5,8 +5,8 @@ import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ClusterRoleBinding, Machine } from '../../../crds/index.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
-import { createRawClient } from '../../support/raw-api.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { createRawClient } from '../../support/api/raw-api.ts'
 
 const test = suite("an agent's metrics")
 let fleet: ControlPlane

@@ -3,7 +3,7 @@
  */
 import * as fc from 'fast-check'
 import recorded from '../../fixtures/protobuf/kubectl-1.32.json' with { type: 'json' }
-import { EVENTS, JSON_PATCH, LEASES, MERGE, NAMESPACES, STRATEGIC, UNITS } from '../../support/raw-api.ts'
+import { EVENTS, JSON_PATCH, LEASES, MERGE, NAMESPACES, STRATEGIC, UNITS } from '../../support/api/raw-api.ts'
 import { APPLY, THERE, WEB } from '../bad-requests/fixtures.ts'
 
 const FIELDS = ['metadata', 'spec', 'status', 'name', 'labels', 'content', 'replicas', 'finalizers', 'resourceVersion']

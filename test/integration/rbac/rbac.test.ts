@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { kubectls } from '../../support/kubectl.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { kubectls } from '../../support/clients/kubectl.ts'
 import { createObjects, PARTS, type Part, type ServerUnderTest } from './answers.ts'
 import { type Answers, RECORDED } from './recorded.ts'
 

@@ -5,8 +5,8 @@
  *     npx tsx test/integration/rbac/record.ts
  */
 import { writeFileSync } from 'node:fs'
-import { kubectls } from '../../support/kubectl.ts'
-import { createRawClient } from '../../support/raw-api.ts'
+import { createRawClient } from '../../support/api/raw-api.ts'
+import { kubectls } from '../../support/clients/kubectl.ts'
 import { createObjects, PARTS } from './answers.ts'
 import { startKubeApiServer } from './kube-apiserver.ts'
 import { type Answers, RECORDED } from './recorded.ts'

@@ -4,7 +4,7 @@ import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { runProcess } from '../../support/process.ts'
+import { runProcess } from '../../support/processes/process.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { runProcess } from '../../support/process.ts'
+import { runProcess } from '../../support/processes/process.ts'
 import { type Requirement, requirement } from '../../support/requirements.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 

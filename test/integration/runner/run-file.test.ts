@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { runFile } from '../../runner/run-file.ts'
 import { findSurvivors, MARK, newMark, readTreeCpuMs } from '../../runner/survivors.ts'
 import { evaluateRun, type Verdict } from '../../runner/verdict.ts'
-import { startProcess } from '../../support/process.ts'
+import { startProcess } from '../../support/processes/process.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 
 const HEAD = `import { suite } from 'uvu'\nimport * as assert from 'uvu/assert'\nconst test = suite('s')\n`

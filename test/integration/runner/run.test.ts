@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { findTestFiles, GROUPS, parseDirectives } from '../../runner/groups.ts'
 import { runGroup } from '../../runner/run-group.ts'
 import { SMOKE_PATHS } from '../../runner/smoke.ts'
-import { runProcess } from '../../support/process.ts'
+import { runProcess } from '../../support/processes/process.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 
 const [SMOKE = ''] = SMOKE_PATHS

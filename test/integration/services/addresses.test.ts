@@ -8,10 +8,10 @@ import { Pod, Service } from '../../../crds/kubernetes/index.ts'
 import { publishedServiceRange } from '../../../crds/subnet/service-range.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type EtcdMember, startEtcd } from '../../support/etcd/etcd.ts'
+import { tolerateSlowHost } from '../../support/processes/slow-host.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { tolerateSlowHost } from '../../support/slow-host.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 // Two servers and their clients share one process, in which 60 requests open their connections at once.

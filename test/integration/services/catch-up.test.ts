@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { EndpointSlice, Service } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { createCatchUp } from '../../../node-agent/services/catch-up.ts'
-import { startTestServer } from '../../support/api-server.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
 
 const test = suite('catching up with Services')
 const IN = { namespace: 'kube-public' }

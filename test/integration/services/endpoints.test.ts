@@ -10,10 +10,10 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
-import { tolerateSlowHost } from '../../support/slow-host.ts'
+import { tolerateSlowHost } from '../../support/processes/slow-host.ts'
 import { until } from '../../support/until.ts'
 
 // The server, the controllers and the test share one process, so a burst exceeds the default timeouts on a loaded host.

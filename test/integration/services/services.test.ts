@@ -6,7 +6,7 @@ import { Subnet } from '../../../crds/subnet/subnet.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import type { Draft } from '../../../lib/client/client.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
-import type { RunningProcess } from '../../support/process.ts'
+import type { RunningProcess } from '../../support/processes/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import {
   call,

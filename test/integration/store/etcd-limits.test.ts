@@ -12,7 +12,7 @@ import {
   UnknownOutcomeError,
 } from '../../../api-server/store/store.ts'
 import { ALL, bytes, failure, formatEvent, put, remove, text, write } from '../../suites/store-backend.ts'
-import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
+import { type EtcdMember, startEtcd } from '../../support/etcd/etcd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'

@@ -9,7 +9,7 @@ import {
   UnknownOutcomeError,
 } from '../../../api-server/store/store.ts'
 import { failure, put, text, write } from '../../suites/store-backend.ts'
-import { type EtcdMember, startEtcd, startEtcdCluster } from '../../support/etcd.ts'
+import { type EtcdMember, startEtcd, startEtcdCluster } from '../../support/etcd/etcd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'

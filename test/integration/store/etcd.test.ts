@@ -2,7 +2,7 @@
 import { type EtcdOptions, openEtcdStore } from '../../../api-server/store/etcd/etcd.ts'
 import type { Store } from '../../../api-server/store/store.ts'
 import { storeSuite } from '../../suites/store-suite.ts'
-import { type EtcdMember, startEtcd } from '../../support/etcd.ts'
+import { type EtcdMember, startEtcd } from '../../support/etcd/etcd.ts'
 
 let etcd: Promise<EtcdMember> | undefined
 const opened = new WeakMap<Store, EtcdOptions>()

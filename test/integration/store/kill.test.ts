@@ -2,8 +2,8 @@
 import { suite } from 'uvu'
 import { fill, reopenMs } from '../../suites/store-kills/many-keys.ts'
 import { killRounds, VICTIM } from '../../suites/store-kills/rounds.ts'
-import { buildTestProgram } from '../../support/built-program.ts'
-import { startEtcd } from '../../support/etcd.ts'
+import { buildTestProgram } from '../../support/builds/built-program.ts'
+import { startEtcd } from '../../support/etcd/etcd.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 

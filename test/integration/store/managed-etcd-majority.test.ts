@@ -2,9 +2,9 @@
 /** Recovery from a lost quorum from the files of the surviving server. */
 import * as assert from 'uvu/assert'
 import { ConfigMap } from '../../../crds/index.ts'
-import { joinServer, memberNotes, restartFromDataDir, startFirst } from '../../support/managed-etcd.ts'
-import { runProcess } from '../../support/process.ts'
-import { BUNDLE, flotilla } from '../../support/product.ts'
+import { joinServer, memberNotes, restartFromDataDir, startFirst } from '../../support/etcd/managed-etcd.ts'
+import { runProcess } from '../../support/processes/process.ts'
+import { BUNDLE, flotilla } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 
 const IN = { namespace: 'default' }

@@ -2,9 +2,9 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { isRunning } from '../../support/managed-etcd.ts'
-import { runProcess } from '../../support/process.ts'
-import { BUNDLE, startProduct } from '../../support/product.ts'
+import { isRunning } from '../../support/etcd/managed-etcd.ts'
+import { runProcess } from '../../support/processes/process.ts'
+import { BUNDLE, startProduct } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 

@@ -3,8 +3,7 @@
 import * as assert from 'uvu/assert'
 import { EndpointSlice } from '../../../crds/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { runCommand } from '../../support/cli.ts'
-import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import {
   admittedByToken,
   etcdPid,
@@ -16,8 +15,9 @@ import {
   startFirst,
   startWriters,
   type Writers,
-} from '../../support/managed-etcd.ts'
-import { flotilla, type Product } from '../../support/product.ts'
+} from '../../support/etcd/managed-etcd.ts'
+import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
+import { flotilla, type Product } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until, untilMatches } from '../../support/until.ts'

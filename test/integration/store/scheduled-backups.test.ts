@@ -5,8 +5,6 @@ import { basename, join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { ConfigMap, Secret } from '../../../crds/index.ts'
 import { connect } from '../../../lib/client/client.ts'
-import { flotilla, startProduct } from '../../support/product.ts'
-import { suiteOf } from '../../support/requirements.ts'
 import {
   backupStatuses,
   backupsIn,
@@ -16,7 +14,9 @@ import {
   nextBackup,
   startRestored,
   untilStatus,
-} from '../../support/scheduled-backups.ts'
+} from '../../support/backups/scheduled-backups.ts'
+import { flotilla, startProduct } from '../../support/processes/product.ts'
+import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 

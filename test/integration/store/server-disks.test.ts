@@ -6,10 +6,10 @@ import * as assert from 'uvu/assert'
 import { ConfigMap } from '../../../crds/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { runProcess } from '../../support/process.ts'
-import { BUNDLE, flotilla, startProduct } from '../../support/product.ts'
+import { smallTmpfs } from '../../support/disks/small-disk.ts'
+import { runProcess } from '../../support/processes/process.ts'
+import { BUNDLE, flotilla, startProduct } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { smallTmpfs } from '../../support/small-disk.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const IN = { namespace: 'default' }

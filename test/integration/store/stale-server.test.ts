@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
-import { startTestServer } from '../../support/api-server.ts'
-import { startEtcd } from '../../support/etcd.ts'
-import { openFaultyNetwork } from '../../support/faulty-network.ts'
-import { JSON_PATCH, MERGE, NAMESPACES } from '../../support/raw-api.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
+import { JSON_PATCH, MERGE, NAMESPACES } from '../../support/api/raw-api.ts'
+import { startEtcd } from '../../support/etcd/etcd.ts'
+import { openFaultyNetwork } from '../../support/network/faulty-network.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 

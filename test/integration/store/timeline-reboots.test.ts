@@ -12,9 +12,9 @@ import { Ingress } from '../../../crds/kubernetes/network.ts'
 import { formatTime } from '../../../lib/time/format.ts'
 import { HOUR_MS, hourOf } from '../../../lib/usage/points.ts'
 import { ownerReference } from '../../../lib/workloads/owner-references.ts'
-import { startTestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
-import { podSpec, workload } from '../../support/workload-objects.ts'
+import { startTestServer } from '../../support/api/api-server.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { podSpec, workload } from '../../support/objects/workload-objects.ts'
 
 const test = suite('timeline reboots')
 

@@ -27,7 +27,7 @@ import type { ApiError } from '../../../lib/client/api-error.ts'
 import { renderKubeconfig } from '../../../lib/client/kubeconfig.ts'
 import type { FleetReport } from '../../../lib/diagnosis/report.ts'
 import { TIMELINE_PATH, type TimelineReport } from '../../../lib/timeline/api.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { log } from '../../support/log.ts'
 import { until } from '../../support/until.ts'
 

@@ -7,12 +7,12 @@ import { findTimelineRecorder, listPublishedServers } from '../../../api-server/
 import { toTime } from '../../../api-server/timeline/pages.ts'
 import { queryTimeline } from '../../../api-server/timeline/query.ts'
 import { Pod, Unit } from '../../../crds/index.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { startEtcd } from '../../support/etcd.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { startEtcd } from '../../support/etcd/etcd.ts'
+import { podSpec, serviceUnit } from '../../support/objects/workload-objects.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
-import { podSpec, serviceUnit } from '../../support/workload-objects.ts'
 
 const test = suiteOf('the timeline on etcd', { needs: ['etcd'] })
 const ADMIN = { canRead: () => true, canSeeServers: true }

@@ -3,8 +3,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_DEPTH } from '../../../lib/encoding/json-scan.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { type ApiResponse, JSON_PATCH, type Json, MERGE } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type ApiResponse, JSON_PATCH, type Json, MERGE } from '../../support/api/raw-api.ts'
 import { until } from '../../support/until.ts'
 
 const CONFIG_MAPS = '/api/v1/namespaces/default/configmaps'

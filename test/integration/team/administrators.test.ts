@@ -10,9 +10,9 @@ import { KEY_PATH } from '../../../lib/restic/repository.ts'
 import { BACKUP_PATH } from '../../../lib/server-api/backup.ts'
 import { MEMBERS_PATH } from '../../../lib/server-api/control-plane.ts'
 import { SECRET_KEYS_PATH } from '../../../lib/server-api/secret-keys.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
-import { createUser, type TestUser } from '../../support/team.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { createUser, type TestUser } from '../../support/auth/team.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'
 
 const test = suite('named administrators')

@@ -2,7 +2,7 @@
 /** The rows of the role table for `flotilla compose`, which wait for real containers. See `commands.test.ts`. */
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { USER_DOCKER_REQUIREMENTS, writeProject } from '../../support/compose.ts'
+import { USER_DOCKER_REQUIREMENTS, writeProject } from '../../support/compose/compose.ts'
 import { BUSYBOX } from '../../support/pods/dockerd.ts'
 import { startPodFleet } from '../../support/pods/pod-fleet.ts'
 import type { PodMachine } from '../../support/pods/pod-machine.ts'

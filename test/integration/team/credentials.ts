@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { get } from 'node:https'
 import type { KeyPair } from '../../../lib/pki/certificates.ts'
 import { CLIENT_CONFIG_PATH } from '../../../lib/server-api/client-config.ts'
-import type { TestServer } from '../../support/api-server.ts'
+import type { TestServer } from '../../support/api/api-server.ts'
 
 /** The token in a kubeconfig or a join command. */
 export function findToken(text: string): string {

@@ -16,12 +16,12 @@ import {
 } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
 import type { CopyStatus } from '../../../crds/machine/data-copy.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
-import { etcdMembers } from '../../support/etcd-members.ts'
-import { type KubectlOptions, recentKubectl } from '../../support/kubectl.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { type KubectlOptions, recentKubectl } from '../../support/clients/kubectl.ts'
+import { etcdMembers } from '../../support/etcd/etcd-members.ts'
+import { copyOn } from '../../support/objects/running-objects.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { copyOn } from '../../support/running-objects.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 const test = suiteOf('rules about data and servers', { needs: ['kubectl 1.34'] })

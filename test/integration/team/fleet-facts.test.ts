@@ -12,10 +12,10 @@ import { CLASS_NAME, CONTROLLER_NAME } from '../../../lib/ingress/class.ts'
 import { EXCLUDE_LABEL } from '../../../lib/ingress/machines.ts'
 import { TRUSTED_PROXIES } from '../../../lib/ingress/proxies.ts'
 import { FLEET_INFO_PATH, SERVER_FEATURES } from '../../../lib/server-api/fleet-info.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
-import { type Kubectl, type KubectlOptions, type KubectlResult, kubectls } from '../../support/kubectl.ts'
-import { createTenant, type TestUser } from '../../support/team.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { createTenant, type TestUser } from '../../support/auth/team.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { type Kubectl, type KubectlOptions, type KubectlResult, kubectls } from '../../support/clients/kubectl.ts'
 
 const test = suite("the fleet's facts")
 let server: TestServer

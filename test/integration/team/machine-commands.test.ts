@@ -3,7 +3,7 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { suite } from 'uvu'
-import { type Receiver, startReceiver } from '../../support/receiver.ts'
+import { type Receiver, startReceiver } from '../../support/network/receiver.ts'
 import { testRows } from '../../support/roles/control-plane.ts'
 import { MACHINE_ROWS } from '../../support/roles/rows.ts'
 import { tempDir } from '../../support/temp-dir.ts'

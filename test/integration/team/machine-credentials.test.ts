@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { FLOTILLA_KINDS } from '../../../crds/index.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { bindRole, MACHINES, MERGE } from '../../support/raw-api.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { bindRole, MACHINES, MERGE } from '../../support/api/raw-api.ts'
 
 const test = suite('credentials of machines')
 const FLOTILLA = '/apis/flotilla.dev/v1'

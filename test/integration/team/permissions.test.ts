@@ -7,10 +7,10 @@ import { DataCopy } from '../../../crds/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { connect } from '../../../lib/client/client.ts'
 import { RBAC_GROUP } from '../../../lib/rbac/policy.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
-import { createTenant, createUser, type TestUser } from '../../support/team.ts'
-import { listOf, manifest, podSpec } from '../../support/workload-objects.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { createTenant, createUser, type TestUser } from '../../support/auth/team.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { listOf, manifest, podSpec } from '../../support/objects/workload-objects.ts'
 
 const test = suite('narrow permissions')
 const RBAC = `${RBAC_GROUP}/v1`

@@ -11,12 +11,12 @@ import { LEGACY_CLIENTS_ANNOTATION } from '../../../crds/access/fleet-settings.t
 import { CONTROLLERS_USER, FLEET_V1_USER, MACHINES_GROUP } from '../../../crds/access/identity.ts'
 import { Lease, Unit, Upgrade } from '../../../crds/index.ts'
 import { UPGRADE_BACKUP_PATH } from '../../../lib/server-api/backup.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
-import { runCommand } from '../../support/cli.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { startUpgradeFleet } from '../../support/api/upgrade-fleet.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { type Kubectl, type KubectlResult, kubectls } from '../../support/clients/kubectl.ts'
 import { UPGRADE_SPEC } from '../../support/fakes/upgrade-hosts.ts'
-import { type Kubectl, type KubectlResult, kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
-import { startUpgradeFleet } from '../../support/upgrade-fleet.ts'
 
 const test = suite("the server's safety rules")
 const CONTENT = '[Service]\nExecStart=/bin/true\n'

@@ -1,6 +1,6 @@
 // extended, deadline: 300 s
 /** The rows of the role table that copy data. See `commands.test.ts`. */
-import { type Storage, startRestServer } from '../../support/backup-repository.ts'
+import { type Storage, startRestServer } from '../../support/backups/backup-repository.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { testRows } from '../../support/roles/control-plane.ts'
 import { DATA_ROWS } from '../../support/roles/rows.ts'

@@ -3,9 +3,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DaemonSet, Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
-import { runCommand, startCommand } from '../../support/cli.ts'
+import { runCommand, startCommand } from '../../support/clients/cli.ts'
+import { kubectls } from '../../support/clients/kubectl.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
-import { kubectls } from '../../support/kubectl.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 

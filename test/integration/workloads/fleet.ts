@@ -3,10 +3,10 @@ import type { Test } from 'uvu'
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { type ControlPlane, startControlPlane } from '../../support/control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
+import { type Observed, trackWatches } from '../../support/api/watch-progress.ts'
 import { registerSimulatedMachine, renewLease } from '../../support/fakes/simulated-machine.ts'
 import { type SimulatedPods, simulatePods } from '../../support/fakes/simulated-pods.ts'
-import { type Observed, trackWatches } from '../../support/watch-progress.ts'
 
 export const NAMESPACE = { namespace: 'default' }
 

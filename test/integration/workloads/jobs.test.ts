@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { readFailedRun } from '../../../controllers/workloads/cron-job/failed-run.ts'
 import { CronJob, Event, Job, Pod } from '../../../crds/kubernetes/index.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { kubectls } from '../../support/kubectl.ts'
+import { kubectls } from '../../support/clients/kubectl.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 

@@ -18,7 +18,7 @@ import {
   template,
 } from '../../suites/workloads/harness.ts'
 import { type Define, ownershipSuite } from '../../suites/workloads/ownership.ts'
-import { startTestServer, type TestServer } from '../../support/api-server.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
 import { until } from '../../support/until.ts'
 

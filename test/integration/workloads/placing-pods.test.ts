@@ -7,7 +7,7 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import { forEachConcurrently } from '../../../lib/async/concurrently.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { registerSimulatedMachine } from '../../support/fakes/simulated-machine.ts'
-import { tolerateSlowHost } from '../../support/slow-host.ts'
+import { tolerateSlowHost } from '../../support/processes/slow-host.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 

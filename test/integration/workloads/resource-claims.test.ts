@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DaemonSet, Machine, Pod } from '../../../crds/index.ts'
-import { runCommand } from '../../support/cli.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 

@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { PersistentVolumeClaim, Pod, StatefulSet } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
-import { kubectls } from '../../support/kubectl.ts'
+import { kubectls } from '../../support/clients/kubectl.ts'
 import { until } from '../../support/until.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 

@@ -2,8 +2,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/kubernetes/index.ts'
-import { runCommand, startCommand } from '../../support/cli.ts'
-import { deployment } from '../../support/workload-objects.ts'
+import { runCommand, startCommand } from '../../support/clients/cli.ts'
+import { deployment } from '../../support/objects/workload-objects.ts'
 import { NAMESPACE, useWorkloadFleet } from './fleet.ts'
 
 const test = suite('undo of a workload')

@@ -3,7 +3,7 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } f
 import { basename, join } from 'node:path'
 import { backupSourceKey, type VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
-import { startProcess } from '../../support/process.ts'
+import { startProcess } from '../../support/processes/process.ts'
 import { removeTree, tempDir } from '../../support/temp-dir.ts'
 import { type StoreName, storeOfVolume, VOLUMES } from './applications.ts'
 import { parseRows } from './clients.ts'

@@ -1,7 +1,7 @@
 /** Creates the README's fleet, and deploys the applications, the backups and a receiver with the manual's commands. */
 import { join } from 'node:path'
-import { startRestServer } from '../../support/backup-repository.ts'
-import { startReceiver } from '../../support/receiver.ts'
+import { startRestServer } from '../../support/backups/backup-repository.ts'
+import { startReceiver } from '../../support/network/receiver.ts'
 import { BUSYBOX } from '../fleet.ts'
 import { DEPLOYED } from './applications.ts'
 import { findPostgresql } from './backups.ts'

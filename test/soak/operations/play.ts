@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { loadavg } from 'node:os'
 import { join } from 'node:path'
-import { type Random, seeded } from '../../support/random.ts'
+import { type Random, seeded } from '../../support/inputs/random.ts'
 import { createInjector, type Injector } from '../faults.ts'
 import type { Session } from '../mode.ts'
 import type { FaultKind } from '../schedule.ts'

@@ -1,5 +1,5 @@
 /** Derives the steps from a seed. The same seed gives the same operations, but the fleet's state decides their hosts. */
-import { type Random, seeded } from '../../support/random.ts'
+import { type Random, seeded } from '../../support/inputs/random.ts'
 import { shuffled } from '../schedule.ts'
 import { type ApplicationName, DEPLOYED, STORES } from './applications.ts'
 

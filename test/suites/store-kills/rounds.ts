@@ -9,7 +9,7 @@ import { FIRST_REVISION_AT, SECTOR_BYTES } from '../../../api-server/store/embed
 import { logPath } from '../../../api-server/store/embedded/write-ahead-log.ts'
 import { RESTORE_GAP } from '../../../api-server/store/snapshot/file.ts'
 import { CompactedError, type Event, type Store } from '../../../api-server/store/store.ts'
-import { buildTestProgram } from '../../support/built-program.ts'
+import { buildTestProgram } from '../../support/builds/built-program.ts'
 import { within } from '../../support/within.ts'
 import { isPointer, MARKS, markOf, markRange, orderOf, WRITERS } from './marks.ts'
 import { openStoreAt } from './open-store.ts'

@@ -3,7 +3,7 @@
  * compared after every operation, and watches periodically.
  */
 
-import { type Random, seeded } from '../random.ts'
+import { type Random, seeded } from '../inputs/random.ts'
 import { until } from '../until.ts'
 import { difference } from './difference.ts'
 import { type Pair, PairConnection } from './pair.ts'

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
-import { freePorts } from '../free-ports.ts'
-import { type RunningProcess, startProcess } from '../process.ts'
+import { freePorts } from '../network/free-ports.ts'
+import { type RunningProcess, startProcess } from '../processes/process.ts'
 import { commandPath } from '../requirements.ts'
 import { tempDir } from '../temp-dir.ts'
 

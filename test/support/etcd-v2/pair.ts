@@ -4,7 +4,7 @@ import { createEtcdV2Api, type EtcdV2Options } from '../../../api-server/legacy/
 import { listenEtcdV2 } from '../../../api-server/legacy/etcd-v2/listen.ts'
 import { openStore } from '../../../api-server/store/open.ts'
 import type { Store } from '../../../api-server/store/store.ts'
-import { type EtcdMember, startEtcd } from '../etcd.ts'
+import { type EtcdMember, startEtcd } from '../etcd/etcd.ts'
 import { tempDir } from '../temp-dir.ts'
 import { RawConnection, type RawRequest, type RawResponse } from './raw-client.ts'
 

@@ -1,6 +1,6 @@
 /** Seeded random requests. The same seed and responses produce the same requests. */
 
-import type { Random } from '../random.ts'
+import type { Random } from '../inputs/random.ts'
 
 const NAMES = ['a', 'b', 'ab', 'c', '_h', 'd', 'a%20b', '%C3%A9', '..x']
 const VALUES = ['', '1', '2', 'x', 'a+b', '%3C%26%3E', '%C3%A9', '%FF', '%22%0A']

@@ -2,7 +2,7 @@
 
 import { Subnet } from '../../../crds/index.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { seeded } from '../random.ts'
+import { seeded } from '../inputs/random.ts'
 import type { EtcdV2Client, EtcdV2Node } from './json-client.ts'
 
 const SUBNETS = '/coreos.com/network/subnets'

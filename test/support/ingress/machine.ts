@@ -15,7 +15,7 @@ import type { ProxyState } from '../../../node-agent/ingress/state.ts'
 import { Traffic } from '../../../node-agent/ingress/traffic.ts'
 import { render } from '../../../node-agent/monitoring/exposition.ts'
 import { ingressLogHandler } from '../../../node-agent/server/log.ts'
-import { SERVICE_NETWORK } from '../service-network.ts'
+import { SERVICE_NETWORK } from '../network/service-network.ts'
 
 const [name = '', kubeconfigPath = '', dataDir = ''] = process.argv.slice(2)
 const log = pino({ level: 'info' })

@@ -11,9 +11,9 @@ import { createRecorder } from '../../../lib/controller/events.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { RUN_DIRECTORY } from '../../../node-agent/ingress/state.ts'
-import { startTestServer } from '../api-server.ts'
-import { buildTestProgram } from '../built-program.ts'
-import { type RunningProcess, startProcess } from '../process.ts'
+import { startTestServer } from '../api/api-server.ts'
+import { buildTestProgram } from '../builds/built-program.ts'
+import { type RunningProcess, startProcess } from '../processes/process.ts'
 import { tempDir } from '../temp-dir.ts'
 
 /** Every address of 10.77.0.0/24 is local. */

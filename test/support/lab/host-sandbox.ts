@@ -4,7 +4,7 @@
  */
 import { chmodSync, chownSync, mkdirSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { BUNDLE } from '../product.ts'
+import { BUNDLE } from '../processes/product.ts'
 import { TEMP_ROOT, tempDir } from '../temp-dir.ts'
 
 export interface HostSandbox {

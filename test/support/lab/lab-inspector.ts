@@ -4,7 +4,7 @@ import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/kubernetes/index.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
-import type { Product } from '../product.ts'
+import type { Product } from '../processes/product.ts'
 import { until } from '../until.ts'
 import type { LabFaults } from './lab-faults.ts'
 

@@ -1,7 +1,7 @@
 /** A persistent shell on a machine through `flotilla exec -i`, which avoids starting a process for each command. */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { BUNDLE, type Product } from '../product.ts'
+import { BUNDLE, type Product } from '../processes/product.ts'
 import { within } from '../within.ts'
 
 export interface MachineShell extends AsyncDisposable {

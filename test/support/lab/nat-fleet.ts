@@ -6,7 +6,7 @@ import { type LabNames, labNames, machineNetns, machinePort } from '../../../bin
 import { Machine } from '../../../crds/machine/machine.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
-import { kubectls } from '../kubectl.ts'
+import { kubectls } from '../clients/kubectl.ts'
 import { until } from '../until.ts'
 import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from './lab-faults.ts'
 import { type LabFleet, startLabFleet } from './lab-fleet.ts'

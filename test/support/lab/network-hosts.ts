@@ -3,7 +3,7 @@
  * file must call `moveToOwnNetwork` first.
  */
 import { readlinkSync } from 'node:fs'
-import { type RunningProcess, runProcess, startProcess } from '../process.ts'
+import { type RunningProcess, runProcess, startProcess } from '../processes/process.ts'
 import { until } from '../until.ts'
 import { configureRouter, JOIN_PRIVATE_NETWORK, type NatRouter } from './nat-router.ts'
 

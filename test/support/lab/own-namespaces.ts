@@ -1,7 +1,7 @@
 /** Runs a test program in private network and PID namespaces, so that its resources are removed when it exits. */
 import { spawnSync } from 'node:child_process'
-import { buildTestProgram } from '../built-program.ts'
-import { type Finished, runProcess } from '../process.ts'
+import { buildTestProgram } from '../builds/built-program.ts'
+import { type Finished, runProcess } from '../processes/process.ts'
 import { requirement } from '../requirements.ts'
 
 const UNSHARE = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount', '--mount-proc', '--']

@@ -13,7 +13,7 @@ import { exampleContent } from '../../../bin/os/host/example.ts'
 import { withSlots } from '../../../bin/up/slots.ts'
 import type { ReleaseFile, UpdateEngine } from '../../../node-agent/update/engine.ts'
 import { openRaucEngine } from '../../../node-agent/update/rauc/index.ts'
-import { type RunningProcess, startProcess } from '../process.ts'
+import { type RunningProcess, startProcess } from '../processes/process.ts'
 import { tempDir } from '../temp-dir.ts'
 
 export const RAUC_HOST_REQUIREMENTS = ['root', 'dbus', 'namespaces', 'rauc', 'loop devices'] as const

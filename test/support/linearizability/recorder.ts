@@ -4,7 +4,7 @@
  * linearizable under any failure.
  */
 import { setTimeout as delay } from 'node:timers/promises'
-import { seeded } from '../random.ts'
+import { seeded } from '../inputs/random.ts'
 import { type Caller, type CallOutcome, createCaller, type Reply } from './caller.ts'
 import type { Action, Operation, Outcome, Token } from './history.ts'
 import type { Target } from './target.ts'

@@ -1,8 +1,8 @@
 /** Base images from Debian's packages, for tests that run real applications without a registry. */
 import * as assert from 'uvu/assert'
-import type { UserDocker } from '../compose.ts'
+import type { UserDocker } from '../compose/compose.ts'
 import { type Packages, rootOf, unpack } from '../lab/debian-packages.ts'
-import { runProcess } from '../process.ts'
+import { runProcess } from '../processes/process.ts'
 import { tempDir } from '../temp-dir.ts'
 
 const TIMEOUT_MS = 300_000

@@ -1,5 +1,5 @@
 /** Remaining dependencies of the agent's pod runtime: a pod address range, and no host files. */
-import { SERVICE_NETWORK } from '../service-network.ts'
+import { SERVICE_NETWORK } from '../network/service-network.ts'
 
 export const POD_DEPENDENCIES = {
   network: {

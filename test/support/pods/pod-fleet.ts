@@ -1,7 +1,7 @@
 /** The pod machine fixture with the controllers, for workloads whose containers must be real. It has no volumes. */
 import { MACHINE_LEASES } from '../../../crds/group.ts'
 import { Lease } from '../../../crds/index.ts'
-import { startControllers } from '../control-plane.ts'
+import { startControllers } from '../api/control-plane.ts'
 import { type PodMachine, type PodMachineOptions, startPodMachine } from './pod-machine.ts'
 
 /** Nothing renews the machine's lease, so it outlasts the test. */

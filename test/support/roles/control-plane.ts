@@ -2,7 +2,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Test } from 'uvu'
-import { type ControlPlane, startControlPlane } from '../control-plane.ts'
+import { type ControlPlane, startControlPlane } from '../api/control-plane.ts'
 import { tempDir } from '../temp-dir.ts'
 import { RoleTable, type Row } from './table.ts'
 

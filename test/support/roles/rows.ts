@@ -5,8 +5,16 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { TOKEN_NAMESPACE } from '../../../crds/access/bootstrap-token.ts'
 import { DataCopy, Machine, Secret, UpdatePolicy } from '../../../crds/index.ts'
 import type { Kind } from '../../../crds/kind/kind.ts'
+import {
+  deployment,
+  inNamespace,
+  listOf,
+  manifest,
+  podSpec,
+  service,
+  serviceUnit,
+} from '../objects/workload-objects.ts'
 import { until } from '../until.ts'
-import { deployment, inNamespace, listOf, manifest, podSpec, service, serviceUnit } from '../workload-objects.ts'
 import { NAMESPACE, type Row, type Step } from './table.ts'
 
 const FLOTILLA = 'flotilla.dev/v1'

@@ -4,10 +4,10 @@ import * as assert from 'uvu/assert'
 import type { AuditRecord } from '../../../api-server/audit/record.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import { MEMBERS_PATH } from '../../../lib/server-api/control-plane.ts'
-import { runCommand } from '../cli.ts'
-import { createTenant, createUser, type TestUser } from '../team.ts'
+import { createTenant, createUser, type TestUser } from '../auth/team.ts'
+import { runCommand } from '../clients/cli.ts'
+import { listOf, manifest } from '../objects/workload-objects.ts'
 import { until } from '../until.ts'
-import { listOf, manifest } from '../workload-objects.ts'
 
 export const NAMESPACE = 'shop'
 const ROLES = ['view', 'edit', 'admin', 'cluster-admin'] as const

@@ -1,5 +1,5 @@
 /** A background command, such as a watch, that must print its expected lines in order. */
-import { startProcess } from '../process.ts'
+import { startProcess } from '../processes/process.ts'
 import { until } from '../until.ts'
 import { ANY_LINES, linesOf, matches } from './match.ts'
 import type { Step } from './parse.ts'

@@ -1,7 +1,7 @@
 /** Runs a transcript scene in a real shell and reports every step whose result differs. */
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { runProcess } from '../process.ts'
+import { runProcess } from '../processes/process.ts'
 import { tempDir } from '../temp-dir.ts'
 import { until } from '../until.ts'
 import { type BackgroundCommand, startInBackground } from './background.ts'

@@ -2,8 +2,8 @@
 import { chmodSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Namespace } from '../../../crds/index.ts'
-import type { Kubectl } from '../kubectl.ts'
-import type { Product } from '../product.ts'
+import type { Kubectl } from '../clients/kubectl.ts'
+import type { Product } from '../processes/product.ts'
 import { tempDir } from '../temp-dir.ts'
 import type { Stage } from './play.ts'
 

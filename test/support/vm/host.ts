@@ -15,7 +15,7 @@ import {
 } from 'node:fs'
 import { join, resolve } from 'node:path'
 import * as assert from 'uvu/assert'
-import { type RunningProcess, runProcess, startProcess } from '../process.ts'
+import { type RunningProcess, runProcess, startProcess } from '../processes/process.ts'
 import { type Requirement, suiteOf } from '../requirements.ts'
 
 export const ROOT = resolve(import.meta.dirname, '../../..')

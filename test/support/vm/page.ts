@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { commandsBelow, createManualRunner } from '../manual.ts'
+import { commandsBelow, createManualRunner } from '../clients/manual.ts'
 import { COUNTED_CLOCK, Guest } from './guest.ts'
 import { OS_DATA, ROOT, shell, startIsolated, WORK } from './host.ts'
 import { deployWorkloads, expectWorkloads, waitForUpdate } from './workloads.ts'

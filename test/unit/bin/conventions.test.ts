@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EQUIVALENTS } from '../../../bin/cli/terminal/equivalents.ts'
 import { createProgram } from '../../../bin/program.ts'
-import { runCommand } from '../../support/cli.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import {
   ACTIONS,
   HIDDEN_COMMANDS,

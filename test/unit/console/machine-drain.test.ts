@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { drainOf } from '../../../bin/console/page/machines/machine-drain.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { DRAIN_TAINT } from '../../../crds/machine/drain.ts'
-import { machine, unit } from '../../support/objects.ts'
+import { machine, unit } from '../../support/objects/objects.ts'
 
 const test = suite('drain progress')
 

@@ -4,7 +4,7 @@ import { createMutationCache, MUTATION_TTL_MS } from '../../../controllers/mutat
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { parentUid } from '../../../crds/unit/unit-set.ts'
 import { createFakeClock } from '../../support/fakes/fake-clock.ts'
-import { unit } from '../../support/objects.ts'
+import { unit } from '../../support/objects/objects.ts'
 
 const test = suite('mutation cache')
 

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createSelectorIndex, type Labeled } from '../../../controllers/selector-index.ts'
 import { type Selector, selects } from '../../../crds/kind/label-selector.ts'
-import { propertyRuns } from '../../support/input-counts.ts'
+import { propertyRuns } from '../../support/inputs/input-counts.ts'
 
 const test = suite('selector index')
 

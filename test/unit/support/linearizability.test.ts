@@ -1,10 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { withinCpuLimit } from '../../support/cpu-limit.ts'
-import { inputCount } from '../../support/input-counts.ts'
+import { withinCpuLimit } from '../../support/inputs/cpu-limit.ts'
+import { inputCount } from '../../support/inputs/input-counts.ts'
+import { seeded } from '../../support/inputs/random.ts'
 import { findViolation } from '../../support/linearizability/check.ts'
 import type { Action, Operation, Outcome, State } from '../../support/linearizability/history.ts'
-import { seeded } from '../../support/random.ts'
 
 const test = suite('the linearizability checker')
 

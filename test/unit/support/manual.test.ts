@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { compare, createManualRunner, parseManual } from '../../support/manual.ts'
+import { compare, createManualRunner, parseManual } from '../../support/clients/manual.ts'
 
 const test = suite('manual parser')
 

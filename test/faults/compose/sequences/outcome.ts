@@ -1,6 +1,6 @@
 /** Reads the outcome of a step from Docker, so that neither system's own status is trusted. */
 import type { Engine } from '../../../../node-agent/pods/engine.ts'
-import { type RunningContainer, runInContainer } from '../../../support/compose-fleet.ts'
+import { type RunningContainer, runInContainer } from '../../../support/compose/compose-fleet.ts'
 import { DATABASE, LEDGER } from './steps.ts'
 
 export interface Instance extends RunningContainer {

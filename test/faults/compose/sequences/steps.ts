@@ -1,5 +1,5 @@
 /** The project of the seeded sequences, and the steps that a seed yields. Pure. */
-import { seeded } from '../../../support/random.ts'
+import { seeded } from '../../../support/inputs/random.ts'
 import { REGISTRY_HOST } from '../registry.ts'
 
 const RESTART_POLICIES = {

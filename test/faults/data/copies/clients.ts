@@ -8,7 +8,7 @@ import { isFinished } from '../../../../crds/machine/volume-transfer.ts'
 import { isApiError } from '../../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../../lib/client/client.ts'
 import { type Copy, copiesOf, isKept } from '../../../../lib/data-copies/copies.ts'
-import { runCommand } from '../../../support/cli.ts'
+import { runCommand } from '../../../support/clients/cli.ts'
 import type { StatefulWorkload } from '../../../support/lab/stateful-workload.ts'
 import { until } from '../../../support/until.ts'
 

@@ -9,7 +9,7 @@ import { DataCopy, PersistentVolumeClaim, Pod, Unit } from '../../../../crds/ind
 import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { type Copy, findCurrent } from '../../../../lib/data-copies/copies.ts'
 import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
-import { runCommand } from '../../../support/cli.ts'
+import { runCommand } from '../../../support/clients/cli.ts'
 import { suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { DATA_REQUIREMENTS } from '../lab.ts'

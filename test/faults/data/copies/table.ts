@@ -12,7 +12,7 @@ import {
   type WorkloadKind,
   type WorkloadOptions,
 } from '../../../support/lab/stateful-workload.ts'
-import { flotilla, type Product, startProduct } from '../../../support/product.ts'
+import { flotilla, type Product, startProduct } from '../../../support/processes/product.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { type BackupLab, SLOW, startBackupLab } from '../lab.ts'
 import { API, CLI, type Client, run, type User, type VolumeClient } from './clients.ts'

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import { startKnot, TSIG_KEY } from '../../../integration/acme/knot.ts'
 import { startPebble } from '../../../integration/acme/pebble.ts'
-import { startUserDocker, USER_DOCKER_REQUIREMENTS } from '../../../support/compose.ts'
+import { startUserDocker, USER_DOCKER_REQUIREMENTS } from '../../../support/compose/compose.ts'
 import { until } from '../../../support/until.ts'
 import { buildPatroniImage } from '../../guides/images.ts'
 import { HOSTS, NEEDS, openPowerHosts, type PowerFleet } from '../../power/fleet.ts'

@@ -8,7 +8,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { InvalidTokenError } from '../../../../api-server/auth/bearer.ts'
 import { createIdTokens, identityOf, type OidcOptions } from '../../../../api-server/auth/oidc/id-tokens.ts'
-import { CLIENT_ID, type OpenId, startOpenId } from '../../../support/openid.ts'
+import { CLIENT_ID, type OpenId, startOpenId } from '../../../support/auth/openid.ts'
 
 /** A signing key that the provider does not have. */
 const UNKNOWN_KEY = generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { newAuthority } from '../../../../api-server/pki/authorities.ts'
 import { CA_EXPIRY_ANNOTATION, USER_TOKEN_TYPE } from '../../../../crds/access/user-token.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { manifest } from '../../../support/workload-objects.ts'
+import { manifest } from '../../../support/objects/workload-objects.ts'
 import { ago, assessFirst, condition, createTestDiagnoser, machine, READY, stored } from './fixtures.ts'
 
 const test = suite('advance warnings')

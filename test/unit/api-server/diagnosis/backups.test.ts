@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { observe } from '../../../../api-server/notifications/findings.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { CONTROL_PLANE } from '../../../../lib/diagnosis/report.ts'
-import { completedBackup as backup, recordedCopy } from '../../../support/backup-records.ts'
-import { manifest } from '../../../support/workload-objects.ts'
+import { completedBackup as backup, recordedCopy } from '../../../support/backups/backup-records.ts'
+import { manifest } from '../../../support/objects/workload-objects.ts'
 import { assessFirst, createTestDiagnoser, stored } from './fixtures.ts'
 
 const test = suite('diagnosis of backups')

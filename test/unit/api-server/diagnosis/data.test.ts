@@ -7,8 +7,8 @@ import type { CopyStatus } from '../../../../crds/machine/data-copy.ts'
 import { describeNewerCopy } from '../../../../lib/data-copies/messages.ts'
 import type { Peers } from '../../../../lib/data-copies/redundancy.ts'
 import { CONTROL_PLANE, type Problem } from '../../../../lib/diagnosis/report.ts'
-import { completedBackup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
-import { manifest, podSpec } from '../../../support/workload-objects.ts'
+import { completedBackup, recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
+import { manifest, podSpec } from '../../../support/objects/workload-objects.ts'
 import { assessFirst, condition, LOST, machine, ownedBy, pod, READY, running, stored } from './fixtures.ts'
 
 const test = suite('diagnosis of data copies')

@@ -6,7 +6,7 @@ import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { diagnose } from '../../../../controllers/scheduler/simulate.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { type MachineFacts, machine } from '../../../support/objects.ts'
+import { type MachineFacts, machine } from '../../../support/objects/objects.ts'
 
 const test = suite('why a pod does not run')
 

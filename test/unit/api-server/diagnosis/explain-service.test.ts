@@ -9,7 +9,7 @@ import {
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { ProbeResult } from '../../../../lib/diagnosis/report.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('why for Services')
 

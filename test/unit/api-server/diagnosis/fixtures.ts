@@ -5,7 +5,7 @@ import { createDiagnoser } from '../../../../api-server/diagnosis/index.ts'
 import type { ControlPlaneState } from '../../../../api-server/diagnosis/source.ts'
 import { KINDS } from '../../../../crds/index.ts'
 import { type ApiObject, defineCustomKind, type Kind } from '../../../../crds/kind/kind.ts'
-import { type Manifest, manifest, podSpec } from '../../../support/workload-objects.ts'
+import { type Manifest, manifest, podSpec } from '../../../support/objects/workload-objects.ts'
 import { createMemorySource } from './memory-source.ts'
 
 export const NOW = new Date('2026-01-01T12:00:00Z')

@@ -11,7 +11,7 @@ import {
   service,
   serviceUnit,
   workload,
-} from '../../../support/workload-objects.ts'
+} from '../../../support/objects/workload-objects.ts'
 import {
   ago,
   CRASHING,

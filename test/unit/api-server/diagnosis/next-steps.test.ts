@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { manifest } from '../../../support/workload-objects.ts'
+import { manifest } from '../../../support/objects/workload-objects.ts'
 import { ago, assessFirst, condition, ownedBy, pod, running, stored } from './fixtures.ts'
 
 const test = suite('details and next steps')

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { createDiagnoser } from '../../../../api-server/diagnosis/index.ts'
 import { MACHINE_LEASES } from '../../../../crds/group.ts'
 import { KINDS } from '../../../../crds/index.ts'
-import { deployment, manifest, podSpec, workload } from '../../../support/workload-objects.ts'
+import { deployment, manifest, podSpec, workload } from '../../../support/objects/workload-objects.ts'
 import {
   ago,
   assessFirst,

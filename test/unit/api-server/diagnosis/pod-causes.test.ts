@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { IMAGE_HEALTH_CHECK } from '../../../../crds/kubernetes/docker-annotations.ts'
-import { copyOn } from '../../../support/running-objects.ts'
-import { manifest } from '../../../support/workload-objects.ts'
+import { copyOn } from '../../../support/objects/running-objects.ts'
+import { manifest } from '../../../support/objects/workload-objects.ts'
 import {
   ago,
   assessFirst,

@@ -7,7 +7,14 @@ import { CONTROLLERS_LEASE } from '../../../../crds/group.ts'
 import { type Event, KINDS, type Pod } from '../../../../crds/index.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { REBOOT_BLOCKED } from '../../../../crds/update-policy/reboot-locks.ts'
-import { deployment, jobSpec, manifest, podSpec, serviceUnit, workload } from '../../../support/workload-objects.ts'
+import {
+  deployment,
+  jobSpec,
+  manifest,
+  podSpec,
+  serviceUnit,
+  workload,
+} from '../../../support/objects/workload-objects.ts'
 import {
   ago,
   assessFirst,

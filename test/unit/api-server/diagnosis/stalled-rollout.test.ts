@@ -2,7 +2,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Kind } from '../../../../crds/kind/kind.ts'
-import { deployment, manifest, podSpec } from '../../../support/workload-objects.ts'
+import { deployment, manifest, podSpec } from '../../../support/objects/workload-objects.ts'
 import { condition, crashes, createTestDiagnoser, ownedBy, pod, stored, waiting } from './fixtures.ts'
 
 const test = suite('stalled rollout')

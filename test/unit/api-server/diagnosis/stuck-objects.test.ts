@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { hashContainers, LAST_FAILED_RUN } from '../../../../controllers/workloads/cron-job/failed-run.ts'
 import { SCHEDULED } from '../../../../controllers/workloads/cron-job/plan.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
-import { claim, deployment, jobSpec, manifest, podSpec } from '../../../support/workload-objects.ts'
+import { claim, deployment, jobSpec, manifest, podSpec } from '../../../support/objects/workload-objects.ts'
 import {
   ago,
   assessFirst,

@@ -5,7 +5,7 @@ import { createPredictor } from '../../../../api-server/dry-run/predict.ts'
 import type { StoreView } from '../../../../api-server/dry-run/predictor.ts'
 import { Deployment, Machine, Pod, ReplicaSet, Unit } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
-import { machine, type UnitFacts, unit } from '../../../support/objects.ts'
+import { machine, type UnitFacts, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('dry-run predictions')
 

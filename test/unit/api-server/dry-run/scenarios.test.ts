@@ -15,8 +15,8 @@ import {
   runningUnit,
   spreadOver,
   storeOf,
-} from '../../../support/running-objects.ts'
-import { ingress, inNamespace } from '../../../support/workload-objects.ts'
+} from '../../../support/objects/running-objects.ts'
+import { ingress, inNamespace } from '../../../support/objects/workload-objects.ts'
 
 const test = suite('simulation scenarios')
 const THREE = [host('m1', { zone: 'a' }), host('m2', { zone: 'b' }), host('m3', { zone: 'b' })]

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { predictEffect } from '../../../../api-server/managed-etcd/departure.ts'
-import { etcdMembers } from '../../../support/etcd-members.ts'
+import { etcdMembers } from '../../../support/etcd/etcd-members.ts'
 
 const test = suite('the effect of uninstalling a server')
 

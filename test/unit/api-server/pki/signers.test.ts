@@ -18,7 +18,7 @@ import {
 import { CertificateSigningRequest, Secret } from '../../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../../crds/kind/kind.ts'
 import { createCsr, generatePrivateKey } from '../../../../lib/pki/certificates.ts'
-import { delayEach } from '../../../support/delayed.ts'
+import { delayEach } from '../../../support/network/delayed.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 import { withRegistry } from '../registry/with-registry.ts'

@@ -9,7 +9,7 @@ import type { Machine } from '../../../../crds/machine/machine.ts'
 import { findSoleCopies } from '../../../../lib/images/holders.ts'
 import { toDigestAnnotations } from '../../../../lib/images/source-digests.ts'
 import { findImageUsers, toImageUser, toNamedImage } from '../../../../lib/images/usage.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('plan of loaded images')
 const ID = `sha256:${'a'.repeat(64)}`

@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { createEncoding, storeKey } from '../../../../api-server/registry/entry.ts'
 import { Lease } from '../../../../crds/index.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
-import { unicodeText } from '../../../support/unicode-text.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
+import { unicodeText } from '../../../support/inputs/unicode-text.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('stored form')

@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../api-server/registry/errors.ts'
 import { parseFieldSelector, parseLabelSelector } from '../../../../api-server/registry/selectors.ts'
 import { matchesLabels } from '../../../../crds/kubernetes/selector-syntax.ts'
-import { withinCpuLimit } from '../../../support/cpu-limit.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
+import { withinCpuLimit } from '../../../support/inputs/cpu-limit.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('selectors')

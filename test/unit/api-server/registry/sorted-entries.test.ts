@@ -3,8 +3,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Entry } from '../../../../api-server/registry/entry.ts'
 import { SortedEntries } from '../../../../api-server/registry/kind-cache.ts'
-import { withinCpuLimit } from '../../../support/cpu-limit.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
+import { withinCpuLimit } from '../../../support/inputs/cpu-limit.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
 
 const test = suite('sorted entries')
 

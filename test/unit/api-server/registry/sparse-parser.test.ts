@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import * as z from 'zod'
 import { parseSparse } from '../../../../api-server/registry/sparse-parser.ts'
 import { KINDS } from '../../../../crds/index.ts'
-import { inputCount } from '../../../support/input-counts.ts'
-import { type Random, seeded } from '../../../support/random.ts'
+import { inputCount } from '../../../support/inputs/input-counts.ts'
+import { type Random, seeded } from '../../../support/inputs/random.ts'
 
 const test = suite('sparse parser')
 

@@ -6,7 +6,7 @@ import { prepareCreate } from '../../../../api-server/registry/prepare.ts'
 import { admit } from '../../../../api-server/registry/validate.ts'
 import { type ApiObject, defineKind, type Kind } from '../../../../crds/kind/kind.ts'
 import { Pod } from '../../../../crds/kubernetes/index.ts'
-import { withinCpuLimit } from '../../../support/cpu-limit.ts'
+import { withinCpuLimit } from '../../../support/inputs/cpu-limit.ts'
 import { UNIT, unitObject } from './with-registry.ts'
 
 const test = suite('validation')

@@ -10,7 +10,7 @@ import type { Registry } from '../../../../api-server/registry/registry.ts'
 import { parseFieldSelector, parseLabelSelector } from '../../../../api-server/registry/selectors.ts'
 import { watch } from '../../../../api-server/registry/watch.ts'
 import { openMemoryStore } from '../../../../api-server/store/memory.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
 import { at, createUnit, label, UNIT, unitObject, withRegistry } from './with-registry.ts'
 
 const test = suite('watches')

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { Change, WatcherIndex } from '../../../../api-server/registry/changes.ts'
 import { compileFilter, type Entry } from '../../../../api-server/registry/entry.ts'
 import { selectablePaths } from '../../../../api-server/registry/selectors.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
 import { UNIT } from './with-registry.ts'
 
 const test = suite('watcher index')

@@ -16,7 +16,7 @@ import {
   writeSnapshot,
 } from '../../../../api-server/store/snapshot/file.ts'
 import { ALL, failure, put, text, write } from '../../../suites/store-backend.ts'
-import { sampleInputs } from '../../../support/input-counts.ts'
+import { sampleInputs } from '../../../support/inputs/input-counts.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('backup files')

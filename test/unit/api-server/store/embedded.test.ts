@@ -1,7 +1,7 @@
 import { openEmbeddedStore } from '../../../../api-server/store/embedded/embedded.ts'
 import type { Store } from '../../../../api-server/store/store.ts'
 import { storeSuite } from '../../../suites/store-suite.ts'
-import { inputCount } from '../../../support/input-counts.ts'
+import { inputCount } from '../../../support/inputs/input-counts.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const directories = new WeakMap<Store, string>()

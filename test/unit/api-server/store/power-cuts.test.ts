@@ -21,8 +21,8 @@ import { RESTORE_GAP } from '../../../../api-server/store/snapshot/file.ts'
 import { CompactedError, type Store, UnavailableError } from '../../../../api-server/store/store.ts'
 import { createWatchHub } from '../../../../api-server/store/watch-hub.ts'
 import { ALL, collectEvents, failure, put, remove, text, write } from '../../../suites/store-backend.ts'
-import { sampleInputs } from '../../../support/input-counts.ts'
-import { seeded } from '../../../support/random.ts'
+import { sampleInputs } from '../../../support/inputs/input-counts.ts'
+import { seeded } from '../../../support/inputs/random.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const SECTOR_BYTES = 512

@@ -13,7 +13,7 @@ import {
   WriteAheadLog,
 } from '../../../../api-server/store/embedded/write-ahead-log.ts'
 import { failure } from '../../../suites/store-backend.ts'
-import { propertyRuns, sampleInputs } from '../../../support/input-counts.ts'
+import { propertyRuns, sampleInputs } from '../../../support/inputs/input-counts.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const MARKER = Buffer.from('a secret')

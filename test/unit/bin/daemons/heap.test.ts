@@ -2,8 +2,8 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { planHeapGrowth } from '../../../../bin/daemons/heap.ts'
-import { buildTestProgram } from '../../../support/built-program.ts'
-import { runProcess } from '../../../support/process.ts'
+import { buildTestProgram } from '../../../support/builds/built-program.ts'
+import { runProcess } from '../../../support/processes/process.ts'
 import { WORK_LIMIT_MS } from '../../../support/timeouts.ts'
 
 const MIB = 1024 ** 2

@@ -9,9 +9,9 @@ import type { Host } from '../../../../bin/production/hosts.ts'
 import { findMaintainedName } from '../../../../bin/production/maintained-names.ts'
 import { formatItems } from '../../../../bin/production/report.ts'
 import type { DNSName } from '../../../../crds/dns/dns-name.ts'
-import { programWith } from '../../../support/cli.ts'
-import { splitArguments } from '../../../support/production.ts'
-import { deployment, inNamespace, podSpec, serviceUnit, workload } from '../../../support/workload-objects.ts'
+import { programWith } from '../../../support/clients/cli.ts'
+import { splitArguments } from '../../../support/clients/production.ts'
+import { deployment, inNamespace, podSpec, serviceUnit, workload } from '../../../support/objects/workload-objects.ts'
 
 const test = suite('the production checklist')
 type Overrides = Partial<Record<FactName, unknown>>

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { serveReleases } from '../../../../bin/up/releases.ts'
-import { freePorts } from '../../../support/free-ports.ts'
+import { freePorts } from '../../../support/network/free-ports.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('releases of up')

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { locateUnit } from '../../../../controllers/backups/plan.ts'
 import type { BackupPolicy, Unit } from '../../../../crds/index.ts'
 import { expectsBackups } from '../../../../lib/backups/schedule.ts'
-import { recordedCopy, takenFrom } from '../../../support/backup-records.ts'
+import { recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
 
 const test = suite('backups of Units')
 const UNLOADED = { state: { machineName: 'm1' } }

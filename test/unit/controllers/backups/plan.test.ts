@@ -8,7 +8,7 @@ import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { judgeBackups } from '../../../../lib/backups/health.ts'
 import { explainRetention, selectExpired } from '../../../../lib/restic/expiry.ts'
-import { completedBackup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
+import { completedBackup, recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
 
 const at = (time: string) => Date.parse(`2026-03-${time}:00Z`)
 const policy = (name: string, spec: object) =>

@@ -23,7 +23,7 @@ import { listBackupCandidates, type ReplicaFacts } from '../../../../lib/backups
 import { judgeBackups } from '../../../../lib/backups/health.ts'
 import { explainRetention, selectExpired } from '../../../../lib/restic/expiry.ts'
 import { PauseLimitError } from '../../../../node-agent/backups/pause-limit.ts'
-import { completedBackup, ofReplicas, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
+import { completedBackup, ofReplicas, recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
 
 const test = suite('backups of replicas')
 const namespace = 'default'

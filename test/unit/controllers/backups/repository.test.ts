@@ -5,7 +5,7 @@ import { nextSubset } from '../../../../controllers/backups/repository/verificat
 import type { VolumeBackup } from '../../../../crds/backup/volume-backup.ts'
 import { encodeTag, FIRST_PASS, type Snapshot } from '../../../../lib/restic/snapshots.ts'
 import type { Verdict } from '../../../../lib/restic/verdicts.ts'
-import { completedBackup } from '../../../support/backup-records.ts'
+import { completedBackup } from '../../../support/backups/backup-records.ts'
 
 const test = suite('backup repository')
 const NOW_MS = Date.parse('2026-03-09T00:00:00Z')

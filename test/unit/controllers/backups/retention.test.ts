@@ -14,7 +14,7 @@ import type { Copy } from '../../../../lib/data-copies/copies.ts'
 import { explainRetention, selectExpired } from '../../../../lib/restic/expiry.ts'
 import { IMAGE_TRIGGER } from '../../../../lib/restic/images.ts'
 import type { Snapshot } from '../../../../lib/restic/snapshots.ts'
-import { completedBackup as backup, recordedCopy, takenFrom } from '../../../support/backup-records.ts'
+import { completedBackup as backup, recordedCopy, takenFrom } from '../../../support/backups/backup-records.ts'
 
 const test = suite('backup retention')
 const EMPTY = { totalBytes: 0 }

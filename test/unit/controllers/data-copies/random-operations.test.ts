@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DataCopy, Machine, Unit, VolumeBackup, VolumeTransfer } from '../../../../crds/index.ts'
 import { findCopyProblems, findCurrent, isKept } from '../../../../lib/data-copies/copies.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
 import { DAY_MS } from '../volume-transfer/simulation.ts'
 import { type Directory, MACHINES, Model, type Subject, UNIT } from './model.ts'
 

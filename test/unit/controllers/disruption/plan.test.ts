@@ -4,7 +4,7 @@ import { plan } from '../../../../controllers/disruption/plan.ts'
 import type { PodDisruptionBudget } from '../../../../crds/index.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { unit } from '../../../support/objects.ts'
+import { unit } from '../../../support/objects/objects.ts'
 
 const test = suite('disruption budget status')
 const NOW = new Date('2031-01-01T00:10:00Z')

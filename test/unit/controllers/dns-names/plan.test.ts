@@ -10,7 +10,14 @@ import type { DNSName } from '../../../../crds/dns/dns-name.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { PUBLIC_ADDRESS } from '../../../../crds/machine/public-address.ts'
 import { EXCLUDE_LABEL, FIREWALL_BLOCKED } from '../../../../lib/ingress/machines.ts'
-import { addressOf, condition, LOST, PROXY_FAILED, proxyMachine, SERVING } from '../../../support/proxy-machines.ts'
+import {
+  addressOf,
+  condition,
+  LOST,
+  PROXY_FAILED,
+  proxyMachine,
+  SERVING,
+} from '../../../support/objects/proxy-machines.ts'
 
 const test = suite('the plan of a DNSName')
 const [A1, A2] = [addressOf(1), addressOf(2)]

@@ -4,8 +4,8 @@ import { type BudgetLookups, createBudget } from '../../../../controllers/drain/
 import { createLastReplicaGuard } from '../../../../controllers/drain/last-replica.ts'
 import { sortForDeletion } from '../../../../controllers/workloads/shared/pods.ts'
 import type { Machine, Pod, PodDisruptionBudget, Unit } from '../../../../crds/index.ts'
-import { isolated } from '../../../support/network-conditions.ts'
-import { machine } from '../../../support/objects.ts'
+import { isolated } from '../../../support/objects/network-conditions.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('disruptions while m3 is isolated')
 

@@ -5,7 +5,7 @@ import type { Pod, PodDisruptionBudget } from '../../../../crds/kubernetes/index
 import { EVICT_FROM_ANNOTATION, MOVED_FROM } from '../../../../crds/machine/drain.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { machine, unit, withFault } from '../../../support/objects.ts'
+import { machine, unit, withFault } from '../../../support/objects/objects.ts'
 import { type Fleet, planFleet } from './plan-fleet.ts'
 
 const test = suite('drain plan')

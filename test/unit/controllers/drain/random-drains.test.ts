@@ -11,9 +11,9 @@ import { MOVED_FROM } from '../../../../crds/machine/drain.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { parentUid } from '../../../../crds/unit/unit-set.ts'
 import { isMovingFrom, isUnitAvailable } from '../../../../lib/workloads/unit-state.ts'
-import { inputCount } from '../../../support/input-counts.ts'
-import { machine, unit } from '../../../support/objects.ts'
-import { type Random, seeded } from '../../../support/random.ts'
+import { inputCount } from '../../../support/inputs/input-counts.ts'
+import { type Random, seeded } from '../../../support/inputs/random.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 import { planFleet } from './plan-fleet.ts'
 
 const test = suite('random drains')

@@ -8,9 +8,9 @@ import type { DrainMove, DrainRequest, DrainStatus } from '../../../../crds/mach
 import { REQUESTED_BY, requestKey } from '../../../../crds/machine/drain-request.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { TransferStatus, VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
-import { etcdMembers } from '../../../support/etcd-members.ts'
-import { machine, unit } from '../../../support/objects.ts'
-import { copyOn } from '../../../support/running-objects.ts'
+import { etcdMembers } from '../../../support/etcd/etcd-members.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
+import { copyOn } from '../../../support/objects/running-objects.ts'
 
 const test = suite('plan of a drain request')
 const DB = 'unit/db.service'

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { findPodFailure, findUnitFailure, inferUnitFailure } from '../../../../controllers/failures/detect.ts'
 import { extendSeries, isCurrentSeries } from '../../../../controllers/failures/series.ts'
 import type { Event, Machine, Pod, Unit } from '../../../../crds/index.ts'
-import { serviceUnit } from '../../../support/workload-objects.ts'
+import { serviceUnit } from '../../../support/objects/workload-objects.ts'
 import { ago, condition, M1, machine, NOW, pod, READY, REBOOTING, stored } from '../../api-server/diagnosis/fixtures.ts'
 
 const test = suite('failure detection')

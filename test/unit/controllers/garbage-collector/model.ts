@@ -1,5 +1,5 @@
 /** A slow reference model of Kubernetes garbage collection that applies the rules until nothing changes. */
-import type { Random } from '../../../support/random.ts'
+import type { Random } from '../../../support/inputs/random.ts'
 
 export type Propagation = 'Background' | 'Foreground' | 'Orphan'
 

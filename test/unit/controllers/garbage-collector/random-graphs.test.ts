@@ -6,8 +6,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ClusterRole, ConfigMap, Namespace } from '../../../../crds/index.ts'
 import type { Metadata, OwnerReference } from '../../../../crds/kind/kind.ts'
-import { sampleInputs } from '../../../support/input-counts.ts'
-import { type Random, seeded } from '../../../support/random.ts'
+import { sampleInputs } from '../../../support/inputs/input-counts.ts'
+import { type Random, seeded } from '../../../support/inputs/random.ts'
 import { until } from '../../../support/until.ts'
 import {
   closeCircles,

@@ -4,8 +4,8 @@ import { canForward, plan } from '../../../../controllers/load-balancer/plan.ts'
 import type { Service } from '../../../../crds/kubernetes/index.ts'
 import { PORT_CLAIMS } from '../../../../crds/kubernetes/port-claims.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { isolated } from '../../../support/network-conditions.ts'
-import { machine } from '../../../support/objects.ts'
+import { isolated } from '../../../support/objects/network-conditions.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('load balancer ingress')
 

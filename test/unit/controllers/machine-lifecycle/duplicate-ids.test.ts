@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { findDuplicateIds, UNIQUE } from '../../../../controllers/machine-lifecycle/plan.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('duplicate machine IDs')
 

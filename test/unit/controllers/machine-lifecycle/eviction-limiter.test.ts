@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createEvictionLimiter } from '../../../../controllers/machine-lifecycle/eviction-limiter.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('limits on pod eviction')
 const LEASE_MS = 8_000

@@ -6,7 +6,7 @@ import type { Pod, Service } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
-import { machine, unit, withFault } from '../../../support/objects.ts'
+import { machine, unit, withFault } from '../../../support/objects/objects.ts'
 
 const test = suite('workloads of a machine with a failed disk or Docker')
 

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Action, type Observed, plan } from '../../../../controllers/machine-lifecycle/plan.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('machine lifecycle plan')
 

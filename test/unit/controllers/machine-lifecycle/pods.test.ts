@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { type ObservedPods, planPods } from '../../../../controllers/machine-lifecycle/pods.ts'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('pods of a lost machine')
 

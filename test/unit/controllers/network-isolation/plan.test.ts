@@ -6,8 +6,8 @@ import {
   plan,
   readConnectivity,
 } from '../../../../controllers/network-isolation/plan.ts'
-import { isolated, reporting } from '../../../support/network-conditions.ts'
-import { machine } from '../../../support/objects.ts'
+import { isolated, reporting } from '../../../support/objects/network-conditions.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('network isolation')
 

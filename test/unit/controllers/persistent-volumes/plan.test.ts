@@ -15,7 +15,7 @@ import {
   DIRECTORY_STATE,
   PROVISIONER_ANNOTATION,
 } from '../../../../crds/machine/volume-directories.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('binding claims to volumes')
 

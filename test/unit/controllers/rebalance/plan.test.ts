@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { rebalance } from '../../../../controllers/rebalance/run.ts'
 import type { Kind } from '../../../../crds/kind/kind.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
 import {
   budget,
   host,
@@ -15,7 +15,7 @@ import {
   runningPod,
   runningUnit,
   spreadOver,
-} from '../../../support/running-objects.ts'
+} from '../../../support/objects/running-objects.ts'
 
 const test = suite('rebalance plans')
 const THREE = [host('m1', { zone: 'a' }), host('m2', { zone: 'a' }), host('m3', { zone: 'b' })]

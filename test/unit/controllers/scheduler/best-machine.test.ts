@@ -5,8 +5,8 @@ import * as assert from 'uvu/assert'
 import { plan } from '../../../../controllers/scheduler/plan.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('the best machine')
 const RUNS = 1_000

@@ -8,7 +8,7 @@ import { type Action, plan, planRound } from '../../../../controllers/scheduler/
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { setCondition } from '../../../../lib/controller/conditions.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
 import {
   machineArb,
   machineObject,

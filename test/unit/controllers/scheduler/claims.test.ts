@@ -11,7 +11,7 @@ import {
   PROVISIONER_ANNOTATION,
   SAME_MACHINE_AS,
 } from '../../../../crds/machine/volume-directories.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('scheduler: claims')
 

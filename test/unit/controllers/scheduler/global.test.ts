@@ -8,7 +8,7 @@ import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { createObjectCache } from '../../../../lib/client/informer.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 const log = pino({ level: 'silent' })
 const test = suite('placement of Global units')

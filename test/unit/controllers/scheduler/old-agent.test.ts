@@ -5,7 +5,7 @@ import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { diagnose } from '../../../../controllers/scheduler/simulate.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import { setCondition } from '../../../../lib/controller/conditions.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('why a machine runs no pods')
 const NO_DOCKER = { type: 'DockerReady', status: 'False', reason: 'NoDocker', message: '' } as const

@@ -2,7 +2,7 @@
 import type { Action } from '../../../../controllers/scheduler/plan.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 export type Placement = NonNullable<Unit['spec']['placement']>
 

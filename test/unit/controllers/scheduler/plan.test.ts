@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { type Action, type Observed, plan } from '../../../../controllers/scheduler/plan.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { setCondition } from '../../../../lib/controller/conditions.ts'
-import { withinCpuLimit } from '../../../support/cpu-limit.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { withinCpuLimit } from '../../../support/inputs/cpu-limit.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('scheduler plan')
 const none: ReadonlyMap<string, string> = new Map()

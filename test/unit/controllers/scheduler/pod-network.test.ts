@@ -5,8 +5,8 @@ import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import { eligibleMachines } from '../../../../controllers/workloads/daemon-set/pod.ts'
 import type { DaemonSet, Machine, Pod, Unit } from '../../../../crds/index.ts'
 import { NETWORK_UNAVAILABLE_TAINT } from '../../../../crds/machine/network-isolation.ts'
-import { isolated, reporting } from '../../../support/network-conditions.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { isolated, reporting } from '../../../support/objects/network-conditions.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('scheduling around machines outside the pod network')
 

@@ -9,7 +9,7 @@ import { CONFIG_HASH } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../../../crds/machine/volume-directories.ts'
-import { machine, withFault } from '../../../support/objects.ts'
+import { machine, withFault } from '../../../support/objects/objects.ts'
 
 const test = suite('placement of pods')
 

@@ -5,7 +5,7 @@ import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('scheduling under memory and disk pressure')
 

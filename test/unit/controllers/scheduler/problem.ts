@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { compileGlob } from '../../../../crds/kind/glob.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 export interface ProblemMachine {
   readonly name: string

@@ -9,7 +9,7 @@ import { ApiError } from '../../../../lib/client/api-error.ts'
 import type { ApiWriter, PatchOptions } from '../../../../lib/client/client.ts'
 import { createObjectCache, type Informer, type ObjectCache } from '../../../../lib/client/informer.ts'
 import { systemClock } from '../../../../lib/time/clock.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 import { until } from '../../../support/until.ts'
 
 const log = pino({ level: process.env.TEST_LOG ?? 'silent' })

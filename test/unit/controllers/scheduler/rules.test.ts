@@ -5,7 +5,7 @@ import { plan } from '../../../../controllers/scheduler/plan.ts'
 import { PREFERENCES, RULES } from '../../../../controllers/scheduler/rules/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 import { brief, east, fields, file, host, on, tainted, west } from './placement-objects.ts'
 
 const test = suite('placement rules')

@@ -5,7 +5,7 @@ import { plan, planRound } from '../../../../controllers/scheduler/plan.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { HELD_BY } from '../../../../crds/machine/volume-directories.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { unit } from '../../../support/objects.ts'
+import { unit } from '../../../support/objects/objects.ts'
 import { brief, east, fields, on, tainted, west } from './placement-objects.ts'
 
 const test = suite('scheduling of units with state')

@@ -6,7 +6,7 @@ import { type Action, planRound } from '../../../../controllers/scheduler/plan.t
 import { diagnose, findDaemonMachines, machinesForGlobal } from '../../../../controllers/scheduler/simulate.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
-import { machine, unit } from '../../../support/objects.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('tolerationSeconds')
 const WALL_MS = Date.UTC(2026, 0, 1)

@@ -5,7 +5,7 @@ import type { Machine } from '../../../../crds/machine/machine.ts'
 import { parseRange } from '../../../../crds/subnet/ipv4-range.ts'
 import type { Subnet } from '../../../../crds/subnet/subnet.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('subnet plan')
 const NOW = new Date('2031-01-02T00:00:00Z')

@@ -6,7 +6,7 @@ import { type Observed, plan } from '../../../../controllers/unit-set/plan.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { type Restart, withRestartStamp } from '../../../../crds/unit/unit-restart.ts'
 import { INSTANCE_OF } from '../../../../crds/unit/unit-set.ts'
-import { unit } from '../../../support/objects.ts'
+import { unit } from '../../../support/objects/objects.ts'
 
 const test = suite('availability in a unit set')
 const at = (seconds: number): string => new Date(seconds * 1_000).toISOString()

@@ -4,7 +4,7 @@ import { createHealthTracker } from '../../../../controllers/unit-set/health-tra
 import { untilAvailableMs } from '../../../../controllers/unit-set/min-ready.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
-import { unit } from '../../../support/objects.ts'
+import { unit } from '../../../support/objects/objects.ts'
 
 const test = suite('healthy time of instances')
 const PARENT = unit('web@.service', { spec: { replicas: 1 } })

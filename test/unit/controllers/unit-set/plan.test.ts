@@ -8,7 +8,7 @@ import type { Unit } from '../../../../crds/unit/unit.ts'
 import { checkUnitName, instanceName } from '../../../../crds/unit/unit-name.ts'
 import { INSTANCE_OF, isParent } from '../../../../crds/unit/unit-set.ts'
 import { PREVIOUSLY_EXITED_ANNOTATION } from '../../../../lib/workloads/unit-state.ts'
-import { unit } from '../../../support/objects.ts'
+import { unit } from '../../../support/objects/objects.ts'
 
 const test = suite('unit set plan')
 const OLD = '[Service]\nExecStart=/bin/old\n'

@@ -10,9 +10,9 @@ import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { isGlobal, isParent, parentUid } from '../../../../crds/unit/unit-set.ts'
 import { isInDesiredState } from '../../../../lib/workloads/unit-state.ts'
-import { inputCount } from '../../../support/input-counts.ts'
-import { machine, unit } from '../../../support/objects.ts'
-import { type Random, seeded } from '../../../support/random.ts'
+import { inputCount } from '../../../support/inputs/input-counts.ts'
+import { type Random, seeded } from '../../../support/inputs/random.ts'
+import { machine, unit } from '../../../support/objects/objects.ts'
 
 const test = suite('random changes of a set')
 const HISTORIES = inputCount(150)

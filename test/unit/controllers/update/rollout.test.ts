@@ -1,7 +1,7 @@
 /** Invariants of complete in-memory rollouts, with failures. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Random, seeded } from '../../../support/random.ts'
+import { type Random, seeded } from '../../../support/inputs/random.ts'
 import { Fleet, machineOf, policyOf, type Snapshot } from './fleet.ts'
 
 const test = suite('rollouts')

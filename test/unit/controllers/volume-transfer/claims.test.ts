@@ -5,7 +5,7 @@ import { Machine, PersistentVolume, PersistentVolumeClaim, Pod, VolumeTransfer }
 import { DATA_REPLACED_AT } from '../../../../crds/machine/volume-directories.ts'
 import { isFinished } from '../../../../crds/machine/volume-transfer.ts'
 import { isOpenFailure } from '../../../../lib/data-copies/failed-transfers.ts'
-import { INPUT_STRIDE } from '../../../support/input-counts.ts'
+import { INPUT_STRIDE } from '../../../support/inputs/input-counts.ts'
 import { buildPodSpec, DAY_MS, Simulation } from './simulation.ts'
 
 const test = suite('transfers of claims')

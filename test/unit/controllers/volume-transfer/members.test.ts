@@ -17,7 +17,7 @@ import {
   SOLE_REQUEST,
   type TransferStatus,
 } from '../../../../crds/machine/volume-transfer.ts'
-import { INPUT_STRIDE } from '../../../support/input-counts.ts'
+import { INPUT_STRIDE } from '../../../support/inputs/input-counts.ts'
 import { Simulation } from './simulation.ts'
 
 const test = suite('one transfer for a whole application')

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { describeSharedMachines } from '../../../../bin/cli/volumes/shared-machines.ts'
 import { Machine, Pod, StatefulSet, VolumeTransfer } from '../../../../crds/index.ts'
 import { CLAIMS_ANNOTATION } from '../../../../crds/kubernetes/replicated-claims.ts'
-import { ofReplicas } from '../../../support/backup-records.ts'
+import { ofReplicas } from '../../../support/backups/backup-records.ts'
 import { buildPodSpec, Simulation } from './simulation.ts'
 
 const test = suite('replacing the data of replicas')

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { compileGlob } from '../../../../crds/kind/glob.ts'
-import { withinCpuLimit } from '../../../support/cpu-limit.ts'
+import { withinCpuLimit } from '../../../support/inputs/cpu-limit.ts'
 
 const test = suite("Go's path.Match")
 

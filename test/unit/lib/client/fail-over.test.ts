@@ -8,7 +8,7 @@ import { Machine } from '../../../../crds/machine/machine.ts'
 import { type ApiClient, connect } from '../../../../lib/client/client.ts'
 import { createServerList, failOver } from '../../../../lib/client/server-list.ts'
 import { DeadlineError } from '../../../../lib/time/deadline.ts'
-import { type FaultyNetwork, openFaultyNetwork } from '../../../support/faulty-network.ts'
+import { type FaultyNetwork, openFaultyNetwork } from '../../../support/network/faulty-network.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('one client, several servers')

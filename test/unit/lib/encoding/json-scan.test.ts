@@ -2,8 +2,8 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_DEPTH, MAX_VALUES, scanJson } from '../../../../lib/encoding/json-scan.ts'
-import { withinCpuLimit } from '../../../support/cpu-limit.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
+import { withinCpuLimit } from '../../../support/inputs/cpu-limit.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
 
 const test = suite('JSON scan')
 

@@ -3,8 +3,8 @@ import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { equalsIgnoringNulls, parseJson, parseNumber, toJson } from '../../../../lib/encoding/json.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
-import { unicodeText } from '../../../support/unicode-text.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
+import { unicodeText } from '../../../support/inputs/unicode-text.ts'
 
 const test = suite('JSON with 64-bit integers')
 

@@ -5,11 +5,11 @@ import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { bodyToJson, toYaml, yamlToJson } from '../../../../lib/encoding/yaml.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
-import { runProcess } from '../../../support/process.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
+import { unicodeText } from '../../../support/inputs/unicode-text.ts'
+import { runProcess } from '../../../support/processes/process.ts'
 import { newKubectl, suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
-import { unicodeText } from '../../../support/unicode-text.ts'
 
 const test = suite('YAML')
 

@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Host } from '../../../../node-agent/cloud-config/check.ts'
 import { readUserData } from '../../../../node-agent/cloud-config/read.ts'
-import { sampleInputs } from '../../../support/input-counts.ts'
+import { sampleInputs } from '../../../support/inputs/input-counts.ts'
 
 const test = suite('mistakes in cloud-configs')
 

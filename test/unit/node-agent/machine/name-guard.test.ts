@@ -5,7 +5,7 @@ import { ApiError } from '../../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../../lib/client/client.ts'
 import { waitUntilNameIsFree } from '../../../../node-agent/machine/registration.ts'
 import { createFakeClock } from '../../../support/fakes/fake-clock.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('unique machine names')
 const LEASE_MS = 8_000

@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { planAccepts } from '../../../../node-agent/network/firewall.ts'
 import { NO_MESH, type Route } from '../../../../node-agent/network/mesh.ts'
-import { SERVICE_NETWORK } from '../../../support/service-network.ts'
+import { SERVICE_NETWORK } from '../../../support/network/service-network.ts'
 
 const test = suite('iptables rules for the pod network')
 

@@ -13,8 +13,8 @@ import { Subnet } from '../../../../crds/subnet/subnet.ts'
 import { readSubnets } from '../../../../crds/subnet/subnet-network.ts'
 import { ApiError } from '../../../../lib/client/api-error.ts'
 import { acquireLease, type LeaseDeps, leaseOf, statusChange } from '../../../../node-agent/network/lease.ts'
-import { inputCount } from '../../../support/input-counts.ts'
-import { type Random, seeded } from '../../../support/random.ts'
+import { inputCount } from '../../../support/inputs/input-counts.ts'
+import { type Random, seeded } from '../../../support/inputs/random.ts'
 import { withRegistry } from '../../api-server/registry/with-registry.ts'
 
 const test = suite('subnet leases under machine churn')

@@ -11,7 +11,7 @@ import {
   type ObservedNetwork,
   plan,
 } from '../../../../node-agent/network/plan.ts'
-import { SERVICE_NETWORK } from '../../../support/service-network.ts'
+import { SERVICE_NETWORK } from '../../../support/network/service-network.ts'
 
 const test = suite('the kernel network plan')
 

@@ -10,7 +10,7 @@ import { createChangeFilter } from '../../../../node-agent/network/change-filter
 import { tunnelHostsOf } from '../../../../node-agent/network/wireguard/index.ts'
 import { type Activity, buildPeers, planDevice, planRecovery } from '../../../../node-agent/network/wireguard/plan.ts'
 import { routedAddress } from '../../../../node-agent/services/endpoints.ts'
-import { machine } from '../../../support/objects.ts'
+import { machine } from '../../../support/objects/objects.ts'
 
 const test = suite('the WireGuard plan')
 

@@ -4,7 +4,7 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { acceptSpdy, type SpdyStream } from '../../../../node-agent/server/spdy/connection.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
 import {
   controlFrame,
   dataFrame,

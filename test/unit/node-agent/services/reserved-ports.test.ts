@@ -5,7 +5,7 @@ import { PORT_IN_USE, PORTS_ERROR, PROXY_HOLDER } from '../../../../crds/kuberne
 import { PORT_CLAIMS, recordPortClaims } from '../../../../crds/kubernetes/port-claims.ts'
 import { statesOf } from '../../../../node-agent/services/endpoints.ts'
 import { createFrontendIndex } from '../../../../node-agent/services/frontend-index.ts'
-import { SERVICE_NETWORK } from '../../../support/service-network.ts'
+import { SERVICE_NETWORK } from '../../../support/network/service-network.ts'
 
 const test = suite('the port of a stopped host service')
 

@@ -14,8 +14,8 @@ import { buildElements } from '../../../../node-agent/services/elements.ts'
 import { type ListensAt, type ServiceState, statesOf } from '../../../../node-agent/services/endpoints.ts'
 import { createFrontendIndex } from '../../../../node-agent/services/frontend-index.ts'
 import { type Frontend, frontendKey } from '../../../../node-agent/services/frontends.ts'
-import { propertyRuns } from '../../../support/input-counts.ts'
-import { SERVICE_NETWORK } from '../../../support/service-network.ts'
+import { propertyRuns } from '../../../support/inputs/input-counts.ts'
+import { SERVICE_NETWORK } from '../../../support/network/service-network.ts'
 
 const test = suite('Services on a machine')
 

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { callGatedDriver } from '../../../../node-agent/units/apply.ts'
 import type { Fence } from '../../../../node-agent/units/driver.ts'
 import { createExclusive, isExclusive } from '../../../../node-agent/units/exclusive.ts'
-import { unit } from '../../../support/objects.ts'
+import { unit } from '../../../support/objects/objects.ts'
 
 const test = suite('terms and gates of exclusive units')
 const LEASE_MS = 8_000

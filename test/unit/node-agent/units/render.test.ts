@@ -13,8 +13,8 @@ import {
   validateEnvironmentValue,
 } from '../../../../node-agent/units/render.ts'
 import { noSources } from '../../../support/fakes/no-sources.ts'
-import { inputCount } from '../../../support/input-counts.ts'
-import { seeded } from '../../../support/random.ts'
+import { inputCount } from '../../../support/inputs/input-counts.ts'
+import { seeded } from '../../../support/inputs/random.ts'
 
 const test = suite('agent: files of a unit')
 const CONTENT = '[Service]\nExecStart=/bin/true\n'

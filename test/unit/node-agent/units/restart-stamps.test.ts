@@ -4,7 +4,7 @@ import { withRestartStamp } from '../../../../crds/unit/unit-restart.ts'
 import { restartHash } from '../../../../lib/workloads/unit-hash.ts'
 import type { UnitRecord } from '../../../../node-agent/units/agent-state.ts'
 import { describeStamp, noteRestarts, skipNeedlessRestarts } from '../../../../node-agent/units/restart-stamps.ts'
-import { unit } from '../../../support/objects.ts'
+import { unit } from '../../../support/objects/objects.ts'
 
 const test = suite('restart stamps')
 

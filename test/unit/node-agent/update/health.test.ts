@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import type { HealthGate } from '../../../../crds/update-policy/update-policy.ts'
 import { EMPTY_UNIT_FACTS } from '../../../../lib/agent-api/observed-unit.ts'
 import { machineHealth } from '../../../../node-agent/update/health.ts'
-import { freePorts } from '../../../support/free-ports.ts'
+import { freePorts } from '../../../support/network/free-ports.ts'
 
 const test = suite('the health of a machine after a reboot')
 const { signal } = new AbortController()

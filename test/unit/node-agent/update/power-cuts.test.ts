@@ -5,8 +5,8 @@ import type { Desired } from '../../../../node-agent/update/plan.ts'
 import { evaluatePolicy } from '../../../../node-agent/update/rules.ts'
 import { createUpdater, type UpdateReport, type Updater } from '../../../../node-agent/update/updater.ts'
 import { FakeTwoSlots } from '../../../support/fakes/fake-update-engine.ts'
-import { inputCount } from '../../../support/input-counts.ts'
-import { type Random, seeded } from '../../../support/random.ts'
+import { inputCount } from '../../../support/inputs/input-counts.ts'
+import { type Random, seeded } from '../../../support/inputs/random.ts'
 
 const test = suite('a power cut in the middle of an update')
 

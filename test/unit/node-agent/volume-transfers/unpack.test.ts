@@ -5,7 +5,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { errorMessage } from '../../../../lib/util/errors.ts'
 import { unpackArchive } from '../../../../node-agent/volume-transfers/import/unpack.ts'
-import { shell } from '../../../support/odd-files.ts'
+import { shell } from '../../../support/backups/odd-files.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 
 const test = suite('unpacking an import')

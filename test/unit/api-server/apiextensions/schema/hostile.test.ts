@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema, compileSchema } from '../../../../../api-server/apiextensions/schema/index.ts'
 import type { JsonSchema } from '../../../../../crds/kind/json-schema.ts'
-import { withinCpuLimit } from '../../../../support/cpu-limit.ts'
-import { inputCount } from '../../../../support/input-counts.ts'
+import { withinCpuLimit } from '../../../../support/inputs/cpu-limit.ts'
+import { inputCount } from '../../../../support/inputs/input-counts.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
 const test = suite('hostile schemas and objects')

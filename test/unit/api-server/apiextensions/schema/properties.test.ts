@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema, compileSchema } from '../../../../../api-server/apiextensions/schema/index.ts'
 import type { JsonSchema } from '../../../../../crds/kind/json-schema.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 import { kindOf, objectOf } from './fixture.ts'
 
 const test = suite('schema properties')

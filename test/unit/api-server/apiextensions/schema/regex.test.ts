@@ -7,7 +7,7 @@ import {
   compileRuleRegex,
   PATTERN_BUDGET,
 } from '../../../../../api-server/apiextensions/schema/regex/index.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 
 const test = suite('regular expressions')
 const compile = (pattern: string) => compileRegex(pattern, createMeter(1e8))

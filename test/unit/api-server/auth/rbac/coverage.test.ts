@@ -2,7 +2,7 @@ import * as fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { covers, missingRules, type PolicyRule, ruleText, splitRule } from '../../../../../lib/rbac/policy.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 
 const test = suite('rule coverage')
 

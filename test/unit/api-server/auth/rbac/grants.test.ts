@@ -5,7 +5,7 @@ import type { Attributes } from '../../../../../api-server/auth/authorize.ts'
 import { Grants } from '../../../../../api-server/auth/rbac/grants.ts'
 import type { Identity } from '../../../../../crds/access/identity.ts'
 import type { PolicyRule, Subject } from '../../../../../lib/rbac/policy.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 import { type World, worldAllows } from './brute-force.ts'
 
 const test = suite('RBAC grants')

@@ -4,8 +4,8 @@ import * as assert from 'uvu/assert'
 import { decodeProtobuf } from '../../../../../api-server/http/protobuf/index.ts'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import recorded from '../../../../fixtures/protobuf/kubectl-1.32.json' with { type: 'json' }
-import { withinCpuLimit } from '../../../../support/cpu-limit.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { withinCpuLimit } from '../../../../support/inputs/cpu-limit.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 
 const RUNS = 5_000
 

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ExpiryHeap } from '../../../../../api-server/legacy/etcd-v2/tree.ts'
-import { seeded } from '../../../../support/random.ts'
+import { seeded } from '../../../../support/inputs/random.ts'
 
 const test = suite('the expiry heap')
 

@@ -7,8 +7,8 @@ import {
   type UnitOption,
 } from '../../../../../api-server/legacy/fleet-v1/unit-options.ts'
 import { contentHash } from '../../../../../lib/workloads/unit-hash.ts'
-import { inputCount } from '../../../../support/input-counts.ts'
-import { seeded } from '../../../../support/random.ts'
+import { inputCount } from '../../../../support/inputs/input-counts.ts'
+import { seeded } from '../../../../support/inputs/random.ts'
 
 const test = suite('unit files as lists of options')
 

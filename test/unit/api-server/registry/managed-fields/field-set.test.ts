@@ -20,7 +20,7 @@ import {
   sortFieldSet,
   union,
 } from '../../../../../api-server/registry/managed-fields/field-set.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 
 const test = suite('field sets')
 

@@ -20,7 +20,7 @@ import {
   isOwnedBy,
   type Owner,
 } from '../../../../../api-server/registry/managed-fields/ownership.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 import { TOY } from './toy-type.ts'
 
 const test = suite('ownership after any writes')

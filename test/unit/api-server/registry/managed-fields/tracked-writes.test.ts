@@ -16,8 +16,8 @@ import { APPLY_OWNERSHIP, type Entry, updatedBy } from '../../../../../api-serve
 import type { Registry } from '../../../../../api-server/registry/registry.ts'
 import type { ApiObject } from '../../../../../crds/kind/kind.ts'
 import { LAST_APPLIED } from '../../../../../crds/kubernetes/well-known-keys.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
-import { unicodeText } from '../../../../support/unicode-text.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
+import { unicodeText } from '../../../../support/inputs/unicode-text.ts'
 import { at, UNIT, unitObject, withRegistry } from '../with-registry.ts'
 
 const test = suite('stored managedFields')

@@ -4,8 +4,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { StatusError } from '../../../../../api-server/registry/errors.ts'
 import { jsonPatch } from '../../../../../api-server/registry/patch/json.ts'
-import { withinCpuLimit } from '../../../../support/cpu-limit.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { withinCpuLimit } from '../../../../support/inputs/cpu-limit.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 
 const test = suite('JSON patch')
 

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { hashContext, listBaseImages } from '../../../../../bin/cli/compose/images/build-inputs.ts'
-import { writeFiles, writeProject } from '../../../../support/compose.ts'
+import { writeFiles, writeProject } from '../../../../support/compose/compose.ts'
 import { until } from '../../../../support/until.ts'
 
 const test = suite('the inputs of a build')

@@ -4,7 +4,7 @@ import { mapProject } from '../../../../../bin/cli/compose/mapping/index.ts'
 import { EMPTY_FLEET, type FleetFacts, type LocalPath } from '../../../../../bin/cli/compose/mapping/input.ts'
 import type { MappedProject } from '../../../../../bin/cli/compose/mapping/result.ts'
 import { ComposeConfig, type ComposeProject } from '../../../../../bin/cli/compose/schema.ts'
-import type { Json } from '../../../../support/raw-api.ts'
+import type { Json } from '../../../../support/api/raw-api.ts'
 
 export const DIRECTORY = '/home/anna/my_shop'
 

@@ -6,7 +6,7 @@ import { selects } from '../../../../../crds/kind/label-selector.ts'
 import { ALL_PORTS, SERVICE_ALIASES } from '../../../../../crds/kubernetes/docker-annotations.ts'
 import { ACME_DIRECTORY } from '../../../../../lib/ingress/acme.ts'
 import { CLASS_NAME, CONTROLLER_NAME } from '../../../../../lib/ingress/class.ts'
-import type { Json } from '../../../../support/raw-api.ts'
+import type { Json } from '../../../../support/api/raw-api.ts'
 import { assertMessages, type Mapped, map } from './mapped-project.ts'
 
 const test = suite('Compose networking')

@@ -5,7 +5,7 @@ import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../../crds/kubernetes/com
 import { buildDnsRecords, qualifiedName } from '../../../../../node-agent/dns/records.ts'
 import { listSharedNames } from '../../../../../node-agent/dns/shared-names.ts'
 import { isPeer, peerSelectorsOf } from '../../../../../node-agent/network-policy/plan.ts'
-import type { Json } from '../../../../support/raw-api.ts'
+import type { Json } from '../../../../support/api/raw-api.ts'
 import { type Mapped, map } from './mapped-project.ts'
 
 const test = suite('shared Compose networks')

@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import type { FleetMachines, LocalPath } from '../../../../../bin/cli/compose/mapping/input.ts'
 import { FILE_OWNERS, FILL_FROM_IMAGE } from '../../../../../crds/kubernetes/docker-annotations.ts'
 import { SAME_MACHINE_AS } from '../../../../../crds/machine/volume-directories.ts'
-import type { Json } from '../../../../support/raw-api.ts'
+import type { Json } from '../../../../support/api/raw-api.ts'
 import { assertMessages, DIRECTORY, type Mapped, map } from './mapped-project.ts'
 
 const test = suite('Compose storage')

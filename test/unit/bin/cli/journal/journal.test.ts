@@ -7,7 +7,7 @@ import { fileTexts } from '../../../../../bin/cli/units/cat.ts'
 import { formatJournalEntry, parseEntry } from '../../../../../lib/agent-api/journal-entry.ts'
 import { lineBatches } from '../../../../../lib/encoding/lines.ts'
 import { mergeByTime } from '../../../../../lib/logs/merge.ts'
-import { unit } from '../../../../support/objects.ts'
+import { unit } from '../../../../support/objects/objects.ts'
 
 const test = suite('merging journals')
 

@@ -5,8 +5,8 @@ import type { Machine } from '../../../../../crds/machine/machine.ts'
 import type { MemberReport } from '../../../../../lib/server-api/control-plane.ts'
 import { describeLostTolerance } from '../../../../../lib/server-api/membership.ts'
 import { addresses } from '../../../../../node-agent/machine/facts.ts'
-import { etcdMembers } from '../../../../support/etcd-members.ts'
-import { machine } from '../../../../support/objects.ts'
+import { etcdMembers } from '../../../../support/etcd/etcd-members.ts'
+import { machine } from '../../../../support/objects/objects.ts'
 
 const test = suite('the member that machine remove selects')
 

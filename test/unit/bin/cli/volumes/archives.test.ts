@@ -5,8 +5,8 @@ import * as assert from 'uvu/assert'
 import { detectFormat } from '../../../../../bin/cli/volumes/archives/detect-format.ts'
 import { scanDirectory } from '../../../../../bin/cli/volumes/archives/scan-directory.ts'
 import { errorMessage } from '../../../../../lib/util/errors.ts'
-import { shell } from '../../../../support/odd-files.ts'
-import { startProcess } from '../../../../support/process.ts'
+import { shell } from '../../../../support/backups/odd-files.ts'
+import { startProcess } from '../../../../support/processes/process.ts'
 import { tempDir } from '../../../../support/temp-dir.ts'
 
 const test = suite('sources of an import')

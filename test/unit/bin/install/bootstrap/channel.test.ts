@@ -8,7 +8,7 @@ import * as assert from 'uvu/assert'
 import { call, createIdentity, type Identity, listen } from '../../../../../bin/install/bootstrap/channel.ts'
 import { parseBootstrapUrl } from '../../../../../lib/join/bootstrap-url.ts'
 import { generatePrivateKey } from '../../../../../lib/pki/certificates.ts'
-import { freePorts } from '../../../../support/free-ports.ts'
+import { freePorts } from '../../../../support/network/free-ports.ts'
 
 const test = suite('bootstrap channel')
 const SECRET = '0123456789abcdef'

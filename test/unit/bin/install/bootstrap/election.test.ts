@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Ballot, planVote, type Voter } from '../../../../../bin/install/bootstrap/election.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 
 const test = suite('bootstrap election')
 const SIZE = 3

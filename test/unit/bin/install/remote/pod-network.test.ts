@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { findNetworkFaults } from '../../../../../bin/install/remote/pod-network.ts'
 import type { Machine } from '../../../../../crds/index.ts'
-import { reporting } from '../../../../support/network-conditions.ts'
-import { machine } from '../../../../support/objects.ts'
+import { reporting } from '../../../../support/objects/network-conditions.ts'
+import { machine } from '../../../../support/objects/objects.ts'
 
 const test = suite('the pod network of an added machine')
 

@@ -6,7 +6,7 @@ import { planHistory } from '../../../../../controllers/workloads/shared/revisio
 import type { ControllerRevision, DaemonSet, Pod } from '../../../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../../../crds/kubernetes/well-known-keys.ts'
 import type { Machine } from '../../../../../crds/machine/machine.ts'
-import { machine } from '../../../../support/objects.ts'
+import { machine } from '../../../../support/objects/objects.ts'
 
 const test = suite('DaemonSet plan')
 const NOW_MS = Date.parse('2026-01-01T01:00:00Z')

@@ -6,8 +6,8 @@ import { conditionOf } from '../../../../../controllers/workloads/job/observed.t
 import { type Action, plan } from '../../../../../controllers/workloads/job/plan.ts'
 import { isTracked, TRACKING_FINALIZER } from '../../../../../controllers/workloads/job/tracking-finalizer.ts'
 import type { Job, Pod } from '../../../../../crds/kubernetes/index.ts'
-import { inputCount } from '../../../../support/input-counts.ts'
-import { seeded } from '../../../../support/random.ts'
+import { inputCount } from '../../../../support/inputs/input-counts.ts'
+import { seeded } from '../../../../support/inputs/random.ts'
 
 const test = suite('pod accounting of a Job')
 

@@ -5,8 +5,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { keysRequest } from '../../../../../api-server/legacy/etcd-v2/fast-path.ts'
 import { createReader } from '../../../../../lib/http/fast-path/reader.ts'
-import { inputCount } from '../../../../support/input-counts.ts'
-import { seeded } from '../../../../support/random.ts'
+import { inputCount } from '../../../../support/inputs/input-counts.ts'
+import { seeded } from '../../../../support/inputs/random.ts'
 
 const test = suite('plain requests')
 

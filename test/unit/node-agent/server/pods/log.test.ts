@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseLog } from '../../../../../node-agent/server/pods/log.ts'
 import { createDemultiplexer } from '../../../../../node-agent/server/pods/output-frames.ts'
-import { propertyRuns } from '../../../../support/input-counts.ts'
+import { propertyRuns } from '../../../../support/inputs/input-counts.ts'
 
 const test = suite("a container's log")
 

@@ -6,7 +6,7 @@ import { FLANNEL } from '../../../../../../api-server/legacy/etcd-v2/projection/
 import { isFault } from '../../../../../../api-server/legacy/etcd-v2/projection/projection.ts'
 import { Subnet } from '../../../../../../crds/index.ts'
 import type { ApiObject } from '../../../../../../crds/kind/kind.ts'
-import { propertyRuns } from '../../../../../support/input-counts.ts'
+import { propertyRuns } from '../../../../../support/inputs/input-counts.ts'
 
 const test = suite("flannel's keys as Subnets")
 

@@ -1,0 +1,20 @@
+/** Machines with the conditions that describe their membership in the pod network. */
+import type { Condition } from '../../../crds/kind/metadata.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
+import { NETWORK_READY, NETWORK_UNAVAILABLE, PEERS_REACHABLE } from '../../../crds/machine/network-isolation.ts'
+import { setCondition } from '../../../lib/controller/conditions.ts'
+
+function withCondition(machine: Machine, type: string, status: Condition['status'], reason: string): Machine {
+  const conditions = setCondition(machine.status?.conditions, { type, status, reason, message: reason }, new Date(0))
+  return { ...machine, status: { ...machine.status, conditions } }
+}
+
+/** `reason` is that of NetworkReady, or Probing for an agent that has just started. */
+export function reporting(machine: Machine, reason: string): Machine {
+  if (reason === 'Probing') return withCondition(reporting(machine, 'InNetwork'), PEERS_REACHABLE, 'Unknown', reason)
+  return withCondition(machine, NETWORK_READY, reason === 'InNetwork' ? 'True' : 'False', reason)
+}
+
+export function isolated(machine: Machine): Machine {
+  return withCondition(machine, NETWORK_UNAVAILABLE, 'True', 'Isolated')
+}
