@@ -24,6 +24,7 @@ import { type PodObjects, watchPodObjects } from './sources.ts'
 import { ContainerError } from './start-failure.ts'
 import type { ClaimedVolumes } from './volumes/claimed.ts'
 import type { FileSources, TokenProjection } from './volumes/files.ts'
+import type { ImageVolumes } from './volumes/image-volumes.ts'
 import { createVolumes } from './volumes/index.ts'
 
 export interface ContentsOptions extends SandboxesOptions {
@@ -41,6 +42,8 @@ const SERVICES_MS = 10_000
 export interface ResolvedContents extends Contents {
   /** Call it once the image is present, before the container's first start. Rejects with a ContainerError. */
   readonly fillVolumes: (imageId: string) => Promise<void>
+  /** Call it after that, and before each restart. Rejects with a ContainerError. */
+  readonly mountImageVolumes: (imageId: string, imageVolumes: readonly string[]) => Promise<ImageVolumes>
 }
 
 export interface PodContents {
@@ -90,7 +93,9 @@ export function createPodContents(options: ContentsOptions): PodContents {
         })
         const mounts = await volumes.mounts({ container, environment, sources, sandbox })
         const fillVolumes = (imageId: string) => volumes.fill({ pod, container, mounts, imageId, events })
-        return { environment, mounts: mounts.map(({ settings }) => settings), fillVolumes }
+        const mountImageVolumes = (imageId: string, imageVolumes: readonly string[]) =>
+          volumes.mountImageVolumes({ pod, container, mounts, imageId, events, imageVolumes, sandboxPid: sandbox.pid })
+        return { environment, mounts: mounts.map(({ settings }) => settings), fillVolumes, mountImageVolumes }
       } catch (error) {
         if (!(error instanceof ContainerError)) throw error
         const hasChanged = () => objects.versionOf(pod) !== version || error.hasChanged?.() === true

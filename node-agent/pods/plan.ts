@@ -227,7 +227,9 @@ function needsSandbox({ spec }: Readonly<Pod>): boolean {
   const hasSubPath = containersOf(spec).some(({ volumeMounts = [] }) =>
     volumeMounts.some((one) => one.subPath || one.subPathExpr),
   )
-  return hasSubPath || volumes.some(isInMemory) || [...files, ...variables].some(isOfAddress)
+  // An image's VOLUME inside a claim is mounted like a subPath.
+  const hasClaim = volumes.some(({ persistentVolumeClaim }) => persistentVolumeClaim)
+  return hasSubPath || hasClaim || volumes.some(isInMemory) || [...files, ...variables].some(isOfAddress)
 }
 
 /** Ephemeral containers join the running sandbox and are never restarted. */

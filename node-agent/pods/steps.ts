@@ -18,7 +18,6 @@ import { dockerBackoffMs } from './docker-restarts.ts'
 import { type Engine, type EngineContainer, EngineUnavailableError, type Sandbox } from './engine.ts'
 import { requestedRun } from './history.ts'
 import type { Hooks } from './hooks.ts'
-import { describeUnmountedVolumes } from './image-volumes.ts'
 import { chooseCheckMode, ensureImage, ensureIntactSandboxImage, type ImageSources } from './images.ts'
 import type { PodNetwork } from './network/index.ts'
 import { attemptOf, hasExited, hasStarted, isRunning, type ObservedPod } from './observed-pod.ts'
@@ -262,26 +261,21 @@ async function createContainer(
 ): Promise<string> {
   const { engine, onEvent, signal } = tools
   const { name, image = '' } = container
-  const { environment, mounts, fillVolumes } = await tools.contents(pod, container, sandbox)
-  const contents = {
-    environment,
-    mounts: [
-      ...mounts,
-      ...(await tools.sandboxes.dns.mounts(pod, container)),
-      ...(await tools.terminationMessages.mounts(pod, container, attempt)),
-    ],
-  }
+  const { environment, mounts, fillVolumes, mountImageVolumes } = await tools.contents(pod, container, sandbox)
+  const fileMounts = [
+    ...(await tools.sandboxes.dns.mounts(pod, container)),
+    ...(await tools.terminationMessages.mounts(pod, container, attempt)),
+  ]
   const checkMode = chooseCheckMode(subject.latestContainer(name), memory.startFailures.get(name))
   const { namespace } = pod.metadata
   const callbacks = { ...tools.imageSources, namespace, checkMode, recordEvent: onEvent.bind(undefined, pod) }
   const imageInfo = await ensureImage(engine, container, await tools.logins(pod, image), callbacks, signal)
   const { user: imageUser, healthCheck, pinnedId, volumes = [] } = imageInfo
   refuseRoot(pod, container, imageUser)
-  if (attempt === 0) {
-    await fillVolumes(imageInfo.id)
-    const warning = describeUnmountedVolumes(pod, container, volumes)
-    if (warning) onEvent(pod, 'Warning', 'UnmountedImageVolume', warning)
-  }
+  if (attempt === 0) await fillVolumes(imageInfo.id)
+  const { mounts: imageMounts, warning } = await mountImageVolumes(imageInfo.id, volumes)
+  if (warning && attempt === 0) onEvent(pod, 'Warning', 'UnmountedImageVolume', warning)
+  const contents = { environment, mounts: [...mounts, ...imageMounts, ...fileMounts] }
   const targetId = targetOf(container, subject)
   const request = { pod, container, attempt, sandboxId: sandbox.id, targetId, contents, imageUser, healthCheck }
   const id = await engine.create(await tools.sandboxes.containerOptions({ ...request, pinnedId }))

@@ -69,9 +69,10 @@ export async function startContainer(request: ContainerRequest, host: ContainerH
   const sandboxId = await start(await sandboxes.sandboxOptions(pod, 0, async () => `${LOOPBACK}/8`))
   const sandbox = await engine.inspect(sandboxId)
   if (sandbox === undefined) throw new Error('the sandbox of the test was removed; run the test again')
-  const { environment, mounts, fillVolumes } = await podContents.resolve(pod, container, sandbox)
+  const { environment, mounts, fillVolumes, mountImageVolumes } = await podContents.resolve(pod, container, sandbox)
   await fillVolumes(image.id)
-  const contents = { environment, mounts: [...mounts, ...(await sandboxes.dns.mounts(pod, container))] }
+  const { mounts: imageMounts } = await mountImageVolumes(image.id, image.volumes ?? [])
+  const contents = { environment, mounts: [...mounts, ...imageMounts, ...(await sandboxes.dns.mounts(pod, container))] }
   await sandboxes.dns.write(pod, sandbox)
   return start(
     await sandboxes.containerOptions({

@@ -45,7 +45,7 @@ export async function fillFromImage(request: FillRequest, host: VolumeHost): Pro
     if (root?.origin !== 'provisioned') continue
     try {
       await fillIfEmpty({ root: root.path, subPath }, (destination) =>
-        copy(request, settings.Target, destination, host),
+        copyForPod(request, settings.Target, destination, host),
       )
     } catch (error) {
       if (error instanceof EngineUnavailableError) throw error
@@ -55,7 +55,13 @@ export async function fillFromImage(request: FillRequest, host: VolumeHost): Pro
   }
 }
 
-async function copy(request: FillRequest, imagePath: string, destination: string, host: VolumeHost): Promise<boolean> {
+/** Copies a directory of the image, and applies the pod's fsGroup. Resolves with false if the image lacks it. */
+export async function copyForPod(
+  request: FillRequest,
+  imagePath: string,
+  destination: string,
+  host: VolumeHost,
+): Promise<boolean> {
   const { pod, imageId } = request
   const uid = uidOf(pod)
   const marker = copyMarker(host.dataDir, uid)

@@ -13,6 +13,7 @@ import { ContainerError } from '../start-failure.ts'
 import type { ClaimedVolumes } from './claimed.ts'
 import type { FileSources } from './files.ts'
 import { cleanUpFills, type FillRequest, fillFromImage } from './fill-from-image.ts'
+import { type ImageVolumes, type ImageVolumesRequest, mountImageVolumes } from './image-volumes.ts'
 import { type MountsRequest, prepareMounts, type VolumeMount } from './mounts.ts'
 import { podDirectory, repairPodDirectory } from './pod-directories.ts'
 import { unstageSubPaths } from './sub-path.ts'
@@ -25,6 +26,8 @@ export interface Volumes {
   mounts(request: MountsRequest): Promise<VolumeMount[]>
   /** Fills the empty volumes that the pod asks for. Rejects with a ContainerError. */
   fill(request: FillRequest): Promise<void>
+  /** Prepares the further mounts that the image's `VOLUME` paths need. Rejects with a ContainerError. */
+  mountImageVolumes(request: ImageVolumesRequest): Promise<ImageVolumes>
   /** Updates the files of the volumes that have been set up. */
   refresh(sources: FileSources): Promise<void>
   /** Removes everything that is left of a pod's volumes, except persistent data. */
@@ -64,6 +67,7 @@ export function createVolumes(engine: Engine, dataDir: string, claimed: ClaimedV
       }
     },
     fill: (request) => serialize(uidOf(request.pod), () => fillFromImage(request, host)),
+    mountImageVolumes: (request) => serialize(uidOf(request.pod), () => mountImageVolumes(request, host)),
     refresh: (sources) =>
       serialize(uidOf(sources.downwardApi.pod), async () => {
         const { pod } = sources.downwardApi

@@ -69,7 +69,8 @@ async function prepare(mount: Mount, index: number, request: MountsRequest, host
   const dockerMount = subPath === '' ? type.dockerMount?.(pod, volume, targetOf(mount)) : undefined
   if (dockerMount) return { mount, type, context, subPath, source: dockerMount, isDirectory: true }
   const root = await type.setUp(context).catch(setUpFailed(volume))
-  if (root.origin === 'provisioned') await settleFills(root.path).catch(setUpFailed(volume))
+  if (root.origin === 'provisioned' || root.origin === 'transferred')
+    await settleFills(root.path).catch(setUpFailed(volume))
   const resolve = async () => {
     if (subPath === '') return root.path
     const name = `${container.name}.${index}`

@@ -27,6 +27,8 @@ const MOUNT = { timeoutMs: 30_000 }
 /** Separate from all other pod files: a recursive delete would reach volume data through these mounts. */
 const STAGING = 'flotilla-subpaths'
 
+export class SubPathEscapeError extends Error {}
+
 export function componentsOf(path: string): string[] {
   return path.split('/').filter((part) => part !== '' && part !== '.')
 }
@@ -38,7 +40,7 @@ export function componentsOf(path: string): string[] {
 export async function openSubPath(volume: string, subPath: string, namespace = ''): Promise<FileHandle> {
   const root = await openRoot(namespace + volume)
   const opened = [root]
-  const escapes = () => new Error(`${subPath} leads out of the volume`)
+  const escapes = () => new SubPathEscapeError(`${subPath} leads out of the volume`)
   const left = componentsOf(subPath)
   let links = 0
   const enter = async (part: string): Promise<void> => {

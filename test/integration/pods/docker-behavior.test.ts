@@ -1,7 +1,7 @@
 // deadline: 120 s
 /** The annotations for Docker's behavior, and what Compose projects assume of pods, on a real Docker engine. */
 import { execFileSync } from 'node:child_process'
-import { mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
@@ -61,6 +61,8 @@ test.before(async () => {
   await importDirectory(engine, root, 'files:1')
   const base = await engine.docker.createContainer({ Image: 'files:1' })
   await base.commit({ _query: { container: base.id, repo: 'app', tag: '1' }, _body: APP_CONFIG })
+  const nestedConfig = { ...APP_CONFIG, Volumes: { '/var/data': {} } }
+  await base.commit({ _query: { container: base.id, repo: 'nested', tag: '1' }, _body: nestedConfig })
   await base.remove()
 })
 test.after(async () => {
@@ -168,6 +170,31 @@ test('a shared claim is filled as a Docker volume is, while another pod already 
   await engine.remove(reference.id)
   assert.equal(await engine.docker.listContainers({ all: true, filters: { name: ['flotilla_fill'] } }), [])
   assert.match(await findEvent('second', 'UnmountedImageVolume'), /declares VOLUME \/cache\. /)
+})
+
+test("an image's VOLUME inside a claim survives a restart, and one that cannot be kept is reported", async () => {
+  const directory = await createClaim('outer', 'pvc-outer')
+  // Docker leaves such a mount point behind when it mounts a temporary volume.
+  mkdirSync(join(directory, 'data'))
+  mkdirSync(join(directory, 'full/data'), { recursive: true })
+  writeFileSync(join(directory, 'full/data/orders'), '')
+  mkdirSync(join(directory, 'linked'))
+  symlinkSync('../full', join(directory, 'linked/data'))
+  const withMount = (name: string, script: string, mount: object = {}) =>
+    shell(script, { name, image: 'nested:1', volumeMounts: [{ name: 'outer', mountPath: '/var', ...mount }] })
+  const volumes = [claimVolume('outer')]
+  const crashOnce = `busybox grep -q row /var/data/file && ${IDLE}; echo row >> /var/data/file; exit 1`
+  await createPod('nested', {}, { containers: [withMount('c', crashOnce)], volumes })
+  const containers = ['full', 'linked'].map((subPath) => withMount(subPath, IDLE, { subPath }))
+  await createPod('sub-paths', {}, { containers, volumes })
+
+  await machine.waitForPod('nested', (pod) => isReady(pod) && pod.status?.containerStatuses?.[0]?.restartCount === 1)
+  assert.is(readFileSync(join(directory, 'data/file'), 'utf8'), 'seed\nrow\n')
+  assert.is(statSync(join(directory, 'data')).uid, 1200)
+  assert.not.match((await machine.events('nested')).join(), /UnmountedImageVolume|FailedMount/)
+  await machine.waitForPod('sub-paths', isReady)
+  assert.is(await exec(await containerId('sub-paths', 'full'), 'busybox ls /var/data'), 'orders')
+  assert.match(await findEvent('sub-paths', 'UnmountedImageVolume'), '"linked" declares VOLUME /var/data.')
 })
 
 test("the image's health check runs as the annotated user, and decides readiness without waiting for its interval", async () => {

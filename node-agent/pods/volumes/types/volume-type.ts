@@ -25,7 +25,7 @@ export interface MountContext extends VolumeContext {
 
 export interface VolumeRoot {
   readonly path: string
-  /** Only a provisioned volume is filled from an image. */
+  /** Decides whether the volume may be filled from an image. */
   readonly origin?: VolumeOrigin
 }
 
