@@ -48,8 +48,13 @@ const FIELDS: readonly Field[] = [
   { name: 'day of week', min: 0, max: 6, words: DAYS },
 ]
 
+export interface ScheduleOptions {
+  /** A time that daylight saving skips fires when the clock jumps over it, as in Vixie cron. */
+  readonly runsSkippedTimes?: boolean
+}
+
 /** Returns the schedule or an error message. */
-export function parseSchedule(text: string, timeZone = 'UTC'): Schedule | string {
+export function parseSchedule(text: string, timeZone = 'UTC', options: ScheduleOptions = {}): Schedule | string {
   if (/(^|\s)(CRON_)?TZ=/.test(text)) return 'cannot use TZ or CRON_TZ in schedule, use timeZone field instead'
   const everyMs = parseEvery(text)
   if (everyMs !== undefined) return { everyMs, next: (afterMs) => afterMs + everyMs }
@@ -63,7 +68,7 @@ export function parseSchedule(text: string, timeZone = 'UTC'): Schedule | string
   const [minutes, hours, daysOfMonth, months, daysOfWeek] = fields as Values[]
   const wanted = { minutes, hours, daysOfMonth, months, daysOfWeek } as Wanted
   const toWallMs = wallClock(timeZone)
-  return { next: (afterMs) => nextOf(wanted, toWallMs, afterMs) }
+  return { next: (afterMs) => nextOf(wanted, toWallMs, afterMs, options) }
 }
 
 /** Whole seconds, at least one. */
@@ -112,10 +117,11 @@ const SEARCH_HORIZON_MS = 5 * 366 * 24 * HOUR_MS
 /** From this hour on, the search advances hourly, because daylight saving can shorten or lengthen a day. */
 const LATE_HOUR = 21
 
-function nextOf(wanted: Wanted, toWallMs: WallClock, afterMs: number): number | undefined {
+function nextOf(wanted: Wanted, toWallMs: WallClock, afterMs: number, options: ScheduleOptions): number | undefined {
   let timeMs = (Math.floor(afterMs / MINUTE_MS) + 1) * MINUTE_MS
   while (timeMs <= afterMs + SEARCH_HORIZON_MS) {
     const wall = new Date(toWallMs(timeMs))
+    if (options.runsSkippedTimes && hasSkippedMatch(wanted, toWallMs(timeMs - MINUTE_MS), wall.getTime())) return timeMs
     const [hour, minute] = [wall.getUTCHours(), wall.getUTCMinutes()]
     const toNextHourMs = HOUR_MS - minute * MINUTE_MS
     if (!isDay(wanted, wall)) timeMs += toNextHourMs + Math.max(0, LATE_HOUR - hour - 1) * HOUR_MS
@@ -124,6 +130,16 @@ function nextOf(wanted: Wanted, toWallMs: WallClock, afterMs: number): number | 
     else return timeMs
   }
   return undefined
+}
+
+/** Takes the wall-clock times of two consecutive minutes, which are further apart only if the clock was set forward. */
+function hasSkippedMatch(wanted: Wanted, previousWallMs: number, wallMs: number): boolean {
+  for (let skippedMs = previousWallMs + MINUTE_MS; skippedMs < wallMs; skippedMs += MINUTE_MS) {
+    const skipped = new Date(skippedMs)
+    const isTime = wanted.hours.set.has(skipped.getUTCHours()) && wanted.minutes.set.has(skipped.getUTCMinutes())
+    if (isTime && isDay(wanted, skipped)) return true
+  }
+  return false
 }
 
 /** If both day fields are restricted, a match of either is enough. */

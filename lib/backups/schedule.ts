@@ -6,7 +6,7 @@ import type { Unit } from '../../crds/unit/unit.ts'
 
 /** In Unix milliseconds; infinity if the schedule is invalid or never runs again. */
 export function nextRunMs(schedule: string, afterMs: number, timeZone?: string): number {
-  const parsed = parseSchedule(schedule, timeZone)
+  const parsed = parseSchedule(schedule, timeZone, { runsSkippedTimes: true })
   return (typeof parsed === 'string' ? undefined : parsed.next(afterMs)) ?? Number.POSITIVE_INFINITY
 }
 

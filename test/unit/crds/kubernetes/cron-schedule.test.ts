@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { isTimeZone } from '../../../../crds/kind/time-zone.ts'
 import { parseSchedule } from '../../../../crds/kubernetes/cron-schedule.ts'
+import { nextRunMs } from '../../../../lib/backups/schedule.ts'
 
 const test = suite('schedules of CronJobs')
 
@@ -61,6 +62,18 @@ for (const [schedule, why] of wrong)
 
 test('time zones are recognized by name', () => {
   assert.equal(['Europe/Berlin', 'UTC', 'Mars/Base', ''].map(isTimeZone), [true, true, false, false])
+})
+
+test('a backup whose time daylight saving skips runs once, when the clock jumps', () => {
+  for (const [schedule, timeZone, after, jump, following] of [
+    ['30 2 * * *', 'Europe/Berlin', '2026-03-28T01:30Z', '2026-03-29T01:00Z', '2026-03-30T00:30Z'],
+    ['0 2 * * 0', 'America/New_York', '2026-03-01T07:00Z', '2026-03-08T07:00Z', '2026-03-15T06:00Z'],
+    ['15 2 * * *', 'Australia/Lord_Howe', '2026-10-02T15:45Z', '2026-10-03T15:30Z', '2026-10-04T15:15Z'],
+    ['0 0 * * 5', 'Africa/Cairo', '2026-04-20T00:00Z', '2026-04-23T22:00Z', '2026-04-30T21:00Z'],
+  ] as const) {
+    assert.is(nextRunMs(schedule, Date.parse(after), timeZone), Date.parse(jump), timeZone)
+    assert.is(nextRunMs(schedule, Date.parse(jump), timeZone), Date.parse(following), timeZone)
+  }
 })
 
 test.run()
