@@ -9,7 +9,7 @@ import { isMirror } from '../../crds/machine/mirror.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import { findSoleDataCopies } from '../../lib/data-copies/on-machine.ts'
 import type { Finding } from '../../lib/workloads/simulation.ts'
-import { writableVolumes } from '../../lib/workloads/writable-volumes.ts'
+import { listDataHostPaths } from '../../lib/workloads/writable-volumes.ts'
 import { isPerMachine, type Outage } from './outage.ts'
 import { createSurvivalCheck, followsLeader, listSurvivingReplicas } from './survival.ts'
 
@@ -96,10 +96,9 @@ function findEndpointLoss(
 /** The claims, pods and Units that store their data on the machine. Call it before anything has moved. */
 export function findData(fleet: SimulatedFleet, from: string, lost: readonly string[]): Finding[] {
   const hostPaths = fleet.on(from).flatMap((each): Finding[] => {
-    const paths = each.pod && !isPerMachine(each) ? writableVolumes(each.pod).flatMap((it) => it.hostPath ?? []) : []
-    const stored = paths.filter(({ type = '' }) => !/Socket|Device/.test(type))
+    const paths = each.pod && !isPerMachine(each) ? listDataHostPaths(each.pod) : []
     const object = refOf('Pod', each.name)
-    return stored.map(({ path }) => ({ effect: 'onlyCopy', object, from, message: `its hostPath ${path}` }))
+    return paths.map((path) => ({ effect: 'onlyCopy', object, from, message: `its hostPath ${path}` }))
   })
   const backups = fleet.list(VolumeBackup)
   const sources = findSoleDataCopies(from, fleet.list(DataCopy)).map(({ copy, isCurrent }): Finding => {

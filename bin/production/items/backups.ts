@@ -6,7 +6,13 @@ import { type BackupSource, sourceFor, sourceKey } from '../../../crds/backup/vo
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { directoryMachine } from '../../../crds/machine/volume-directories.ts'
 import { checkRestoreTest, judgeBackups } from '../../../lib/backups/health.ts'
+import { findOmittedMountWarning } from '../../../lib/backups/omitted-mounts.ts'
 import { expectsBackups } from '../../../lib/backups/schedule.ts'
+import { formatRef } from '../../../lib/diagnosis/report.ts'
+import { groupBy } from '../../../lib/util/group-by.ts'
+import { ownerChain } from '../../../lib/workloads/owner-chain.ts'
+import { isActive } from '../../../lib/workloads/pod-state.ts'
+import { listDataHostPaths } from '../../../lib/workloads/writable-volumes.ts'
 import { shellWord } from '../../install/remote/scripts.ts'
 import type { Facts } from '../facts.ts'
 import { about, defineItem, exempt, type Finding, failed, type Item, unknown } from '../item.ts'
@@ -57,23 +63,38 @@ function scheduleCommand(policy: Readonly<BackupPolicy> | undefined, ...args: st
   return { prefix: `flotilla volume schedule ${policy?.metadata.name ?? '--all'}`, args }
 }
 
+/** The files of a DaemonSet belong to their machine, and are not needed after its loss. */
+function judgeHostPaths(pods: Facts['pods']): Finding[] {
+  const checked = pods.filter((pod) => isActive(pod) && controllerOf(pod.metadata)?.kind !== 'DaemonSet')
+  const byWorkload = groupBy(checked, (pod) => formatRef({ kind: 'Pod', ...pod.metadata, ...ownerChain(pod).at(-1) }))
+  return [...byWorkload].flatMap(([subject, members]) => {
+    const paths = [...new Set(members.flatMap(listDataHostPaths))].join(', ')
+    if (paths === '') return []
+    return about(subject, failed(`its hostPath ${paths} is not backed up; use a claim, or mount it read-only`))
+  })
+}
+
 const volumeBackups = defineItem({
   id: 'volume-backups',
   title: 'Each volume has a schedule and a recent backup',
-  needs: [...VOLUME_FACTS, 'backups', 'copies', 'now'],
-  judge: (facts) =>
-    judgeVolumes(facts, (source, policy) => {
+  needs: [...VOLUME_FACTS, 'backups', 'copies', 'pods', 'now'],
+  judge: (facts) => [
+    ...judgeVolumes(facts, (source, policy) => {
       if (policy === undefined) return failed('not selected by a BackupPolicy', scheduleCommand(policy))
       const backUp = `flotilla volume backup ${shellWord(sourceKey(source))}`
       const { backups, copies, now } = facts
       const { latest, latestOfCurrent, problems } = judgeBackups(source, { backups, copies, policy, now })
       const [problem] = problems
       const missing = latest ? 'no backup of its current data yet' : 'no backup yet'
+      const omission = latestOfCurrent && findOmittedMountWarning(latestOfCurrent)
+      if (problem === undefined && omission) return failed(omission)
       if (problem === undefined) return latestOfCurrent ? undefined : failed(missing, backUp)
       // Another backup would be just as empty, so the user has to decide.
       const explain = `flotilla why ${shellWord(sourceKey(source))}`
       return failed(problem.message, problem.reason === 'BackupEmpty' ? explain : backUp)
     }),
+    ...judgeHostPaths(facts.pods),
+  ],
 })
 
 const restoreTests = defineItem({

@@ -54,10 +54,10 @@ const web = (replicas: number, fields = {}) => ({
   deployments: [inNamespace('default', deployment('web', podSpec(undefined, {}, fields), { replicas }))],
   services: [named('web', { spec: { selector: LABELS, ports: [{ protocol: 'TCP', port: 80 }] } })],
 })
-const backup = (phase: string, time: string) => ({
+const backup = (phase: string, time: string, warnings: string[] = []) => ({
   metadata: { name: 'git', namespace: 'kube-system', creationTimestamp: time },
   spec: { source: { kind: 'Unit', name: 'git.service' } },
-  status: { phase, snapshotTime: time },
+  status: { phase, snapshotTime: time, warnings },
 })
 
 const DEFAULTS: Overrides = {
@@ -334,6 +334,29 @@ test('what could not be observed never passes', () => {
   assert.is(judge('nodejs', { announcedServers: 3 }).state, 'unknown')
   assert.is(judge('servers', { etcdMembers: undefined, announcedServers: 3 }).state, 'unknown')
   assert.is(judge('dns', site([OTHER, '198.51.100.2'])).state, 'unknown')
+})
+
+test('a backup that omitted a mount fails, unlike one with another warning', () => {
+  const judgeWarning = (warning: string) =>
+    judge('volume-backups', { ...SCHEDULED, backups: [backup('Completed', '2026-12-01', [warning])] }).state
+  assert.is(judgeWarning('"/disk" is another file system and was not backed up; give it a volume of its own'), 'failed')
+  assert.is(judgeWarning('the upload ran during the pause'), 'passed')
+})
+
+test('data in a hostPath is reported once for its workload', () => {
+  const listFailures = (kind: string, path: string, readOnly = false) => {
+    const ownerReferences = [{ kind, name: 'db', controller: true }]
+    const spec = {
+      containers: [{ volumeMounts: [{ name: 'v', readOnly }] }],
+      volumes: [{ name: 'v', hostPath: { path } }],
+    }
+    const pods = ['db-0', 'db-1'].map((name) => ({ metadata: { name, namespace: 'shop', ownerReferences }, spec }))
+    return judge('volume-backups', { pods }).findings.map(({ state, subject }) => `${state} ${subject}`)
+  }
+  assert.equal(listFailures('StatefulSet', '/srv/db'), ['failed statefulset/shop/db'])
+  assert.equal(listFailures('StatefulSet', '/srv/db', true), [])
+  assert.equal(listFailures('StatefulSet', '/var/run/docker.sock'), [])
+  assert.equal(listFailures('DaemonSet', '/srv/db'), [])
 })
 
 test.run()
