@@ -131,7 +131,8 @@ function checkStopped(replacement: Replacement): string | undefined {
   const command = formatCommand(replacement)
   const steps = command ? `run: ${stop} && ${command} && ${start}` : `run "${stop}", repeat this, and run: ${start}`
   const cause = `the other replicas of statefulset/${set.metadata.name} would undo a change to one member`
-  const ifShards = declaresReplicas(set) ? '' : '; if they are not replicas, scale the set to 0 and repeat this'
+  const scaleDown = deletesClaims ? 'change whenScaled to Retain, scale the set to 0' : 'scale the set to 0'
+  const ifShards = declaresReplicas(set) ? '' : `; if they are not replicas, ${scaleDown} and repeat this`
   return `${cause}${ifShards}; ${suggestReset(transfer)}; to replace the data of all members, ${steps}`
 }
 

@@ -111,6 +111,7 @@ test('a tenant gets the steps to restore a set that has a primary but no annotat
   await startPod('pg-1', 'replica')
   const refused = await restore('pvc/data-pg-0')
   assert.match(refused.stderr, /run: kubectl annotate .*--replicas=0 && flotilla volume restore/, refused.stderr)
+  assert.match(refused.stderr, 'if they are not replicas, change whenScaled to Retain')
   assert.is(refused.code, 1)
 
   await startPod('pg-2', 'master')
