@@ -1,7 +1,7 @@
 /** Decides what a restore test restores, where it runs, and when it has lost its machine. Pure. */
 
 import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
-import { acceptEmptyCommand, findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
+import { acceptEmptyCommand, describeEmptiness, findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
 import { isReplicaBackup, listCoveredNames } from '../../crds/backup/replica-backups.ts'
 import {
   DEFAULT_COMMAND_TIMEOUT_SECONDS,
@@ -76,8 +76,11 @@ export function planTest(test: Test, observed: Observed): Plan {
     if (isRecent) return { status: pending(`waiting for the backup of ${sourceKey(missing)}`) }
     return refuse(`the backup of ${sourceKey(missing)} from the same instant is missing; ${takeBackup}`)
   }
-  if (findSuddenlyEmpty(history).has(newest))
-    return refuse(`the newest backup is suddenly empty; if that is intended, run "${acceptEmptyCommand(newest)}"`)
+  const lastWithData = findSuddenlyEmpty(history).get(newest)
+  if (lastWithData) {
+    const emptiness = describeEmptiness(newest, lastWithData)
+    return refuse(`the newest backup ${emptiness}; if that is intended, run "${acceptEmptyCommand(newest)}"`)
+  }
 
   const settings = { ...findSetSettings(members, observed), ...test.spec }
   const { command = [], timeoutSeconds = DEFAULT_COMMAND_TIMEOUT_SECONDS } = settings

@@ -13,10 +13,26 @@ export function isDump({ status }: Backup): boolean {
   return status?.method === 'Dump'
 }
 
-/** An earlier backup of unknown size is assumed to have data. */
 export function isEmptyComparedTo(backup: Backup, earlier: Backup): boolean {
+  if (backup.metadata.annotations?.[ACCEPT_EMPTY] === 'true') return false
+  return isNearlyEmpty(backup, earlier) || isReinitialized(backup, earlier)
+}
+
+/** Whether a new, smaller database has replaced the earlier one. A major upgrade can have the same effect. */
+function isReinitialized({ status }: Backup, { status: earlier }: Backup): boolean {
+  if (!status?.databaseID || !earlier?.databaseID) return false
+  return status.databaseID !== earlier.databaseID && (status.totalBytes ?? 0) < (earlier.totalBytes ?? 0)
+}
+
+/** Completes the sentence "the backup ..." for an entry of `findSuddenlyEmpty`. */
+export function describeEmptiness(backup: Backup, earlier: Backup): string {
+  return isNearlyEmpty(backup, earlier) ? 'is suddenly empty' : 'has a newly initialized database'
+}
+
+/** An earlier backup of unknown size is assumed to have data. */
+export function isNearlyEmpty(backup: Backup, earlier: Backup): boolean {
   const bytes = backup.status?.totalBytes
-  if (bytes === undefined || backup.metadata.annotations?.[ACCEPT_EMPTY] === 'true') return false
+  if (bytes === undefined) return false
   const earlierBytes = earlier.status?.totalBytes
   return earlierBytes === undefined ? bytes === 0 : bytes < earlierBytes * NEARLY_EMPTY_RATIO
 }

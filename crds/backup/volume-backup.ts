@@ -75,6 +75,7 @@ const Status = z.strictObject({
     .describe('The maxPauseSeconds that was too low for a failed backup. It delays the next one.'),
   rejectedSnapshotIDs: z.array(z.string()).optional().describe('Inconsistent snapshots, which will be deleted.'),
   totalBytes: z.number().optional().describe('Size of the files.'),
+  databaseID: z.string().optional().describe('System identifier of the PostgreSQL cluster in the volume.'),
   pauseSeconds: z.number().optional().describe('How long the application was frozen.'),
 })
 export type BackupStatus = z.output<typeof Status>

@@ -1,5 +1,5 @@
 /** Chooses the backup of a restore that names none, from the records of the owner's copies. Pure. */
-import { findSuddenlyEmpty } from '../../crds/backup/empty-backups.ts'
+import { findSuddenlyEmpty, isNearlyEmpty } from '../../crds/backup/empty-backups.ts'
 import { isReplicaBackup, replicaSeries } from '../../crds/backup/replica-backups.ts'
 import { IMPORTED, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import {
@@ -51,7 +51,8 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
   const backup = loss?.backups[0] ?? newest
   const withData = findSuddenlyEmpty(backups).get(backup)
   const isEmptiedInPlace = withData !== undefined && haveSameLineage(withData, backup)
-  if (withData && !isEmptiedInPlace && !hasRequestedData(backup, copies))
+  // A new database of some size may have been migrated, so it is not skipped.
+  if (withData && isNearlyEmpty(backup, withData) && !isEmptiedInPlace && !hasRequestedData(backup, copies))
     return skipTo(withData, 'the volume was recreated without its data')
   if (loss && backup !== newest) return skipTo(backup, loss.cause)
   if (loss?.backups.length === 0) return { backup, note: `the backup lacks the lost data, because ${loss.cause}` }

@@ -1,7 +1,7 @@
 /** Judges the backups of one claim or Unit. The diagnosis, `status --production` and `volume list` share it. Pure. */
 import type { BackupPolicy } from '../../crds/backup/backup-policy.ts'
 import type { BackupRepository } from '../../crds/backup/backup-repository.ts'
-import { acceptEmptyCommand, findSuddenlyEmpty, isDump } from '../../crds/backup/empty-backups.ts'
+import { acceptEmptyCommand, describeEmptiness, findSuddenlyEmpty, isDump } from '../../crds/backup/empty-backups.ts'
 import type { RestoreTest } from '../../crds/backup/restore-test.ts'
 import { findUnresolvedFailure, hasCommand } from '../../crds/backup/restore-test-history.ts'
 import {
@@ -89,7 +89,7 @@ function describeEmpty(latest: Backup, lastWithData: Backup): BackupProblem {
   const size = formatBytes(latest.status?.totalBytes ?? 0)
   const earlierSize = totalBytes === undefined ? 'is kept' : `has ${formatBytes(totalBytes)}`
   const message = [
-    `its backup is suddenly empty (${size}), while that of ${snapshotTime} ${earlierSize}`,
+    `its backup ${describeEmptiness(latest, lastWithData)} (${size}), while that of ${snapshotTime} ${earlierSize}`,
     `if data was lost, run "${formatRestoreCommand(lastWithData)} --snapshot ${snapshotID}"`,
     `if it is back, run "flotilla volume backup ${sourceKey(sourceOf(latest))}"`,
     `otherwise run "${acceptEmptyCommand(latest)}"`,

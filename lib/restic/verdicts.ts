@@ -13,6 +13,7 @@ const SnapshotConfirmation = z.object({
   /** The instant of the data. restic's own time is that of the upload. */
   snapshotTime: z.string(),
   totalBytes: z.number().optional(),
+  databaseID: z.string().optional(),
   warnings: z.array(z.string()).optional(),
 })
 export type SnapshotConfirmation = z.output<typeof SnapshotConfirmation>

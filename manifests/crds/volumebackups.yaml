@@ -225,6 +225,9 @@ spec:
                 totalBytes:
                   description: Size of the files.
                   type: number
+                databaseID:
+                  description: System identifier of the PostgreSQL cluster in the volume.
+                  type: string
                 pauseSeconds:
                   description: How long the application was frozen.
                   type: number

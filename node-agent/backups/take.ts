@@ -1,8 +1,10 @@
 /** Takes one set of backups, and confirms it in the repository. docs/design/backup-capture.md explains the methods. */
 import type { BackupStatus } from '../../crds/backup/volume-backup.ts'
+import { describeOmittedMount } from '../../lib/backups/omitted-mounts.ts'
 import { resticCacheDir } from '../../lib/restic/cache.ts'
 import { ResticError } from '../../lib/restic/run.ts'
 import { saveVerdict } from '../../lib/restic/verdicts.ts'
+import { readDatabaseID } from './database-id.ts'
 import { saveDump } from './dump.ts'
 import { saveFrozen } from './frozen.ts'
 import { formatSnapshotTime, type Job, type Member, type Saved } from './job.ts'
@@ -13,7 +15,9 @@ import { type Survey, survey } from './walk.ts'
 export async function takeBackups(job: Job): Promise<BackupStatus[]> {
   const { members, setID, signal } = job
   const surveys = new Map<Member, Survey>()
+  const databaseIDs = new Map<Member, string | undefined>()
   for (const member of members) {
+    databaseIDs.set(member, await readDatabaseID(member.target.directories, signal))
     if (!member.policy.dump) surveys.set(member, await survey(member.target.directories, signal))
   }
   const saved = await save(job, surveys)
@@ -21,14 +25,16 @@ export async function takeBackups(job: Job): Promise<BackupStatus[]> {
 
   const setMembers = members.map(({ name }) => name).sort()
   const results = saved.map(({ member, warnings: methodWarnings = [], ...snapshot }) => {
-    const skipped = (surveys.get(member)?.mountPoints ?? []).map(describeMountPoint)
+    const skipped = (surveys.get(member)?.mountPoints ?? []).map(describeOmittedMount)
     const warnings = [...member.warnings, ...skipped, ...methodWarnings]
-    return { ...snapshot, series: member.target.series, setID, setMembers, ...(warnings.length > 0 && { warnings }) }
+    const identity = { series: member.target.series, databaseID: databaseIDs.get(member) }
+    return { ...snapshot, ...identity, setID, setMembers, ...(warnings.length > 0 && { warnings }) }
   })
-  const confirmed = results.map(({ snapshotID, snapshotTime, totalBytes, warnings }) => ({
+  const confirmed = results.map(({ snapshotID, snapshotTime, totalBytes, databaseID, warnings }) => ({
     snapshotID,
     snapshotTime,
     totalBytes,
+    databaseID,
     warnings,
   }))
   job.onProgress('confirming the snapshot')
@@ -54,8 +60,4 @@ async function saveLive(job: Job, member: Member): Promise<Saved> {
     throw error
   })
   return { member, method: 'Live', snapshotID, snapshotTime, totalBytes }
-}
-
-function describeMountPoint(path: string): string {
-  return `${JSON.stringify(path)} is another file system and was not backed up; give it a volume of its own`
 }

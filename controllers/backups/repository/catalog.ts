@@ -119,10 +119,11 @@ function findUnsavedVerdicts(snapshots: readonly Snapshot[], records: readonly B
 }
 
 function rebuildVerdict(set: readonly BackupStatus[]): Verdict {
-  const confirmed = set.map(({ snapshotID = '', snapshotTime = '', totalBytes, warnings }) => ({
+  const confirmed = set.map(({ snapshotID = '', snapshotTime = '', totalBytes, databaseID, warnings }) => ({
     snapshotID,
     snapshotTime,
     totalBytes,
+    databaseID,
     warnings,
   }))
   return { confirmed, members: set[0]?.setMembers }
@@ -142,7 +143,7 @@ function describeBackups(valid: readonly Snapshot[], records: readonly Backup[],
     if (source === undefined) return []
     const record = completed.get(snapshot.id)
     const confirmation = verdicts.findConfirmation(snapshot)
-    const { snapshotTime = '', totalBytes, warnings } = confirmation ?? record?.status ?? {}
+    const { snapshotTime = '', totalBytes, databaseID, warnings } = confirmation ?? record?.status ?? {}
     const status: BackupStatus = {
       phase: 'Completed',
       snapshotID: snapshot.id,
@@ -155,6 +156,7 @@ function describeBackups(valid: readonly Snapshot[], records: readonly Backup[],
       setID: snapshot.set,
       setMembers: confirmation?.members,
       totalBytes,
+      databaseID,
       warnings,
     }
     const metadata = {
