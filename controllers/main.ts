@@ -170,7 +170,7 @@ interface Shared extends ControllersOptions, Pick<Election, 'awaitLeadership'> {
 
 function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle: MachineLifecycle): Runnable {
   const { client, log, units } = shared
-  const { pods } = workloads
+  const { pods, services } = workloads
   const copies = createInformer({ client, kind: DataCopy, log })
   const transfers = createInformer({ client, kind: VolumeTransfer, log })
   const all = { ...shared, ...workloads, copies, transfers }
@@ -190,7 +190,7 @@ function createLeaderControllers(shared: Shared, workloads: Workloads, lifecycle
     lifecycle,
     createDnsNames({ ...shared, leaseVerdict: lifecycle.leaseVerdict }),
     scheduler,
-    createUnitSet({ ...shared, pods }),
+    createUnitSet({ ...shared, pods, services }),
     ...createNetworkControllers(shared, workloads, endpoints),
     ...createWorkloadControllers(shared, workloads),
     createGarbageCollector({ ...shared, informers: busiestInformers(shared, workloads, endpoints) }),

@@ -7,8 +7,10 @@
 import { setMaxListeners } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from 'pino'
-import type { Pod } from '../../crds/kubernetes/index.ts'
+import { UNITS_NAMESPACE } from '../../crds/group.ts'
+import type { Pod, Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
+import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { isBoundByOwner, isGlobal, isParent, parentName, parentUid } from '../../crds/unit/unit-set.ts'
@@ -42,6 +44,7 @@ export interface UnitSetOptions extends Omit<ApplyDeps, 'clock' | 'recordWrite'>
   readonly units: Pick<Informer<Unit>, 'get' | 'list' | 'inGroup' | 'subscribe'>
   /** Pods use machine capacity too. */
   readonly pods: Pick<Informer<Pod>, 'get' | 'inGroup' | 'subscribe'>
+  readonly services: Pick<Informer<Service>, 'list' | 'subscribe'>
   readonly log: Logger
   readonly clock?: Clock
 }
@@ -107,7 +110,7 @@ interface UnitSetCaches {
 
 function observe(
   parent: Readonly<Unit>,
-  { machines, units, pods }: UnitSetOptions,
+  { machines, units, pods, services }: UnitSetOptions,
   { mutationCache, healthTracker }: UnitSetCaches,
   now: Date,
 ) {
@@ -128,11 +131,13 @@ function observe(
       ? placeGlobal({ units, pods }, { parent, machines: machines.list(), present, now })
       : { machines: [], blocked: [] }
   const healthyForMs = healthTracker.observe(parent.metadata.name, children)
+  const listServices = () => services.list().filter(({ metadata }) => metadata.namespace === UNITS_NAMESPACE)
   const observed: Observed = {
     parent,
     children,
     machines: answer.machines,
     isReachable,
+    routing: { findMachine: machines.get, listServices },
     isNameTaken,
     healthyForMs,
     now,
@@ -206,7 +211,7 @@ function follow(
   waiting: BlockedParents,
   controller: Pick<Controller, 'enqueue'>,
 ): Runnable {
-  const { units, pods, machines } = options
+  const { units, pods, machines, services } = options
   const owners = new Map<string, string>()
   const enqueueAll = (parents: readonly Readonly<Unit>[]): void => {
     for (const { metadata } of parents) controller.enqueue(metadata.name)
@@ -214,8 +219,8 @@ function follow(
   const onMachine = (name: string, previous?: Readonly<Machine>): void => {
     const machine = machines.get(name)
     enqueueAll(affectedGlobals(options, previous, machine))
-    if (isMachineReady(previous) === isMachineReady(machine)) return
-    // A rollout skips the instances on a machine that is not ready.
+    if (isMachineReady(previous) === isMachineReady(machine) && isIsolated(previous) === isIsolated(machine)) return
+    // A rollout skips the instances on a machine that is not ready, and waits for those on an isolated one.
     for (const parent of units.inGroup(machineOfUnit, name).flatMap((unit) => parentName(unit) ?? []))
       controller.enqueue(parent)
   }
@@ -235,10 +240,19 @@ function follow(
     const places = [previous, pods.get(key)].map((each) => each && placeOfPod(each))
     for (const parent of waiting.affectedBy(key, places)) controller.enqueue(parent)
   }
+  const onService = (_key: string, previous?: Readonly<Service>): void => {
+    // A rollout may be waiting for a change of its targetPort.
+    if (previous?.metadata.namespace === UNITS_NAMESPACE) enqueueAll(units.list().filter(isParent))
+  }
   return {
     name: 'unit-set trigger',
     start: async (signal) => {
-      const unsubscribes = [units.subscribe(onUnit), pods.subscribe(onPod), machines.subscribe(onMachine)]
+      const unsubscribes = [
+        units.subscribe(onUnit),
+        pods.subscribe(onPod),
+        machines.subscribe(onMachine),
+        services.subscribe(onService),
+      ]
       mutationCache.reset()
       for (const { metadata } of units.list()) onUnit(metadata.name)
       await aborted(signal)

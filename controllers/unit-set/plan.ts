@@ -13,11 +13,12 @@ import {
 } from '../../lib/workloads/unit-state.ts'
 import { byKey, type Instance, instancesOf, type Spec, withBinding, withoutRolledFields } from './instances.ts'
 import { type AvailableTimes, inheritsReadiness, minReadyMs, PROBE_CHANGED_ANNOTATION } from './min-ready.ts'
-import { type Member, planRollout } from './rollout.ts'
+import { type Member, planRollout, type Routing } from './rollout.ts'
 import { type ParentStatusReport, planStatus } from './status.ts'
 
 export interface Observed extends AvailableTimes {
   readonly now: Date
+  readonly routing?: Routing
   /** For a Global unit, the machines that need an instance. */
   readonly machines: readonly string[]
   readonly isReachable: (machine: string) => boolean
@@ -43,7 +44,7 @@ interface InstanceContent {
 }
 
 export function plan(observed: Observed): Action[] {
-  const { parent, children, isNameTaken, isReachable, healthyForMs, now } = observed
+  const { parent, children, isNameTaken, isReachable, healthyForMs, routing, now } = observed
   if (parent.metadata.deletionTimestamp) return []
   const requested = instancesOf(parent, keysOf(observed))
   const invalid = requested.filter(({ name }) => checkUnitName(name) !== undefined)
@@ -56,7 +57,7 @@ export function plan(observed: Observed): Action[] {
   const desired = requested.length
   const maxUnavailable = maxUnavailableOf(parent.spec.maxUnavailable, desired)
   const isStable = (child: Readonly<Unit>): boolean => healthyForMs(child) >= minReadyMs(parent, child)
-  const rollout = planRollout({ parent, members, maxUnavailable, isReachable, isStable })
+  const rollout = planRollout({ parent, members, maxUnavailable, isReachable, isStable, routing })
   const changes = members.flatMap((member) => planMember(parent, member, rollout.next.has(member)))
   const deletions = deletionsOf(children, wanted)
   const retained = selectRetained(parent, members, deletions)

@@ -1,13 +1,17 @@
 /** Chooses the instances that a rolling update or restart changes next. Pure. */
 
 import { isDeepStrictEqual } from 'node:util'
+import type { Service } from '../../crds/kubernetes/service.ts'
 import { MOVED_FROM } from '../../crds/machine/drain.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { ACTIVE, READY } from '../../crds/unit/unit-conditions.ts'
 import { findUnfinishedRestart } from '../../crds/unit/unit-restart.ts'
+import { isGlobal } from '../../crds/unit/unit-set.ts'
 import { readXFleet } from '../../crds/unit/x-fleet.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
 import { isBetweenRuns } from '../../lib/workloads/periodic-units.ts'
+import { type FindMachine, isUnitCutOff } from '../../lib/workloads/reachability.ts'
+import { describeLostPorts } from '../../lib/workloads/unit-ports.ts'
 import {
   failure,
   isExitedOrSkipped,
@@ -24,7 +28,15 @@ export interface Member {
   readonly child: Readonly<Unit> | undefined
 }
 
+/** Determines which instances receive traffic. */
+export interface Routing {
+  readonly findMachine: FindMachine
+  /** Lists the Services of the Units' namespace. */
+  readonly listServices: () => readonly Readonly<Service>[]
+}
+
 export interface RolloutInput {
+  readonly routing: Routing | undefined
   readonly parent: Readonly<Unit>
   readonly members: readonly Member[]
   readonly maxUnavailable: number
@@ -49,6 +61,8 @@ export interface Rollout {
   readonly maxUnavailable: number
   /** Existing instances are being updated, and not only created. */
   readonly isUpdate: boolean
+  /** Why the remaining instances cannot be updated without losing traffic. */
+  readonly blocker: string | undefined
 }
 
 /** `up`, `down`, `unplaced` and `unreachable` instances are outdated. */
@@ -66,7 +80,8 @@ export function planRollout(input: RolloutInput): Rollout {
   const failed = byState.awaited.filter(isUpdated).filter(({ child }) => child && failure(child) !== undefined)
   const next = maxUnavailable === 0 ? [] : selectNext(byState, failed.length > 0, input)
   const { done, awaited, unreachable } = byState
-  return { next: new Set(next), updated, done, failed, awaited, unreachable, maxUnavailable, isUpdate }
+  const blocker = next.length + awaited.length === 0 ? describeBlocker(byState, input) : undefined
+  return { next: new Set(next), updated, done, failed, awaited, unreachable, maxUnavailable, isUpdate, blocker }
 }
 
 export function isPresent(child: Readonly<Unit> | undefined): child is Readonly<Unit> {
@@ -114,7 +129,35 @@ function selectNext(byState: MembersByState, hasFailure: boolean, input: Rollout
   // Other unscheduled instances may stay pending for long, so they are updated last.
   const unscheduled = up.length + down.length === 0 ? unplaced : findStranded(unplaced, [...up, ...down])
   const budget = input.maxUnavailable - down.length - awaited.length - unscheduled.length
-  return [...replaceable, ...unscheduled, ...up.slice(0, Math.max(0, budget))]
+  return [...replaceable, ...unscheduled, ...selectAvailable(byState, budget, input)]
+}
+
+/** An isolated instance is no substitute for a reachable one, but its own update is judged as if it were reachable. */
+function selectAvailable(byState: MembersByState, budget: number, input: RolloutInput): Member[] {
+  const cutOff = listCutOff(byState, input)
+  const candidates = byState.up.filter((member) => describeLostPort(member, input) === undefined)
+  const isolated = candidates.filter((member) => cutOff.includes(member))
+  const reachable = candidates.filter((member) => !cutOff.includes(member))
+  return [...isolated.slice(0, Math.max(0, budget)), ...reachable.slice(0, Math.max(0, budget - cutOff.length))]
+}
+
+/** A Global instance cannot be drained, so it blocks no others, as on a machine that is down. */
+function listCutOff({ up, done }: MembersByState, { parent, routing }: RolloutInput): Member[] {
+  if (routing === undefined || isGlobal(parent.spec)) return []
+  return [...up, ...done].filter(({ child }) => child && isUnitCutOff(child, routing.findMachine))
+}
+
+function describeLostPort({ child }: Member, { parent, routing }: RolloutInput): string | undefined {
+  return child && routing && describeLostPorts(child, parent, routing.listServices)[0]
+}
+
+function describeBlocker(byState: MembersByState, input: RolloutInput): string | undefined {
+  const [outdated] = byState.up
+  if (outdated === undefined) return undefined
+  const lostPort = describeLostPort(outdated, input)
+  if (lostPort !== undefined) return lostPort
+  const cutOff = listCutOff(byState, input)[0]?.child
+  return cutOff && `${cutOff.metadata.name} is on the isolated machine ${cutOff.spec.machineName}; repair or drain it`
 }
 
 function wasDownAt({ child }: Member, time: string | undefined): boolean {

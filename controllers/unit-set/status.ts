@@ -90,6 +90,7 @@ function findObstacle(set: SetState, isOverdue: boolean): Problem | undefined {
   const failed = rollout.failed[0]?.child
   if (failed) return { reason: 'InstanceFailed', message: `${failed.metadata.name}: ${failure(failed)}` }
   if (isHeld(set)) return { reason: 'Held', message: 'spec.maxUnavailable is 0' }
+  if (rollout.blocker) return { reason: 'Blocked', message: rollout.blocker }
   if (!isOverdue) return undefined
   const message = `${listMembers(rollout.awaited)} did not become available within ${deadlineSeconds(parent)} s`
   return { reason: DEADLINE_EXCEEDED, message }

@@ -6,11 +6,11 @@ import { gatherEvidence } from '../../../lib/diagnosis/evidence.ts'
 import { type ControlPlane, startControlPlane } from '../../support/api/control-plane.ts'
 import { type CountingSet, createCountingSet } from '../../support/objects/counting-set.ts'
 import { until } from '../../support/until.ts'
-import { commandsFor } from './atomic-manifests.ts'
+import { commandsFor, SLEEP, service, unit } from './atomic-manifests.ts'
 
 const test = suite('unready rollouts of units')
 let fleet: ControlPlane
-const { apply, flotilla } = commandsFor(() => fleet)
+const { apply, flotilla, read } = commandsFor(() => fleet)
 
 test.before(async () => {
   fleet = await startControlPlane()
@@ -63,6 +63,22 @@ test('a change of only the probe stops at the first instance, and restarts none'
   assert.equal([status?.updatedReplicas, status?.readyReplicas], [1, 2])
   await apply(0, '--wait --min-ready 0', set.manifest)
   assert.equal(set.countStarts(), [1, 1, 1])
+})
+
+test("a rollout that removes a Service's targetPort waits until the Service changes too", async () => {
+  const listeningOn = (port: number) => ({
+    ...unit('moved', SLEEP, { replicas: 1, template: { labels: { app: 'moved' } }, ports: [{ port }] }),
+    metadata: { name: 'moved@.service' },
+  })
+  const readPort = async (): Promise<number> => (await read('unit/moved@1.service')).spec.ports[0].port
+  await apply(0, '--wait --min-ready 0', listeningOn(8000))
+  await apply(0, '', service('moved', 'moved', 8000))
+  await apply(0, '', listeningOn(8001))
+  const isExplained = async () => (await flotilla('why moved@.service')).stdout.includes('8000/TCP')
+  await until(isExplained, { what: 'the rollout to be blocked' })
+  assert.is(await readPort(), 8000)
+  await apply(0, '', service('moved', 'moved', 8001))
+  await until(async () => (await readPort()) === 8001, { what: 'the rollout to continue' })
 })
 
 test.run()

@@ -85,7 +85,7 @@ test("changing a Unit's port warns about the Services that lose it", () =>
       (await registry.update(place, (unit) => ({ ...unit, spec: buildSpec(port) }), undefined)).warnings
     const warnings = await changePort(8001)
     assert.is(warnings.length, 1)
-    assert.match(String(warnings), /service\/by-number will stop reaching this unit.* 8000\/TCP/)
+    assert.match(String(warnings), /the rollout will wait.* 8000\/TCP of service\/by-number/)
     assert.equal(await changePort(8000), [])
   }))
 

@@ -1,8 +1,10 @@
 /** Readiness, the progress deadline and restarts in the plan of a set. */
+
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { PROBE_CHANGED_ANNOTATION } from '../../../../controllers/unit-set/min-ready.ts'
 import { type Observed, plan } from '../../../../controllers/unit-set/plan.ts'
+import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { Unit } from '../../../../crds/unit/unit.ts'
 import { type Restart, withRestartStamp } from '../../../../crds/unit/unit-restart.ts'
 import { INSTANCE_OF } from '../../../../crds/unit/unit-set.ts'
@@ -96,5 +98,18 @@ const ROWS: readonly (readonly [string, readonly InstanceState[], Context, strin
 
 for (const [title, instances, context, expected] of ROWS)
   test(title, () => assert.is(summarize(instances, context), expected))
+
+test('an instance on an isolated machine goes first, and is no substitute for the others', () => {
+  const isolated = { status: { conditions: [{ type: 'NetworkUnavailable', status: 'True' }] } } as Machine
+  const routing = { findMachine: (name: string) => (name === 'm2' ? isolated : undefined), listServices: () => [] }
+  const buildContext = (maxUnavailable: number): Context => ({
+    routing,
+    parent: unit('web@.service', { spec: { ...SPEC, ...OLD_PORTS.spec, replicas: 3, maxUnavailable } }),
+  })
+  const outdated: InstanceState = { spec: { ...OLD_PORTS.spec, content: 'old' } }
+  assert.is(summarize([outdated, outdated, outdated], buildContext(1)), 'web@2 RollingOut')
+  assert.is(summarize([outdated, OLD_PORTS, outdated], buildContext(1)), 'Blocked')
+  assert.is(summarize([outdated, OLD_PORTS, outdated], buildContext(2)), 'web@1 RollingOut')
+})
 
 test.run()
