@@ -4,27 +4,35 @@ import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Selector } from '../../../crds/kind/label-selector.ts'
 import { isComposeObject } from '../../../crds/kubernetes/compose-labels.ts'
 import { Deployment, type Pod, ReplicaSet } from '../../../crds/kubernetes/index.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
 import { type Informer, keyOf } from '../../../lib/client/informer.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
 import { controllerUid } from '../../../lib/workloads/owner-references.ts'
-import { isOnLostMachine, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
+import { isPodCutOff } from '../../../lib/workloads/reachability.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import { bySelector, type Source, watch } from '../shared/dependents.ts'
+import { watchIsolation } from '../shared/isolation.ts'
 import { isSameTemplate, POD_TEMPLATE_HASH } from '../shared/template-hash.ts'
 import { type Action, plan } from './plan.ts'
 import { replicasOf } from './sizes.ts'
 import { isIntermediate } from './status.ts'
 
 export interface DeploymentOptions extends WorkloadOptions {
+  readonly machines: Source<Machine>
   readonly deployments: Owners<Deployment>
   readonly sets: Source<ReplicaSet>
   readonly pods: Pick<Informer<Pod>, 'get' | 'inGroup' | 'subscribe'>
 }
 
 export function createDeployments(options: DeploymentOptions): Runnable {
-  const { deployments, pods } = options
+  const { deployments, pods, machines } = options
   const remainingPods = (set: Readonly<ReplicaSet>): number =>
     pods.inGroup(controllerUid, set.metadata.uid ?? '').filter(delaysRecreate).length
+  const cutOffPods = (set: Readonly<ReplicaSet>): number =>
+    pods
+      .inGroup(controllerUid, set.metadata.uid ?? '')
+      .filter((pod) => isPodCutOff(pod, machines.get) && isPodAvailable(pod)).length
   /** Recreate waits for terminating pods, which a ReplicaSet's status does not count. */
   const waitingForPod = (key: string, previous?: Readonly<Pod>): string[] => {
     const pod = pods.get(key)
@@ -37,9 +45,15 @@ export function createDeployments(options: DeploymentOptions): Runnable {
     kind: Deployment,
     owners: deployments,
     owns: { sets: { kind: ReplicaSet, source: options.sets, ...bySelector(selectorOf) } },
-    watches: [watch(pods, waitingForPod)],
+    watches: [watch(pods, waitingForPod), watchIsolation<Deployment>(machines, deployments)],
     plan: (deployment, context) => {
-      const { actions, ...rest } = plan({ deployment, sets: context.sets.items, remainingPods, nowMs: context.nowMs })
+      const { actions, ...rest } = plan({
+        deployment,
+        sets: context.sets.items,
+        remainingPods,
+        cutOffPods,
+        nowMs: context.nowMs,
+      })
       const isStatusIntermediate = isIntermediate(deployment.status, rest.status)
       return {
         writes: actions.map((action) => () => apply(deployment, action, context)),

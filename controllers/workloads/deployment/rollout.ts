@@ -46,23 +46,26 @@ function scaleProportionally(sets: readonly Set[], total: number): Map<Set, numb
   return new Map(sets.map((set, at) => [set, share(set) + (at === 0 ? remainder : 0)]))
 }
 
-/** Removes unavailable old replicas first, then available ones as far as minimum availability allows. */
+/** Removes unavailable and isolated old replicas first, then reachable ones as far as minimum availability allows. */
 function scaleDownOld(
-  { deployment, sets }: Observed,
+  { deployment, sets, cutOffPods = () => 0 }: Observed,
   newSet: Set | undefined,
   oldSets: readonly Set[],
 ): Map<Set, number> {
+  if (sum(oldSets, replicasOf) === 0) return new Map()
   const { desired, unavailable } = limitsOf(deployment)
   const available = (set: Set): number => Math.min(set.status?.availableReplicas ?? 0, replicasOf(set))
+  const reachable = (set: Set): number =>
+    Math.min(Math.max(0, (set.status?.availableReplicas ?? 0) - cutOffPods(set)), replicasOf(set))
   const minAvailable = desired - unavailable
   let budget = sum(oldSets, replicasOf) + (newSet ? available(newSet) : 0) - minAvailable
   const targets = new Map<Set, number>()
   for (const set of oldSets.toSorted(byAge)) {
-    const unhealthy = Math.min(replicasOf(set) - available(set), Math.max(0, budget))
+    const unhealthy = Math.min(replicasOf(set) - reachable(set), Math.max(0, budget))
     targets.set(set, replicasOf(set) - unhealthy)
     budget -= unhealthy
   }
-  let spare = Math.min(budget, sum(sets, available) - minAvailable)
+  let spare = Math.min(budget, sum(sets, reachable) - minAvailable)
   for (const [set, size] of targets) {
     const removed = Math.min(size, Math.max(0, spare))
     targets.set(set, size - removed)

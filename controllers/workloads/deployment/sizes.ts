@@ -8,6 +8,8 @@ export interface Observed {
   readonly sets: readonly Readonly<ReplicaSet>[]
   /** Counts the non-terminal pods of a ReplicaSet, including terminating ones. */
   readonly remainingPods: (set: Readonly<ReplicaSet>) => number
+  /** Counts the ready pods of a ReplicaSet that are on isolated machines. */
+  readonly cutOffPods?: (set: Readonly<ReplicaSet>) => number
   readonly nowMs: number
 }
 

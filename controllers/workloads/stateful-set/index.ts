@@ -2,6 +2,7 @@
  * The StatefulSet controller: keeps one pod per ordinal, with its PersistentVolumeClaims. A pod is created only after the
  * previous pod of that name is gone, so two never run at once.
  */
+
 import {
   type ControllerRevision,
   PersistentVolumeClaim,
@@ -9,16 +10,20 @@ import {
   StatefulSet,
 } from '../../../crds/kubernetes/index.ts'
 import { REVISION_HASH } from '../../../crds/kubernetes/well-known-keys.ts'
+import type { Machine } from '../../../crds/machine/machine.ts'
 import { keyOf } from '../../../lib/client/informer.ts'
 import type { Runnable } from '../../../lib/controller/runnable.ts'
+import { isPodCutOff } from '../../../lib/workloads/reachability.ts'
 import { type Context, createWorkloadController, type Owners, type WorkloadOptions } from '../shared/controller.ts'
 import { type Source, type Write, watch } from '../shared/dependents.ts'
+import { watchIsolation } from '../shared/isolation.ts'
 import { ownPods } from '../shared/pods.ts'
 import { ownRevisions, planHistory, revisionTemplate, withHistory } from '../shared/revisions.ts'
 import { plan, revisionOf } from './plan.ts'
 import { claimOwners, claimPrefixes, newClaims, newPod, ordinalOf, type Replica } from './pod.ts'
 
 export interface StatefulSetOptions extends WorkloadOptions {
+  readonly machines: Source<Machine>
   readonly sets: Owners<StatefulSet>
   readonly revisions: Source<ControllerRevision>
   readonly claims: Source<PersistentVolumeClaim>
@@ -32,7 +37,8 @@ interface Owned {
 }
 
 export function createStatefulSets(options: StatefulSetOptions): Runnable {
-  const { sets, claims } = options
+  const { sets, claims, machines } = options
+  const isCutOff = (pod: Readonly<Pod>): boolean => isPodCutOff(pod, machines.get)
   const isMember = (set: Readonly<StatefulSet>, pod: Readonly<Pod>): boolean => ordinalOf(set, pod) !== undefined
   // A claim's name ends with the ordinal.
   const usersOfClaim = (key: string): string[] =>
@@ -53,12 +59,12 @@ export function createStatefulSets(options: StatefulSetOptions): Runnable {
         retains: () => true,
       },
     },
-    watches: [watch(claims, usersOfClaim)],
+    watches: [watch(claims, usersOfClaim), watchIsolation<StatefulSet>(machines, sets)],
     plan: (set, context) => {
       const { pods, revisions, nowMs } = context
       const history = planHistory(set, revisions.items, hashesInUse(set, pods.items))
       const update = `${set.metadata.name}-${history.hash}`
-      const { create, remove, surplus, ...rest } = plan({ set, pods: pods.items, update, nowMs })
+      const { create, remove, surplus, ...rest } = plan({ set, pods: pods.items, update, isCutOff, nowMs })
       const writes = [
         ...pods.items.flatMap((pod) => {
           const isSurplus = surplus.includes(pod)

@@ -14,6 +14,8 @@ export interface Observed {
   readonly pods: readonly Readonly<Pod>[]
   /** The name of the current template's revision. */
   readonly update: string
+  /** Whether the pod is on an isolated machine. */
+  readonly isCutOff?: (pod: Readonly<Pod>) => boolean
   readonly nowMs: number
 }
 
@@ -38,7 +40,7 @@ type Steps = Pick<Plan, 'create' | 'remove'>
 const NOTHING: Steps = { create: [], remove: [] }
 
 export function plan(observed: Observed): Plan {
-  const { set, pods, update, nowMs } = observed
+  const { set, pods, update, isCutOff = () => false, nowMs } = observed
   const { replicas = 1, ordinals } = set.spec
   const start = ordinals?.start ?? 0
   const byOrdinal = new Map(pods.map((pod) => [ordinalOf(set, pod), pod]))
@@ -58,7 +60,7 @@ export function plan(observed: Observed): Plan {
   const annotations = recordExits(set, exits)
   return {
     ...(annotations && { annotations }),
-    ...nextSteps({ set, members: running, surplus, update, isAvailable }),
+    ...nextSteps({ set, members: running, surplus, update, isAvailable, isCutOff }),
     status: computeStatus(observed, isAvailable, exits),
     requeueAfterMs: untilNextAvailableMs(pods, set.spec, nowMs),
   }
@@ -81,6 +83,7 @@ interface State {
   readonly surplus: readonly Readonly<Pod>[]
   readonly update: string
   readonly isAvailable: (pod: Readonly<Pod> | undefined) => boolean
+  readonly isCutOff: (pod: Readonly<Pod>) => boolean
 }
 
 function nextSteps(state: State): Steps & Pick<Plan, 'surplus'> {
@@ -114,15 +117,20 @@ function repair({ set, update }: State, members: readonly Member[]): Steps {
 }
 
 /** Returns the outdated pods to delete, from the highest ordinal down and within `maxUnavailable`. */
-function podsToUpdate({ set, members, update, isAvailable }: State): Readonly<Pod>[] {
+function podsToUpdate({ set, members, update, isAvailable, isCutOff }: State): Readonly<Pod>[] {
   const { type, rollingUpdate } = set.spec.updateStrategy ?? {}
   if (type === 'OnDelete') return []
   const stale: Readonly<Pod>[] = []
   let missing = 0
   const most = Math.max(1, scaleIntOrPercent(rollingUpdate?.maxUnavailable ?? 1, members.length, Math.floor))
+  const cutOff = members.flatMap(({ pod }) => (pod && isAvailable(pod) && isCutOff(pod) ? [pod] : []))
   for (const { ordinal, pod } of members.toReversed()) {
+    // An isolated pod is no substitute for a reachable one, but its own update is judged as if it were reachable.
+    const unreachable = pod && isCutOff(pod) ? 0 : cutOff.filter((each) => !stale.includes(each)).length
     if (ordinal < partitionStart(set) || stale.length + missing >= most) break
-    if (pod && !pod.metadata.deletionTimestamp && revisionOf(pod) !== update) stale.push(pod)
+    const isOutdated = pod !== undefined && !pod.metadata.deletionTimestamp && revisionOf(pod) !== update
+    if (isOutdated && isAvailable(pod) && stale.length + missing + unreachable >= most) break
+    if (isOutdated) stale.push(pod)
     else if (!isAvailable(pod)) missing++
   }
   return stale

@@ -59,6 +59,7 @@ export const SUBJECTS = {
     controller: (options, observe) =>
       createDeployments({
         ...options,
+        machines: observe(Machine),
         deployments: observe(Deployment),
         sets: observe(ReplicaSet),
         pods: observe(Pod),
@@ -90,6 +91,7 @@ export const SUBJECTS = {
     controller: (options, observe) =>
       createStatefulSets({
         ...options,
+        machines: observe(Machine),
         sets: observe(StatefulSet),
         revisions: observe(ControllerRevision),
         claims: observe(PersistentVolumeClaim),

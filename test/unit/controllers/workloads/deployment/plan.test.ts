@@ -163,4 +163,15 @@ for (const [title, before, after, expected] of [
     assert.is(isIntermediate(stored, planFor(after, {}, stored).status), expected)
   })
 
+test('pods on isolated machines are no substitute for reachable ones, and go first', () => {
+  const listChanges = (sets: string, cutOff: Record<string, number>): string[] => {
+    const cutOffPods = ({ metadata }: Readonly<ReplicaSet>): number => cutOff[metadata.name] ?? 0
+    const observed = { deployment: deployment(), sets: replicaSets(sets), remainingPods: () => 0, nowMs: NOW_MS }
+    return plan({ ...observed, cutOffPods }).actions.flatMap(sizeChange)
+  }
+  assert.equal(listChanges('old 8/8, new 2/5', { new: 2 }), [])
+  assert.equal(listChanges('a 8/8, b 2/2, new 0/3', { b: 2 }), ['b 0'])
+  assert.equal(listChanges('old 8/8, new 2/5', { old: 8, new: 2 }), ['old 6'])
+})
+
 test.run()

@@ -196,4 +196,17 @@ for (const [title, policy, isSurplus, expect] of [
     assert.is(claimOwners(set, pod(1), claim, isSurplus)?.[0]?.kind, expect)
   })
 
+test('a pod on an isolated machine counts against maxUnavailable, except for its own update', () => {
+  const listRemoved = (isolated: string, maxUnavailable: number): string[] => {
+    const set = setOf(rolling({ maxUnavailable }))
+    const isCutOff = ({ metadata }: Readonly<Pod>): boolean => metadata.name === isolated
+    const { remove } = plan({ set, pods: pods(OLD, OLD, OLD), update: 'db-new', isCutOff, nowMs: NOW_MS })
+    return remove.map(({ metadata }) => metadata.name)
+  }
+  assert.equal(listRemoved('db-0', 1), [])
+  assert.equal(listRemoved('db-0', 2), ['db-2'])
+  assert.equal(listRemoved('db-2', 1), ['db-2'])
+  assert.equal(listRemoved('db-2', 2), ['db-2', 'db-1'])
+})
+
 test.run()
