@@ -26,6 +26,8 @@ export interface Instance extends Reference {
   readonly isDown: boolean
   /** A unit that has exited cleanly or was skipped, other than a completed oneshot. */
   readonly hasExited?: boolean
+  /** A unit without a main process, such as a completed oneshot. */
+  readonly isIdle?: boolean
   readonly labels: Readonly<Record<string, string>>
 }
 
@@ -56,7 +58,9 @@ function instanceOf(member: ApiObject, owner: string): Instance[] {
     const runId = `${uid} ${unit.status?.machineName} ${mainPID}`
     const isDown = failure(unit) !== undefined || isRunningUnready(unit)
     if (unit.spec.desiredState !== 'launched') return []
-    return [{ ...common, type: UNITS, restarts, runId, isDown, hasExited: isExitedOrSkipped(unit) }]
+    return [
+      { ...common, type: UNITS, restarts, runId, isDown, isIdle: mainPID === 0, hasExited: isExitedOrSkipped(unit) },
+    ]
   }
   const pod = member as Pod
   const containers = [...(pod.status?.initContainerStatuses ?? []), ...(pod.status?.containerStatuses ?? [])]

@@ -55,17 +55,18 @@ export async function restart(session: Session, words: readonly string[], option
   const references = named.map((word) => parseRestartable(word, session.api.namespace))
   if (options.cancel) return await cancelRestarts(session, references)
   if (references.length > 1) await requirePermissions(session, references.map(toRestartPermission))
-  for (const reference of references) {
-    const isUp =
-      reference.type === UNITS
-        ? await restartUnit(session, reference.name, timeoutMs)
-        : await restartPods(session, reference, deadlineAfter(timeoutMs))
-    if (!isUp) return 1
-  }
+  for (const reference of references) if (!(await restartObject(session, reference, timeoutMs))) return 1
   return 0
 }
 
-function toRestartPermission({ type, namespace, name }: Reference): Permission {
+/** Returns whether the object is available again. If it is not, the cause has been printed. */
+export function restartObject(session: Session, reference: Reference, timeoutMs: number): Promise<boolean> {
+  return reference.type === UNITS
+    ? restartUnit(session, reference.name, timeoutMs)
+    : restartPods(session, reference, deadlineAfter(timeoutMs))
+}
+
+export function toRestartPermission({ type, namespace, name }: Reference): Permission {
   const object = { group: type.group, resource: type.plural, namespace, name }
   if (type === UNITS) return { ...object, verb: 'create', subresource: 'action' }
   if (type === PODS || type === REPLICA_SETS) return evictionPermission(namespace)

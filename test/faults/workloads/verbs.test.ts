@@ -78,7 +78,7 @@ test('a bad ConfigMap is reverted when it breaks a workload that is not in the a
   const { stderr } = await flotilla(1, 'apply --atomic --timeout 12s -f -', [word('bad')])
   assert.match(stderr, /bad configuration[\s\S]*the previous versions are healthy again/)
   const harmless = await flotilla(0, 'apply --atomic --min-ready 1s -f -', [word('good too')])
-  assert.match(harmless.stderr, 'unit/live.service uses the old values of configmap/default/live until it restarts')
+  assert.match(harmless.stderr, 'restarting unit/live.service, because it reads configmap/default/live')
 })
 
 test('a StatefulSet and a crash-looping unit recover, and new volumes keep their data', async () => {

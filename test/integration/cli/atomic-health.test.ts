@@ -105,4 +105,24 @@ test('a pod template that starts no pod is reported as not tested', async () => 
   assert.not.match(stderr, 'are healthy')
 })
 
+test('a value that is read only at startup is tested by restarting the readers of its key', async () => {
+  const configMapKeyRef = (key: string) => ({ name: 'startup', key })
+  const environment = [{ name: 'WORD', configMapKeyRef: configMapKeyRef('unit') }]
+  const env = [{ name: 'WORD', valueFrom: { configMapKeyRef: configMapKeyRef('pod') } }]
+  const readers = [
+    unit('startup', `printenv WORD | grep -q good || exit 1; ${SLEEP}`, { environment }),
+    workload('Deployment', 'startup', {}, { containers: [{ name: 'c', image: 'a', env }] }),
+  ]
+  await apply(0, ATOMIC, config('startup', { unit: 'good', pod: '1' }), ...readers)
+
+  const broken = await apply(1, '--atomic', config('startup', { unit: 'bad', pod: '1' }))
+  assert.match(broken.stderr, /configmap\/default\/startup restored[\s\S]*healthy again/)
+  assert.not.match(broken.stderr, 'restarting deployment')
+
+  const working = await apply(0, `${ATOMIC} -o json`, config('startup', { unit: 'good', pod: '2' }))
+  assert.match(working.stderr, 'deployment/default/startup restarted')
+  assert.not.match(working.stderr, /restarting unit|not tested/)
+  assert.not.throws(() => JSON.parse(working.stdout))
+})
+
 test.run()

@@ -17,6 +17,7 @@ import { readInstances } from '../../workloads/instances.ts'
 import { checkHealth, deadlineAfter, explainFailure, type WaitTarget, waitUntilHealthy } from '../../workloads/wait.ts'
 import { type ApplyCommandOptions, createTypeLookup, printObjects } from '../apply.ts'
 import { type Change, isWorkload } from './change.ts'
+import { describeOutdatedReaders, readsAtStart, restartOutdatedReaders } from './outdated-readers.ts'
 import { changesValues, findReaders, isConfiguration, type Reader } from './readers.ts'
 import { trackRegressions } from './regressions.ts'
 import { CONFIGURATION_DELAY_MS, rollBack } from './roll-back.ts'
@@ -119,6 +120,11 @@ async function rollOut(transaction: Transaction, manifests: readonly Manifest[])
   if (changes.some(changesValues) && [...planned.values()].some(isWorkload))
     await sleep(systemClock, CONFIGURATION_DELAY_MS, interrupted)
   await applyAll(transaction, manifests)
+  if (transaction.options.atomic && transaction.baseline.readers.some(readsAtStart)) {
+    // The rollouts and Jobs of the apply finish first, so that no reader restarts twice, or before a migration.
+    await waitForApplied(transaction, deadlineAfter(transaction.timeoutMs), CONFIGURATION_DELAY_MS)
+    await restartOutdatedReaders(transaction)
+  }
   await confirmHealth(transaction, deadlineAfter(transaction.timeoutMs), stablePeriodMs(transaction))
   return manifests
 }
@@ -142,16 +148,12 @@ export function stablePeriodMs({ baseline, minReadyMs }: Transaction): number {
 /** Waits until the applied objects are healthy and nothing else has broken, and prints the result. */
 export async function confirmHealth(transaction: Transaction, untilMs: number, stableMs: number): Promise<void> {
   const { session } = transaction
-  const failure = await waitForApplied(transaction, untilMs, stableMs)
-  if (failure !== undefined) {
-    transaction.unhealthyObjects = failure.unhealthy.map(({ target }) => target)
-    throw new CommandFailure([await explainFailure(session, failure)])
-  }
+  await waitForApplied(transaction, untilMs, stableMs)
   for (const service of transaction.workingServices) await requireListener(session, service, untilMs)
   await reportSuccess(transaction)
 }
 
-async function waitForApplied(transaction: Transaction, untilMs: number, stableMs: number) {
+async function waitForApplied(transaction: Transaction, untilMs: number, stableMs: number): Promise<void> {
   const { session, baseline, applied, deletions } = transaction
   const following = new AbortController()
   setMaxListeners(0, following.signal)
@@ -159,11 +161,15 @@ async function waitForApplied(transaction: Transaction, untilMs: number, stableM
   const awaited = unique([...applied.values()].filter(isAwaited)).map((change) => targetOf(client, change))
   const deleted = new Set(deletions.map(formatReference))
   const remaining = baseline.healthy.filter((each) => !deleted.has(formatReference(each)))
-  return await waitUntilHealthy(session, unique([...awaited, ...remaining]), {
+  const failure = await waitUntilHealthy(session, unique([...awaited, ...remaining]), {
     untilMs,
     stableMs: hasWritten(transaction) ? stableMs : 0,
     findRegressions: hasWritten(transaction) ? baseline.regressions?.find : undefined,
   }).finally(() => following.abort())
+  if (failure !== undefined) {
+    transaction.unhealthyObjects = failure.unhealthy.map(({ target }) => target)
+    throw new CommandFailure([await explainFailure(session, failure)])
+  }
 }
 
 /** Claims no more than was checked. */
@@ -207,19 +213,6 @@ async function observeBaseline(
     existing.filter(({ assessment }) => (assessment.health === 'healthy') === isHealthy).map(({ target }) => target)
   const runIds = new Set((await readInstances(session, readers)).map(({ runId }) => runId))
   return { healthy: where(true), unhealthy: where(false), readers, runIds }
-}
-
-/** As in Kubernetes, a changed value restarts nothing, so it has not been tested on these. */
-async function describeOutdatedReaders(session: Session, { readers, runIds }: Baseline): Promise<string[]> {
-  const candidates = readers.filter(({ readAtStart }) => readAtStart.length > 0)
-  const instances = await readInstances(session, candidates)
-  const outdated = new Set(instances.filter(({ runId }) => runIds.has(runId)).map(({ owner }) => owner))
-  return candidates.flatMap((reader) => {
-    const [name, sources] = [formatReference(reader), reader.readAtStart.join(', ')]
-    return outdated.has(name)
-      ? `${name} uses the old values of ${sources} until it restarts: flotilla restart ${name}`
-      : []
-  })
 }
 
 function withoutSecretValues(object: ApiObject): ApiObject {

@@ -5,9 +5,11 @@ import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../../../crds/kind/record.ts'
 import { podSources } from '../../../../crds/kubernetes/pod/sources.ts'
 import { CONTAINER_LISTS } from '../../../../crds/kubernetes/pod/spec.ts'
-import { parentUid } from '../../../../crds/unit/unit-set.ts'
+import { maxUnavailableOf } from '../../../../crds/unit/max-unavailable.ts'
+import { isParent, parentUid } from '../../../../crds/unit/unit-set.ts'
 import { DAEMON_SETS, DEPLOYMENTS, STATEFUL_SETS, UNITS } from '../../../../lib/client/resources.ts'
 import { equalsIgnoringNulls } from '../../../../lib/encoding/json.ts'
+import { specOf } from '../../../../lib/history/content.ts'
 import { warnIfForbidden } from '../../client/forbidden.ts'
 import { listObjects } from '../../client/objects.ts'
 import { formatReference, type Reference } from '../../client/reference.ts'
@@ -18,6 +20,8 @@ import type { Change } from './change.ts'
 export interface Reader extends Reference {
   /** The changed objects that it reads only when it starts. */
   readonly readAtStart: readonly string[]
+  /** False if its owner has held back updates. */
+  readonly isRestartable: boolean
   /** How long its probes take to notice a changed file; 0 if it mounts none of the changed objects. */
   readonly detectionMs: number
 }
@@ -49,24 +53,48 @@ export async function findReaders({ api, out, signal }: Session, changes: readon
       for (const object of list?.items ?? []) {
         const read = configurationOf(object).filter((name) => names.has(name))
         if (read.length === 0 || parentUid(object) !== undefined) continue
-        const readAtStart = configurationOf(object, 'start').filter((name) => names.has(name))
+        const readAtStart = changed.filter((change) => isReadAtStart(object, change)).map(formatReference)
         const isMounted = configurationOf(object, 'live').some((name) => names.has(name))
         const { name, namespace } = object.metadata
-        readers.push({ type, namespace, name, readAtStart, detectionMs: isMounted ? detectionMsOf(object) : 0 })
+        const detectionMs = isMounted ? detectionMsOf(object) : 0
+        readers.push({ type, namespace, name, readAtStart, isRestartable: isRestartable(object), detectionMs })
       }
     }
   }
   return readers
 }
 
+/** Ignores the references to single keys that keep their values. */
+function isReadAtStart(object: ApiObject, change: Change): boolean {
+  const { before, after } = change
+  const isChanged = (key: string): boolean =>
+    ['data', 'binaryData'].some((field) => recordAt(before, field)?.[key] !== recordAt(after, field)?.[key])
+  return configurationOf(object, 'start', isChanged).includes(formatReference(change))
+}
+
+function isRestartable(object: ApiObject): boolean {
+  if (object.kind !== UNITS.kind) {
+    const strategy = recordAt(object.spec, 'updateStrategy')
+    return !specOf(object).paused && strategy?.type !== 'OnDelete' && !recordAt(strategy, 'rollingUpdate')?.partition
+  }
+  const unit = asUnit(object)
+  return !isParent(unit) || maxUnavailableOf(unit.spec.maxUnavailable, unit.status?.desiredReplicas ?? 1) > 0
+}
+
 /** The ConfigMaps and Secrets of a unit, pod or workload as formatted references, optionally by when they are read. */
-function configurationOf(object: ApiObject, when?: 'start' | 'live'): string[] {
+function configurationOf(
+  object: ApiObject,
+  when?: 'start' | 'live',
+  includesKey: (key: string) => boolean = () => true,
+): string[] {
   const format = (kind: string, names: readonly (string | undefined)[]): string[] =>
     names.flatMap((name) => (name ? [`${kind}/${object.metadata.namespace ?? UNITS_NAMESPACE}/${name}`] : []))
   if (object.kind === UNITS.kind) {
     const { environment = [], credentials = [] } = when === 'live' ? {} : asUnit(object).spec
-    const configMaps = environment.map(({ configMapKeyRef }) => configMapKeyRef?.name)
-    const secrets = credentials.map(({ secretKeyRef }) => secretKeyRef.name)
+    const configMaps = environment.map(({ configMapKeyRef: ref }) =>
+      ref && includesKey(ref.key) ? ref.name : undefined,
+    )
+    const secrets = credentials.map(({ secretKeyRef: ref }) => (includesKey(ref.key) ? ref.name : undefined))
     return [...new Set([...format('configmap', configMaps), ...format('secret', secrets)])]
   }
   const spec = podSpecOf(object)
@@ -76,7 +104,12 @@ function configurationOf(object: ApiObject, when?: 'start' | 'live'): string[] {
     recordsAt(spec, 'volumes').filter(({ name }) =>
       mounts.some((mount) => mount.name === name && Boolean(mount.subPath || mount.subPathExpr) === isCopy),
     )
-  const parts = { start: { ...spec, volumes: mounted(true), imagePullSecrets: [] }, live: { volumes: mounted(false) } }
+  const isIncluded = ({ valueFrom }: Record<string, unknown>): boolean => {
+    const ref = recordAt(valueFrom, 'configMapKeyRef') ?? recordAt(valueFrom, 'secretKeyRef')
+    return ref !== undefined && includesKey(String(ref.key))
+  }
+  const containers = containersOf(spec).map((each) => ({ ...each, env: recordsAt(each, 'env').filter(isIncluded) }))
+  const parts = { start: { containers, volumes: mounted(true) }, live: { volumes: mounted(false) } }
   const { configMaps, secrets } = podSources(when ? parts[when] : spec)
   return [...format('configmap', configMaps), ...format('secret', secrets)]
 }
