@@ -28,6 +28,7 @@ import { replicaTransferAdmission } from './replica-transfers.ts'
 import { runtimeClass } from './runtime-class.ts'
 import { type MemberSource, serverMachineAdmission } from './server-machines.ts'
 import { SINGLE_WRITER_ADMISSION } from './single-writer.ts'
+import { SOURCE_RANGES_ADMISSION } from './source-ranges.ts'
 import { INACTIVE_POLICIES_MIGRATION, inactivePolicyAdmission } from './stored-policies.ts'
 import { TEMPLATE_DEFAULTS } from './template-defaults.ts'
 import { transferWarnings } from './transfer-warnings.ts'
@@ -73,6 +74,7 @@ export async function startAdmission(
     ingressExclusionWarnings(registry),
     dnsKeyProtection(registry),
     SINGLE_WRITER_ADMISSION,
+    SOURCE_RANGES_ADMISSION,
     wireguardAdmission(registry),
     retentionWarnings(context),
     scheduleWarnings(registry),

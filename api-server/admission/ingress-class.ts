@@ -1,16 +1,18 @@
-/** Admission of Ingresses: the default class, the record of host claims, and the built-in controller's warnings. */
+/** Admission of Ingresses: the default class, the record of host claims, and the built-in controller's checks. */
+
 import { activationCommand, INACTIVE, isInactive } from '../../crds/kind/inactive.ts'
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { recordAt } from '../../crds/kind/record.ts'
 import { CustomResourceDefinition } from '../../crds/kubernetes/index.ts'
 import { Ingress, IngressClass } from '../../crds/kubernetes/network.ts'
 import { describeCertManagerFix, usesCertManager } from '../../lib/ingress/acme.ts'
+import { isBlocking, readAnnotations } from '../../lib/ingress/annotations.ts'
 import { CLAIMS, writeClaims } from '../../lib/ingress/claims.ts'
 import * as builtIn from '../../lib/ingress/class.ts'
 import { planIngresses } from '../../lib/ingress/plan.ts'
 import { quote } from '../../lib/ingress/problem.ts'
 import type { RunningMigration } from '../migrations/migration.ts'
-import type { AdmissionPlugin } from '../registry/admission.ts'
+import { type AdmissionPlugin, rejection } from '../registry/admission.ts'
 import type { Registry } from '../registry/registry.ts'
 import { createRelatedLookup } from '../registry/related-objects.ts'
 import { listNeighbors } from './ingress-hosts.ts'
@@ -37,7 +39,7 @@ export function ingressAdmission(registry: Registry, marking: RunningMigration):
       if (fallback && builtIn.classNameOf(ingress) === undefined) spec.ingressClassName = fallback.metadata.name
       recordClaims(object, previous, builtIn.isOfBuiltInClass(ingress, classes) && !isInactive(object.metadata))
     },
-    validate: async (object, { warn }) => {
+    validate: async (object, { kind, previous, warn }) => {
       // A pending migration would otherwise mark a new Ingress.
       await marking.complete()
       const [ingress, classes] = [object as builtIn.Ingress, listClasses()]
@@ -56,11 +58,26 @@ export function ingressAdmission(registry: Registry, marking: RunningMigration):
         const command = activationCommand(`ingress/${name}`, namespace)
         warn(`Ingress "${name}" is not served because of its ${INACTIVE} annotation; to activate it, run: ${command}`)
       } else {
+        const outage = previous && describeOutage(previous as builtIn.Ingress, ingress, classes)
+        if (outage) throw rejection(kind, object, outage)
         const { verdicts } = planIngresses([...listNeighbors(registry, ingress), ingress], classes)
         for (const { message } of verdicts.get(`${namespace}/${name}`)?.problems ?? []) warn(message)
       }
     },
   }
+}
+
+/** A new Ingress with such an annotation only gets a warning, because it has no traffic to lose. */
+function describeOutage(
+  previous: builtIn.Ingress,
+  ingress: builtIn.Ingress,
+  classes: readonly builtIn.IngressClass[],
+): string | undefined {
+  const read = (each: builtIn.Ingress) => readAnnotations(each, builtIn.classOf(each, classes)?.metadata.annotations)
+  if (!builtIn.isOfBuiltInClass(previous, classes) || isInactive(previous.metadata) || read(previous).isBlocked)
+    return undefined
+  const problem = read(ingress).problems.find(isBlocking)
+  return problem && `the change would take it out of service: ${problem.message}`
 }
 
 /** The controllers create the built-in class, so its absence is temporary. */

@@ -139,5 +139,10 @@ export function readAnnotations({ metadata, spec }: Ingress, defaults: Strings =
       : 'remove it, or set spec.ingressClassName to a controller that supports it'
     report(`${key} is not supported by the built-in ingress controller`, risk, fix)
   }
-  return { settings, problems, isBlocked: problems.some(({ reason }) => reason !== EFFECTS.none[0]) }
+  return { settings, problems, isBlocked: problems.some(isBlocking) }
+}
+
+/** For a problem from `readAnnotations`. */
+export function isBlocking({ reason }: Problem): boolean {
+  return reason !== EFFECTS.none[0]
 }

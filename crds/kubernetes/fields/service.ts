@@ -62,11 +62,19 @@ export const SERVICE_SPEC: FieldTable = {
 }
 
 /** The older form of `spec.loadBalancerSourceRanges`. Unlike the field, it does not keep the ports closed. */
-const SOURCE_RANGES = 'service.beta.kubernetes.io/load-balancer-source-ranges'
+export const SOURCE_RANGES = 'service.beta.kubernetes.io/load-balancer-source-ranges'
 
-export function warnAboutSourceRanges(service: ApiObject): string[] {
+/** Whether the annotation excludes clients that the built-in load balancer would admit. */
+export function hasUnenforcedSourceRanges(service: ApiObject): boolean {
   const spec = recordAt(service, 'spec') ?? {}
-  const isOpen = isBuiltInLoadBalancer(spec) && spec.loadBalancerSourceRanges === undefined
-  if (!isOpen || !service.metadata.annotations?.[SOURCE_RANGES]) return []
+  const isClosed = Array.isArray(spec.loadBalancerSourceRanges) && spec.loadBalancerSourceRanges.length > 0
+  const ranges = (service.metadata.annotations?.[SOURCE_RANGES] ?? '').split(',').map((range) => range.trim())
+  const isRestrictive = ranges.some(Boolean) && !ranges.includes('0.0.0.0/0')
+  return isBuiltInLoadBalancer(spec) && !isClosed && isRestrictive
+}
+
+/** Admission accepts the annotation only on a Service that already had it. */
+export function warnAboutSourceRanges(service: ApiObject): string[] {
+  if (!hasUnenforcedSourceRanges(service)) return []
   return [`metadata.annotations[${SOURCE_RANGES}]: not supported: the Service's ports accept every client`]
 }

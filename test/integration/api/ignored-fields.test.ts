@@ -244,13 +244,15 @@ test("a pod's setting causes no warning if every container overrides it", async 
   )
 })
 
-test('the annotation for source ranges causes a warning, because the ports open to every client', async () => {
-  const annotations = { 'service.beta.kubernetes.io/load-balancer-source-ranges': '192.0.2.0/24' }
-  const spec = { type: 'LoadBalancer', ports: [{ port: 80 }] }
-  assert.match(
-    (await create('Service', { metadata: { annotations }, spec })).join(),
-    /source-ranges\]: .* every client/,
-  )
+test('the annotation for source ranges is refused if the ports would open to other clients', async () => {
+  const restrictTo = (ranges: string, loadBalancerClass?: string): Json => ({
+    metadata: { name: 'ranges', annotations: { 'service.beta.kubernetes.io/load-balancer-source-ranges': ranges } },
+    spec: { type: 'LoadBalancer', loadBalancerClass, ports: [{ port: 5432 }] },
+  })
+  const refusal = await api.request('POST', collectionOf('Service'), { body: restrictTo('192.0.2.0/24') })
+  assert.is(refusal.code, 403)
+  assert.equal(await dryRun('Service', restrictTo('::/0, 0.0.0.0/0')), [])
+  assert.equal(await dryRun('Service', restrictTo('192.0.2.0/24', 'example.com/lb')), [])
 })
 
 test.run()

@@ -110,7 +110,7 @@ test('a connection that was kept across a reload gets the current endpoints, and
   await eventually(countWorkers, 1)
 })
 
-test('an Ingress with a WebSocket snippet is served, until the snippet restricts access', async () => {
+test('an Ingress with a WebSocket snippet is served, and a change that would block it is refused', async () => {
   const key = 'nginx.ingress.kubernetes.io/server-snippets'
   const directives = 'proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection "upgrade";'
   await create('snippet', site('snippet.test'), { [key]: `location /only-in-the-snippet { ${directives} }` })
@@ -123,8 +123,9 @@ test('an Ingress with a WebSocket snippet is served, until the snippet restricts
   assert.is(await findFiles('only-in-the-snippet'), '')
 
   const body = { metadata: { annotations: { [key]: `${directives} deny all;` } } }
-  await stage.admin.patch(Ingress, 'snippet', { namespace: 'default', type: 'merge', body })
-  await routes({ 'http://snippet.test/': 503 })
+  const update = stage.admin.patch(Ingress, 'snippet', { namespace: 'default', type: 'merge', body })
+  assert.match(await update.then(() => 'accepted', String), /would take it out of service: .*deny/)
+  await routes({ 'http://snippet.test/': `${A} /` })
 })
 
 test('the proxy prefers the endpoints of its zone, unless clients stick to one', async () => {
