@@ -45,6 +45,10 @@ interface BaseChain {
   readonly match: (packet: Packet) => ReadonlyMap<string, Chain>
 }
 
+/** What the rules on a packet's path have tested: only known facts, also unknown ones, or its port. */
+const PATHS = ['certain', 'uncertain', 'port'] as const
+type Path = (typeof PATHS)[number]
+
 const DENIAL = /\b(?:deny|drop|reject)\b/i
 /** As firewalld names them. */
 const SERVICE_PORTS = new Map(
@@ -117,18 +121,34 @@ function formatChain({ family, table, name }: NftChain): string {
 /** Whether the chain drops a packet for whose port, sender and link it has no rule. */
 function hasDefaultDenial(base: BaseChain): boolean {
   const isGeneral = (rule: Rule): boolean => !rule.namesPort && isCertain(rule)
-  return (['tcp', 'udp'] as const).some((protocol) => isBlockedByRules(base, { protocol, port: 0 }, isGeneral))
+  return (['tcp', 'udp'] as const).some((protocol) => {
+    const chains = new Map<string, Chain>()
+    for (const [name, { policy, rules }] of base.match({ protocol, port: 0 }))
+      chains.set(name, { policy, rules: rules.filter(isGeneral) })
+    return isBlocked(chains, base.name)
+  })
 }
 
 function isCertain({ matches }: Rule): boolean {
   return !matches.includes(undefined)
 }
 
-function isBlockedByRules(base: BaseChain, packet: Packet, applies: (rule: Rule, chain: string) => boolean): boolean {
+function extendPath(path: Path, rule: Rule): Path {
+  if (path === 'port' || rule.namesPort) return 'port'
+  return isCertain(rule) ? path : 'uncertain'
+}
+
+/** Ignores an accept that only an uncertain path reaches. Each chain is copied for each path that can enter it. */
+function isBlockedWithoutExceptions(base: BaseChain, packet: Packet): boolean {
+  const follow = (path: Path, rule: Rule): Rule[] => {
+    const next = extendPath(path, rule)
+    return rule.verdict === 'accept' && next === 'uncertain' ? [] : [{ ...rule, target: `${next} ${rule.target}` }]
+  }
   const chains = new Map<string, Chain>()
   for (const [name, { policy, rules }] of base.match(packet))
-    chains.set(name, { policy, rules: rules.filter((rule) => applies(rule, name)) })
-  return isBlocked(chains, base.name)
+    for (const path of PATHS)
+      chains.set(`${path} ${name}`, { policy, rules: rules.flatMap((rule) => follow(path, rule)) })
+  return isBlocked(chains, `certain ${base.name}`)
 }
 
 /**
@@ -140,10 +160,8 @@ export function blocks(firewall: Firewall, opening: Opening): boolean {
   if (input === undefined) return isBlockedByFrontEnd(firewall, opening)
   const { port, source } = opening
   if (isIPv6(source ?? '')) return false
-  const isForOthers = (rule: Rule, chain: string): boolean =>
-    deniesByDefault && chain === input.name && rule.verdict === 'accept' && !rule.namesPort && !isCertain(rule)
   const packet: Packet = { protocol: port.protocol, port: port.number, source }
-  return isBlockedByRules(input, packet, (rule, chain) => !isForOthers(rule, chain))
+  return deniesByDefault ? isBlockedWithoutExceptions(input, packet) : isBlocked(input.match(packet), input.name)
 }
 
 function isBlockedByFrontEnd({ deniesByDefault, rules = [] }: Firewall, opening: Opening): boolean {
