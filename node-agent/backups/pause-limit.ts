@@ -25,6 +25,8 @@ interface Limits {
 /** A pause was refused because of its expected length, or has reached its limit. */
 export class PauseLimitError extends Error {
   readonly maxPauseSeconds: number
+  /** The limit in effect, which a watchdog may have lowered. */
+  readonly limitMs: number
   /** The message without the remedies. */
   readonly problem: string
   /** A limit that fits the pause, if it was measured. */
@@ -53,6 +55,7 @@ export class PauseLimitError extends Error {
     super(`${problem}; ${describeRemedies(limits, limitingPolicies, suggestedSeconds)}`)
     this.limitingPolicies = limitingPolicies
     this.maxPauseSeconds = maxPauseSeconds
+    this.limitMs = limitMs
     this.problem = problem
     this.suggestedSeconds = suggestedSeconds
     this.isRefused = isRefused

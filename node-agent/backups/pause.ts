@@ -62,9 +62,13 @@ export function frozenRecord(dataDir: string): string {
   return join(dataDir, 'agent', 'frozen-cgroups')
 }
 
+function pauseLimitOf({ policy }: PausedJob['members'][number]): number {
+  return policy.maxPauseSeconds ?? DEFAULT_MAX_PAUSE_SECONDS
+}
+
 /** In seconds. A Unit's watchdog can lower it further. */
 export function lowestPauseLimit(members: PausedJob['members']): number {
-  return Math.min(...members.map(({ policy }) => policy.maxPauseSeconds ?? DEFAULT_MAX_PAUSE_SECONDS))
+  return Math.min(...members.map(pauseLimitOf))
 }
 
 /** The pause lasts from the first call of `begin` until `work` settles. `signal` aborts at the pause limit. */
@@ -120,14 +124,13 @@ async function freezeWriters(
   const writers = await Promise.all(members.map(({ target }) => target.findWriters()))
   // A cgroup that an operator has frozen must stay frozen.
   const files = [...new Set(writers.flatMap(({ freezerFiles }) => freezerFiles))].filter((file) => !isFrozen(file))
-  const maxPauseSeconds = lowestPauseLimit(members)
+  const policies = members.map((member) => ({ name: member.policyName, maxPauseSeconds: pauseLimitOf(member) }))
   const watchdogLimitMs = Math.min(...writers.map(({ maxPauseMs }) => maxPauseMs))
-  const limitMs = Math.min(maxPauseSeconds * 1_000, watchdogLimitMs)
+  const limitError = new PauseLimitError({ policies, watchdogLimitMs, expectedMs })
+  const { limitMs } = limitError
   const startMs = Date.now()
   if (files.length === 0) return { startMs, frozenAtMs: startMs + 1, limitMs, hasWriters: false, thaw: async () => {} }
 
-  const policies = members.map((member) => ({ name: member.policyName, maxPauseSeconds: lowestPauseLimit([member]) }))
-  const limitError = new PauseLimitError({ policies, watchdogLimitMs, expectedMs })
   if (limitError.isRefused) throw limitError
   const resumeProbes = pauseProbes([...new Set(writers.flatMap(({ probeTargets }) => probeTargets))])
   const options = { files, limitMs, recordFile: frozenRecord(host.dataDir), hasSystemd: host.driver.kind === 'system' }
