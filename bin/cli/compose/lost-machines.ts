@@ -2,6 +2,7 @@
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import type { Pod } from '../../../crds/kubernetes/index.ts'
 import { mayFailOver } from '../../../lib/workloads/compose-failover.ts'
+import { suggestRecovery } from '../client/lost-machine.ts'
 import { serviceName } from './deploy/state.ts'
 import { listContainers, type ServiceContainer } from './service-state.ts'
 
@@ -12,10 +13,6 @@ export function findLostMachine(containers: readonly ServiceContainer[]): string
 /** A lost container that writes no data stops when its machine returns, and no command waits for that. */
 export function mustConfirmStop({ pod }: ServiceContainer): boolean {
   return pod === undefined || !mayFailOver(pod)
-}
-
-export function suggestRecovery(machine: string): string {
-  return `retry when ${machine} is back; if it is permanently gone, an administrator can run "flotilla machine remove ${machine} --force"`
 }
 
 /** One problem for each workload whose deletion would wait for a lost machine. */

@@ -11,6 +11,7 @@ import { isPodAvailable } from '../../../lib/workloads/pod-state.ts'
 import { describeFailure } from '../client/api.ts'
 import { assess, describeCause } from '../client/diagnosis.ts'
 import { warnIfForbidden } from '../client/forbidden.ts'
+import { suggestRecovery } from '../client/lost-machine.ts'
 import { formatReference, formatSubject, type Reference } from '../client/reference.ts'
 import type { Session } from '../client/session.ts'
 import { isTransientError } from '../client/watch.ts'
@@ -312,16 +313,12 @@ export async function explainFailure(session: Session, { summary, unhealthy }: W
   return [`error: ${summary}`, ...lines].join('\n')
 }
 
-function suggestMachineRecovery({ object, machine = object.name }: Cause): string {
-  const removal = `an administrator can run "flotilla machine remove ${machine} --force"`
-  return printable(`bring ${machine} back; if it is permanently gone, ${removal}`)
-}
-
 async function explain(session: Session, { assessment: { cause, because } }: Checked): Promise<readonly string[]> {
   if (cause === undefined) return because.map(printable)
   const describe = (signal: AbortSignal): Promise<string[]> => describeCause({ ...session, signal }, cause)
   const lines = await withDeadline(session.signal, EXPLAIN_MS, describe).catch(() => [printable(cause.message)])
-  if (cause.reason === 'MachineNotReady') return [...lines, suggestMachineRecovery(cause)]
+  if (cause.reason === 'MachineNotReady')
+    return [...lines, printable(suggestRecovery(cause.machine ?? cause.object.name))]
   // A missed deadline alone does not say what the pods or instances are waiting for.
   const lacksDetails = cause.reason === 'ProgressDeadlineExceeded' && cause.logPath === undefined
   return lacksDetails ? [...lines, ...because.map(printable)] : lines

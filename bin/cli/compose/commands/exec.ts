@@ -1,10 +1,11 @@
 /** `flotilla compose exec`. */
 import { hasExecSettings, toExecParameters } from '../../../../lib/agent-api/exec-settings.ts'
 import { objectPath, PODS } from '../../../../lib/client/resources.ts'
+import { suggestRecovery } from '../../client/lost-machine.ts'
 import type { Session } from '../../client/session.ts'
 import { connectStreams } from '../../machines/exec.ts'
 import { ProjectError } from '../error.ts'
-import { findLostMachine, suggestRecovery } from '../lost-machines.ts'
+import { findLostMachine } from '../lost-machines.ts'
 import { describeStatus } from './container-status.ts'
 import { readDeployed, selectContainers, selectServices } from './deployed.ts'
 import {
