@@ -1,4 +1,5 @@
 /** The digests that a fleet-wide image had in its archive or in the user's Docker, before a transfer repacked it. */
+import { createHash } from 'node:crypto'
 import * as z from 'zod'
 import type { LoadedImage } from '../../crds/image/loaded-image.ts'
 import { normalizeReference, splitReference } from '../../crds/image/reference.ts'
@@ -20,6 +21,8 @@ export interface DigestedImage {
 /** The value begins with the image's ID, because an older client keeps the annotation when it loads another build. */
 const SOURCE_DIGESTS = 'flotilla.dev/source-digests'
 const SOURCE_MANIFESTS = 'flotilla.dev/source-manifests'
+/** A label with a hash of the repository. With a label per digest, each load would leave the previous ones behind. */
+const SOURCE_REPOSITORY = 'flotilla.dev/source-repository'
 /** An object's annotations are limited to 256 KiB. A manifest with 127 layers, Docker's maximum, has about 30 KiB. */
 const MAX_MANIFESTS_BYTES = 192 * 1024
 
@@ -31,6 +34,21 @@ export function toDigestAnnotations(id: string, sources: readonly SourceDigests[
   const manifests = JSON.stringify({ manifests: [...new Set(sources.flatMap((source) => source.manifests))] })
   const fits = Buffer.byteLength(manifests) <= MAX_MANIFESTS_BYTES
   return { [SOURCE_DIGESTS]: [id, ...digests].join(), ...(fits && { [SOURCE_MANIFESTS]: manifests }) }
+}
+
+export function toDigestLabels(reference: string, sources: readonly SourceDigests[]): Record<string, string> {
+  return sources.some(({ digests }) => digests.length > 0) ? { [SOURCE_REPOSITORY]: hashRepository(reference) } : {}
+}
+
+/** The label selector for the LoadedImages that can match this name. See `matchesDigest`. */
+export function toDigestSelector(name: string): string {
+  const at = name.indexOf('@')
+  return at === -1 ? SOURCE_REPOSITORY : `${SOURCE_REPOSITORY}=${hashRepository(name.slice(0, at))}`
+}
+
+function hashRepository(name: string): string {
+  const { repository } = splitReference(normalizeReference(name))
+  return createHash('sha256').update(repository).digest('hex').slice(0, 16)
 }
 
 export function readSourceDigests({ metadata, spec }: Readonly<LoadedImage>): string[] {

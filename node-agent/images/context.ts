@@ -7,7 +7,7 @@ import { keyedLimiter, type Limiter, limiter } from '../../lib/async/limiter.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
-import { matchesDigest, readSourceDigests } from '../../lib/images/source-digests.ts'
+import { matchesDigest, readSourceDigests, toDigestSelector } from '../../lib/images/source-digests.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { LogArchive } from '../logs/archive.ts'
@@ -46,7 +46,7 @@ export interface ImageContext extends Pick<ContextOptions, 'client' | 'machineNa
   readonly serialize: Limiter
   /** The LoadedImages with this normalized name, one per architecture. Rejects if the server does not respond soon. */
   lookUp(reference: string): Promise<readonly LoadedImage[]>
-  /** Like `lookUp`, for a name with a digest. It reads all LoadedImages. */
+  /** Like `lookUp`, for a name with a digest. */
   lookUpDigest(name: string): Promise<readonly LoadedImage[]>
   /**
    * Copies the image and assigns its name. Concurrent calls for one image share a transfer. Rejects if the name has
@@ -136,7 +136,8 @@ export function createImageContext(
 }
 
 async function lookUpDigest(client: ApiClient, name: string, signal: AbortSignal): Promise<LoadedImage[]> {
-  const list = (deadline: AbortSignal) => client.list(LoadedImage, { signal: deadline })
+  const labelSelector = toDigestSelector(name)
+  const list = (deadline: AbortSignal) => client.list(LoadedImage, { labelSelector, signal: deadline })
   const { items } = await withDeadline(signal, scaledTimeout(LOOKUP_TIMEOUT_MS.other), list)
   const hasDigest = (image: LoadedImage): boolean =>
     matchesDigest({ references: [image.spec.reference], digests: readSourceDigests(image) }, name)

@@ -3,7 +3,7 @@ import type { LoadedImage, LoadedImageSpec } from '../../../crds/image/loaded-im
 import { isApiError } from '../../../lib/client/api-error.ts'
 import { collectionPath, LOADED_IMAGES, objectPath } from '../../../lib/client/resources.ts'
 import { recordName } from '../../../lib/images/record-name.ts'
-import { type SourceDigests, toDigestAnnotations } from '../../../lib/images/source-digests.ts'
+import { type SourceDigests, toDigestAnnotations, toDigestLabels } from '../../../lib/images/source-digests.ts'
 import type { Session } from '../client/session.ts'
 
 interface RecordOptions {
@@ -17,7 +17,8 @@ export async function writeRecord(
   { sources = [], isDryRun }: RecordOptions,
 ): Promise<void> {
   const name = recordName(spec)
-  const metadata = { name, annotations: toDigestAnnotations(spec.id, sources) }
+  const labels = toDigestLabels(spec.reference, sources)
+  const metadata = { name, labels, annotations: toDigestAnnotations(spec.id, sources) }
   const options = { signal, ...(isDryRun && { query: { dryRun: 'All' } }) }
   const body = { apiVersion: 'flotilla.dev/v1', kind: LOADED_IMAGES.kind, metadata, spec }
   try {
