@@ -104,9 +104,10 @@ export function createImageIntegrity(options: IntegrityOptions, signal: AbortSig
   }
   const commit: ImageIntegrity['commit'] = async ({ localIds, supersededIds, begunMs, reusedLayers = [] }) => {
     await (await openStorage()).flush()
+    const settings = { isThorough: true, isFlushed: true, unpackedSinceMs: begunMs, reusedLayers }
     const damages: Damage[] = []
     for (const localId of localIds) {
-      const damage = await checker.verify(localId, { isThorough: true, unpackedSinceMs: begunMs, reusedLayers })
+      const damage = await checker.verify(localId, settings)
       if (reusedLayers.length > 0) compareLater(checker, localId)
       if (damage && (await shouldRepair(damage, localIds))) {
         damages.push(damage)

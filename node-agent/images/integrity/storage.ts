@@ -1,5 +1,5 @@
 /** Where and how this machine's Docker stores images. */
-import { existsSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { syncFileSystem } from '../../../lib/os/durable-file.ts'
 import {
   imageDirectory,
@@ -25,8 +25,9 @@ export async function openImageStorage({ docker }: Engine, signal: AbortSignal):
     ...openLayerStore(info, root),
     flush: async () => {
       // The directories of a Docker in a VM or another mount namespace are out of reach.
-      for (const directory of new Set([root, info.DockerRootDir]))
-        if (existsSync(directory)) await syncFileSystem(directory, signal)
+      const directories = [root, info.DockerRootDir].filter((directory) => existsSync(directory))
+      const byFileSystem = new Map(directories.map((directory) => [statSync(directory).dev, directory]))
+      for (const directory of byFileSystem.values()) await syncFileSystem(directory, signal)
     },
   }
 }

@@ -16,6 +16,8 @@ export interface VerifyOptions {
   readonly isSizeOnly?: boolean
   /** Docker has checked the digests of the layers that it unpacked since this time. */
   readonly unpackedSinceMs?: number
+  /** The caller has just put the layers on disk. */
+  readonly isFlushed?: boolean
   /** The chain IDs of layers to skip, because they have just been verified. */
   readonly reusedLayers?: readonly string[]
 }
@@ -48,6 +50,8 @@ export function openLayerVerifier(dataDir: string): LayerVerifier {
   /** Images that share a layer wait for one comparison. */
   const locks = new Map<string, Limiter>()
   const serializeSaves = limiter(1)
+  /** The results whose layers may not be on disk yet. */
+  const unflushed = new Set<LayerResult>()
   let hasUnsavedResults = false
 
   const compareLayer = async (layer: Layer, options: VerifyOptions, signal: AbortSignal) => {
@@ -62,7 +66,9 @@ export function openLayerVerifier(dataDir: string): LayerVerifier {
     const isNew = known === undefined && (await wasJustUnpacked(layer, options))
     const damage = isNew ? undefined : await compareFiles(layer, survey, false, signal)
     const { fingerprint, sizeBytes } = survey
-    results.set(keyOf(layer), { directory, index, fingerprint, sizeBytes, comparedAtMs: Date.now(), damage })
+    const result: LayerResult = { directory, index, fingerprint, sizeBytes, comparedAtMs: Date.now(), damage }
+    results.set(keyOf(layer), result)
+    if (!options.isFlushed) unflushed.add(result)
     hasUnsavedResults = true
     return damage
   }
@@ -101,7 +107,9 @@ export function openLayerVerifier(dataDir: string): LayerVerifier {
           locks.delete(key)
         }
         const text = JSON.stringify({ layers: [...results.values()] })
-        await flush()
+        const flushing = [...unflushed]
+        if (flushing.length > 0) await flush()
+        for (const result of flushing) unflushed.delete(result)
         await mkdir(dirname(file), { recursive: true, mode: 0o700 })
         await writeDurable(file, text, 0o600)
       }),

@@ -7,6 +7,7 @@ import { test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createImageChecker, type ImageChecker } from '../../../node-agent/images/integrity/checker.ts'
 import type { Layer } from '../../../node-agent/images/integrity/layer.ts'
+import { openLayerVerifier } from '../../../node-agent/images/integrity/verifier.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 /** The layer is intact if `content` is "good". */
@@ -58,6 +59,19 @@ test('an unreadable layer is damaged until the disk recovers', async () => {
   assert.match((await checker.check('id', 'now'))?.description ?? '', 'unreadable')
   isFailing = false
   assert.is(await checker.check('id', 'now'), undefined)
+})
+
+test('saving the results flushes the disk only if a verified layer may not be on it', async () => {
+  const verifier = openLayerVerifier(tempDir())
+  const verifyAndSave = async (isFlushed: boolean, flush: () => Promise<void>): Promise<string> => {
+    await verifier.verify([createLayer('good')], { isFlushed }, new AbortController().signal)
+    return verifier.save(flush).then(() => 'saved', String)
+  }
+  const fail = (): Promise<void> => Promise.reject(new Error('EIO'))
+  assert.match(await verifyAndSave(false, fail), 'EIO')
+  assert.match(await verifyAndSave(true, fail), 'EIO', 'the first layer is still not on disk')
+  assert.is(await verifyAndSave(true, async () => {}), 'saved')
+  assert.is(await verifyAndSave(true, fail), 'saved')
 })
 
 test.run()
