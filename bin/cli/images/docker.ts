@@ -66,6 +66,8 @@ export async function removeTags(names: readonly string[]): Promise<void> {
 }
 
 export async function usesUnixSocket(signal: AbortSignal): Promise<boolean> {
+  const { DOCKER_HOST, DOCKER_CONTEXT } = process.env
+  if (DOCKER_HOST && !DOCKER_CONTEXT) return DOCKER_HOST.startsWith('unix://')
   const args = ['context', 'inspect', '--format', '{{.Endpoints.docker.Host}}']
   return (await docker(args, CONNECT_TIMEOUT_MS, signal)).stdout.startsWith('unix://')
 }

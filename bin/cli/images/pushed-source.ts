@@ -78,10 +78,11 @@ export async function openPushReader(
     async read() {
       // On another host or in a VM, a push would deliver the image to any process that listens on this port there.
       if (!(await usesUnixSocket(signal))) throw new Error('Docker is remote')
-      await probeRegistry(endpoint.repository, signal)
-      if (!endpoint.wasReached()) throw new Error("Docker cannot reach this host's loopback address")
       for (const [index, { local }] of images.entries()) tags.set(`${endpoint.repository}:${index}`, local.Id)
-      await addTags(tags, signal)
+      // Waits for both, so that no tag is added after the tags have been removed.
+      const outcomes = await Promise.allSettled([probeRegistry(endpoint.repository, signal), addTags(tags, signal)])
+      for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
+      if (!endpoint.wasReached()) throw new Error("Docker cannot reach this host's loopback address")
       await push()
       const serialize = limiter(1)
       return { builds, readLayers: (diffIds) => serialize(() => readLayers(diffIds)) }
