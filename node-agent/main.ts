@@ -77,8 +77,8 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const identities = await openPodIdentities(options)
   const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
   const uploads = createUploads()
-  const loadedImages = openLoadedImages({ ...machineOptions, events, logArchive })
   const restartGuard = createRestartGuard()
+  const loadedImages = openLoadedImages({ ...machineOptions, events, logArchive, restartGuard })
   const copies = createDataCopies(machineOptions)
   const { informer: records, checkRollback } = copies
   const { usage, load, traffic } = createMeters(options, manager, identities, copies)

@@ -11,6 +11,7 @@ import { matchesDigest, readSourceDigests, toDigestSelector } from '../../lib/im
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
 import type { LogArchive } from '../logs/archive.ts'
+import type { RestartGuard } from '../network/docker/restart-guard.ts'
 import { type Engine, type ImageInfo, openEngine } from '../pods/engine.ts'
 import { type AnonymousPulls, openAnonymousPulls } from './anonymous-pulls.ts'
 import { copyImage } from './copy.ts'
@@ -25,6 +26,7 @@ export interface ContextOptions {
   /** Default: /run/docker.sock. */
   readonly dockerSocket?: string | undefined
   readonly dataDir: string
+  readonly restartGuard: RestartGuard
   readonly events?: Pick<EventRecorder, 'record'>
   readonly logArchive?: Pick<LogArchive, 'keep'>
   readonly log: Logger
@@ -68,7 +70,7 @@ export function createImageContext(
   onChange: () => void,
   signal: AbortSignal,
 ): ImageContext {
-  const { client, machineName, dockerSocket, dataDir, log } = options
+  const { client, machineName, dockerSocket, dataDir, restartGuard, log } = options
   let opening: Promise<Engine> | undefined
   const openSharedEngine = (): Promise<Engine> => {
     opening ??= openEngine(dockerSocket)
@@ -119,7 +121,8 @@ export function createImageContext(
     isCopying: (id) => transfers.has(id),
     copy: async (wanted) => {
       const { id, reference } = wanted.spec
-      const start = (): Promise<string> => serializeByName(reference, () => limitCopies(() => transfer(wanted)))
+      const guardedTransfer = (): Promise<string> => restartGuard.use(() => transfer(wanted))
+      const start = (): Promise<string> => serializeByName(reference, () => limitCopies(guardedTransfer))
       const running = transfers.get(id) ?? start().finally(() => transfers.delete(id))
       transfers.set(id, running)
       const source = await running

@@ -124,6 +124,8 @@ interface Attempt {
   restarts: number
   /** Set if Docker did not start with the settings, which are then not tried again. */
   failure?: string
+  /** Set while Docker may still run with settings that have been removed. */
+  isRestartDue?: boolean
 }
 
 /** The returned function never rejects. */
@@ -135,8 +137,8 @@ function createRound({ dockerOverlay, restartGuard, dataDir, log }: OverlayOptio
     const tools = { ...shared, attempt }
     try {
       if (dockerOverlay && target !== 'none') return await joinOverlay(overlaySettings(target), tools)
-      if ((await shared.file.restore()) && dockerOverlay) await restartIfIdle(tools)
-      return {}
+      if ((await shared.file.restore()) && dockerOverlay) attempt.isRestartDue = true
+      return attempt.isRestartDue ? await restartIfIdle(tools) : {}
     } catch (error) {
       warnOnce("cannot configure Docker's default bridge", error)
       return failure(target, error as Error)
@@ -212,10 +214,16 @@ async function applySettings(wanted: OverlaySettings, service: DockerService, to
   return (await isApplied()) ? {} : { ...pending('Docker has not applied the settings'), isBrief: true }
 }
 
-async function restartIfIdle({ docker, restartGuard }: Tools): Promise<void> {
-  if (restartGuard.isInUse()) return
+/** If Docker is busy, the restart remains due for a later round. */
+async function restartIfIdle({ docker, restartGuard, attempt }: Tools): Promise<Outcome> {
   const service = await readService()
-  if (service?.state === 'active' && (await readActivity(await docker(), service)) === undefined) await restartDocker()
+  const isActive = service?.state === 'active'
+  const activity = isActive ? await readActivity(await docker(), service) : undefined
+  if (activity === 'containers') return {}
+  if (activity === 'work' || restartGuard.isInUse()) return { isBrief: true }
+  attempt.isRestartDue = false
+  if (isActive) await restartDocker()
+  return {}
 }
 
 /** Removes the pod bridge unless it is known to be elsewhere. Resolves with false if pods still use it. */

@@ -2,7 +2,7 @@
 
 export interface RestartGuard {
   /** Runs a task that a restart would break, after any reconfiguration that has already begun. */
-  use(task: () => Promise<void>): Promise<void>
+  use<T>(task: () => Promise<T>): Promise<T>
   /** Runs a task that may restart Docker if it is not in use. Calls must not overlap. */
   reconfigure<T>(task: () => Promise<T>): Promise<T>
   isInUse(): boolean
@@ -16,7 +16,7 @@ export function createRestartGuard(): RestartGuard {
       await reconfiguration
       userCount++
       try {
-        await task()
+        return await task()
       } finally {
         userCount--
       }

@@ -16,7 +16,7 @@ import { createImageSessions } from '../../../node-agent/images/sessions.ts'
 import { openLogArchive } from '../../../node-agent/logs/archive.ts'
 import { createLogSearch } from '../../../node-agent/logs/endpoint.ts'
 import { machineArchitecture } from '../../../node-agent/machine/facts.ts'
-import { createRestartGuard } from '../../../node-agent/network/docker/restart-guard.ts'
+import { createRestartGuard, type RestartGuard } from '../../../node-agent/network/docker/restart-guard.ts'
 import type { EngineState } from '../../../node-agent/pods/engine.ts'
 import { openPodIdentities } from '../../../node-agent/pods/identities.ts'
 import { podsRunnable } from '../../../node-agent/pods/index.ts'
@@ -67,6 +67,7 @@ interface PodAgent extends AsyncDisposable {
   /** Docker states that the agent has reported. */
   readonly engineStates: readonly EngineState[]
   readonly loadedImages: LoadedImages
+  readonly restartGuard: RestartGuard
   startAgent(): void
   /** Stops the pod runtime. The containers and the endpoint keep running. */
   stopAgent(): Promise<void>
@@ -150,21 +151,19 @@ async function startPodAgent(
   let running: Promise<void>
   const identities = await openPodIdentities({ client, dataDir, log })
   const logArchive = await openLogArchive({ dataDir, identities, pressure, log })
-  const loadedImages = openLoadedImages({ client, machineName, dataDir, dockerSocket: dockerd.socket, logArchive, log })
+  const restartGuard = createRestartGuard()
+  const shared = { client, machineName, dataDir, logArchive, log }
+  const loadedImages = openLoadedImages({ ...shared, dockerSocket: dockerd.socket, restartGuard })
   const runtime = () => ({ pods: observed, docker: engineStates.at(-1) })
   const startAgent = (): void => {
     stopping = new AbortController()
     const events = createRecorder({ client, component: 'flotilla-agent', host: machineName, log })
     const pods = podsRunnable({
-      client,
-      machineName,
-      dataDir,
+      ...shared,
       socketPath,
       events,
       loadedImages,
       identities,
-      logArchive,
-      log,
       ...(pressure && { pressure }),
       address: () => '127.0.0.1',
       onEngine: (state) => engineStates.push(state),
@@ -188,7 +187,7 @@ async function startPodAgent(
     port: 0,
     tls,
     dockerSocket: dockerd.socket,
-    upgrades: createImageSessions(loadedImages, createRestartGuard()),
+    upgrades: createImageSessions(loadedImages, restartGuard),
     searchLogs: createLogSearch({ machineName, archive: logArchive, identities, runtime }),
     driver,
     load: createMachineStats({ machineName, driver, pods: () => observed, dataDir }),
@@ -203,6 +202,7 @@ async function startPodAgent(
     dataDir,
     engineStates,
     loadedImages,
+    restartGuard,
     startAgent,
     stopAgent,
     [Symbol.asyncDispose]: async () => {
