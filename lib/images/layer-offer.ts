@@ -67,9 +67,15 @@ export async function readLayerOffer<T>(stdin: AsyncIterable<Buffer>, schema: z.
   return offer
 }
 
-const LayeredConfig = z.object({ rootfs: z.object({ diff_ids: z.array(z.string()) }) })
+const RootFs = z.looseObject({ diff_ids: z.array(z.string()) }).refine((rootfs) => hasOneSpelling(rootfs, 'diff_ids'))
+const LayeredConfig = z.looseObject({ rootfs: RootFs }).refine((config) => hasOneSpelling(config, 'rootfs'))
 
-/** Empty if the image's configuration is corrupt. */
+/** Docker ignores the case of keys, so it could take the layers from `RootFS`, and never check those in `rootfs`. */
+function hasOneSpelling(object: object, key: string): boolean {
+  return Object.keys(object).every((other) => other === key || other.toUpperCase() !== key.toUpperCase())
+}
+
+/** Empty if the image's configuration is corrupt or ambiguous. */
 export function readDiffIds(config: Buffer | string): string[] {
   return LayeredConfig.safeParse(tryParseObject(config.toString())).data?.rootfs.diff_ids ?? []
 }

@@ -1,5 +1,7 @@
 /** Finds the layers that this machine need not receive again. */
 import { createHash } from 'node:crypto'
+import type { ImageInfo as ImageSummary } from 'dockerode'
+import { IMAGE_OWNER_LABEL } from '../../crds/image/loaded-image.ts'
 import { decompressIfGzipped } from '../../lib/images/compression.ts'
 import type { LayerReport, MachineLayerOffer } from '../../lib/images/layer-offer.ts'
 import type { AnonymousPulls } from './anonymous-pulls.ts'
@@ -12,22 +14,34 @@ export interface LocalImage extends ImageContent {
   readonly isLoaded: boolean
 }
 
+/** The images on which a namespace may build, by Docker's IDs. */
+interface PermittedImages {
+  readonly loadedIds: readonly string[]
+  readonly pulledIds: readonly string[]
+}
+
 /** Keeps the report within the output that a client captures. */
 const MAX_REPORTED_LAYERS = 800
 
-/** The images that are not known to be damaged, loaded ones first. `permitted` has Docker's IDs; default: all. */
-export async function listLocalImages(store: LocalStore, permitted?: ReadonlySet<string>): Promise<LocalImage[]> {
+/** The images that are not known to be damaged, loaded ones first. By default, all are permitted. */
+export async function listLocalImages(store: LocalStore, permitted?: PermittedImages): Promise<LocalImage[]> {
   const { engine, inventory, integrity } = store
-  if (permitted?.size === 0) return []
-  const presentIds = new Set((await listImages(engine)).map(({ Id }) => Id))
+  if (permitted?.loadedIds.length === 0 && permitted.pulledIds.length === 0) return []
+  const summaries = (await listImages(engine)).filter((image) => !permitted || isPermitted(image, permitted))
+  const presentIds = new Set(summaries.map(({ Id }) => Id))
   const loadedIds = inventory.list().map(({ localId }) => localId)
   const images: LocalImage[] = []
   for (const localId of new Set([...loadedIds, ...presentIds])) {
-    if (!presentIds.has(localId) || permitted?.has(localId) === false || !integrity.isExportable(localId)) continue
+    if (!presentIds.has(localId) || !integrity.isExportable(localId)) continue
     const content = await integrity.readImage(localId)
     if (content) images.push({ ...content, localId, isLoaded: loadedIds.includes(localId) })
   }
   return images
+}
+
+/** A pull succeeds without a download if the registry names the ID of a local image, which may be a namespace's. */
+function isPermitted({ Id, Labels }: ImageSummary, { loadedIds, pulledIds }: PermittedImages): boolean {
+  return loadedIds.includes(Id) || (pulledIds.includes(Id) && Labels?.[IMAGE_OWNER_LABEL] === undefined)
 }
 
 export function hasLayer({ layers }: ImageContent, chainId: string | undefined): boolean {
@@ -42,7 +56,7 @@ export async function reportLayers(
   const { inventory, integrity } = store
   const { permittedIds } = offer
   const loadedIds = permittedIds?.flatMap((id) => inventory.findById(id)?.localId ?? [])
-  const permitted = loadedIds && new Set([...loadedIds, ...anonymousPulls.list()])
+  const permitted = loadedIds && { loadedIds, pulledIds: anonymousPulls.list() }
   const images = await listLocalImages(store, permitted)
   const owners = new Map(
     images.toReversed().flatMap(({ layers, localId }) => layers.map(({ chainId }) => [chainId, localId])),

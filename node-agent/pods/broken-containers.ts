@@ -99,7 +99,8 @@ function isBroken(suspect: Suspect | undefined): boolean {
 }
 
 function deriveState(listed: ContainerInfo, suspect: Suspect, processes: ProcessTable): EngineContainer {
-  const { Id: id, Labels: labels, Image: image, ImageID: imageId } = listed
+  const { Id: id, Labels: labels, ImageID: imageId } = listed
+  const image = labels[LABEL.image] ?? listed.Image
   const verdict = isBroken(suspect) ? { fault: suspect.message } : { isUncertain: true as const }
   const known: EngineContainer = { id, labels, image, imageId, ...NOT_STARTED, ...verdict }
   // A start that hangs may still take effect, so the container must not be replaced.

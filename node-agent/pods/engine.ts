@@ -43,7 +43,7 @@ export interface CommandResult {
 
 export interface ImageInfo {
   readonly id: string
-  /** Equal to `id`. Present if Docker may not know the image by the requested name. */
+  /** Equal to `id`. Present if Docker may resolve the requested name to another image, or to none. */
   readonly pinnedId?: string
   readonly user: string
   readonly architecture: string

@@ -71,7 +71,8 @@ export async function ensureImage(
       const mismatch = `is for the architecture ${image.architecture}, but the machine is ${machineArchitecture()}`
       recordEvent('Warning', 'ImageArchitectureMismatch', `Image "${name}" ${mismatch}`)
     }
-    return image
+    // Another pod's pull can move the tag to an image that has not been checked.
+    return loaded ?? { ...image, pinnedId: image.id }
   } catch (error) {
     throw error instanceof ContainerError ? new ContainerError(error.reason, error.message, hasBeenLoaded) : error
   }

@@ -50,7 +50,8 @@ step('a server runs the example site and a pod', async () => {
   await on(importBusyboxScript('busybox:1', '/srv/busybox'))
   await on('mkdir -p /srv/data/app && echo kept >/srv/data/app/file')
   await on(`flotilla apply -f /usr/lib/flotilla/manifests/examples/site.yaml && echo '${POD}' | flotilla apply -f -`)
-  const isRunning = 'systemctl is-active site && systemctl is-active flotilla-ingress && docker ps | grep busybox:1'
+  const isRunning =
+    'systemctl is-active site && systemctl is-active flotilla-ingress && docker ps -qf ancestor=busybox:1 | grep .'
   await until(() => on(isRunning), { what: 'the workloads', timeoutMs: WAIT_TIMEOUT_MS })
 })
 

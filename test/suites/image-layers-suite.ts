@@ -18,6 +18,7 @@ import { openImageStorage } from '../../node-agent/images/integrity/storage.ts'
 import { saveImage } from '../../node-agent/images/local-store.ts'
 import { machineArchitecture } from '../../node-agent/machine/facts.ts'
 import { type StorageInfo, usesContainerdStore } from '../../node-agent/pods/docker-directories.ts'
+import type { ImageInfo } from '../../node-agent/pods/engine.ts'
 import { ensureImage } from '../../node-agent/pods/images.ts'
 import { sandboxImage } from '../../node-agent/pods/sandbox-image.ts'
 import type { DockerdOptions } from '../support/pods/dockerd.ts'
@@ -99,6 +100,19 @@ async function load(name: string, layers: readonly Buffer[], omittedCount: numbe
   return loaded.map(({ machine }) => machine)
 }
 
+/** As for a pod of `blue`. The containerd store reuses any layer that a registry names, so this uses the classic one. */
+function pullOnM2(image: string): Promise<ImageInfo> {
+  const callbacks = { namespace: 'blue', loadedImages: m2.loadedImages, onPulled: () => {}, recordEvent: () => {} }
+  return ensureImage(m2.dockerd.engine, { image, imagePullPolicy: 'Always' }, [], callbacks, signal)
+}
+
+/** The configuration of an image with one layer, by the spelling of `rootfs`. */
+function configOf(layersByKey: Readonly<Record<string, Buffer>>): Buffer {
+  const toRootFs = (bytes: Buffer): object => ({ type: 'layers', diff_ids: [computeDigest(bytes)] })
+  const entries = Object.entries(layersByKey).map(([key, bytes]) => [key, toRootFs(bytes)])
+  return Buffer.from(JSON.stringify({ architecture, os: 'linux', ...Object.fromEntries(entries) }))
+}
+
 async function setStatus(machine: string, status: object): Promise<void> {
   await m1.admin.patch(Machine, machine, { type: 'merge', subresource: 'status', body: { status } })
 }
@@ -146,6 +160,43 @@ test("another namespace's layer is treated like an unknown one", async () => {
   }
 })
 
+test("a pull gets another namespace's layer only if the registry serves it", async () => {
+  await using registry = await startImageRegistry()
+  const base = layer('common')
+  const [config, blob, otherBlob] = [configOf({ rootfs: base }), gzipSync(base), gzipSync(layer('other'))]
+  await load('red/common:1', [base], 0)
+  registry.pushManifest('named', config, blob, [config])
+  assert.match(String(await pullOnM2(`${registry.host}/named`).catch(errorMessage)), 'unknown blob')
+  registry.pushManifest('swapped', config, otherBlob, [config, otherBlob])
+  assert.match(String(await pullOnM2(`${registry.host}/swapped`).catch(errorMessage)), "don't match")
+  assert.is(await countPresent('blue', [base]), 0)
+  registry.pushManifest('served', config, blob, [config, blob])
+  const { id, pinnedId } = await pullOnM2(`${registry.host}/served`)
+  assert.is(pinnedId, id, 'the container does not follow the tag')
+  assert.is(await countPresent('blue', [base]), 1)
+})
+
+test("a pull that names the ID of another namespace's image does not make its layers public", async () => {
+  await using registry = await startImageRegistry()
+  const secret = layer('identified')
+  await load('red/identified:1', [secret], 0)
+  const image = await m2.dockerd.engine.image('flotilla.invalid/red/identified:1')
+  const { config } = await m2.loadedImages.read(image?.id ?? '')
+  registry.pushManifest('web', config, gzipSync(secret), [])
+  assert.match(String(await pullOnM2(`${registry.host}/web`).catch(errorMessage)), 'belongs to another namespace')
+  assert.is(await countPresent('blue', [secret]), 0)
+})
+
+test('a pull does not make a layer public that it lists under a key which Docker overrides', async () => {
+  await using registry = await startImageRegistry()
+  const [secret, own] = [layer('listed'), layer('own')]
+  await load('red/listed:1', [secret], 0)
+  const config = configOf({ rootfs: secret, RootFS: own })
+  registry.pushManifest('web', config, gzipSync(own), [config, gzipSync(own)])
+  await pullOnM2(`${registry.host}/web`)
+  assert.is(await countPresent('blue', [secret]), 0)
+})
+
 test('a pulled layer may be omitted only if the registry has served it without a login', async () => {
   await using closed = await startImageRegistry('app:right')
   await using open = await startImageRegistry()
@@ -188,19 +239,22 @@ test('a damaged base is replaced from another machine, or else requested from th
   assert.match(String(await upload('red/fragile:1', [base, layer('v3')], 1).catch(errorMessage)), MISSING_LAYERS)
 })
 
-test('a slow copy does not take the name from a later build', async () => {
+test('a slow copy defers a restart of Docker, and does not take the name from a later build', async () => {
   const name = 'flotilla.invalid/red/slow:1'
   const exportAll = m1.loadedImages.export
   let laterId: string | undefined
+  let wasGuarded = false
   await loadWithoutM2('red/slow:1', [layer('earlier')])
   m1.loadedImages.export = async (id) => {
     m1.loadedImages.export = exportAll
+    wasGuarded = m2.restartGuard.isInUse()
     const archive = await buffer(await exportAll(id))
     await load('red/slow:1', [layer('later')], 0)
     laterId = (await m2.dockerd.engine.image(name))?.id
     return Readable.from([archive])
   }
   assert.match(String(await m2.loadedImages.resolve(name, () => {}).catch(errorMessage)), 'was replaced')
+  assert.ok(wasGuarded)
   assert.ok(laterId)
   assert.is((await m2.dockerd.engine.image(name))?.id, laterId)
 })

@@ -12,12 +12,17 @@ export interface ImageRegistry extends AsyncDisposable {
   push(name: string, architecture?: string): string
   /** Like `push`, with an index of one image per architecture. */
   pushIndex(name: string, architectures: readonly string[]): string
+  /** Stores a manifest that names this configuration and gzipped layer, but of the blobs only those in `served`. */
+  pushManifest(name: string, config: Buffer, layer: Buffer, served: readonly Buffer[]): void
 }
 
 const digestOf = (bytes: Buffer) => `sha256:${createHash('sha256').update(bytes).digest('hex')}`
 const TYPE = 'application/vnd.docker'
 
-type Image = ReturnType<typeof imageNamed>
+interface Image {
+  readonly manifest: Buffer
+  readonly blobs: readonly Buffer[]
+}
 
 function imageNamed(name: string, architecture = process.arch === 'x64' ? 'amd64' : (process.arch as string)) {
   const { archive } = sandboxImage()
@@ -30,6 +35,10 @@ function imageNamed(name: string, architecture = process.arch === 'x64' ? 'amd64
       rootfs: { type: 'layers', diff_ids: [digestOf(archive)] },
     }),
   )
+  return { manifest: buildManifest(config, layer), blobs: [config, layer] }
+}
+
+function buildManifest(config: Buffer, layer: Buffer): Buffer {
   const blob = (kind: string, bytes: Buffer) => ({ mediaType: kind, size: bytes.length, digest: digestOf(bytes) })
   const manifest = {
     schemaVersion: 2,
@@ -37,7 +46,7 @@ function imageNamed(name: string, architecture = process.arch === 'x64' ? 'amd64
     config: blob(`${TYPE}.container.image.v1+json`, config),
     layers: [blob(`${TYPE}.image.rootfs.diff.tar.gzip`, layer)],
   }
-  return { manifest: Buffer.from(JSON.stringify(manifest)), blobs: [config, layer] }
+  return Buffer.from(JSON.stringify(manifest))
 }
 
 function buildIndex(byArchitecture: ReadonlyMap<string, Image>): Image {
@@ -93,6 +102,9 @@ export async function startImageRegistry(login?: string): Promise<ImageRegistry>
       const index = buildIndex(images)
       pushed.set(name, [index, ...images.values(), ...(pushed.get(name) ?? [])])
       return digestOf(index.manifest)
+    },
+    pushManifest: (name, config, layer, served) => {
+      pushed.set(name, [{ manifest: buildManifest(config, layer), blobs: served }])
     },
     [Symbol.asyncDispose]: async () => {
       server.closeAllConnections()
