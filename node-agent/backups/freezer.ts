@@ -39,7 +39,7 @@ export async function freeze(options: FreezeOptions): Promise<() => Promise<bool
   await writeFile(recordFile, files.join('\n'))
   const scope = hasSystemd ? ['systemd-run', '--scope', '--quiet', '--collect'] : []
   // The script is passed in the environment, because systemd-run may expand variables in arguments.
-  const [program = '', ...args] = [...scope, 'bash', '-c', 'eval "`printenv WATCHDOG`"', 'flotilla-freeze']
+  const [program = '', ...args] = [...scope, 'bash', '--norc', '-c', 'eval "`printenv WATCHDOG`"', 'flotilla-freeze']
   args.push(String(limitMs / 1_000), ...files)
   const child = spawn(program, args, {
     env: { ...toolEnv, WATCHDOG },

@@ -47,7 +47,7 @@ async function probeFromMachine(
   const targets = tried.slice(0, MAX_ENDPOINTS).flatMap(({ address, port }) => [address, String(port)])
   try {
     const { stdout } = await withDeadline(session.signal, TIMEOUT_MS, (signal) =>
-      capture({ ...session, signal }, machine, ['bash', '-c', SCRIPT, 'reach', ...targets]),
+      capture({ ...session, signal }, machine, ['bash', '--norc', '-c', SCRIPT, 'reach', ...targets]),
     )
     return stdout.split('\n').flatMap((line) => parseProbeResult(machine, line))
   } catch (error) {

@@ -51,7 +51,7 @@ export class Fleet {
   async shell(command: string, killAfterS?: number): Promise<ShellResult & Span> {
     const { directory } = this.hosts
     const limit = killAfterS === undefined ? ['--kill-after=5', COMMAND_LIMIT_S] : ['--signal=KILL', killAfterS]
-    const argv = ['timeout', ...limit.map(String), 'bash', '-o', 'pipefail', '-c', `exec 2>&1; ${command}`]
+    const argv = ['timeout', ...limit.map(String), 'bash', '--norc', '-o', 'pipefail', '-c', `exec 2>&1; ${command}`]
     const env = { PATH: `${directory}/tools:${process.env.PATH}`, KUBECONFIG: join(directory, 'fleet.kubeconfig') }
     const fromMs = Date.now()
     const { code, stdout } = await runProcess(argv, { cwd: directory, env, timeoutMs: 2 * COMMAND_LIMIT_S * 1_000 })
