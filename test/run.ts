@@ -3,16 +3,16 @@
  *
  * `all` is `npm test`. Outside CI, it runs only the integration files that runner/smoke.ts lists.
  *
- * uvu alone runs all files in one process, accepts a file that forgot `.run()` and hangs on an open handle. Here every
- * file has its own process and deadline, and is judged by its summary, its exit and what it left behind.
+ * uvu alone accepts a file that forgot `.run()` and hangs on an open handle. Here every file has its own deadline, and
+ * is judged by its summary, its exit and what it left behind.
  */
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { findTestFiles, GROUPS, type Group, type GroupName, pathMatches, type TestFile } from './runner/groups.ts'
 import { closingLine, createReport, sumTotals } from './runner/report.ts'
-import { BATCH_MAIN } from './runner/run-file.ts'
 import { type GroupResult, runGroup } from './runner/run-group.ts'
 import { SMOKE_PATHS } from './runner/smoke.ts'
+import { WORKER_MAIN } from './runner/worker.ts'
 import { bundle } from './support/builds/bundle.ts'
 import { ALLOWED_TO_LACK_IN_CI, addInstalledProgramsToPath, requirement } from './support/requirements.ts'
 
@@ -68,12 +68,12 @@ function omissionsOf(groups: readonly Group[], chosen: readonly Chosen[]): strin
 }
 
 /**
- * Merges the unbatched groups into one queue, so that short files use the CPUs while long ones wait and no long file
- * runs alone at the end.
+ * Merges all groups but the unit tests into one queue, so that short files use the CPUs while long ones wait and no
+ * long file runs alone at the end.
  */
 function queuesOf(chosen: readonly Chosen[]): Chosen[] {
-  const [first, ...more] = chosen.filter(({ group }) => group.batch === 1)
-  const others = chosen.filter(({ group }) => group.batch > 1)
+  const [first, ...more] = chosen.filter(({ group }) => group !== GROUPS.unit)
+  const others = chosen.filter(({ group }) => group === GROUPS.unit)
   if (first === undefined) return others
   const queue = more.reduce(
     (all, { group, files }) => ({
@@ -90,6 +90,8 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
   addInstalledProgramsToPath()
   // Node.js 20 parses this file at every start, and only the extended and fault tests download with Node.js.
   if (name === 'all') delete process.env.NODE_EXTRA_CA_CERTS
+  // A top-level bash reads ~/.bashrc if its input is a socket, as Node.js's pipes are. Each `exec` lowers the level.
+  process.env.SHLVL = '2'
   // Trades memory for CPU time in esbuild, etcd, Docker and the other Go programs.
   process.env.GOGC ??= '400'
   const groups = groupsNamed(name)
@@ -107,7 +109,7 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
   for (const { group, files } of chosen) {
     report.begin(group, files.length)
     // Unit tests split the product into one chunk per module, and a shared bundle would make the others load them all.
-    using bundled = await bundle(root, [BATCH_MAIN, ...files.map(({ path }) => path)])
+    using bundled = await bundle(root, [WORKER_MAIN, ...files.map(({ path }) => path)])
     const result = await runGroup(group, files, { ...options, bundled })
     report.end(result)
     results.push(result)

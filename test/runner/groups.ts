@@ -5,11 +5,11 @@ import type { Lanes } from './lanes.ts'
 
 export type GroupName = 'unit' | 'integration' | 'lab' | 'faults' | 'vm'
 
-/** A lane runs one file or one batch at a time. */
+/** A lane runs one file at a time. */
 export interface Group extends Lanes {
   readonly name: string
-  /** Number of files that share a process. */
-  readonly batch: number
+  /** Number of files after which a worker is replaced, which bounds its memory. */
+  readonly filesPerWorker: number
   /** Deadline for one file on an idle host. The first line of a file can override it. */
   readonly deadlineMs: number
 }
@@ -26,11 +26,11 @@ export interface TestFile {
 const LANES = availableParallelism() + 1
 
 export const GROUPS: Readonly<Record<GroupName, Group>> = {
-  unit: { name: 'unit', lanes: LANES, spareLanes: 0, batch: 80, deadlineMs: 30_000 },
-  integration: { name: 'integration', lanes: LANES, spareLanes: 5, batch: 1, deadlineMs: 60_000 },
-  lab: { name: 'lab', lanes: 2, spareLanes: 6, batch: 1, deadlineMs: 120_000 },
-  faults: { name: 'faults', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 600_000 },
-  vm: { name: 'vm', lanes: 1, spareLanes: 0, batch: 1, deadlineMs: 1_800_000 },
+  unit: { name: 'unit', lanes: LANES, spareLanes: 0, filesPerWorker: 200, deadlineMs: 30_000 },
+  integration: { name: 'integration', lanes: LANES, spareLanes: 5, filesPerWorker: 20, deadlineMs: 60_000 },
+  lab: { name: 'lab', lanes: 2, spareLanes: 6, filesPerWorker: 1, deadlineMs: 120_000 },
+  faults: { name: 'faults', lanes: 1, spareLanes: 0, filesPerWorker: 1, deadlineMs: 600_000 },
+  vm: { name: 'vm', lanes: 1, spareLanes: 0, filesPerWorker: 1, deadlineMs: 1_800_000 },
 }
 
 /** Parses the first line of a test file: `// deadline: 90 s`, `// extended`, or `// extended, deadline: 90 s`. */

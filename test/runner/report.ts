@@ -1,5 +1,5 @@
 import { styleText } from 'node:util'
-import type { Group } from './groups.ts'
+import { GROUPS, type Group } from './groups.ts'
 import type { GroupResult } from './run-group.ts'
 import type { Verdict } from './verdict.ts'
 
@@ -18,6 +18,8 @@ export interface Totals {
 }
 
 const SHOWN_CHARACTERS = 20_000
+/** A run of more unit files than this prints a count at this interval, instead of a line for each file that passes. */
+const FILES_PER_COUNT = 100
 
 const seconds = (ms: number) => `${(ms / 1000).toFixed(2)} s`
 
@@ -67,12 +69,29 @@ function indented(output: string): string {
 export function createReport(print: (line: string) => void, useColor: boolean): Report {
   const paint = (style: Parameters<typeof styleText>[0], text: string) => (useColor ? styleText(style, text) : text)
 
+  let isBrief = false
+  let passedFiles = 0
+
+  function begin(group: Group, files: number): void {
+    isBrief = group === GROUPS.unit && files > FILES_PER_COUNT
+    print(`${paint('bold', group.name)} (${files} files)`)
+  }
+
   function file(verdict: Verdict): void {
+    if (isBrief && verdict.failed + verdict.skipped === 0) countPassedFile()
+    else printVerdict(verdict)
+  }
+
+  function countPassedFile(): void {
+    passedFiles++
+    if (passedFiles % FILES_PER_COUNT === 0) print(`  ${paint('green', 'ok  ')} ${passedFiles} files`)
+  }
+
+  function printVerdict(verdict: Verdict): void {
     const bad = verdict.failed > 0
     const mark = bad
       ? paint('red', 'FAIL')
       : paint(verdict.passed > 0 ? 'green' : 'yellow', verdict.passed > 0 ? 'ok  ' : 'skip')
-    // The files of a batch are only timed together.
     const times = verdict.durationMs > 0 ? `  ${paint('dim', timesOf(verdict))}` : ''
     print(`  ${mark} ${verdict.path}  ${countsOf(verdict)}${times}`)
     for (const problem of verdict.problems) print(paint('red', `    ! ${problem}`))
@@ -97,10 +116,5 @@ export function createReport(print: (line: string) => void, useColor: boolean): 
     print(`\n${closingLine(sumTotals(verdicts))}`)
   }
 
-  return {
-    begin: (group, files) => print(`${paint('bold', group.name)} (${files} files)`),
-    file,
-    end,
-    close,
-  }
+  return { begin, file, end, close }
 }

@@ -1,9 +1,8 @@
 import type { Bundle } from '../support/builds/bundle.ts'
-import { combineFiles, createBatches, evaluateBatch } from './batch.ts'
 import type { Group, TestFile } from './groups.ts'
 import { runInLanes } from './lanes.ts'
-import { runFile } from './run-file.ts'
 import { evaluateRun, type Rules, type Verdict } from './verdict.ts'
+import { Worker } from './worker.ts'
 
 export interface GroupResult {
   readonly group: Group
@@ -29,28 +28,30 @@ function notStarted({ path }: TestFile, reason: string): Verdict {
   return { path, ...nothing, problems: [`not started: ${reason}`] }
 }
 
-/** Runs each file at most once: a second attempt would hide a flaky test. */
-async function runBatch(batch: readonly TestFile[], options: RunOptions): Promise<readonly Verdict[]> {
-  const { root, signal, bundled } = options
-  const [first] = batch
-  if (first === undefined) return []
-  if (signal.aborted) return batch.map((file) => notStarted(file, 'the run was stopped'))
-  if (batch.length === 1) return [evaluateRun(await runFile(root, first, signal, bundled), options)]
-
-  const run = await runFile(root, combineFiles(batch), signal, bundled)
-  const { verdicts, remaining } = evaluateBatch(batch, run, options)
-  return [...verdicts, ...(await runBatch(remaining, options))]
-}
-
-/** Runs the files of a group and judges each; never rejects because of a test. */
+/**
+ * Runs the files of a group and judges each; never rejects because of a test. Each file runs at most once, because a
+ * second attempt would hide a flaky test.
+ */
 export async function runGroup(group: Group, files: readonly TestFile[], options: RunOptions): Promise<GroupResult> {
+  const { root, signal, bundled } = options
   const startMs = performance.now()
   const verdicts: Verdict[] = []
-  await runInLanes(group, createBatches(longestFirst(files), group.batch), async (batch) => {
-    for (const verdict of await runBatch(batch, options)) {
-      verdicts.push(verdict)
-      options.onVerdict(verdict)
-    }
+  const idleWorkers: Worker[] = []
+
+  async function runFile(file: TestFile): Promise<Verdict> {
+    if (signal.aborted) return notStarted(file, 'the run was stopped')
+    const worker = idleWorkers.pop() ?? new Worker(root, group.filesPerWorker, bundled)
+    const verdict = evaluateRun(await worker.run(file, signal), options)
+    if (verdict.failed === 0 && worker.isReusable) idleWorkers.push(worker)
+    else await worker[Symbol.asyncDispose]()
+    return verdict
+  }
+
+  await runInLanes(group, longestFirst(files), async (file) => {
+    const verdict = await runFile(file)
+    verdicts.push(verdict)
+    options.onVerdict(verdict)
   })
+  await Promise.all(idleWorkers.map((worker) => worker[Symbol.asyncDispose]()))
   return { group, durationMs: performance.now() - startMs, verdicts }
 }

@@ -1,5 +1,5 @@
 import { stripVTControlCharacters } from 'node:util'
-import type { FileRun } from './run-file.ts'
+import type { FileRun } from './worker.ts'
 
 /** The result of one test file: test counts and file-level problems. */
 export interface Verdict {
@@ -66,7 +66,7 @@ function exitProblems({ code, signal }: FileRun, failedTests: number): string[] 
 }
 
 /** The problems of the process itself: how it exited, and what it leaked. */
-export function processProblems(run: FileRun, failedTests: number): string[] {
+function processProblems(run: FileRun, failedTests: number): string[] {
   const exit = run.killed === undefined ? exitProblems(run, failedTests) : [run.killed]
   return [...exit, ...run.leftBehind.map((resource) => `left behind: ${resource}`)]
 }

@@ -2,16 +2,17 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
+import { finished } from 'node:stream/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Bundle } from '../support/builds/bundle.ts'
-import { removeTree, TEMP_ROOT } from '../support/temp-dir.ts'
+import { mountsBelow, removeTree, TEMP_ROOT } from '../support/temp-dir.ts'
 import { TIMEOUT_FACTOR } from '../support/timeouts.ts'
 import { within } from '../support/within.ts'
-import { BATCH_END } from './batch-output.ts'
 import type { TestFile } from './groups.ts'
 import { removeLabResidue } from './lab-residue.ts'
 import { withSourcePositions } from './source-positions.ts'
-import { killMarked, MARK, newMark, readTreeCpuMs, waitForMarked } from './survivors.ts'
+import { findSurvivors, killMarked, MARK, newMark, readTreeCpuMs, waitForMarked } from './survivors.ts'
+import { type Output, readOutput } from './worker-output.ts'
 
 /** The raw result of running one test file. */
 export interface FileRun {
@@ -29,7 +30,10 @@ export interface FileRun {
   readonly leftBehind: readonly string[]
 }
 
-const KEPT_CHARACTERS = 512 * 1024
+type Exit = Pick<FileRun, 'code' | 'signal'>
+type Ending = Exit & Pick<FileRun, 'leftBehind'>
+
+const CLEAN_ENDING: Ending = { code: 0, signal: null, leftBehind: [] }
 /**
  * How long a file may keep running after uvu's summary before it counts as leaking a server, timer or child. On a busy
  * host, process exit alone takes seconds.
@@ -38,67 +42,44 @@ const LINGER_MS = 10_000
 /** Limits the allowance for a slow host, so that a long file that hangs does not block a run for hours. */
 const MAX_OVERRUN_MS = 30 * 60_000
 const SETTLE_MS = 1_000
-/** Runs the files that share a process. */
-export const BATCH_MAIN = join(import.meta.dirname, 'batch-main.ts')
-/** The start of the last line of uvu's summary. */
-const SUMMARY_END = '\n  Duration: '
+export const WORKER_MAIN = join(import.meta.dirname, 'worker-main.ts')
 
-/** Most tests exit before optimized code repays its compilation; bin/daemons/tuning.ts explains the flags. */
 const V8_FLAGS = [
+  // Little test code runs long enough to repay its optimization; bin/daemons/tuning.ts explains these flags.
   '--no-wasm-dynamic-tiering',
   '--no-wasm-tier-up',
   ...(process.versions.v8.startsWith('11.') ? ['--interrupt-budget=1000000'] : []),
+  // These trade memory for CPU time.
+  '--min-semi-space-size=16',
+  '--initial-old-space-size=256',
+  '--no-flush-bytecode',
+  '--no-parallel-scavenge',
 ]
 
-/** For a batch, `path` is a space-separated list (test file names contain no spaces). */
-function argumentsFor(path: string, bundle: Bundle | undefined): string[] {
-  const files = path.split(' ')
-  const sources = files.length > 1 ? [BATCH_MAIN, ...files] : files
-  const programs = sources.flatMap((source) => bundle?.programOf(source) ?? [])
+function start(root: string, mark: string, directory: string, bundle: Bundle | undefined): ChildProcess {
+  const program = bundle?.programOf(WORKER_MAIN)
   // tsx/esm leaves CommonJS packages alone: half the start-up time of plain tsx.
-  return programs.length > 0 ? programs : ['--enable-source-maps', '--import', 'tsx/esm', ...sources]
-}
-
-function start(root: string, argv: readonly string[], mark: string, directory: string): ChildProcess {
-  return spawn(process.execPath, argv, {
+  const argv = program ? [program] : ['--enable-source-maps', '--import', 'tsx/esm', WORKER_MAIN]
+  return spawn(process.execPath, [...V8_FLAGS, ...argv], {
     cwd: root,
     detached: true, // a process group of its own, to be killed as one
-    stdio: ['ignore', 'pipe', 'pipe'],
+    stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     env: { ...process.env, [MARK]: mark, FLOTILLA_TEST_TMP: directory, NO_COLOR: '1', FORCE_COLOR: '0' },
   })
-}
-
-interface Output {
-  text(): string
-  /** Settles once the last test has finished. */
-  readonly closed: Promise<void>
-}
-
-function readOutput(child: ChildProcess, endMarker: string): Output {
-  let text = ''
-  const closed = new Promise<void>((resolve) => {
-    for (const stream of [child.stdout, child.stderr]) {
-      stream?.setEncoding('utf8').on('data', (chunk: string) => {
-        text = (text + chunk).slice(-KEPT_CHARACTERS)
-        if (text.slice(-chunk.length - endMarker.length).includes(endMarker)) resolve()
-      })
-    }
-  })
-  return { text: () => text, closed }
 }
 
 /** Settles with the reason as soon as there is one to kill the file. */
 async function reasonToKill(file: TestFile, output: Output, stop: AbortSignal, done: AbortSignal): Promise<string> {
   const deadlineMs = Math.min(file.deadlineMs * TIMEOUT_FACTOR, file.deadlineMs + MAX_OVERRUN_MS)
   const deadline = delay(deadlineMs, `not finished after ${deadlineMs / 1000} s`, { signal: done })
-  const lingering = output.closed
+  const lingering = output.summarized
     .then(() => delay(LINGER_MS, undefined, { signal: done }))
     .then(() => `leaks handles: still running ${LINGER_MS / 1000} s after its last test`)
   const stopped = stop.aborted ? Promise.resolve() : once(stop, 'abort', { signal: done })
   return await Promise.race([deadline, lingering, stopped.then(() => 'the run was stopped')])
 }
 
-async function endOf(child: ChildProcess): Promise<Pick<FileRun, 'code' | 'signal'>> {
+async function exitOf(child: ChildProcess): Promise<Exit> {
   const [code, signal] = (await once(child, 'exit')) as [FileRun['code'], FileRun['signal']]
   return { code, signal }
 }
@@ -125,41 +106,94 @@ function removeDirectory(directory: string): string[] {
   }
 }
 
-/** Runs one test file in its own process, within its deadline, and leaves nothing of it behind. Never rejects. */
-export async function runFile(root: string, file: TestFile, stop: AbortSignal, bundle?: Bundle): Promise<FileRun> {
-  const startMs = performance.now()
-  const mark = newMark()
-  const directory = mkdtempSync(join(TEMP_ROOT, 'fl-test-'))
-  const child = start(root, [...V8_FLAGS, ...argumentsFor(file.path, bundle)], mark, directory)
-  const isBatch = file.path.includes(' ')
-  const output = readOutput(child, isBatch ? BATCH_END : SUMMARY_END)
-  const done = new AbortController()
-  let killed: string | undefined
-  let cpuMs = 0
-  void output.closed.then(() => {
-    cpuMs = readTreeCpuMs(child.pid, mark)
-  })
-  const killing = reasonToKill(file, output, stop, done.signal)
-    .then(async (reason) => {
-      killed = reason
-      await killMarked(mark)
+/**
+ * A process that runs test files one after another, because loading and compiling the product takes longer than many
+ * files do. It stays alive only after a file that has left no open handle, process or mount.
+ */
+export class Worker implements AsyncDisposable {
+  readonly #root: string
+  readonly #bundle: Bundle | undefined
+  readonly #mark = newMark()
+  readonly #directory = mkdtempSync(join(TEMP_ROOT, 'fl-test-'))
+  readonly #child: ChildProcess
+  readonly #exited: Promise<Exit>
+  #remainingFiles: number
+  #countedCpuMs = 0
+  #killed: string | undefined
+  #ending: Promise<Ending> | undefined
+
+  /** Without a bundle, each file runs from its source. */
+  constructor(root: string, maxFiles: number, bundle?: Bundle) {
+    this.#root = root
+    this.#bundle = bundle
+    this.#remainingFiles = maxFiles
+    this.#child = start(root, this.#mark, this.#directory, bundle)
+    this.#exited = exitOf(this.#child)
+  }
+
+  get isReusable(): boolean {
+    return this.#ending === undefined
+  }
+
+  /** Runs one test file within its deadline, and leaves nothing of it behind. Never rejects. */
+  async run(file: TestFile, stop: AbortSignal): Promise<FileRun> {
+    const startMs = performance.now()
+    using output = readOutput(this.#child)
+    let cpuMs = 0
+    void output.summarized.then(() => {
+      cpuMs = Math.max(0, readTreeCpuMs(this.#child.pid, this.#mark) - this.#countedCpuMs)
+      this.#countedCpuMs += cpuMs
     })
-    .catch(() => undefined) // aborted: the file has exited
-  const drained = once(child, 'close')
-  const end = await endOf(child)
-  done.abort()
-  await killing
-  const cleanUp = killed === undefined ? cleanUpEnded : cleanUpKilled
-  const leftBehind = await cleanUp(mark, directory)
-  // A process that dropped the marker may hold the pipes open, so the wait is bounded.
-  await within(SETTLE_MS, drained, 'the rest of the output').catch(() => undefined)
-  return {
-    path: file.path,
-    durationMs: performance.now() - startMs,
-    cpuMs,
-    output: withSourcePositions(output.text()),
-    killed,
-    ...end,
-    leftBehind,
+    const done = new AbortController()
+    const killing = reasonToKill(file, output, stop, done.signal)
+      .then((reason) => this.#kill(reason))
+      .catch(() => undefined) // aborted: the file has finished
+
+    const program = this.#bundle?.programOf(file.path) ?? join(this.#root, file.path)
+    this.#child.send(program, () => undefined) // if the process is gone, its exit is reported
+    this.#remainingFiles--
+    const isIdle = await Promise.race([output.ended.then(() => true), this.#exited.then(() => false)])
+    const staysAlive = isIdle && this.#remainingFiles > 0 && this.#isClean()
+    if (!staysAlive) await this.#exit()
+    done.abort()
+    await killing
+
+    const ending = staysAlive ? CLEAN_ENDING : await this.#end()
+    const durationMs = performance.now() - startMs
+    const text = withSourcePositions(output.text())
+    return { path: file.path, durationMs, cpuMs, output: text, killed: this.#killed, ...ending }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await within(LINGER_MS, this.#exit(), 'an idle worker to exit').catch((error: Error) => this.#kill(error.message))
+    await this.#end()
+  }
+
+  #isClean(): boolean {
+    const hasChildren = findSurvivors(this.#mark).some(({ pid }) => pid !== this.#child.pid)
+    return this.#killed === undefined && !hasChildren && mountsBelow(this.#directory).length === 0
+  }
+
+  #kill(reason: string): Promise<void> {
+    this.#killed = reason
+    return killMarked(this.#mark)
+  }
+
+  /** An idle process exits when its channel closes. */
+  #exit(): Promise<Exit> {
+    if (this.#child.connected) this.#child.disconnect()
+    return this.#exited
+  }
+
+  #end(): Promise<Ending> {
+    this.#ending ??= this.#exited.then(async (exit) => {
+      const cleanUp = this.#killed === undefined ? cleanUpEnded : cleanUpKilled
+      const leftBehind = await cleanUp(this.#mark, this.#directory)
+      const drained = [this.#child.stdout, this.#child.stderr].map((stream) => stream && finished(stream))
+      // A process that dropped the marker may hold the pipes open, so the wait is bounded.
+      await within(SETTLE_MS, Promise.all(drained), 'the rest of the output').catch(() => undefined)
+      return { ...exit, leftBehind }
+    })
+    return this.#ending
   }
 }

@@ -46,7 +46,15 @@ function succeeds(command: string, ...args: string[]): boolean {
   return spawnSync(command, args, { stdio: 'ignore', timeout: PROBE_TIMEOUT_MS, killSignal: 'SIGKILL' }).status === 0
 }
 
+const kubectlMinors = new Map<string, number>()
+
 function kubectlMinor(path: string): number {
+  const minor = kubectlMinors.get(path) ?? readKubectlMinor(path)
+  kubectlMinors.set(path, minor)
+  return minor
+}
+
+function readKubectlMinor(path: string): number {
   const { stdout } = spawnSync(path, ['version', '--client', '-o', 'json'], {
     encoding: 'utf8',
     timeout: PROBE_TIMEOUT_MS,

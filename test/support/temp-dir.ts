@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
-/** The runner gives each test file its own directory, so that even a killed file leaves nothing behind. */
+/** The runner gives each worker its own directory, so that even a killed file leaves nothing behind. */
 export const TEMP_ROOT = process.env.FLOTILLA_TEST_TMP ?? tmpdir()
 const created: string[] = []
 
@@ -24,7 +24,7 @@ export function removeTree(dir: string): void {
   rmSync(dir, { recursive: true, force: true, maxRetries: 3 })
 }
 
-/** Runs when the test process exits, unless a test calls it earlier. */
+/** Runs at the end of the test file, unless a test calls it earlier. */
 export function removeTempDirs(): void {
   for (const dir of created.splice(0)) {
     try {
@@ -36,9 +36,9 @@ export function removeTempDirs(): void {
   }
 }
 
-/** Creates an empty directory with a path short enough for sockets. It is removed when the test process exits. */
+/** Creates an empty directory with a path short enough for sockets. It is removed at the end of the test file. */
 export function tempDir(): string {
-  if (created.length === 0) process.once('exit', removeTempDirs)
+  if (created.length === 0) process.off('exit', removeTempDirs).once('exit', removeTempDirs)
   const dir = mkdtempSync(join(TEMP_ROOT, 'fl-'))
   created.push(dir)
   return dir

@@ -4,6 +4,8 @@ import * as assert from 'uvu/assert'
 import { findTestFiles, GROUPS, parseDirectives } from '../../runner/groups.ts'
 import { runGroup } from '../../runner/run-group.ts'
 import { SMOKE_PATHS } from '../../runner/smoke.ts'
+import { WORKER_MAIN } from '../../runner/worker.ts'
+import { bundle } from '../../support/builds/bundle.ts'
 import { runProcess } from '../../support/processes/process.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 
@@ -90,10 +92,12 @@ test('the first line of a file sets its deadline and whether it is extended', ()
 
 const quiet = { ci: true, allowedToLack: [], signal: new AbortController().signal, onVerdict: () => undefined }
 
-/** Runs the sources as one batch, named 0.test.ts, 1.test.ts and so on. Returns [file, passed, failed] of each verdict. */
-async function runAsBatch(...sources: string[]) {
+/** Runs the sources in one lane, named 0.test.ts, 1.test.ts and so on. Returns [file, passed, failed] of each verdict. */
+async function runInOrder(...sources: string[]) {
   const root = repositoryOf(Object.fromEntries(sources.map((source, index) => [`test/unit/${index}.test.ts`, source])))
-  const { verdicts } = await runGroup(GROUPS.unit, findTestFiles(root, GROUPS.unit), { ...quiet, root })
+  const files = findTestFiles(root, GROUPS.unit)
+  using bundled = await bundle(root, [WORKER_MAIN, ...files.map(({ path }) => path)])
+  const { verdicts } = await runGroup({ ...GROUPS.unit, lanes: 1 }, files, { ...quiet, root, bundled })
   return verdicts.map(({ path, passed, failed }) => [path.replaceAll('test/unit/', ''), passed, failed])
 }
 
@@ -118,24 +122,30 @@ test('a test that fails only on its first run fails the run', async () => {
   assert.match(run.stdout, 'only the first time')
 })
 
-test('files share a process, and one that never calls run() fails alone', async () => {
-  assert.equal(await runAsBatch(GOOD, 'export {}', GOOD), [
-    ['1.test.ts', 0, 1],
-    ['0.test.ts and 1 more', 2, 0],
-  ])
-})
-
-test('a file that exits the shared process fails, and the files after it still run', async () => {
-  assert.equal(await runAsBatch(GOOD, onFirstRun('process.exit(0)'), GOOD), [
-    ['1.test.ts', 0, 1],
+test('files share a process, but not their changes to the environment', async () => {
+  const first = `globalThis.isShared = true\nprocess.env.CHANGED = 'yes'\n${GOOD}`
+  const second = `if (!globalThis.isShared || process.env.CHANGED) process.exit(1)\n${GOOD}`
+  assert.equal(await runInOrder(first, second), [
     ['0.test.ts', 1, 0],
-    ['2.test.ts', 1, 0],
+    ['1.test.ts', 1, 0],
   ])
 })
 
-test('an error after the last test of a batch fails the batch', async () => {
-  const lateError = onFirstRun("process.once('beforeExit', () => { throw new Error('late') })")
-  assert.equal(await runAsBatch(lateError, GOOD), [['0.test.ts 1.test.ts', 2, 1]])
-})
+const LEAK = "process.getBuiltinModule('child_process').spawn('sleep', ['986'], { stdio: 'ignore' }).unref()"
+
+for (const [fault, source, passed] of [
+  ['never calls run()', 'export {}', 0],
+  ['exits the shared process', onFirstRun('process.exit(0)'), 0],
+  ['throws after its last test', onFirstRun("process.once('beforeExit', () => { throw new Error('late') })"), 1],
+  ['leaks a process', onFirstRun(LEAK), 1],
+] as const) {
+  test(`a file that ${fault} fails alone, and the files after it still run`, async () => {
+    assert.equal(await runInOrder(GOOD, source, GOOD), [
+      ['0.test.ts', 1, 0],
+      ['1.test.ts', passed, 1],
+      ['2.test.ts', 1, 0],
+    ])
+  })
+}
 
 test.run()

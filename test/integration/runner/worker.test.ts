@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { runFile } from '../../runner/run-file.ts'
 import { findSurvivors, MARK, newMark, readTreeCpuMs } from '../../runner/survivors.ts'
 import { evaluateRun, type Verdict } from '../../runner/verdict.ts'
+import { Worker } from '../../runner/worker.ts'
 import { startProcess } from '../../support/processes/process.ts'
 import { REPOSITORY, repositoryOf } from './repository.ts'
 
@@ -11,7 +11,8 @@ const HEAD = `import { suite } from 'uvu'\nimport * as assert from 'uvu/assert'\
 
 async function verdictOn(source: string, { deadlineMs = 20_000, ci = false } = {}): Promise<Verdict> {
   const root = repositoryOf({ 'a.test.ts': HEAD + source })
-  const run = await runFile(root, { path: 'a.test.ts', deadlineMs }, new AbortController().signal)
+  await using worker = new Worker(root, 2)
+  const run = await worker.run({ path: 'a.test.ts', deadlineMs }, new AbortController().signal)
   return evaluateRun(run, { ci, allowedToLack: ['kubectl 1.34'] })
 }
 
@@ -101,7 +102,7 @@ test('aborting a run kills the process of the test file', async () => {
     'a.test.ts': `${HEAD}test('one', () => new Promise((done) => setTimeout(done, 60_000)))\ntest.run()`,
   })
   const stop = new AbortController()
-  const running = runFile(root, { path: 'a.test.ts', deadlineMs: 20_000 }, stop.signal)
+  const running = new Worker(root, 1).run({ path: 'a.test.ts', deadlineMs: 20_000 }, stop.signal)
   stop.abort()
   const run = await running
   assert.is(run.killed, 'the run was stopped')
@@ -109,10 +110,10 @@ test('aborting a run kills the process of the test file', async () => {
 
 test('aborting a run also kills a nested run and removes its directories', async () => {
   const inner = repositoryOf({ 'b.test.ts': 'for (;;) await new Promise((done) => setTimeout(done, 5))' })
-  const source = `import { runFile } from '${REPOSITORY}/test/runner/run-file.ts'
+  const source = `import { Worker } from '${REPOSITORY}/test/runner/worker.ts'
 console.log('mark', process.env.FLOTILLA_TEST_MARK, 'folder', process.env.FLOTILLA_TEST_TMP)
 const file = { path: 'b.test.ts', deadlineMs: 20_000 }
-test('one', async () => { await runFile('${inner}', file, new AbortController().signal) })
+test('one', async () => { await new Worker('${inner}', 1).run(file, new AbortController().signal) })
 test.run()`
   const verdict = await verdictOn(source, { deadlineMs: 1_500 })
   assertRefused(verdict, /not finished/)

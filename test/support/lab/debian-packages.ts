@@ -2,7 +2,7 @@
  * Debian packages that tests run without installing them on the host: downloaded with a private apt configuration, unpacked
  * into node_modules/.cache, and laid over /usr in a mount namespace. Delete a cache directory to download it again.
  */
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import {
   existsSync,
   mkdirSync,
@@ -15,6 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { rerunUnder } from '../processes/rerun.ts'
 import { requirement } from '../requirements.ts'
 
 const CACHE = resolve(import.meta.dirname, '../../../node_modules/.cache')
@@ -103,11 +104,5 @@ export function overlayPackages(...all: readonly Packages[]): void {
   for (const packages of all) unpack(packages)
   const layers = [...all.map((packages) => join(rootOf(packages), 'usr')), '/usr'].join(':')
   const script = 'mount -t overlay -o "ro,lowerdir=$0" overlay /usr && exec "$@"'
-  const argv = [process.execPath, ...process.execArgv, ...process.argv.slice(1)]
-  const env = { ...process.env, [IN_OVERLAY]: '1' }
-  const { status } = spawnSync('unshare', ['--mount', '--', 'sh', '-c', script, layers, ...argv], {
-    stdio: 'inherit',
-    env,
-  })
-  process.exit(status ?? 1)
+  rerunUnder(['unshare', '--mount', '--', 'sh', '-c', script, layers], IN_OVERLAY)
 }

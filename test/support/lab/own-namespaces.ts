@@ -1,7 +1,7 @@
 /** Runs a test program in private network and PID namespaces, so that its resources are removed when it exits. */
-import { spawnSync } from 'node:child_process'
 import { buildTestProgram } from '../builds/built-program.ts'
 import { type Finished, runProcess } from '../processes/process.ts'
+import { rerunUnder } from '../processes/rerun.ts'
 import { requirement } from '../requirements.ts'
 
 const UNSHARE = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount', '--mount-proc', '--']
@@ -24,14 +24,5 @@ const IN_OWN_NETWORK = 'FLOTILLA_TEST_IN_OWN_NETWORK'
  */
 export function moveToOwnNetwork(): void {
   if (process.env[IN_OWN_NETWORK] || requirement('root') || requirement('namespaces')) return
-  const argv = [process.execPath, ...process.execArgv, ...process.argv.slice(1)]
-  const { status } = spawnSync(
-    'unshare',
-    ['--net', '--', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh', ...argv],
-    {
-      stdio: 'inherit',
-      env: { ...process.env, [IN_OWN_NETWORK]: '1' },
-    },
-  )
-  process.exit(status ?? 1)
+  rerunUnder(['unshare', '--net', '--', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh'], IN_OWN_NETWORK)
 }

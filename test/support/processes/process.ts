@@ -57,7 +57,8 @@ function killGroup(pid: number): void {
   }
 }
 
-function killAllGroups(): void {
+/** Runs at the end of each test file. */
+export function killAllGroups(): void {
   for (const pid of groups) killGroup(pid)
 }
 

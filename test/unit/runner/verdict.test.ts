@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { FileRun } from '../../runner/run-file.ts'
 import { evaluateRun } from '../../runner/verdict.ts'
+import type { FileRun } from '../../runner/worker.ts'
 
 const CI = { ci: true, allowedToLack: ['kubectl 1.34'] }
 const AT_HOME = { ...CI, ci: false }

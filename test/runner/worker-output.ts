@@ -1,0 +1,39 @@
+/** Collects what a worker prints while it runs one file. */
+import type { ChildProcess } from 'node:child_process'
+
+/** What a worker prints when it is ready for the next file. */
+export const FILE_END = '\n== end of file\n'
+/** The start of the last line of uvu's summary. */
+const SUMMARY_END = '\n  Duration: '
+const KEPT_CHARACTERS = 512 * 1024
+
+export interface Output extends Disposable {
+  /** Combined stdout and stderr, truncated to the tail. */
+  text(): string
+  /** Settles once the last test has finished. */
+  readonly summarized: Promise<void>
+  /** Settles once the file has no work left, unless the process exits. */
+  readonly ended: Promise<void>
+}
+
+export function readOutput({ stdout, stderr }: ChildProcess): Output {
+  let text = ''
+  const append = (chunk: string): void => {
+    text = (text + chunk).slice(-KEPT_CHARACTERS)
+  }
+  for (const stream of [stdout, stderr]) stream?.setEncoding('utf8').on('data', append)
+  const waitFor = (marker: string): Promise<void> =>
+    new Promise((resolve) => {
+      stdout?.on('data', (chunk: string) => {
+        if (text.slice(-chunk.length - marker.length).includes(marker)) resolve()
+      })
+    })
+  return {
+    text: () => text.replace(FILE_END, ''),
+    summarized: waitFor(SUMMARY_END),
+    ended: waitFor(FILE_END),
+    [Symbol.dispose]: () => {
+      for (const stream of [stdout, stderr]) stream?.removeAllListeners('data')
+    },
+  }
+}
