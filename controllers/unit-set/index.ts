@@ -12,13 +12,13 @@ import type { Pod, Service } from '../../crds/kubernetes/index.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isIsolated } from '../../crds/machine/network-isolation.ts'
 import { Unit } from '../../crds/unit/unit.ts'
-import { PROGRESSING } from '../../crds/unit/unit-conditions.ts'
+import { BLOCKED, PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { isBoundByOwner, isGlobal, isParent, parentName, parentUid } from '../../crds/unit/unit-set.ts'
 import { forEachConcurrently } from '../../lib/async/concurrently.ts'
 import { isApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter } from '../../lib/client/client.ts'
 import type { Informer } from '../../lib/client/informer.ts'
-import { setCondition } from '../../lib/controller/conditions.ts'
+import { findCondition, setCondition } from '../../lib/controller/conditions.ts'
 import {
   type Controller,
   createController,
@@ -242,7 +242,7 @@ function follow(
   }
   const onService = (_key: string, previous?: Readonly<Service>): void => {
     // A rollout may be waiting for a change of its targetPort.
-    if (previous?.metadata.namespace === UNITS_NAMESPACE) enqueueAll(units.list().filter(isParent))
+    if (previous?.metadata.namespace === UNITS_NAMESPACE) enqueueAll(units.inGroup(progressReason, BLOCKED))
   }
   return {
     name: 'unit-set trigger',
@@ -365,4 +365,8 @@ async function report(
   if (!condition || !shouldRecordEvent) return
   const type = condition.status === 'False' ? 'Warning' : 'Normal'
   deps.events.record(parent, { type, reason: condition.reason, message: condition.message })
+}
+
+function progressReason({ status }: Readonly<Unit>): string | undefined {
+  return findCondition(status?.conditions, PROGRESSING)?.reason
 }

@@ -1,7 +1,7 @@
 /** Plans the status of a set. Pure. The size of the status is independent of the number of instances. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Unit } from '../../crds/unit/unit.ts'
-import { DEADLINE_EXCEEDED, PROGRESSING } from '../../crds/unit/unit-conditions.ts'
+import { BLOCKED, DEADLINE_EXCEEDED, PROGRESSING } from '../../crds/unit/unit-conditions.ts'
 import { findUnfinishedRestart, type Restart } from '../../crds/unit/unit-restart.ts'
 import type { RolloutStatus } from '../../crds/unit/unit-rollout.ts'
 import { isGlobal, isParent } from '../../crds/unit/unit-set.ts'
@@ -90,7 +90,7 @@ function findObstacle(set: SetState, isOverdue: boolean): Problem | undefined {
   const failed = rollout.failed[0]?.child
   if (failed) return { reason: 'InstanceFailed', message: `${failed.metadata.name}: ${failure(failed)}` }
   if (isHeld(set)) return { reason: 'Held', message: 'spec.maxUnavailable is 0' }
-  if (rollout.blocker) return { reason: 'Blocked', message: rollout.blocker }
+  if (rollout.blocker) return { reason: BLOCKED, message: rollout.blocker }
   if (!isOverdue) return undefined
   const message = `${listMembers(rollout.awaited)} did not become available within ${deadlineSeconds(parent)} s`
   return { reason: DEADLINE_EXCEEDED, message }

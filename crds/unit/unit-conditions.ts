@@ -32,6 +32,8 @@ export const READY = 'Ready'
 export const PROGRESSING = 'Progressing'
 /** A reason of Progressing: no instance was updated or became available for `progressDeadlineSeconds`. */
 export const DEADLINE_EXCEEDED = 'ProgressDeadlineExceeded'
+/** The reason of a rollout that waits because its next step would lose traffic. */
+export const BLOCKED = 'Blocked'
 
 interface TriggeredStatus {
   readonly trigger?: { readonly name: string } | undefined
