@@ -9,8 +9,13 @@ export { exec } from 'uvu'
 /** For each suite, the titles of the tests that were declared since its last `.run()`. */
 const unscheduledBySuite: string[][] = []
 
+/** Returns those titles, and forgets them. */
+export function takeUnscheduled(): string[] {
+  return unscheduledBySuite.flatMap((unscheduled) => unscheduled.splice(0))
+}
+
 process.on('beforeExit', () => {
-  const titles = unscheduledBySuite.flatMap((unscheduled) => unscheduled.splice(0))
+  const titles = takeUnscheduled()
   for (const title of titles) console.error(`\n"${title}" never ran: declare it before its suite's .run()`)
   if (titles.length > 0) process.exitCode = 1
 })

@@ -6,6 +6,7 @@ import { configureTimeouts, DEFAULT_LEASE_DURATION_MS } from '../../lib/time/tim
 import { killAllGroups } from '../support/processes/process.ts'
 import { RerunPassed } from '../support/processes/rerun.ts'
 import { removeTempDirs } from '../support/temp-dir.ts'
+import { takeUnscheduled } from './strict-uvu.ts'
 import { FILE_END } from './worker-output.ts'
 
 const initialEnvironment = { ...process.env }
@@ -38,6 +39,8 @@ async function runFile(program: string): Promise<void> {
     await import(program)
   } catch (error) {
     if (!(error instanceof RerunPassed)) throw error
+    // The other process has run the tests that the file's imports declared.
+    takeUnscheduled()
   }
 }
 
