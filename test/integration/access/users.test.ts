@@ -5,6 +5,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Namespace } from '../../../crds/index.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
+import { runCommand } from '../../support/clients/cli.ts'
 import { runProcess } from '../../support/processes/process.ts'
 import { flotilla, type Product, startProduct } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
@@ -19,10 +20,10 @@ test.after(async () => {
   await server.stop()
 })
 
-const admin = (...args: readonly string[]) => flotilla(args, server)
+const admin = (...args: readonly string[]) => runCommand(args, server)
 
 test('a user has the granted role until the user is removed', async () => {
-  const { code, stdout, stderr } = await admin('user', 'create', 'anna', '--role', 'edit')
+  const { code, stdout, stderr } = await flotilla(['user', 'create', 'anna', '--role', 'edit'], server)
   assert.is(code, 0, stderr)
   const kubeconfig = join(tempDir(), 'anna.kubeconfig')
   writeFileSync(kubeconfig, stdout)
@@ -40,7 +41,7 @@ test('a user has the granted role until the user is removed', async () => {
 test('a user with a namespace has the role only there, and a later user of that name does not inherit it', async () => {
   const kubeconfig = join(tempDir(), 'ci.kubeconfig')
   const canList = async (namespace: string) =>
-    (await flotilla(['get', 'secrets', '-n', namespace], { kubeconfig })).code === 0
+    (await runCommand(['get', 'secrets', '-n', namespace], { kubeconfig })).code === 0
   const create = async (namespace: string) => {
     const { code, stdout, stderr } = await admin('user', 'create', 'ci', '--role', 'edit', '-n', namespace)
     assert.is(code, 0, stderr)
