@@ -7,6 +7,7 @@ import type { Kind } from './kind.ts'
 import { ObjectMeta } from './metadata.ts'
 
 const META = 'io.k8s.apimachinery.pkg.apis.meta.v1'
+const V2_REF_PREFIX = '#/definitions/'
 const ENVELOPE = {
   apiVersion: { type: 'string', description: 'APIVersion defines the API group and version of the object.' },
   kind: { type: 'string', description: 'The REST resource that this object represents.' },
@@ -152,22 +153,27 @@ export type OpenApiV2 = Readonly<{
 
 /** The Swagger 2 document, before protobuf. */
 export function openApiV2(kinds: readonly Kind[]): OpenApiV2 {
-  const definitions = schemas(kinds, '#/definitions/')
+  const outline = swaggerOutline(kinds)
+  return { ...outline, definitions: Object.assign({}, outline.definitions, ...kinds.map(swaggerDefinitions)) }
+}
+
+/** The Swagger 2 definitions of a kind and its list. */
+export function swaggerDefinitions(kind: Kind): Record<string, JsonSchema> {
+  const definitions = ofKind(kind, V2_REF_PREFIX)
+  if (!(PRESERVE in openRoot(kind))) return definitions
   // Swagger 2 clients reject fields that are not listed, so a kind that allows any field lists none.
-  for (const kind of kinds.filter((one) => PRESERVE in openRoot(one))) {
-    const {
-      properties: _properties,
-      required: _required,
-      [PRESERVE]: _open,
-      ...rest
-    } = definitions[schemaName(kind)] ?? {}
-    definitions[schemaName(kind)] = rest
-  }
+  const name = schemaName(kind)
+  const { properties: _properties, required: _required, [PRESERVE]: _open, ...rest } = definitions[name] ?? {}
+  return { ...definitions, [name]: rest }
+}
+
+/** The Swagger 2 document with only the definitions that all kinds share. */
+export function swaggerOutline(kinds: readonly Kind[]): OpenApiV2 {
   return {
     swagger: '2.0',
     info: { title: 'Flotilla', version: 'v1' },
     paths: Object.assign({}, ...kinds.map(dryRunPath)) as Record<string, unknown>,
-    definitions,
+    definitions: schemas([], V2_REF_PREFIX),
   }
 }
 

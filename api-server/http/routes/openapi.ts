@@ -8,7 +8,13 @@
  */
 import { createHash } from 'node:crypto'
 import type { Kind } from '../../../crds/kind/kind.ts'
-import { groupVersionPath, openApiV2, openApiV3 } from '../../../crds/kind/openapi.ts'
+import {
+  groupVersionPath,
+  openApiV2,
+  openApiV3,
+  swaggerDefinitions,
+  swaggerOutline,
+} from '../../../crds/kind/openapi.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
 import type { ServedKinds } from '../../registry/served-kinds.ts'
 
@@ -49,9 +55,23 @@ export function createOpenApi(kinds: ServedKinds): OpenApi {
       return JSON.stringify({ paths: Object.fromEntries(paths) })
     }),
     v3: (path) => documentOf(path)?.text,
-    v2: kinds.derived((all) => documentWith(encodeOpenApiV2(openApiV2(all)))),
+    v2: kinds.derived((all) => documentWith(encodeKinds(all))),
     v2Json: kinds.derived((all) => documentWith(openApiV2Json(openApiV2(all)))),
   }
+}
+
+/** Without this cache, each change to a CRD would block the server while it converts the schemas of all kinds again. */
+const encodedDefinitions = new WeakMap<Kind, Record<string, unknown>>()
+
+function encodeKinds(kinds: readonly Kind[]): Buffer {
+  const outline = swaggerOutline(kinds)
+  const definitions: Record<string, unknown> = { ...outline.definitions }
+  for (const kind of kinds) {
+    const encoded = encodedDefinitions.get(kind) ?? mapValues(swaggerDefinitions(kind), schema)
+    encodedDefinitions.set(kind, encoded)
+    Object.assign(definitions, encoded)
+  }
+  return encodeOpenApiV2({ ...outline, definitions })
 }
 
 function documentWith(body: Buffer | string): Document {
@@ -159,7 +179,7 @@ export function entriesOf(value: unknown): [string, unknown][] {
 export const OPENAPI_V2_PROTOBUF = 'application/com.github.proto-openapi.spec.v2.v1.0+protobuf'
 
 /**
- * Encodes a Swagger 2 document, omitting unsupported keywords. Takes about 10 ms, so cache the result. Throws for a
+ * Encodes a Swagger 2 document, omitting unsupported keywords. A definition may be encoded already. Throws for a
  * parameter that is not in the body, query or path.
  */
 export function encodeOpenApiV2(document: Readonly<Record<string, unknown>>): Buffer {
@@ -324,6 +344,6 @@ const documentMessage = withExtensions(
     swagger: text(1),
     info: nested(2, info),
     paths: nested(8, entries(2, pathItem)),
-    definitions: map(9, schema),
+    definitions: map(9, (value) => (Buffer.isBuffer(value) ? value : schema(value))),
   }),
 )

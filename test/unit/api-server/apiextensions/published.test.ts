@@ -2,7 +2,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { checkSchema } from '../../../../api-server/apiextensions/schema/index.ts'
 import { toKinds } from '../../../../api-server/apiextensions/to-kinds.ts'
-import { encodeOpenApiV2 } from '../../../../api-server/http/routes/openapi.ts'
+import { createOpenApi, encodeOpenApiV2 } from '../../../../api-server/http/routes/openapi.ts'
+import { ServedKinds } from '../../../../api-server/registry/served-kinds.ts'
+import { ConfigMap } from '../../../../crds/index.ts'
+import type { Kind } from '../../../../crds/kind/kind.ts'
 import { openApiV2, openApiV3 } from '../../../../crds/kind/openapi.ts'
 import { definition, VERSION } from './support.ts'
 
@@ -29,6 +32,28 @@ test('no valid CRD schema breaks the OpenAPI documents', () => {
       admitted++
     }
   assert.ok(admitted > 20, `${admitted} admitted`)
+})
+
+test('a changed CRD is published without converting the schemas of other kinds again', () => {
+  let reads = 0
+  const counted: Kind = {
+    ...(ConfigMap as Kind),
+    get schema() {
+      reads++
+      return (ConfigMap as Kind).schema
+    },
+  }
+  const kinds = new ServedKinds([counted])
+  const openApi = createOpenApi(kinds)
+  openApi.v2()
+  for (const field of ['first', 'second']) {
+    const openAPIV3Schema = { type: 'object', properties: { [field]: { type: 'string' } } }
+    kinds.replaceCustom(toKinds(definition(NAMES, { versions: [{ ...VERSION, schema: { openAPIV3Schema } }] }), NAMES))
+    const expected = encodeOpenApiV2(openApiV2(kinds.all))
+    reads = 0
+    assert.ok(expected.equals(Buffer.from(openApi.v2().body)), field)
+    assert.is(reads, 0)
+  }
 })
 
 test.run()
