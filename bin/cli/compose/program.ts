@@ -11,8 +11,18 @@ const VERSION_TIMEOUT_MS = 30_000
 const INSTALL_ADVICE =
   'install the package docker-compose-plugin, or see https://docs.docker.com/compose/install/ (it needs no running Docker)'
 
+/** A command may need Compose several times, and each search starts up to two large programs. */
+const foundByPath = new Map<string | undefined, ComposeCommand>()
+
 /** Rejects with installation advice if the user's PATH has no Compose of version 2 or newer. */
 export async function findCompose(signal: AbortSignal): Promise<ComposeCommand> {
+  const { PATH } = process.env
+  const command = foundByPath.get(PATH) ?? (await probeCandidates(signal))
+  foundByPath.set(PATH, command)
+  return command
+}
+
+async function probeCandidates(signal: AbortSignal): Promise<ComposeCommand> {
   let outdated: string | undefined
   for (const command of CANDIDATES) {
     const version = await readVersion(command, signal)
