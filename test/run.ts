@@ -110,6 +110,8 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
     report.begin(group, files.length)
     // Unit tests split the product into one chunk per module, and a shared bundle would make the others load them all.
     using bundled = await bundle(root, [WORKER_MAIN, ...files.map(({ path }) => path)])
+    // `buildTestProgram` shares its builds there, so they are removed with the bundle.
+    process.env.FLOTILLA_TEST_PROGRAMS = bundled.directory
     const result = await runGroup(group, files, { ...options, bundled })
     report.end(result)
     results.push(result)

@@ -1,5 +1,6 @@
-import { join } from 'node:path'
-import { bundle } from './bundle.ts'
+import { existsSync, renameSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { bundle, nameOf } from './bundle.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')
 const built = new Map<string, Promise<string>>()
@@ -12,9 +13,24 @@ async function build(source: string): Promise<string> {
   return program
 }
 
-/** Bundles a TypeScript test program for fast startup. The bundle is cached until this process exits. */
+async function buildShared(source: string, programs: string): Promise<string> {
+  const directory = join(programs, nameOf(source))
+  if (!existsSync(directory)) {
+    const program = await build(source)
+    try {
+      renameSync(dirname(program), directory)
+    } catch (error) {
+      // Another test file may have built the same program meanwhile.
+      if (!existsSync(directory)) throw error
+    }
+  }
+  return join(directory, `${nameOf(source)}.mjs`)
+}
+
+/** Bundles a TypeScript test program for fast startup, once per test run or, without the runner, per process. */
 export function buildTestProgram(source: string): Promise<string> {
-  const program = built.get(source) ?? build(source)
+  const programs = process.env.FLOTILLA_TEST_PROGRAMS
+  const program = built.get(source) ?? (programs ? buildShared(source, programs) : build(source))
   built.set(source, program)
   return program
 }

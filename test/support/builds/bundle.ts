@@ -29,9 +29,10 @@ const wrapUvu: Plugin = {
     onResolve({ filter: /^uvu$/ }, ({ importer }) => (importer === UVU_WRAPPER ? undefined : { path: UVU_WRAPPER })),
 }
 
-const nameOf = (path: string) => path.replace(/\.ts$/, '').replaceAll('/', '-')
+export const nameOf = (path: string) => path.replace(/\.ts$/, '').replaceAll('/', '-')
 
 export interface Bundle extends Disposable {
+  readonly directory: string
   /** The bundle for a file, or undefined if bundling failed. */
   programOf(path: string): string | undefined
 }
@@ -66,6 +67,7 @@ export async function bundle(root: string, paths: readonly string[]): Promise<Bu
     () => false,
   )
   return {
+    directory,
     programOf: (path) => (built && paths.includes(path) ? join(directory, `${nameOf(path)}.mjs`) : undefined),
     [Symbol.dispose]: () => removeTree(directory),
   }
