@@ -11,7 +11,7 @@ import { createInformer } from '../../../lib/client/informer.ts'
 import { group } from '../../../lib/controller/runnable.ts'
 import { moveToOwnNetwork, NAMESPACE_REQUIREMENTS } from '../../support/lab/own-namespaces.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { call, type SimulatedFleet, startSimulatedFleet } from '../../support/services/fleet.ts'
+import { callRepeatedly, type SimulatedFleet, startSimulatedFleet } from '../../support/services/fleet.ts'
 import { until } from '../../support/until.ts'
 
 moveToOwnNetwork()
@@ -80,19 +80,18 @@ async function deploy(app: string, fields: object): Promise<Service> {
 }
 
 /** Waits until repeated calls are answered by exactly the pods of the expected machines. */
-async function expectAnswers(send: () => Promise<string>, expected: readonly string[]): Promise<void> {
+async function expectAnswers(send: () => Promise<string[]>, expected: readonly string[]): Promise<void> {
   const check = async () => {
-    const responders = new Set<string>()
-    for (let count = 0; count < CALLS; count++) responders.add((await send()).split(' ', 1).join())
+    const responders = new Set((await send()).map((reply) => reply.split(' ')[0]))
     if (isDeepStrictEqual(responders, new Set(expected.map(podAddress)))) return true
     throw new Error(`answered by ${[...responders]}`)
   }
   await until(check, { what: `answers from ${expected}`, timeoutMs: 20_000 })
 }
 
-function callFrom(machine: string, { spec }: Service): () => Promise<string> {
+function callFrom(machine: string, { spec }: Service): () => Promise<string[]> {
   const client = fleet.machines.find(({ name }) => name === machine)
-  return () => call(client, 'tcp', spec.clusterIP ?? '', 80)
+  return () => callRepeatedly(client, spec.clusterIP ?? '', 80, CALLS)
 }
 
 test('PreferSameNode uses the machine, then its zone, then any endpoint', async () => {
@@ -100,7 +99,7 @@ test('PreferSameNode uses the machine, then its zone, then any endpoint', async 
   const service = await deploy('node', { trafficDistribution: 'PreferSameNode', type: 'NodePort' })
   for (const machine of MACHINES) await expectAnswers(callFrom(machine, service), [machine])
   const nodePort = service.spec.ports?.[0]?.nodePort ?? 0
-  await expectAnswers(() => call(undefined, 'tcp', fleet.machines[1].address, nodePort), ['m2'])
+  await expectAnswers(() => callRepeatedly(undefined, fleet.machines[1].address, nodePort, CALLS), ['m2'])
 
   await setReady('node', 'm1', false)
   await expectAnswers(callFrom('m1', service), ['m2'])

@@ -3,6 +3,7 @@
  * components, on one link with this process, which acts as the API server and as external clients. Containers are
  * namespaces behind a machine's bridge.
  */
+import { readFile } from 'node:fs/promises'
 import { createConnection } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -74,6 +75,21 @@ export async function call(from: NetworkNamespace | undefined, protocol: 'tcp' |
   // These distinguish a lost SYN, a lost reply, a closed connection and a starved client.
   const elapsedMs = Math.round(performance.now() - startMs)
   return `silence ${JSON.stringify({ elapsedMs, exit: code ?? signal, stdout, stderr })}`
+}
+
+/** Opens `count` TCP connections in turn from one process, and returns their replies. Rejects if one has none. */
+export async function callRepeatedly(
+  from: NetworkNamespace | undefined,
+  address: string,
+  port: number,
+  count: number,
+): Promise<string[]> {
+  const script = `for _ in {1..${count}}; do
+    exec 3<>/dev/tcp/${address}/${port}; echo >&3; read -rt ${CALL_TIMEOUT_S} <&3; echo "$REPLY"
+  done`
+  const args = ['-t', String(from?.pid ?? process.pid), '-n', '--', 'bash', '--norc', '-ec', script]
+  const replies = await runOrThrow('nsenter', args, { timeoutMs: 2 * CALL_TIMEOUT_S * 1000 })
+  return replies.trim().split('\n')
 }
 
 async function ip(pid: number | undefined, ...lines: readonly string[]): Promise<void> {
@@ -169,7 +185,7 @@ async function addMachine(at: number, admin: ApiClient, kubeconfig: string, star
       if (process.env.TEST_LOG) void agent.exited.then(() => console.log(name, agent?.lines.join('\n')))
       await until(() => run('nft list set ip flotilla stamp'), { what: `${name} has its table`, timeoutMs: 20_000 })
     },
-    networkState: async () => JSON.parse(await run('cat /run/network-state.json')),
+    networkState: async () => JSON.parse(await readFile(`/proc/${pid}/root/run/network-state.json`, 'utf8')),
     admit: (app) => {
       const socket = createConnection(join(`/proc/${pid}/root`, 'run/admission.sock'))
       socket.write(app)
