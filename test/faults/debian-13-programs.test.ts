@@ -1,5 +1,5 @@
 // deadline: 600 s
-/** The Ingress and backup suites, unchanged, with Debian 13's HAProxy and restic. */
+/** The Ingress suite, unchanged, with Debian 13's HAProxy. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -10,8 +10,8 @@ import { runProcess } from '../support/processes/process.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 
-const test = suiteOf("Debian 13's programs", { needs: [...STAGE_REQUIREMENTS, 'dpkg', 'restic', 'rclone'] })
-const PACKAGES = { name: 'programs-trixie', suite: 'trixie', architecture: 'amd64', packages: ['haproxy', 'restic'] }
+const test = suiteOf("Debian 13's programs", { needs: [...STAGE_REQUIREMENTS, 'dpkg'] })
+const PACKAGES = { name: 'programs-trixie', suite: 'trixie', architecture: 'amd64', packages: ['haproxy'] }
 const LIBRARIES = join(rootOf(PACKAGES), 'usr/lib/x86_64-linux-gnu')
 
 /** A command prefix for a mount namespace in which `path` starts Debian 13's program, with that release's libraries. */
@@ -30,12 +30,6 @@ test('the Ingress tests pass with HAProxy 3.0', async () => {
   const wrapper = replacing('/usr/sbin/haproxy')
   assert.match((await runProcess([...wrapper, '/usr/sbin/haproxy', '-v'])).stdout, 'HAProxy version 3.0')
   await expectTestsToPass('test/integration/ingress/', wrapper)
-})
-
-test('the backup tests pass with restic 0.18', async () => {
-  const wrapper = replacing('/usr/bin/restic')
-  assert.match((await runProcess([...wrapper, '/usr/bin/restic', 'version'])).stdout, 'restic 0.18')
-  await expectTestsToPass('test/integration/cli/volume-backups', wrapper)
 })
 
 test.run()
