@@ -11,7 +11,7 @@ export interface Fingerprint {
   readonly key: string
   /** The digest of each file that the step reads, by path, and that of the product. */
   readonly inputs: Readonly<Record<string, string>>
-  /** For a stress test: like `key`, but with only the test's subject instead of the whole product. */
+  /** Like `key`, but with only the step's subject instead of the whole product. */
   readonly subjectKey?: string | undefined
 }
 
@@ -50,9 +50,14 @@ export function createFingerprinter(files: Files): (step: Step) => Fingerprint {
     const inputs = { [PRODUCT]: productDigest, ...testInputs }
     const key = combine(command, inputs)
     if (subject === undefined) return { key, inputs }
-    const subjectPaths = productPaths.filter((path) => subject.some((prefix) => path.startsWith(prefix)))
-    return { key, inputs, subjectKey: combine(testInputs, digestsByPath(subjectPaths)) }
+    const subjectPaths = productPaths.filter((path) => subject.prefixes.some((prefix) => path.startsWith(prefix)))
+    return { key, inputs, subjectKey: combine(command, testInputs, digestsByPath(subjectPaths)) }
   }
+}
+
+/** Identifies the build by the digest of the product. */
+export function buildId({ inputs }: Fingerprint): string {
+  return inputs[PRODUCT] ?? 'unknown'
 }
 
 /** The inputs that were changed, added or removed. */

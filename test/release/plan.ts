@@ -10,9 +10,10 @@ export interface StepState {
   readonly history: readonly StepResult[]
 }
 
-/** The runs on the current content, oldest first. */
-export function currentResults({ history, fingerprint }: StepState): StepResult[] {
-  return history.filter((result) => result.fingerprint.key === fingerprint.key)
+/** The runs that are valid for the current content, oldest first. */
+export function currentResults({ step, history, fingerprint }: StepState): StepResult[] {
+  const key = step.subject?.whenUnchanged === 'reuse' ? 'subjectKey' : 'key'
+  return history.filter((result) => result.fingerprint[key] === fingerprint[key])
 }
 
 export function hasPassed(state: StepState): boolean {
@@ -21,7 +22,11 @@ export function hasPassed(state: StepState): boolean {
 
 /** The failures of a step that later passed on the same content. A run that only skipped tests is not one. */
 export function flakyFailures(state: StepState): StepResult[] {
-  return hasPassed(state) ? currentResults(state).filter((result) => result.failed > 0) : []
+  const results = currentResults(state)
+  const last = results.at(-1)
+  if (!last?.hasPassed) return []
+  // A change outside the step's subject may have fixed the failure of another build.
+  return results.filter((result) => result.failed > 0 && result.fingerprint.key === last.fingerprint.key)
 }
 
 function failedLastTime({ history }: StepState): boolean {
@@ -34,8 +39,8 @@ function expectedDurationMs({ step, history }: StepState): number {
 }
 
 /** Whether a stress test has passed its full count on the current subject, and has not failed since. */
-export function canShorten({ fingerprint, history }: StepState): boolean {
-  if (fingerprint.subjectKey === undefined) return false
+export function canShorten({ step, fingerprint, history }: StepState): boolean {
+  if (step.subject?.whenUnchanged !== 'shorten') return false
   const sinceLastFailure = history.slice(history.findLastIndex((result) => !result.hasPassed) + 1)
   const fullRuns = sinceLastFailure.filter((result) => !result.isShortened)
   return fullRuns.some((result) => result.fingerprint.subjectKey === fingerprint.subjectKey)

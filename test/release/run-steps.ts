@@ -1,5 +1,5 @@
 /** Runs steps and records their results. Further steps start while the running ones leave CPU time idle. */
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
@@ -13,6 +13,7 @@ import { describeResult, listBriefly } from './status.ts'
 import type { Step } from './steps.ts'
 
 export const REPOSITORY = resolve(import.meta.dirname, '../..')
+const GIT_TIMEOUT_MS = 60_000
 
 /** With these variables a step would test another build than the one in its fingerprint. */
 const UNSET = { FLOTILLA_TEST_BUNDLE: undefined, FLOTILLA_VM_KEEP: undefined }
@@ -49,10 +50,18 @@ async function checkUnchanged({ step, fingerprint }: StepState, root: string): P
   if (changed.length > 0) throw new Error(`${listBriefly(changed)} changed during the run; run the command again`)
 }
 
+/** Undefined in a checkout without commits. */
+function describeCommit(root: string): string | undefined {
+  const options = { cwd: root, encoding: 'utf8', timeout: GIT_TIMEOUT_MS } as const
+  const { status, stdout } = spawnSync('git', ['describe', '--always', '--dirty', '--exclude=*'], options)
+  return status === 0 ? stdout.trim() : undefined
+}
+
 /** A step passes only if it exits with 0 and counts passed tests, and none that failed or were skipped. */
 async function runStep(state: StepState, { root, store, signal }: RunOptions): Promise<void> {
   const { step, fingerprint } = state
   await checkUnchanged(state, root)
+  const commit = describeCommit(root)
   if (signal.aborted) return
   const runId = store.startRun(step)
   const logPath = store.logPath(step, runId)
@@ -64,7 +73,7 @@ async function runStep(state: StepState, { root, store, signal }: RunOptions): P
 
   const totals = parseClosingLine(readFileSync(logPath, 'utf8')) ?? { passed: 0, failed: 1, skipped: 0 }
   const hasPassed = code === 0 && totals.passed > 0 && totals.failed + totals.skipped === 0
-  const result = { runId, fingerprint, hasPassed, isShortened: canShorten(state), durationMs, ...totals }
+  const result = { runId, fingerprint, commit, hasPassed, isShortened: canShorten(state), durationMs, ...totals }
   store.record(step, result)
   console.log(describeResult(step, result, store))
 }

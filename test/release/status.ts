@@ -1,6 +1,6 @@
 /** Formats the results of the release steps. */
 import { closingLine, sumTotals } from '../runner/report.ts'
-import { changedInputs } from './fingerprint.ts'
+import { buildId, changedInputs } from './fingerprint.ts'
 import { currentResults, flakyFailures, hasPassed, pendingSteps, type StepState } from './plan.ts'
 import type { ResultStore, StepResult } from './results.ts'
 import { type Step, SUITES, type Suite } from './steps.ts'
@@ -32,6 +32,14 @@ function describePending(state: StepState, store: ResultStore): string {
   return `  todo ${state.step.name}  ${changed} changed`
 }
 
+/** Undefined unless the step's pass is from another build. */
+function describeReused(state: StepState, store: ResultStore): string | undefined {
+  const result = currentResults(state).at(-1)
+  if (!result?.hasPassed || buildId(result.fingerprint) === buildId(state.fingerprint)) return undefined
+  const commit = result.commit === undefined ? '' : `, commit ${result.commit}`
+  return `${describeResult(state.step, result, store)}; build ${buildId(result.fingerprint)}${commit}`
+}
+
 function describeSuite(suite: Suite, states: readonly StepState[]): string {
   const results = states.flatMap((state) => currentResults(state).at(-1) ?? [])
   const steps = `${states.filter(hasPassed).length} of ${states.length} steps passed`
@@ -43,9 +51,11 @@ function section(heading: string, lines: readonly string[]): string[] {
   return lines.length === 0 ? [] : [heading, ...lines, '']
 }
 
-/** Lists the steps that have yet to pass and the flaky ones, followed by the counts of each suite. */
+/** Lists the reused, pending and flaky steps, followed by the current build and the counts of each suite. */
 export function formatStatus(states: readonly StepState[], store: ResultStore): string {
   const pending = pendingSteps(states).map((state) => describePending(state, store))
+  const reused = states.flatMap((state) => describeReused(state, store) ?? [])
+  const build = states.slice(0, 1).map(({ fingerprint }) => `build ${buildId(fingerprint)}`)
   const flakes = states.flatMap((state) => flakyFailures(state).map((run) => describeResult(state.step, run, store)))
   const suites = SUITES.flatMap((suite) => {
     const members = states.filter(({ step }) => step.suite === suite)
@@ -53,7 +63,13 @@ export function formatStatus(states: readonly StepState[], store: ResultStore): 
   })
   const flakyHeading =
     'flaky: passed after failing; fix the cause, or if it was the host, delete the .json beside the log'
-  return [...section('not passed', pending), ...section(flakyHeading, flakes), ...suites].join('\n')
+  return [
+    ...section('passed on another build with the same subject', reused),
+    ...section('not passed', pending),
+    ...section(flakyHeading, flakes),
+    ...build,
+    ...suites,
+  ].join('\n')
 }
 
 /** Lists the last run of each step on any content, longest first. */

@@ -9,6 +9,13 @@ export type Suite = (typeof SUITES)[number]
 /** What a step cannot share with another: nothing, the cache of VM images, or the whole host. */
 export type Exclusivity = 'none' | 'vm-cache' | 'host'
 
+/** The part of the product that a step targets. */
+export interface Subject {
+  readonly prefixes: readonly string[]
+  /** After a change to another part, the step runs a fraction of its count, or keeps its result. */
+  readonly whenUnchanged: 'shorten' | 'reuse'
+}
+
 export interface Step {
   readonly suite: Suite
   /** Unique; the path of a test file, or a name that starts with that of the suite. */
@@ -20,8 +27,7 @@ export interface Step {
   readonly exclusivity: Exclusivity
   /** Orders the step until a duration is recorded. */
   readonly estimateMs: number
-  /** Path prefixes of the source that a stress test targets. It runs its full count only when they have changed. */
-  readonly subject?: readonly string[] | undefined
+  readonly subject?: Subject | undefined
 }
 
 /** The files outside test/vm that cannot run beside every other step. */
@@ -38,6 +44,47 @@ export const STRESS_SUBJECTS: Readonly<Record<string, readonly string[]>> = {
   'test/faults/exclusive.test.ts': ['node-agent/units/', 'node-agent/machine/', 'controllers/', 'lib/controller/'],
 }
 
+const OS_IMAGE = [
+  'bin/os/',
+  'bin/install/',
+  'bin/scripts/',
+  'manifests/os/',
+  'manifests/install/',
+  'node-agent/cloud-config/',
+  'node-agent/update/',
+  'lib/os/',
+  'package-lock.json',
+]
+
+/**
+ * These steps vary the environment of code that other steps test on every build. `hardware/image.test.ts` is not one of
+ * them, because any change can enlarge the image.
+ */
+export const ENVIRONMENT_SUBJECTS: Readonly<Record<string, readonly string[]>> = {
+  'test/faults/newest-docker-suites.test.ts': [
+    ...['pods', 'images', 'logs', 'stats', 'static', 'server'].map((name) => `node-agent/${name}/`),
+    ...['network', 'network-policy', 'services', 'dns'].map((name) => `node-agent/${name}/`),
+    ...['images', 'archive', 'network', 'firewall', 'os'].map((name) => `lib/${name}/`),
+    'bin/cli/images/',
+    'bin/lab/',
+    'bin/up/',
+    'manifests/install/',
+    'package-lock.json',
+  ],
+  'test/vm/hardware/bare-metal.test.ts': OS_IMAGE,
+  'test/vm/hardware/disks.test.ts': OS_IMAGE,
+  'test/vm/hardware/network-adapters.test.ts': OS_IMAGE,
+  'test/vm/hardware/proxmox.test.ts': OS_IMAGE,
+  // It starts no part of the product.
+  'conformance-recent-kubernetes': ['package-lock.json'],
+}
+
+function findSubject(name: string): Subject | undefined {
+  if (STRESS_SUBJECTS[name]) return { prefixes: STRESS_SUBJECTS[name], whenUnchanged: 'shorten' }
+  if (ENVIRONMENT_SUBJECTS[name]) return { prefixes: ENVIRONMENT_SUBJECTS[name], whenUnchanged: 'reuse' }
+  return undefined
+}
+
 const MINUTE_MS = 60_000
 /** A file usually takes about this fraction of its deadline. */
 const TYPICAL_DEADLINE_SHARE = 0.25
@@ -51,13 +98,21 @@ function fileSteps(root: string, suite: Suite, group: GroupName): Step[] {
     command: ['test/run.ts', group, path],
     exclusivity: suite === 'vm' ? 'vm-cache' : (EXCLUSIVE_FILES[path] ?? 'none'),
     estimateMs: deadlineMs * TYPICAL_DEADLINE_SHARE,
-    subject: STRESS_SUBJECTS[path],
+    subject: findSubject(path),
   }))
 }
 
 /** A program that needs the whole host. */
 function programStep(suite: Suite, name: string, command: readonly [string, ...string[]], minutes: number): Step {
-  return { suite, name, entryPoint: command[0], command, exclusivity: 'host', estimateMs: minutes * MINUTE_MS }
+  return {
+    suite,
+    name,
+    entryPoint: command[0],
+    command,
+    exclusivity: 'host',
+    estimateMs: minutes * MINUTE_MS,
+    subject: findSubject(name),
+  }
 }
 
 export function listSteps(root: string): Step[] {

@@ -17,8 +17,10 @@ const SKIPPED = `import { test } from 'uvu'\nconsole.log('skip: x: root: needs r
 
 function createCheckout(files: Record<string, string>) {
   const root = repositoryOf({ '.ci/install': 'exit 0', '.gitignore': 'node_modules\nhas-run', ...files })
-  execFileSync('git', ['init'], { cwd: root, stdio: 'pipe' })
+  const git = (...args: string[]): string => execFileSync('git', args, { cwd: root, stdio: 'pipe', encoding: 'utf8' })
+  git('init')
   return {
+    git,
     change: (path: string) => appendFileSync(join(root, path), '\n// changed'),
     release: (...args: string[]) =>
       runProcess([process.execPath, '--import', 'tsx/esm', 'test/release/main.ts', ...args], {
@@ -45,7 +47,7 @@ test('results apply to another checkout, until the page, test or product of a st
   const { release, change } = createCheckout(files)
   const listPending = async () => (await release('--status', ...results)).stdout.match(/(?<=todo ).*/g)?.sort()
   const repeated = await release(...results)
-  assert.match(repeated.stdout, /^faults: 3 of 3 steps passed; tests: 3 passed, 0 failed; \d+ s\n$/)
+  assert.match(repeated.stdout, /^build \w+\nfaults: 3 of 3 steps passed; tests: 3 passed, 0 failed; \d+ s\n$/)
   assert.is(repeated.code, 0)
 
   change('docs/page.md')
@@ -57,6 +59,34 @@ test('results apply to another checkout, until the page, test or product of a st
 
   change('lib/product.ts')
   assert.is((await listPending())?.length, 3)
+})
+
+test('a result names its build and commit when it is reused, until its subject changes', async () => {
+  const { release, change, git } = createCheckout({
+    'lib/product.ts': '',
+    'node-agent/pods/engine.ts': '',
+    'test/faults/newest-docker-suites.test.ts': testFile(''),
+  })
+  git(
+    '-c',
+    'user.name=Test',
+    '-c',
+    'user.email=test@example.com',
+    'commit',
+    '--allow-empty',
+    '--no-gpg-sign',
+    '-m',
+    'first',
+  )
+  const [build] = /^build \w+$/m.exec((await release()).stdout) ?? []
+
+  change('lib/product.ts')
+  const reused = await release()
+  assert.match(reused.stdout, `; ${build}, commit ${git('rev-parse', '--short', 'HEAD')}`)
+  assert.is(reused.code, 0)
+
+  change('node-agent/pods/engine.ts')
+  assert.match((await release('--status')).stdout, 'todo test/faults/newest-docker-suites.test.ts')
 })
 
 test('a skip is no pass, and neither is a run during which the content changed', async () => {

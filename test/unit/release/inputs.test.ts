@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { repositoryPaths } from '../../checks/sources.ts'
 import { readFiles } from '../../release/fingerprint.ts'
 import { createInputFinder } from '../../release/inputs.ts'
-import { EXCLUSIVE_FILES, listSteps, STRESS_SUBJECTS } from '../../release/steps.ts'
+import { ENVIRONMENT_SUBJECTS, EXCLUSIVE_FILES, listSteps, STRESS_SUBJECTS } from '../../release/steps.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../..')
 const ENTRY = 'test/faults/entry.test.ts'
@@ -67,8 +67,11 @@ test('the runner and the common fixtures depend on no page and no test', async (
   )
 })
 
-test('the paths in the tables of steps exist', () => {
-  const paths = [...Object.keys(EXCLUSIVE_FILES), ...Object.entries(STRESS_SUBJECTS).flat(2)]
+test('the names and paths in the tables of steps exist', () => {
+  const subjects = { ...STRESS_SUBJECTS, ...ENVIRONMENT_SUBJECTS }
+  const names = listSteps(ROOT).map((step) => step.name)
+  for (const name of Object.keys({ ...EXCLUSIVE_FILES, ...subjects })) assert.ok(names.includes(name), name)
+  const paths = Object.values(subjects).flat()
   assert.equal(
     paths.filter((path) => !existsSync(join(ROOT, path))),
     [],

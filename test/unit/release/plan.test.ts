@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { canShorten, nextStep, pendingSteps, type StepState } from '../../release/plan.ts'
+import { canShorten, flakyFailures, hasPassed, nextStep, pendingSteps, type StepState } from '../../release/plan.ts'
 import type { StepResult } from '../../release/results.ts'
-import type { Exclusivity } from '../../release/steps.ts'
+import type { Exclusivity, Subject } from '../../release/steps.ts'
 
 const CURRENT = { key: 'current', inputs: {}, subjectKey: 'subject' }
 const EARLIER = { ...CURRENT, key: 'earlier' }
@@ -17,6 +17,11 @@ function state(name: string, exclusivity: Exclusivity, ...runs: Partial<StepResu
     fingerprint: CURRENT,
     history: runs.map((run) => ({ ...pass, ...run })),
   }
+}
+
+function withSubject(whenUnchanged: Subject['whenUnchanged'], ...runs: Partial<StepResult>[]): StepState {
+  const plain = state('step', 'none', ...runs)
+  return { ...plain, step: { ...plain.step, subject: { prefixes: [], whenUnchanged } } }
 }
 
 const test = suite('the plan of a release run')
@@ -49,12 +54,25 @@ test('one VM step runs beside the others, and nothing beside a step that needs t
 })
 
 test('a stress test is shortened only after a full pass on the same subject, with no failure since', () => {
-  const isShortenedAfter = (...runs: Partial<StepResult>[]) => canShorten(state('stress', 'none', ...runs))
+  const isShortenedAfter = (...runs: Partial<StepResult>[]) => canShorten(withSubject('shorten', ...runs))
   assert.ok(isShortenedAfter({}, { isShortened: true }))
   assert.not.ok(isShortenedAfter())
   assert.not.ok(isShortenedAfter({ isShortened: true }))
   assert.not.ok(isShortenedAfter({ fingerprint: { ...EARLIER, subjectKey: 'other' } }))
   assert.not.ok(isShortenedAfter({}, FAILED))
+})
+
+test('a pass on another build is reused until the step fails, and never for a stress test', () => {
+  assert.ok(hasPassed(withSubject('reuse', {})))
+  assert.not.ok(hasPassed(withSubject('reuse', {}, FAILED)))
+  assert.not.ok(hasPassed(withSubject('shorten', {})))
+  assert.not.ok(canShorten(withSubject('reuse', {})))
+})
+
+test('a reused result is flaky only if its own build also failed', () => {
+  const failure = { ...FAILED, failed: 1 }
+  assert.is(flakyFailures(withSubject('reuse', failure, {})).length, 1)
+  assert.is(flakyFailures(withSubject('reuse', failure, { fingerprint: CURRENT })).length, 0)
 })
 
 test.run()
