@@ -40,7 +40,7 @@ export interface PostOptions extends ObjectOptions {
   readonly subresource: string
   readonly body: unknown
 }
-export interface PatchOptions extends WriteOptions {
+export interface PatchOptions extends WriteOptions, Pick<CreateOptions, 'isDryRun'> {
   /** merge: RFC 7386; json: RFC 6902, where a failing `test` comes back as ApiError 422. */
   readonly type: 'merge' | 'json'
   readonly body: unknown
@@ -161,6 +161,7 @@ export type ConnectOptions = CredentialsSource & {
 }
 
 const LIST_TIMEOUT_MS = 30_000
+const DRY_RUN = { query: { dryRun: 'All' } } as const
 const PATCH_TYPES = { merge: 'application/merge-patch+json', json: 'application/json-patch+json' } as const
 
 /** Reads the kubeconfig, throwing if it is unreadable. Connects on the first call. */
@@ -204,7 +205,7 @@ export function createObjectClient(request: Transport['request']): ObjectClient 
     create: (kind, object, o) =>
       request('POST', collectionPath(kind, { ...object.metadata, ...o }), {
         ...o,
-        ...(o?.isDryRun && { query: { dryRun: 'All' } }),
+        ...(o?.isDryRun && DRY_RUN),
         body: { apiVersion: kind.apiVersion, kind: kind.kind, ...object },
       }),
     post: (kind, name, { subresource, body, ...o }) =>
@@ -212,7 +213,7 @@ export function createObjectClient(request: Transport['request']): ObjectClient 
     update: (kind, object, o) =>
       request('PUT', objectPath(kind, object.metadata.name, { ...object.metadata, ...o }), { ...o, body: object }),
     patch: (kind, name, { type, ...o }) =>
-      request('PATCH', objectPath(kind, name, o), { ...o, contentType: PATCH_TYPES[type] }),
+      request('PATCH', objectPath(kind, name, o), { ...o, ...(o.isDryRun && DRY_RUN), contentType: PATCH_TYPES[type] }),
     delete: (kind, name, { uid, resourceVersion, graceSeconds, ...o } = {}) =>
       request('DELETE', objectPath(kind, name, o), {
         ...o,

@@ -25,9 +25,14 @@ import {
 
 type Autoscaler = ObjectOf<typeof HorizontalPodAutoscaler>
 
+interface SendOptions {
+  readonly isDryRun: boolean
+}
+
 interface Write {
   readonly permission: Permission
-  readonly run: () => Promise<void>
+  /** Returns the line to print. */
+  readonly send: (options: SendOptions) => Promise<string>
 }
 
 const KINDS = [Deployment, StatefulSet, DaemonSet, Unit]
@@ -45,13 +50,20 @@ export async function setApplication(session: Session, word: string, settings: S
   if (changesSpec(specSettings))
     writes.push({
       permission: permissionFor('patch', reference.type, reference),
-      run: () => patchSpec(session, reference, (application) => planSpec(application, word, specSettings)),
+      send: (options) =>
+        patchSpec(session, reference, options, (application) => planSpec(application, word, specSettings)),
     })
   if (autoscaler) writes.push(prepareMinimum(session, autoscaler, Number(replicas)))
   if (maxUnavailable !== undefined) writes.push(await prepareBudget(session, reference, maxUnavailable))
+  if (writes.length > 1) await checkWrites(session, writes)
+  for (const write of writes) await session.out.line(await write.send({ isDryRun: false }))
+}
+
+/** Throws if the server would refuse any of the writes, so that the command does not apply only some. */
+async function checkWrites(session: Session, writes: readonly Write[]): Promise<void> {
   const permissions = writes.map(({ permission }) => permission)
-  if (permissions.length > 1) await requirePermissions(session, permissions)
-  for (const write of writes) await write.run()
+  await requirePermissions(session, permissions)
+  for (const write of writes) await write.send({ isDryRun: true })
 }
 
 async function findAutoscaler({ api, signal }: Session, reference: Reference): Promise<Autoscaler | undefined> {
@@ -62,19 +74,19 @@ async function findAutoscaler({ api, signal }: Session, reference: Reference): P
   )
 }
 
-function prepareMinimum({ api, out, signal }: Session, autoscaler: Autoscaler, replicas: number): Write {
+function prepareMinimum({ api, signal }: Session, autoscaler: Autoscaler, replicas: number): Write {
   const { group, plural } = HorizontalPodAutoscaler
   const { name, namespace = UNITS_NAMESPACE } = autoscaler.metadata
   const body = { spec: { minReplicas: replicas, maxReplicas: Math.max(replicas, autoscaler.spec.maxReplicas) } }
-  const run = async (): Promise<void> => {
-    await typedClient(api).patch(HorizontalPodAutoscaler, name, { namespace, signal, type: 'merge', body })
-    await out.line(`horizontalpodautoscaler/${namespace}/${name} configured with a minimum of ${replicas}`)
+  const send = async ({ isDryRun }: SendOptions): Promise<string> => {
+    await typedClient(api).patch(HorizontalPodAutoscaler, name, { namespace, signal, isDryRun, type: 'merge', body })
+    return `horizontalpodautoscaler/${namespace}/${name} configured with a minimum of ${replicas}`
   }
-  return { permission: { verb: 'patch', group, resource: plural, namespace, name }, run }
+  return { permission: { verb: 'patch', group, resource: plural, namespace, name }, send }
 }
 
 async function prepareBudget(session: Session, reference: Reference, limit: string): Promise<Write> {
-  const { api, out, signal } = session
+  const { api, signal } = session
   const application = await readApplication(session, reference)
   const labels = readMemberLabels(application) ?? {}
   const client = typedClient(api)
@@ -86,11 +98,11 @@ async function prepareBudget(session: Session, reference: Reference, limit: stri
   const existing = items.find((budget) => budgetSelects(budget, { metadata: { name: reference.name, labels } }))
   if (existing) {
     const body = { spec: { maxUnavailable, minAvailable: null } }
-    const patch = async (): Promise<void> => {
-      await client.patch(PodDisruptionBudget, existing.metadata.name, { ...scope, type: 'merge', body })
-      await out.line(`poddisruptionbudget/${scope.namespace}/${existing.metadata.name} configured`)
+    const patch = async ({ isDryRun }: SendOptions): Promise<string> => {
+      await client.patch(PodDisruptionBudget, existing.metadata.name, { ...scope, isDryRun, type: 'merge', body })
+      return `poddisruptionbudget/${scope.namespace}/${existing.metadata.name} configured`
     }
-    return { permission: { ...budgets, verb: 'patch', name: existing.metadata.name }, run: patch }
+    return { permission: { ...budgets, verb: 'patch', name: existing.metadata.name }, send: patch }
   }
   // An empty selector would cover the whole namespace.
   if (Object.keys(labels).length === 0)
@@ -101,15 +113,15 @@ async function prepareBudget(session: Session, reference: Reference, limit: stri
     .split(/[^a-z0-9]/)
     .filter(Boolean)
     .join('-')
-  const create = async (): Promise<void> => {
+  const create = async ({ isDryRun }: SendOptions): Promise<string> => {
     await client.create(
       PodDisruptionBudget,
       { metadata: { name, namespace: scope.namespace }, spec: { selector, maxUnavailable } },
-      scope,
+      { ...scope, isDryRun },
     )
-    await out.line(`poddisruptionbudget/${scope.namespace}/${name} created`)
+    return `poddisruptionbudget/${scope.namespace}/${name} created`
   }
-  return { permission: { ...budgets, verb: 'create' }, run: create }
+  return { permission: { ...budgets, verb: 'create' }, send: create }
 }
 
 async function resolveApplication(session: Session, word: string): Promise<Reference> {
@@ -131,18 +143,20 @@ async function readApplication({ api, signal }: Session, { type, namespace, name
 async function patchSpec(
   session: Session,
   reference: Reference,
+  { isDryRun }: SendOptions,
   plan: (application: Application) => object,
-): Promise<void> {
-  const { api, out, signal } = session
+): Promise<string> {
+  const { api, signal } = session
   const path = objectPath(reference.type, reference.name, reference.namespace)
+  const options = { contentType: 'application/merge-patch+json', signal, ...(isDryRun && { query: { dryRun: 'All' } }) }
   const isChanged = await retryOnConflict(MAX_ATTEMPTS, async () => {
     const application = await readApplication(session, reference)
     const body = withResourceVersion({ spec: plan(application) }, application.metadata.resourceVersion)
-    const { value } = await api.request('PATCH', path, { body, contentType: 'application/merge-patch+json', signal })
+    const { value } = await api.request('PATCH', path, { ...options, body })
     return (value as Application).metadata.generation !== application.metadata.generation
   })
   const name = formatReference(reference)
-  await out.line(isChanged ? `${name} configured; "flotilla status ${name}" shows the rollout` : `${name} unchanged`)
+  return isChanged ? `${name} configured; "flotilla status ${name}" shows the rollout` : `${name} unchanged`
 }
 
 function readMemberLabels(application: Application): Readonly<Record<string, string>> | undefined {

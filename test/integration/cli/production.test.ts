@@ -171,6 +171,23 @@ step('with an autoscaler, --replicas sets its minimum, and the other settings st
   assert.match(JSON.stringify((await fleet.admin.get(Deployment, 'shop', scope)).spec), '"path":"/ready"')
 })
 
+step('a setting that the server refuses leaves the others unapplied', async () => {
+  await apply(deployment('no-budget'))
+  const readSpecs = async (): Promise<unknown[]> => {
+    const lists = [await fleet.admin.list(Deployment), await fleet.admin.list(HorizontalPodAutoscaler)]
+    // The autoscaler changes the number of replicas by itself.
+    return lists.map(({ items }) => items.map(({ spec }) => ({ ...spec, replicas: undefined })))
+  }
+  const before = await readSpecs()
+  for (const name of ['shop', 'no-budget']) {
+    const settings = '--cpu 7m --replicas 4 --max-unavailable many'
+    const { code, output } = await run(`flotilla set application deployment/${name} ${settings}`)
+    assert.is(code, 1, output)
+    assert.match(output, 'maxUnavailable')
+  }
+  assert.equal(await readSpecs(), before)
+})
+
 step('bad input is rejected with its cause', async () => {
   const errors = {
     'status --production --skip backup': 'there is no item "backup"',
