@@ -13,7 +13,7 @@ const ROOT = resolve(import.meta.dirname, '../../..')
 const TIMEOUT_MS = 600_000
 /** `ssh` on the PATH only replaces ~/.ssh/config, which $HOME cannot move, and records its arguments. */
 const setUpWorkstation = (product: string) => `set -e
-ln -s ${ROOT}/{lib,bin,crds,api-server,controllers,node-agent,node_modules} .
+ln -s ${ROOT}/{lib,bin,crds,api-server,controllers,node-agent,test,node_modules} .
 cp -r ${ROOT}/{*.md,LICENSE,package*.json,docs} ${product}/{manifests,prebuilds} .
 mkdir dist tools; cp -r ${product}/dist/{flotilla,*.js,*.txt,package.json,console} dist/
 ssh-keygen -q -t ed25519 -N '' -f key
