@@ -42,6 +42,7 @@ const LINGER_MS = 10_000
 /** Limits the allowance for a slow host, so that a long file that hangs does not block a run for hours. */
 const MAX_OVERRUN_MS = 30 * 60_000
 const SETTLE_MS = 1_000
+const MAX_EARLIER_FILES = 20
 export const WORKER_MAIN = join(import.meta.dirname, 'worker-main.ts')
 
 const V8_FLAGS = [
@@ -106,6 +107,11 @@ function removeDirectory(directory: string): string[] {
   }
 }
 
+/** Helps to reproduce a failure that the state of an earlier file has caused. */
+function describeEarlierFiles(paths: readonly string[]): string {
+  return paths.length === 0 ? '' : `earlier in this process: ${paths.slice(-MAX_EARLIER_FILES).join(' ')}\n`
+}
+
 /**
  * A process that runs test files one after another, because loading and compiling the product takes longer than many
  * files do. It stays alive only after a file that has left no open handle, process or mount.
@@ -117,7 +123,8 @@ export class Worker implements AsyncDisposable {
   readonly #directory = mkdtempSync(join(TEMP_ROOT, 'fl-test-'))
   readonly #child: ChildProcess
   readonly #exited: Promise<Exit>
-  #remainingFiles: number
+  readonly #maxFiles: number
+  readonly #paths: string[] = []
   #countedCpuMs = 0
   #killed: string | undefined
   #ending: Promise<Ending> | undefined
@@ -126,7 +133,7 @@ export class Worker implements AsyncDisposable {
   constructor(root: string, maxFiles: number, bundle?: Bundle) {
     this.#root = root
     this.#bundle = bundle
-    this.#remainingFiles = maxFiles
+    this.#maxFiles = maxFiles
     this.#child = start(root, this.#mark, this.#directory, bundle)
     this.#exited = exitOf(this.#child)
   }
@@ -151,16 +158,17 @@ export class Worker implements AsyncDisposable {
 
     const program = this.#bundle?.programOf(file.path) ?? join(this.#root, file.path)
     this.#child.send(program, () => undefined) // if the process is gone, its exit is reported
-    this.#remainingFiles--
+    const heading = describeEarlierFiles(this.#paths)
+    this.#paths.push(file.path)
     const isIdle = await Promise.race([output.ended.then(() => true), this.#exited.then(() => false)])
-    const staysAlive = isIdle && this.#remainingFiles > 0 && this.#isClean()
+    const staysAlive = isIdle && this.#paths.length < this.#maxFiles && this.#isClean()
     if (!staysAlive) await this.#exit()
     done.abort()
     await killing
 
     const ending = staysAlive ? CLEAN_ENDING : await this.#end()
     const durationMs = performance.now() - startMs
-    const text = withSourcePositions(output.text())
+    const text = heading + withSourcePositions(output.text())
     return { path: file.path, durationMs, cpuMs, output: text, killed: this.#killed, ...ending }
   }
 

@@ -185,7 +185,7 @@ async function addMachine(at: number, admin: ApiClient, kubeconfig: string, star
       if (process.env.TEST_LOG) void agent.exited.then(() => console.log(name, agent?.lines.join('\n')))
       await until(() => run('nft list set ip flotilla stamp'), { what: `${name} has its table`, timeoutMs: 20_000 })
     },
-    networkState: async () => JSON.parse(await readFile(`/proc/${pid}/root/run/network-state.json`, 'utf8')),
+    networkState: async () => JSON.parse(await readFile(join(`/proc/${pid}/root`, 'run/network-state.json'), 'utf8')),
     admit: (app) => {
       const socket = createConnection(join(`/proc/${pid}/root`, 'run/admission.sock'))
       socket.write(app)
