@@ -6,6 +6,7 @@ import { insertRouter } from '../../support/lab/nat-fleet.ts'
 import { PRIVATE_ADDRESS } from '../../support/lab/nat-router.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
+import { until } from '../../support/until.ts'
 import { openSshHosts, type SshHosts } from './hosts.ts'
 
 const test = suiteOf('the checks of machine add', { needs: ['lab', 'mmdebstrap', 'sshd'] })
@@ -33,14 +34,21 @@ async function succeeds(command: string): Promise<string> {
   return output
 }
 
+async function snapshot(): Promise<string[]> {
+  const read = async (name: string) => (await hosts.on(name, SNAPSHOT)).split('\n').map((line) => `${name}: ${line}`)
+  return (await Promise.all(NAMES.map(read))).flat()
+}
+
 async function assertRefused(args: string, ...expected: RegExp[]): Promise<string> {
-  const snapshot = () => Promise.all(NAMES.map((name) => hosts.on(name, SNAPSHOT)))
   const before = await snapshot()
   const { code, output } = await hosts.workstation(`flotilla machine add ${args}`)
   for (const pattern of [...expected, /^error: no host was changed/m])
     assert.match(output, pattern, `expected ${pattern} in:\n${output}`)
   assert.is(code, 1, output)
-  assert.fixture((await snapshot()).join('\n'), before.join('\n'))
+  const after = await snapshot()
+  const added = after.filter((line) => !before.includes(line))
+  const removed = before.filter((line) => !after.includes(line))
+  assert.equal({ added, removed }, { added: [], removed: [] })
   return output
 }
 
@@ -69,6 +77,7 @@ test.after(async () => {
 test('a taken port, an old etcd and a host that is listed twice are reported together', async () => {
   const listen = `perl -MIO::Socket::INET -e 'my @s = map { IO::Socket::INET->new(LocalPort => shift, Listen => 1) } 1, 2; sleep'`
   await hosts.on('a', `systemd-run --unit=other ${listen} 80 6443`)
+  await until(() => hosts.on('a', 'ss -Hltn sport 6443'), { what: 'the other service to listen' })
   await hosts.on('b', `printf '#!/bin/sh\\necho etcd Version: 3.3.25' | install /dev/stdin /usr/local/bin/etcd`)
   await hosts.on('a', 'rm -r /var/lib/apt/lists/*')
   try {
