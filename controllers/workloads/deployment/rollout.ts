@@ -54,11 +54,9 @@ function scaleDownOld(
 ): Map<Set, number> {
   if (sum(oldSets, replicasOf) === 0) return new Map()
   const { desired, unavailable } = limitsOf(deployment)
-  const available = (set: Set): number => Math.min(set.status?.availableReplicas ?? 0, replicasOf(set))
-  const reachable = (set: Set): number =>
-    Math.min(Math.max(0, (set.status?.availableReplicas ?? 0) - cutOffPods(set)), replicasOf(set))
+  const reachable = (set: Set): number => countAvailable(set, cutOffPods(set))
   const minAvailable = desired - unavailable
-  let budget = sum(oldSets, replicasOf) + (newSet ? available(newSet) : 0) - minAvailable
+  let budget = sum(oldSets, replicasOf) + (newSet ? countAvailable(newSet) : 0) - minAvailable
   const targets = new Map<Set, number>()
   for (const set of oldSets.toSorted(byAge)) {
     const unhealthy = Math.min(replicasOf(set) - reachable(set), Math.max(0, budget))
@@ -72,6 +70,12 @@ function scaleDownOld(
     spare -= removed
   }
   return targets
+}
+
+/** At most the size of the ReplicaSet, because its status lags behind a scale-down. */
+function countAvailable(set: Set, excludedPods = 0): number {
+  const reported = set.status?.availableReplicas ?? 0
+  return Math.min(Math.max(0, reported - excludedPods), replicasOf(set))
 }
 
 function sum(sets: readonly Set[], count: (set: Set) => number): number {
