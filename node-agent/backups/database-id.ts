@@ -9,7 +9,10 @@ const FIND_CONTROL_FILES = ['-maxdepth', '5', '-xdev', '-path', '*/global/pg_con
 /** The file begins with the system identifier, which `initdb` chooses and all replicas and restores share. */
 const ID_BYTES = 8
 
-/** Undefined unless the directories contain exactly one cluster. */
+/**
+ * Undefined unless the directories contain exactly one cluster. This shallow search is separate from `survey`, which
+ * stats every file and is skipped for dumps.
+ */
 export async function readDatabaseID(directories: readonly string[], signal: AbortSignal): Promise<string | undefined> {
   const ids = new Set<string | undefined>()
   for (const directory of directories) {

@@ -227,7 +227,7 @@ function needsSandbox({ spec }: Readonly<Pod>): boolean {
   const hasSubPath = containersOf(spec).some(({ volumeMounts = [] }) =>
     volumeMounts.some((one) => one.subPath || one.subPathExpr),
   )
-  // An image's VOLUME inside a claim is mounted like a subPath.
+  // An image's VOLUME inside a claim is mounted like a subPath, and is unknown until the image has been pulled.
   const hasClaim = volumes.some(({ persistentVolumeClaim }) => persistentVolumeClaim)
   return hasSubPath || hasClaim || volumes.some(isInMemory) || [...files, ...variables].some(isOfAddress)
 }
