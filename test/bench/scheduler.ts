@@ -1,6 +1,5 @@
 /** Measures one long-lived scheduler without an API server, fed with changes as informers would deliver them. */
-import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
+
 import { type Cache, createCache } from '../../controllers/scheduler/cache/index.ts'
 import { createMessageRateLimiter } from '../../controllers/scheduler/index.ts'
 import { type Action, planRound } from '../../controllers/scheduler/plan.ts'
@@ -8,6 +7,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
 import { setCondition } from '../../lib/controller/conditions.ts'
 import { machine, unit } from '../support/objects/objects.ts'
+import { collectGarbage } from '../support/processes/memory.ts'
 import { atLeast, atMost, type Benchmark } from './harness/figure.ts'
 import { type Collector, rounds } from './harness/rounds.ts'
 import { percentile } from './harness/statistics.ts'
@@ -61,12 +61,6 @@ export const scheduler: Benchmark = {
       ],
     }
   },
-}
-
-/** Keeps garbage from one measurement from being charged to the next. */
-function collectGarbage(): void {
-  setFlagsFromString('--expose-gc')
-  runInNewContext('gc')()
 }
 
 function fill(collect: Collector, who: string, create: UnitFactory, total: number): void {

@@ -8,6 +8,7 @@ import { openStore } from '../../../api-server/store/open.ts'
 import { type EtcdV2Server, serveEtcdV2Api, startEtcdV2Api } from '../../support/etcd-v2/pair.ts'
 import { RawConnection, requestBytes } from '../../support/etcd-v2/raw-client.ts'
 import { seeded } from '../../support/inputs/random.ts'
+import { measureLiveBytes } from '../../support/processes/memory.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 
@@ -161,13 +162,13 @@ async function watchers(api: EtcdV2Server): Promise<number> {
 
 test('watchers are cheap and are removed when their clients disconnect', async () => {
   await using api = await startEtcdV2Api()
-  const before = process.memoryUsage().rss
+  const before = measureLiveBytes()
   const open = await Promise.all(Array.from({ length: 1_000 }, () => RawConnection.open(api.url)))
   for (const connection of open) connection.send({ method: 'GET', target: '/v2/keys/idle?wait=true' })
   await Promise.all(open.map((connection) => connection.head()))
   assert.is(await watchers(api), 1_000)
-  const each = (process.memoryUsage().rss - before) / 1_000
-  assert.ok(each < 100 * 1024, `${Math.round(each / 1024)} KiB a watcher, both ends of it counted`)
+  const each = (measureLiveBytes() - before) / 1_000
+  assert.ok(each < 24 * 1024, `${Math.round(each / 1024)} KiB a watcher, both ends of it counted`)
   for (const connection of open) connection.close()
   await until(async () => (await watchers(api)) === 0, { what: 'all watchers gone' })
 })

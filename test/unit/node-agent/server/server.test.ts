@@ -15,6 +15,7 @@ import { CHANNEL, EXEC_PROTOCOL, frame, unframe } from '../../../../node-agent/s
 import { type AgentEndpoint, serveAgent } from '../../../../node-agent/server/server.ts'
 import { createMachineStats } from '../../../../node-agent/stats/index.ts'
 import { type FakeUnitDriver, openFakeDriver } from '../../../support/fakes/fake-driver.ts'
+import { measureLiveBytes } from '../../../support/processes/memory.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { until } from '../../../support/until.ts'
 
@@ -238,10 +239,10 @@ test('a client that does not read applies backpressure to the command, with boun
   )
   const pid = await until(() => /^(\d+)\n/.exec(output.get(CHANNEL.stdout) ?? '')?.[1], { what: 'first output' })
   socket.pause()
-  const before = process.memoryUsage().rss
+  const before = measureLiveBytes()
   const isBlocked = blocked(pid)
   await until(isBlocked, { what: 'the flood to stop', timeoutMs: 10_000 })
-  assert.ok(process.memoryUsage().rss - before < 64 * 1024 * 1024)
+  assert.ok(measureLiveBytes() - before < 64 * 1024 * 1024)
   socket.terminate()
   await until(() => isGone(pid), { what: 'the end of yes' })
 })
