@@ -4,14 +4,13 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import * as assert from 'uvu/assert'
 import { runProcess } from '../support/processes/process.ts'
-import { suiteOf } from '../support/requirements.ts'
+import { NODE_24, suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 
 const test = suiteOf('the release script', { needs: ['dpkg', 'node 24'] })
 const ROOT = resolve(import.meta.dirname, '../..')
 const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
 const TAG = `v${version}`
-const NODE_24 = join(ROOT, 'node_modules/.cache/node-24/bin/node')
 
 function release(args: readonly string[], node = NODE_24) {
   const env = { PACKAGE_NODE: node, FAST: '1' }

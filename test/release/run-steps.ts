@@ -1,11 +1,12 @@
 /** Runs steps and records their results. Further steps start while the running ones leave CPU time idle. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { closeSync, openSync, readFileSync } from 'node:fs'
+import { closeSync, existsSync, openSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { idleShare, MIN_IDLE_SHARE } from '../runner/lanes.ts'
 import { parseClosingLine } from '../runner/report.ts'
 import { SHORT_STRESS_VARIABLE } from '../support/inputs/stress-count.ts'
+import { NODE_24 } from '../support/requirements.ts'
 import { changedInputs, createFingerprinter, readFiles } from './fingerprint.ts'
 import { canShorten, nextStep, type StepState } from './plan.ts'
 import type { ResultStore } from './results.ts'
@@ -17,6 +18,9 @@ const GIT_TIMEOUT_MS = 60_000
 
 /** With these variables a step would test another build than the one in its fingerprint. */
 const UNSET = { FLOTILLA_TEST_BUNDLE: undefined, FLOTILLA_VM_KEEP: undefined }
+
+/** The packages under test embed the same Node.js as the published ones. Only a partial run may lack it. */
+const DEFAULTS = existsSync(NODE_24) ? { PACKAGE_NODE: NODE_24 } : {}
 
 export interface RunOptions {
   readonly root: string
@@ -33,7 +37,7 @@ async function execute(state: StepState, logPath: string, signal: AbortSignal): 
     cwd: REPOSITORY,
     detached: true, // in its own process group, so that Ctrl-C reaches it only once
     stdio: ['ignore', log, log],
-    env: { ...process.env, ...UNSET, [SHORT_STRESS_VARIABLE]: canShorten(state) ? '1' : undefined },
+    env: { ...DEFAULTS, ...process.env, ...UNSET, [SHORT_STRESS_VARIABLE]: canShorten(state) ? '1' : undefined },
   })
   closeSync(log)
   const interrupt = (): boolean => child.kill('SIGINT')

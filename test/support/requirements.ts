@@ -9,6 +9,9 @@ const CACHED_KUBECTL_1_20 = join(ROOT, 'node_modules/.cache/kubectl-1.20/usr/bin
 /** The programs that `.ci/install` fetches because Debian 12 lacks them. */
 const INSTALLED_PROGRAMS = join(ROOT, 'node_modules/.cache/programs/bin')
 
+/** The Node.js that a release embeds. `.ci/install` fetches it. */
+export const NODE_24 = join(ROOT, 'node_modules/.cache/node-24/bin/node')
+
 /** Requirements that may be unmet in CI. Any other unmet requirement fails the tests that need it. */
 export const ALLOWED_TO_LACK_IN_CI: readonly string[] = ['kubectl 1.34', 'git history']
 
@@ -140,7 +143,7 @@ const PROBES = {
   mmdebstrap: { holds: command('mmdebstrap'), lacking: 'mmdebstrap is not installed' },
   dpkg: { holds: command('dpkg-deb'), lacking: 'dpkg is not installed' },
   'node 24': {
-    holds: () => existsSync(join(ROOT, 'node_modules/.cache/node-24/bin/node')),
+    holds: () => existsSync(NODE_24),
     lacking: 'Node.js 24 is not installed; run "bash .ci/install" on a host with micromamba',
   },
   chromium: { holds: command('chromium'), lacking: 'chromium is not installed' },
