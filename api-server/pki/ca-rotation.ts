@@ -110,8 +110,11 @@ async function syncRotation({ registry, pki, servers, oldClients, log }: Deps): 
   }
   await forgetRemovedServers(registry, replacement, all)
   if (stage === 'signing') await recordOldCaClients(registry, replacement, oldClients)
-  if (stage === 'signing' || stage === 'serving') await annotateMachines(registry, authorities)
-  if (!all.every((name) => hasReachedStage(replacement.servers[name], stage))) return
+  const haveAllReached = (wanted: Stage): boolean =>
+    all.every((name) => hasReachedStage(replacement.servers[name], wanted))
+  // A machine then replaces the tokens of its pods, through any server.
+  if (stage !== 'alone' && haveAllReached('signing')) await annotateMachines(registry, authorities)
+  if (!haveAllReached(stage)) return
   const next = NEXT[stage]
   if (next !== undefined) await change(registry, stage, (now) => ({ ...now, stage: next }))
   if (stage !== 'alone') return

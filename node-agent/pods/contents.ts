@@ -35,6 +35,8 @@ export interface ContentsOptions extends SandboxesOptions {
   readonly address: () => string
   /** Called when an object that a pod references changes. */
   readonly onChange: () => void
+  /** Changes when the tokens that have been issued must be replaced. */
+  readonly tokenGeneration?: () => number
 }
 
 const SERVICES_MS = 10_000
@@ -60,7 +62,7 @@ export interface PodContents {
 export function createPodContents(options: ContentsOptions): PodContents {
   const { client, engine, dataDir, address, events, onChange, log, signal } = options
   const objects = watchPodObjects({ client, onChange, log, signal })
-  const tokens = createAccountTokens(client, signal)
+  const tokens = createAccountTokens(options)
   const volumes = createVolumes(engine, dataDir, options.claimed)
   const machine = readMachineCapacity()
   const sourcesOf = async (pod: Readonly<Pod>, podAddress?: string): Promise<FileSources> => ({
@@ -187,6 +189,7 @@ interface AccountTokens {
 
 interface CachedToken {
   readonly token: string
+  readonly generation: number
   readonly requestedMs: number
   readonly renewAtMs: number
 }
@@ -199,8 +202,9 @@ const SKEWED_RENEWAL_MS = 30_000
 /** A token from the future is not valid once the clock is corrected. */
 const isDue = ({ requestedMs, renewAtMs }: CachedToken): boolean => Date.now() < requestedMs || Date.now() >= renewAtMs
 
-/** Requests ServiceAccount tokens for pods on demand, and renews them after 80% of their lifetime. */
-function createAccountTokens(client: Pick<ApiClient, 'createToken'>, signal: AbortSignal): AccountTokens {
+/** Requests ServiceAccount tokens for pods on demand, and renews them after 80% of their lifetime at the latest. */
+function createAccountTokens({ client, signal, tokenGeneration = () => 0 }: ContentsOptions): AccountTokens {
+  const isStale = (cached: CachedToken): boolean => cached.generation !== tokenGeneration() || isDue(cached)
   const held = new Map<string, Map<string, CachedToken>>()
   return {
     async get({ metadata, spec }, { audience, expirationSeconds }) {
@@ -209,7 +213,8 @@ function createAccountTokens(client: Pick<ApiClient, 'createToken'>, signal: Abo
       held.set(uid, ofPod)
       const key = `${audience ?? ''} ${expirationSeconds}`
       const known = ofPod.get(key)
-      if (known !== undefined && !isDue(known)) return known.token
+      if (known !== undefined && !isStale(known)) return known.token
+      const generation = tokenGeneration()
       const requestedMs = Date.now()
       const { token, expirationTimestamp }: IssuedToken = await client.createToken(
         spec.serviceAccountName || 'default',
@@ -224,10 +229,10 @@ function createAccountTokens(client: Pick<ApiClient, 'createToken'>, signal: Abo
       const lifeMs = Date.parse(expirationTimestamp) - requestedMs
       const isSkewed = lifeMs > expirationSeconds * 1_000 + MAX_SKEW_MS
       const renewAtMs = requestedMs + (isSkewed ? SKEWED_RENEWAL_MS : RENEW_AT_FRACTION * lifeMs)
-      ofPod.set(key, { token, requestedMs, renewAtMs })
+      ofPod.set(key, { token, generation, requestedMs, renewAtMs })
       return token
     },
-    needsRenewal: (uid) => [...(held.get(uid)?.values() ?? [])].some(isDue),
+    needsRenewal: (uid) => [...(held.get(uid)?.values() ?? [])].some(isStale),
     forget: (uid) => void held.delete(uid),
   }
 }

@@ -21,7 +21,10 @@ import type { MachineRoom } from './resize/allocation.ts'
 import { createPodStatusWriter } from './status-writer.ts'
 import { watchClaimedVolumes } from './volumes/claimed.ts'
 
-export interface PodsOptions extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'writer' | 'loop'> {
+export interface PodsOptions
+  extends Omit<ReconcilerOptions, 'pods' | 'claimed' | 'records' | 'writer' | 'loop' | 'tokenGeneration'> {
+  /** Subscribes to the renewals of the machine's certificate. */
+  readonly onTlsRenewal?: ((listener: () => void) => void) | undefined
   /** Static pods, which run independently of the API server. */
   readonly staticPods: StaticObjectSource<Pod>
   /** Reports changes of the transfers that create volume directories on this machine. */
@@ -78,9 +81,15 @@ async function run(options: PodsOptions, signal: AbortSignal): Promise<void> {
   const writer = createPodStatusWriter({ client, pods: bound, wake: loop.wake, log, signal })
   const claimed = watchClaimedVolumes({ ...options, onChange: loop.wake, signal })
   const mirrors = reconcileMirrors({ client, kind: Pod, machineName, informer, staticObjects: staticPods, log }, signal)
+  // A CA rotation renews the machine's certificate, and then revokes the tokens that the old CA has signed.
+  let renewals = 0
+  options.onTlsRenewal?.(() => {
+    renewals += 1
+    loop.wake()
+  })
   await Promise.all([
     informer.start(signal),
-    reconcile({ ...options, pods, claimed, records, writer, loop }, signal),
+    reconcile({ ...options, pods, claimed, records, writer, loop, tokenGeneration: () => renewals }, signal),
     mirrors,
   ])
   for (const unsubscribe of unsubscribes) unsubscribe?.()

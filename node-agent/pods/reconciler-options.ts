@@ -24,6 +24,8 @@ export interface ReconcilerOptions {
   readonly client: ApiClient
   readonly machineName: string
   readonly dataDir: string
+  /** Changes when the pods' ServiceAccount tokens must be replaced. */
+  readonly tokenGeneration: () => number
   readonly address: () => string
   /** The machine's range of the pod network. Without one, only static and host-network pods run. */
   readonly network: Pick<

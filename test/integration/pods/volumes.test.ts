@@ -44,11 +44,12 @@ const IN_DEFAULT = { namespace: 'default' }
 const SLOW = { timeoutMs: 30_000 }
 const STAYS = 'trap "exit 0" TERM; sleep 1000 & wait'
 const stopping = new AbortController()
+const renewalListeners: (() => void)[] = []
 let machine: PodMachine
 let binder: Promise<void>
 
 test.before(async () => {
-  machine = await startPodMachine()
+  machine = await startPodMachine({ onTlsRenewal: (listener) => renewalListeners.push(listener) })
   const [client, log] = [machine.admin, pino({ level: process.env.TEST_LOG ?? 'silent' })]
   const informer = <K extends Kind>(kind: K) => createInformer({ client, kind, log })
   const sources = {
@@ -362,6 +363,16 @@ test('a subPath that is swapped for a symlink after the check is not followed, a
   await remove('racer')
   assert.not.ok(isMounted())
   assert.equal(readdirSync(join(volume, 'moved/b')), ['file'])
+})
+
+test("a pod's token is replaced when the machine renews its certificate, as it does in a CA rotation", async () => {
+  const volume = { name: 'd', projected: { sources: [{ serviceAccountToken: { path: 'token' } }] } }
+  await run('token', podWith([volume], [{ name: 'd', mountPath: '/d' }]))
+  const readToken = () => inside('token', 'cat /d/token')
+  const first = await readToken()
+  for (const listener of renewalListeners) listener()
+  await until(async () => (await readToken()) !== first, { what: 'a new token', ...SLOW })
+  await remove('token')
 })
 
 test.run()

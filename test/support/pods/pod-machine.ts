@@ -49,6 +49,7 @@ export interface PodMachineOptions extends DockerdOptions {
   readonly pressure?: PressureMonitor
   /** Returns false while the agent may be restarting Docker. */
   readonly isDockerSettled?: () => boolean
+  readonly onTlsRenewal?: (listener: () => void) => void
 }
 
 /** Operations on the pods in namespace `default`. */
@@ -165,6 +166,7 @@ async function startPodAgent(
       loadedImages,
       identities,
       ...(pressure && { pressure }),
+      onTlsRenewal: options.onTlsRenewal,
       address: () => '127.0.0.1',
       onEngine: (state) => engineStates.push(state),
       onPods: (pods) => {

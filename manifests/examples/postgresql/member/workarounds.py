@@ -2,6 +2,8 @@
 import os
 import sys
 import time
+from datetime import timedelta
+from functools import partialmethod
 
 import data_directory
 
@@ -37,6 +39,14 @@ def tolerate_slow_api() -> None:
         return result
 
     Kubernetes.update_leader = renew
+
+
+def reread_token() -> None:
+    """Patroni keeps its token for a minute. If a CA rotation revokes it, the leader lock expires sooner."""
+    from patroni.dcs.kubernetes import K8sConfig
+
+    load = K8sConfig.load_incluster_config
+    K8sConfig.load_incluster_config = partialmethod(load, token_refresh_interval=timedelta(seconds=1))
 
 
 def unlabel_former_primary() -> None:
@@ -107,6 +117,7 @@ def run_patroni(config_file: str) -> None:
 
     tolerate_slow_start()
     tolerate_slow_api()
+    reread_token()
     unlabel_former_primary()
     await_all_candidates()
     track_incomplete_data()
