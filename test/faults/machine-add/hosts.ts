@@ -44,7 +44,7 @@ async function runIn(directory: string, command: string, replies?: readonly Repl
   }
   const [file = '', ...args] = replies
     ? ['script', '-qec', command, '/dev/null']
-    : ['bash', '-c', `exec 2>&1; ${command}`]
+    : ['bash', '--norc', '-c', `exec 2>&1; ${command}`]
   const child = spawn(file, args, { cwd: directory, env, timeout: TIMEOUT_MS })
   const pending = [...(replies ?? [])]
   let output = ''

@@ -1,8 +1,7 @@
 /** A customer who resolves the site's name, keeps the answer for its TTL, and places orders without retrying. */
-import { Resolver } from 'node:dns/promises'
 import { send } from '../../../support/ingress/objects.ts'
+import { SITE, SiteResolver } from './resolver.ts'
 
-export const SITE = 'shop.example'
 const ORDER_INTERVAL_MS = 250
 const ORDER_TIMEOUT_MS = 5_000
 
@@ -17,17 +16,16 @@ export interface Order {
 }
 
 export class OrderClient implements Disposable {
-  readonly #resolver = new Resolver({ timeout: 2_000 })
+  readonly #resolver: SiteResolver
   readonly #ca: string
   readonly #finished: Order[] = []
   /** The start times of the orders in progress, by ID. */
   readonly #pending = new Map<number, number>()
-  #cache = { addresses: [] as string[], expiryMs: 0 }
   #lastId = 0
   #timer: NodeJS.Timeout | undefined
 
   constructor(nameServer: string, ca: string) {
-    this.#resolver.setServers([nameServer])
+    this.#resolver = new SiteResolver(nameServer)
     this.#ca = ca
   }
 
@@ -36,8 +34,8 @@ export class OrderClient implements Disposable {
   }
 
   /** Bypasses the cache. */
-  async resolve(): Promise<string[]> {
-    return (await this.#resolver.resolve4(SITE)).sort()
+  resolve(): Promise<string[]> {
+    return this.#resolver.resolve()
   }
 
   /** Rejects unless the response has the status 200. */
@@ -55,14 +53,6 @@ export class OrderClient implements Disposable {
     return orders.sort((a, b) => a.id - b.id)
   }
 
-  async #resolveCached(): Promise<string[]> {
-    if (performance.now() < this.#cache.expiryMs) return this.#cache.addresses
-    const records = await this.#resolver.resolve4(SITE, { ttl: true })
-    const expiryMs = performance.now() + (records[0]?.ttl ?? 0) * 1_000
-    this.#cache = { addresses: records.map(({ address }) => address), expiryMs }
-    return this.#cache.addresses
-  }
-
   async #placeOrder(): Promise<void> {
     const id = ++this.#lastId
     const startMs = performance.now()
@@ -70,7 +60,7 @@ export class OrderClient implements Disposable {
     let error: string | undefined
     this.#pending.set(id, startMs)
     try {
-      const addresses = await this.#resolveCached()
+      const addresses = await this.#resolver.resolveCached()
       address = addresses[id % addresses.length] as string
       await this.request(address, 'POST', `/orders/${id}`)
     } catch (cause) {

@@ -1,12 +1,13 @@
 /** The README's three hosts with the default lease, and a tenant's site on replicated PostgreSQL behind one name. */
 import { join } from 'node:path'
-import { startKnot, TSIG_KEY } from '../../../integration/acme/knot.ts'
+import { type Knot, startKnot, TSIG_KEY } from '../../../integration/acme/knot.ts'
 import { startPebble } from '../../../integration/acme/pebble.ts'
-import { startUserDocker, USER_DOCKER_REQUIREMENTS } from '../../../support/compose/compose.ts'
+import { startUserDocker, USER_DOCKER_REQUIREMENTS, type UserDocker } from '../../../support/compose/compose.ts'
 import { until } from '../../../support/until.ts'
 import { buildPatroniImage } from '../../guides/images.ts'
 import { HOSTS, NEEDS, openPowerHosts, type PowerFleet } from '../../power/fleet.ts'
-import { OrderClient, SITE } from './client.ts'
+import { OrderClient } from './client.ts'
+import { SITE } from './resolver.ts'
 
 export const SITE_REQUIREMENTS = [...NEEDS, ...USER_DOCKER_REQUIREMENTS, 'kubectl', 'knot', 'pebble'] as const
 export const NAMESPACE = 'shop'
@@ -20,11 +21,17 @@ export interface Site extends AsyncDisposable {
   readonly client: OrderClient
 }
 
-async function saveImages(archive: string): Promise<void> {
-  await using user = await startUserDocker()
+/** Returns their names. */
+export async function buildSiteImages(user: UserDocker): Promise<string[]> {
   await buildPatroniImage(user)
   await user.docker(['build', '--tag', 'orders:1', APPLICATION])
-  await user.docker(['save', '--output', archive, 'patroni:1', 'orders:1'])
+  return ['patroni:1', 'orders:1']
+}
+
+async function saveImages(archive: string): Promise<void> {
+  await using user = await startUserDocker()
+  const images = await buildSiteImages(user)
+  await user.docker(['save', '--output', archive, ...images])
 }
 
 async function createFleet(fleet: PowerFleet): Promise<void> {
@@ -33,7 +40,13 @@ async function createFleet(fleet: PowerFleet): Promise<void> {
   await fleet.flotilla('image load images.tar')
 }
 
-async function deployAsTenant(fleet: PowerFleet): Promise<void> {
+export async function maintainName(fleet: PowerFleet, knot: Knot): Promise<void> {
+  const keyFile = fleet.write('tsig.key', `${TSIG_KEY}\n`)
+  const provider = `--rfc2136 ${knot.address} --key-file ${keyFile}`
+  await fleet.flotilla(`ingress dns add ${SITE} ${provider} --private --ttl ${TTL_SECONDS}`)
+}
+
+export async function deployAsTenant(fleet: PowerFleet): Promise<void> {
   await fleet.kubectl(`create namespace ${NAMESPACE}`)
   await fleet.flotilla(`user create owner --role admin -n ${NAMESPACE} >owner.kubeconfig`)
   const flotilla = (args: string) => fleet.flotilla(`${args} -n ${NAMESPACE} --kubeconfig owner.kubeconfig`)
@@ -56,9 +69,7 @@ export async function startSite(): Promise<Site> {
     const gateway = fleet.hosts.gateway('host1')
     const knot = await startKnot({ [SITE]: [] }, { host: gateway })
     cleanups.push(knot.stop)
-    const keyFile = fleet.write('tsig.key', `${TSIG_KEY}\n`)
-    const provider = `--rfc2136 ${knot.address} --key-file ${keyFile}`
-    await fleet.flotilla(`ingress dns add ${SITE} ${provider} --private --ttl ${TTL_SECONDS}`)
+    await maintainName(fleet, knot)
 
     const lifetimeSeconds = 90 * 86_400
     const pebble = await startPebble({ host: gateway, httpPort: 80, lifetimeSeconds, dnsServer: knot.address })
