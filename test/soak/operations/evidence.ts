@@ -1,5 +1,5 @@
 /** What the clients and the operator saw. Times are Unix milliseconds, because Flotilla reports its own that way. */
-import type { ApplicationName, StoreName } from './applications.ts'
+import type { ApplicationName, NameWithRows, StoreName } from './applications.ts'
 
 export interface Span {
   readonly fromMs: number
@@ -9,8 +9,8 @@ export interface Span {
 /** The requests to one application do not overlap, and are in order. */
 export interface HttpResult extends Span {
   readonly application: ApplicationName
-  /** The machine whose Ingress proxy got the request. */
-  readonly host: string
+  /** The machine whose Ingress proxy got the request. Undefined if the application's name did not resolve. */
+  readonly host: string | undefined
   /** The row that it wrote, which is acknowledged unless there is an error. */
   readonly row?: number
   readonly error?: string
@@ -18,12 +18,13 @@ export interface HttpResult extends Span {
 
 /** The rows that a running application returned. */
 export interface Reading extends Span {
-  readonly store: StoreName
+  readonly store: NameWithRows
   readonly rows: readonly number[]
 }
 
 /** A Completed backup that the test has restored and started. It spans the time from its snapshot to its completion. */
 export interface RestoredBackup extends Reading {
+  readonly store: StoreName
   /** One for each volume of the store. */
   readonly snapshots: readonly string[]
   readonly error?: string
@@ -51,13 +52,20 @@ export interface Effect {
   readonly observed: string
 }
 
+/** From the command with which its owner stopped an application until it answered again. */
+export interface Stop extends Span {
+  readonly application: ApplicationName
+}
+
 /** It lasts until the fleet has settled. */
 export interface PlayedStep extends Span {
   readonly number: number
   readonly name: string
-  /** Whether a process or a host crashed. */
+  /** Whether a process or a host crashed, or a disk failed. */
   readonly hasCrash: boolean
   readonly hasReboot: boolean
+  /** Whether an operation may have evicted the primary of the replicated database. */
+  readonly hasEvictions: boolean
   /** The stores whose machine was destroyed. */
   readonly lostStores: readonly StoreName[]
   /** Why an operation could not be completed, or the fleet did not settle. */
@@ -85,6 +93,7 @@ export interface Evidence {
   readonly notifyAfterMs: number
   readonly steps: PlayedStep[]
   readonly requests: HttpResult[]
+  readonly stops: Stop[]
   readonly readings: Reading[]
   readonly backups: RestoredBackup[]
   readonly commands: CommandResult[]
@@ -98,6 +107,10 @@ export const TIMED_OUT = 124
 
 export function overlaps(a: Span, b: Span): boolean {
   return a.fromMs <= b.toMs && b.fromMs <= a.toMs
+}
+
+export function isDuringStop(request: HttpResult, stops: readonly Stop[]): boolean {
+  return stops.some((stop) => stop.application === request.application && overlaps(stop, request))
 }
 
 export function formatTime(ms: number): string {

@@ -3,11 +3,13 @@ import { appendFileSync, copyFileSync, mkdirSync, readdirSync, readFileSync, wri
 import { join } from 'node:path'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { openSshHosts, type SshHosts } from '../../faults/machine-add/hosts.ts'
+import { PowerFleet } from '../../faults/power/fleet.ts'
 import { installPrograms } from '../../support/availability/workloads.ts'
 import type { ShellResult } from '../../support/clients/manual.ts'
+import type { UserDocker } from '../../support/compose/compose.ts'
 import { runProcess } from '../../support/processes/process.ts'
 import { readProc } from '../processes.ts'
-import { type ApplicationName, PORTS } from './applications.ts'
+import { PORTS, type SubjectName } from './applications.ts'
 import { formatTime, type Span } from './evidence.ts'
 
 export type Role = 'server' | 'machine'
@@ -22,6 +24,10 @@ const KILLED = 137
 
 export class Fleet {
   readonly hosts: SshHosts
+  /** The same hosts, for the fixtures of the fault tests. */
+  readonly power: PowerFleet
+  /** The workstation's. */
+  readonly docker: UserDocker
   /** The hosts that have joined, and are neither removed nor lost. */
   readonly members = new Map<string, Role>()
   /** The members to which clients send requests, like the addresses in a DNS record. */
@@ -30,16 +36,18 @@ export class Fleet {
   readonly #logs: string
   #hostCount = 0
 
-  private constructor(hosts: SshHosts, logs: string) {
+  private constructor(hosts: SshHosts, docker: UserDocker, logs: string) {
     this.hosts = hosts
+    this.power = new PowerFleet(hosts)
+    this.docker = docker
     this.#logs = logs
   }
 
   /** `product` is the directory of `copyProduct`. Commands and journals are logged in `directory`. */
-  static async open(directory: string, product: string): Promise<Fleet> {
+  static async open(directory: string, product: string, docker: UserDocker): Promise<Fleet> {
     const logs = join(directory, 'logs')
     mkdirSync(logs)
-    return new Fleet(await openSshHosts(PACKAGES, product, { fileSystem: 'ext4' }), logs)
+    return new Fleet(await openSshHosts(PACKAGES, product, { fileSystem: 'ext4' }), docker, logs)
   }
 
   async close(): Promise<void> {
@@ -47,12 +55,17 @@ export class Fleet {
     await this.hosts[Symbol.asyncDispose]()
   }
 
-  /** Runs a command on the workstation. With `killAfterS`, kills it then. */
+  /** Runs a command on the workstation, in a shell that reads no startup files. With `killAfterS`, kills it then. */
   async shell(command: string, killAfterS?: number): Promise<ShellResult & Span> {
     const { directory } = this.hosts
     const limit = killAfterS === undefined ? ['--kill-after=5', COMMAND_LIMIT_S] : ['--signal=KILL', killAfterS]
     const argv = ['timeout', ...limit.map(String), 'bash', '--norc', '-o', 'pipefail', '-c', `exec 2>&1; ${command}`]
-    const env = { PATH: `${directory}/tools:${process.env.PATH}`, KUBECONFIG: join(directory, 'fleet.kubeconfig') }
+    const env = {
+      ...this.docker.env,
+      BASH_ENV: undefined,
+      PATH: `${directory}/tools:${process.env.PATH}`,
+      KUBECONFIG: join(directory, 'fleet.kubeconfig'),
+    }
     const fromMs = Date.now()
     const { code, stdout } = await runProcess(argv, { cwd: directory, env, timeoutMs: 2 * COMMAND_LIMIT_S * 1_000 })
     const result = { code: code ?? KILLED, output: stdout, fromMs, toMs: Date.now() }
@@ -108,7 +121,7 @@ export class Fleet {
   }
 
   /** The application's server processes on a host, from its process table. A host that is off has none. */
-  processesOf(application: ApplicationName, host: string): string[] {
+  processesOf(application: SubjectName, host: string): string[] {
     const pid = this.hosts.machine(host).pid()
     if (pid === undefined) return []
     const pattern = new RegExp(`(?:serve\\.sh|server\\.pl)\\0${PORTS[application]}\\0`)
@@ -116,7 +129,7 @@ export class Fleet {
     return entries.filter((entry) => pattern.test(readProc(pid, `root/proc/${entry}/cmdline`)))
   }
 
-  hostsOf(application: ApplicationName): string[] {
+  hostsOf(application: SubjectName): string[] {
     return [...this.members.keys()].filter((host) => this.processesOf(application, host).length > 0)
   }
 

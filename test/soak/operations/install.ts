@@ -1,16 +1,21 @@
 /** Creates the README's fleet, and deploys the applications, the backups and a receiver with the manual's commands. */
 import { join } from 'node:path'
+import { buildSiteImages, deployAsTenant, maintainName } from '../../faults/failover/site/setup.ts'
+import type { Knot } from '../../integration/acme/knot.ts'
 import { startRestServer } from '../../support/backups/backup-repository.ts'
+import { writeFiles } from '../../support/compose/compose.ts'
 import { startReceiver } from '../../support/network/receiver.ts'
 import { BUSYBOX } from '../fleet.ts'
-import { DEPLOYED } from './applications.ts'
+import { PROJECT } from './applications.ts'
 import { findPostgresql } from './backups.ts'
 import type { Notification } from './evidence.ts'
+import { composeUp } from './kinds/compose.ts'
 import { applyPolicyCommand } from './kinds/data.ts'
 import { applyCommand, applyLedgerCommand } from './kinds/deployments.ts'
 import { expectMembers } from './kinds/machines.ts'
-import { databaseManifest, IMAGES, updatePolicyManifest } from './manifests.ts'
+import { databaseManifest, IMAGES, updatePolicyManifest, WEB_DOCKERFILE } from './manifests.ts'
 import type { Operator } from './operator.ts'
+import { TENANT_KUBECONFIG } from './tenant.ts'
 
 type Defer = (cleanup: () => Promise<unknown>) => void
 
@@ -32,14 +37,34 @@ export async function installFleet(operator: Operator): Promise<void> {
   await expectMembers(operator, command)
 }
 
-export async function deployApplications(operator: Operator): Promise<void> {
+/** Builds on the workstation, and returns the names. */
+async function buildImages({ run: { fleet } }: Operator): Promise<string[]> {
+  for (const [name, image] of Object.entries(IMAGES))
+    await fleet.read(`docker import --change 'ENV PATH=/bin' ${name}.tar ${image}`)
+  return [...Object.values(IMAGES), ...(await buildSiteImages(fleet.docker))]
+}
+
+async function deployProject(operator: Operator): Promise<void> {
+  const { fleet, versions } = operator.run
+  await fleet.power.kubectl(`create namespace ${PROJECT}`)
+  await fleet.power.kubectl(`label namespace ${PROJECT} pod-security.kubernetes.io/enforce=baseline`)
+  await operator.achieve(`flotilla user create tenant --role edit -n ${PROJECT} >${TENANT_KUBECONFIG}`)
+  writeFiles(fleet.hosts.directory, { 'web/Dockerfile': WEB_DOCKERFILE })
+  await composeUp(operator, versions.web)
+}
+
+async function deployShop(operator: Operator, knot: Knot): Promise<void> {
+  const { fleet, clients } = operator.run
+  await maintainName(fleet.power, knot)
+  await deployAsTenant(fleet.power)
+  await operator.persist(() => clients.createShopTable())
+}
+
+export async function deployApplications(operator: Operator, knot: Knot): Promise<void> {
   const { run } = operator
   const { fleet } = run
-  // The first host stands in for the workstation's Docker.
-  const docker = 'ssh root@host1 docker'
-  for (const [name, image] of Object.entries(IMAGES))
-    await fleet.read(`${docker} import --change "'ENV PATH=/bin'" - ${image} <${name}.tar`)
-  await operator.achieve(`${docker} save ${Object.values(IMAGES).join(' ')} | flotilla image load -`)
+  const images = await buildImages(operator)
+  await operator.achieve(`docker save ${images.join(' ')} | flotilla image load -`)
   const files = [
     'manifests/examples/site.yaml',
     fleet.write('db.json', databaseManifest()),
@@ -47,8 +72,8 @@ export async function deployApplications(operator: Operator): Promise<void> {
   ]
   await operator.achieve(`flotilla apply -f ${files.join(' -f ')}`)
   await operator.achieve(applyLedgerCommand(run))
-  for (const name of DEPLOYED)
-    await operator.achieve(`${applyCommand(run, name, run.versions[name])} --wait --min-ready 0s`)
+  await operator.achieve(`${applyCommand(run, 'slow', run.versions.slow)} --wait --min-ready 0s`)
+  await Promise.all([deployProject(operator), deployShop(operator, knot)])
 }
 
 /** The repository and the receiver listen on the test's own address in the hosts' network. */

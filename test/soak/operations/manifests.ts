@@ -1,7 +1,7 @@
 /** The manifests of the operations test. The programs in them come from the directory `programs`. */
 import { buildService, buildUnitServers, toManifest } from '../../support/availability/workloads.ts'
 import { pathTo, ruleOf } from '../../support/ingress/objects.ts'
-import { type ApplicationName, hostNameOf, PORTS } from './applications.ts'
+import { hostNameOf, PORTS, PROJECT, type SubjectName } from './applications.ts'
 
 export const IMAGES = { db: 'soak-db:1', web: 'soak-web:1' } as const
 export const NOBODY = 65_534
@@ -13,7 +13,7 @@ function flotillaObject(kind: string, name: string, spec: object, labels = {}): 
   return { apiVersion: 'flotilla.dev/v1', kind, metadata: { name, labels }, spec }
 }
 
-function buildRoute(name: ApplicationName): object[] {
+function buildRoute(name: SubjectName): object[] {
   const ports = [{ port: 80, targetPort: PORTS[name] }]
   const rules = [ruleOf(hostNameOf(name), pathTo(name))]
   return [
@@ -22,7 +22,7 @@ function buildRoute(name: ApplicationName): object[] {
   ]
 }
 
-function buildProbe(name: ApplicationName): object {
+function buildProbe(name: SubjectName): object {
   return { httpGet: { path: `/cgi-bin/${name}?health`, port: PORTS[name] }, periodSeconds: 2, timeoutSeconds: 10 }
 }
 
@@ -82,10 +82,14 @@ export function slowManifest(version: string, hasProbe: boolean): string {
   return toManifest([buildUnitServers({ name: 'slow', version, spec }), ...buildRoute('slow')])
 }
 
-/** A replicated service with the version, and one with a volume. */
+export const WEB_DOCKERFILE = `FROM ${IMAGES.web}
+ARG VERSION
+ENV VERSION=$VERSION
+`
+
+/** A replicated service that is built with the version, and one with a volume. */
 export function composeFile(version: string): string {
-  const service = (name: ApplicationName) => ({
-    image: IMAGES.web,
+  const service = (name: SubjectName) => ({
     command: [SERVE, String(PORTS[name])],
     restart: 'always',
     'x-flotilla': { host: hostNameOf(name), port: PORTS[name] },
@@ -94,13 +98,13 @@ export function composeFile(version: string): string {
   const services = {
     web: {
       ...service('web'),
-      environment: { VERSION: version },
+      build: { context: 'web', args: { VERSION: version } },
       deploy: { replicas: 2 },
       healthcheck: { test, interval: '5s', timeout: '20s' },
     },
-    notes: { ...service('notes'), volumes: ['notes:/data'] },
+    notes: { ...service('notes'), image: IMAGES.web, volumes: ['notes:/data'] },
   }
-  return JSON.stringify({ name: 'board', services, volumes: { notes: {} } })
+  return JSON.stringify({ name: PROJECT, services, volumes: { notes: {} } })
 }
 
 export function backupPolicyManifest(spec: object): string {

@@ -1,4 +1,5 @@
 /** `npm run test:soak -- --operations`: an operator's commands in combination, judged by what clients saw. */
+import { USER_DOCKER_REQUIREMENTS } from '../../support/compose/compose.ts'
 import type { Mode } from '../mode.ts'
 import { type Check, JUDGES } from './checks/index.ts'
 import { CONTROLS } from './controls.ts'
@@ -21,7 +22,19 @@ function describe({ steps }: Evidence): string {
 /** `named` replaces the steps that the seed or the controls would choose. */
 export function operationsMode(named: readonly Step[] | undefined): Mode<Check, Evidence> {
   return {
-    needs: ['lab', 'mmdebstrap', 'sshd', 'wireguard', 'compose', 'restic', 'rclone', 'postgresql', 'loop devices'],
+    needs: [
+      'lab',
+      'mmdebstrap',
+      'sshd',
+      'wireguard',
+      ...USER_DOCKER_REQUIREMENTS,
+      'kubectl',
+      'knot',
+      'restic',
+      'rclone',
+      'postgresql',
+      'loop devices',
+    ],
     programs: ['sqlite3', 'xfs_io'],
     judges: JUDGES,
     controls: CONTROLS,

@@ -10,6 +10,7 @@ import type { Clients } from './clients.ts'
 import type { CommandResult, Evidence, Expectation } from './evidence.ts'
 import type { Fleet } from './fleet.ts'
 import { discardsData, findRemedies, isDiagnostic } from './remedies.ts'
+import { asUserOf } from './tenant.ts'
 
 /** Shared by all steps. */
 export interface Run {
@@ -28,8 +29,8 @@ export interface StepSettings {
   readonly random: Random
   /** Whether a crash or another operation may make a command fail. */
   readonly isDisturbed: boolean
-  /** The host of the step's crash. */
-  readonly victim?: string | undefined
+  /** The hosts of the step's crash. */
+  readonly victims?: readonly string[] | undefined
   readonly crashIsOver?: Promise<unknown> | undefined
   /** When to kill the first command that can be repeated. */
   readonly killAfterS?: number | undefined
@@ -58,14 +59,21 @@ export class Operator {
   readonly step: StepSettings
   /** Set by an operation that destroys a member. */
   lostStores: readonly StoreName[] | undefined
+  /** Set by an operation that adds a host. */
+  hasAddedHost = false
   #killAfterS: number | undefined
   /** The operations that have started, and neither finished nor wait for the other. */
   #activeCount = 0
+  #crashEndMs = Number.POSITIVE_INFINITY
 
   constructor(run: Run, step: StepSettings) {
     this.run = run
     this.step = step
     this.#killAfterS = step.killAfterS
+    const noteEnd = (): void => {
+      this.#crashEndMs = Date.now()
+    }
+    Promise.resolve(step.crashIsOver).then(noteEnd, noteEnd)
   }
 
   async perform(operation: () => Promise<void>): Promise<void> {
@@ -96,7 +104,8 @@ export class Operator {
       if (options.alreadyDone?.test(result.output) || options.asksUser?.test(result.output)) break
       if (repeat > REPEATS) throw new Error(`gave up on "${text}"`)
       await this.untilUndisturbed()
-      for (const remedy of this.repairsIn(result.output)) await this.#execute(remedy, 'success', { remedyFor: text })
+      for (const remedy of this.repairsIn(result.output))
+        await this.#execute(asUserOf(text, remedy), 'success', { remedyFor: text })
       // Controllers and etcd may still be electing a leader when the machines are ready again.
       if (repeat > 1) await this.pause(2 * this.run.evidence.leaseMs)
       result = await this.#execute(text, repeat === REPEATS ? 'success' : 'any', options)
@@ -125,13 +134,13 @@ export class Operator {
     if (observed !== expected) this.run.report(`  UNEXPECTED ${subject}: "${observed}" instead of "${expected}"`)
   }
 
-  /** Repeats an observation that fails, for example during a crash. */
+  /** Repeats an observation that fails. The time limit does not run during a crash. */
   async persist<T>(observe: () => T | Promise<T>): Promise<T> {
-    for (const endMs = Date.now() + patienceMs(); ; await this.pause(2 * POLL_MS)) {
+    for (const startMs = Date.now(); ; await this.pause(2 * POLL_MS)) {
       try {
         return await observe()
       } catch (error) {
-        if (Date.now() > endMs) throw error
+        if (Date.now() > Math.max(startMs, this.#crashEndMs) + patienceMs()) throw error
       }
     }
   }
@@ -179,7 +188,7 @@ export class Operator {
     report(`  ${remedyFor ? 'remedy: ' : ''}${text}: exit code ${exitCode} after ${seconds} s`)
     if (exitCode !== 0 && remedyFor === undefined)
       for (const remedy of findRemedies(rest.output).filter(isDiagnostic))
-        await this.#execute(remedy, this.step.isDisturbed ? 'any' : 'report', { remedyFor: text })
+        await this.#execute(asUserOf(text, remedy), this.step.isDisturbed ? 'any' : 'report', { remedyFor: text })
     return result
   }
 }

@@ -2,29 +2,29 @@
 import { writeFileSync } from 'node:fs'
 import { loadavg } from 'node:os'
 import { join } from 'node:path'
-import { type Random, seeded } from '../../support/inputs/random.ts'
+import { SITE, SiteResolver } from '../../faults/failover/site/resolver.ts'
+import { type Knot, startKnot } from '../../integration/acme/knot.ts'
+import { startUserDocker } from '../../support/compose/compose.ts'
+import { seeded } from '../../support/inputs/random.ts'
 import { createInjector, type Injector } from '../faults.ts'
 import type { Session } from '../mode.ts'
-import type { FaultKind } from '../schedule.ts'
-import { STORES, VOLUMES } from './applications.ts'
+import { STORES, VOLUMES, WITH_ROWS } from './applications.ts'
 import { listCompletedBackups, restoreNewBackups } from './backups.ts'
 import type { Check } from './checks/index.ts'
 import { Clients } from './clients.ts'
+import { startCrash } from './crashes.ts'
 import type { Evidence } from './evidence.ts'
 import { Fleet } from './fleet.ts'
 import { deployApplications, installFleet, protectApplications } from './install.ts'
 import { expectBackupsKept } from './kinds/data.ts'
 import { performOperation } from './kinds/index.ts'
 import { Operator, type Run } from './operator.ts'
-import { type Crash, formatStep, type Step } from './schedule.ts'
+import { evictsPods, formatStep, type Step } from './schedule.ts'
 import { settle } from './settle.ts'
 
 const NOTIFY_AFTER_MS = 5_000
-/** From well below the lease to well above it. */
-const POWER_OFF_S = { least: 2, most: 20 }
-const SERVER_CRASHES: readonly Crash['kind'][] = ['kill-server', 'kill-etcd', 'kill-controllers']
 const DIAGNOSED =
-  'machines,units,pods,deployments,statefulsets,pvc,pv,volumebackups,volumetransfers,datacopies,endpointslices,events'
+  'machines,units,pods,deployments,statefulsets,pvc,pv,volumebackups,volumetransfers,datacopies,endpointslices,dnsnames,events'
 
 class Player {
   readonly #run: Run
@@ -53,11 +53,12 @@ class Player {
       failures.push(error.message)
     }
 
-    const injected = crash && crash.kind !== 'kill-command' ? this.#startCrash(crash, step, random) : undefined
+    const observer = new Operator(this.#run, { number, random: seeded(step.seed + 1), isDisturbed: true })
+    const injected = await startCrash(observer, this.#injector, step)
     const crashIsOver = injected?.done.catch(noteFailure)
     const killAfterS = crash?.kind === 'kill-command' ? crash.afterS : undefined
     const isDisturbed = crash !== undefined || operations.length > 1
-    const settings = { number, random, isDisturbed, victim: injected?.victim, crashIsOver, killAfterS }
+    const settings = { number, random, isDisturbed, victims: injected?.victims, crashIsOver, killAfterS }
     const operator = new Operator(this.#run, settings)
     await Promise.all([crashIsOver, ...operations.map((one) => performOperation(operator, one).catch(noteFailure))])
 
@@ -73,6 +74,7 @@ class Player {
       toMs,
       hasCrash,
       hasReboot,
+      hasEvictions: operations.some(evictsPods),
       lostStores: lostStores ?? [],
       failures,
       load,
@@ -85,7 +87,7 @@ class Player {
 
   async readData(operator: Operator, isLast = false): Promise<void> {
     const { fleet, clients, evidence } = this.#run
-    for (const store of STORES) evidence.readings.push(await operator.persist(() => clients.readRows(store)))
+    for (const store of WITH_ROWS) evidence.readings.push(await operator.persist(() => clients.readRows(store)))
     await restoreNewBackups(fleet, evidence.backups, isLast)
   }
 
@@ -103,28 +105,15 @@ class Player {
     }
     return unanswered.length === 0
   }
-
-  /** Prefers a host that runs the subject of the step. */
-  #startCrash({ kind, afterS }: Crash, { operations }: Step, random: Random) {
-    const { fleet } = this.#run
-    const candidates = SERVER_CRASHES.includes(kind) ? fleet.withRole('server') : [...fleet.members.keys()]
-    const involved = operations.flatMap(({ subject }) => fleet.hostsOf(subject))
-    const victim = random.pick([...candidates, ...involved.filter((host) => candidates.includes(host))])
-    const isPowerOff = kind === 'power-off'
-    const forS = isPowerOff ? POWER_OFF_S.least + random.below(POWER_OFF_S.most - POWER_OFF_S.least + 1) : 0
-    if (isPowerOff) fleet.published.delete(victim)
-    const fault = { kind: kind.replace('-', ' ') as FaultKind, hosts: [victim], afterS, forS }
-    return { victim, done: this.#injector.play([fault]) }
-  }
 }
 
-async function startFleet(run: Run, session: Session<Check>, operator: Operator): Promise<Player> {
+async function startFleet(run: Run, session: Session<Check>, operator: Operator, knot: Knot): Promise<Player> {
   const { fleet, report, signal } = run
   report('installing three hosts')
   await installFleet(operator)
   const { lab, dataDir, disk, machine: host } = fleet.hosts
   const player = new Player(run, await createInjector({ lab, dataDir, host, disk }, report, signal), session.directory)
-  await deployApplications(operator)
+  await deployApplications(operator, knot)
   const { unanswered, reported } = await settle(operator, new Set())
   if (unanswered.length + reported.size === 0) return player
   await player.saveObjects(0)
@@ -142,16 +131,20 @@ async function untilBackedUp(operator: Operator): Promise<void> {
 /** No step begins after `session.minutes`. */
 export async function playOperations(session: Session<Check>, steps: Iterable<Step>): Promise<Evidence> {
   const { directory, product, without, signal, report, defer } = session
-  const records = { steps: [], requests: [], readings: [], backups: [], commands: [], effects: [] }
+  const records = { steps: [], requests: [], stops: [], readings: [], backups: [], commands: [], effects: [] }
   const settings = { leaseMs: session.leaseS * 1_000, notifyAfterMs: NOTIFY_AFTER_MS }
   const evidence: Evidence = { ...settings, ...records, notifications: [], reports: [] }
   defer(async () => writeFileSync(join(directory, 'evidence.json'), JSON.stringify(evidence)))
-  const fleet = await Fleet.open(directory, product)
+  const docker = await startUserDocker()
+  defer(async () => docker[Symbol.asyncDispose]())
+  const fleet = await Fleet.open(directory, product, docker)
   defer(() => fleet.close())
-  const clients = new Clients(fleet, evidence)
+  const knot = await startKnot({ [SITE]: [] }, { host: fleet.hosts.lab.hostAddress })
+  defer(knot.stop)
+  const clients = new Clients(fleet, evidence, new SiteResolver(knot.address))
   const run: Run = { fleet, clients, evidence, versions: { slow: 'v0', web: 'v0' }, without, signal, report }
   const operator = new Operator(run, { number: 0, random: seeded(session.seed), isDisturbed: false })
-  const player = await startFleet(run, session, operator)
+  const player = await startFleet(run, session, operator, knot)
 
   let isOver = false
   const traffic = clients.run(() => isOver)

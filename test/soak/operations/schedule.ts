@@ -1,13 +1,13 @@
 /** Derives the steps from a seed. The same seed gives the same operations, but the fleet's state decides their hosts. */
 import { type Random, seeded } from '../../support/inputs/random.ts'
 import { shuffled } from '../schedule.ts'
-import { type ApplicationName, DEPLOYED, STORES } from './applications.ts'
+import { DEPLOYED, STORES, type SubjectName } from './applications.ts'
 
 interface Kind {
   /** An operation on a machine acts on one that runs its subject. */
-  readonly subjects?: readonly ApplicationName[]
+  readonly subjects?: readonly SubjectName[]
   /** Two operations that change the same thing do not run at once, because one would undo the other's effect. */
-  readonly changes: readonly ('subject' | 'rows' | 'volumes' | 'machines' | 'members' | 'policy' | 'key')[]
+  readonly changes: readonly ('subject' | 'web' | 'rows' | 'volumes' | 'machines' | 'members' | 'policy' | 'key')[]
   readonly runsAlone?: true
 }
 
@@ -20,6 +20,7 @@ export const KINDS = {
   'broken-wait': { subjects: DEPLOYED, changes: ['subject'] },
   undo: { subjects: DEPLOYED, changes: ['subject'] },
   restart: { subjects: DEPLOYED, changes: ['subject'] },
+  compose: { changes: ['web', 'rows', 'volumes'] },
   outage: { changes: ['rows', 'volumes'] },
   backup: { subjects: STORES, changes: [] },
   restore: { subjects: STORES, changes: ['rows'] },
@@ -43,9 +44,15 @@ export const KINDS = {
 
 export type OperationKind = keyof typeof KINDS
 
-/** `kill-command` kills the operator's command. The others are faults of the injector. */
+const DISK_FAULTS = ['read-only-disk', 'fail-disk', 'hang-disk'] as const
+export type DiskFault = (typeof DISK_FAULTS)[number]
+
+/** `kill-command` kills the operator's command. `power-off-primary` hits the primary of the replicated database. */
 export const CRASHES = [
   'power-off',
+  'power-off-primary',
+  'power-off-all',
+  ...DISK_FAULTS,
   'kill-server',
   'kill-etcd',
   'kill-controllers',
@@ -56,7 +63,7 @@ export const CRASHES = [
 
 export interface Operation {
   readonly kind: OperationKind
-  readonly subject: ApplicationName
+  readonly subject: SubjectName
 }
 
 export interface Crash {
@@ -86,6 +93,26 @@ export function canRunTogether(first: Operation, second: Operation): boolean {
   return !changesOf(first).some((change) => changesOf(second).includes(change))
 }
 
+export function isDiskFault(kind: string): kind is DiskFault {
+  return DISK_FAULTS.some((fault) => fault === kind)
+}
+
+export function evictsPods({ kind }: Operation): boolean {
+  return kindOf(kind).changes.includes('machines')
+}
+
+/** Such an operation may take a server or a member of the database out of service, and may last for minutes. */
+function reducesRedundancy(operation: Operation): boolean {
+  const { changes, runsAlone = false } = kindOf(operation.kind)
+  return evictsPods(operation) || changes.includes('members') || runsAlone
+}
+
+/** Some faults last until the other hosts have reacted, for which all of those must be in service. */
+function canDisturb(crash: Crash['kind'], operations: readonly Operation[]): boolean {
+  const needsOtherHosts = crash === 'power-off-primary' || isDiskFault(crash)
+  return !needsOtherHosts || !operations.some(reducesRedundancy)
+}
+
 function chooseOperation(random: Random, kind: OperationKind): Operation {
   return { kind, subject: random.pick(kindOf(kind).subjects ?? STORES) }
 }
@@ -94,16 +121,37 @@ function chooseCrash(random: Random, kind: Crash['kind']): Crash {
   return { kind, afterS: 1 + random.below(LATEST_CRASH_S) }
 }
 
+function createDeck(random: Random): Operation[] {
+  return shuffled(random, ALL_KINDS).map((kind) => chooseOperation(random, kind))
+}
+
+/** The steps that no run may miss. Removes their operations from the deck, and avoids the long ones. */
+function dealOpening(random: Random, deck: Operation[]): Step[] {
+  const deal = (matches: (operation: Operation) => boolean): Step => ({
+    operations: deck.splice(deck.findIndex(matches), 1),
+    seed: random.below(2 ** 31),
+  })
+  const compose = deal(({ kind }) => kind === 'compose')
+  const crashes = ['power-off-primary', 'power-off-all', random.pick(DISK_FAULTS)] as const
+  const disturbed = crashes.map((kind) => ({
+    ...deal((one) => !reducesRedundancy(one)),
+    crash: chooseCrash(random, kind),
+  }))
+  return shuffled(random, [compose, ...disturbed])
+}
+
 /** Never ends. Deals every kind once before any repeats. */
 export function* scheduleSteps(seed: number): Generator<Step> {
   const random = seeded(seed)
-  const deck: Operation[] = []
+  const deck = createDeck(random)
+  yield* dealOpening(random, deck)
   for (;;) {
-    if (deck.length === 0) deck.push(...shuffled(random, ALL_KINDS).map((kind) => chooseOperation(random, kind)))
+    if (deck.length === 0) deck.push(...createDeck(random))
     const first = deck.shift() as Operation
     const partnerAt = random.chance(PAIR_CHANCE) ? deck.findIndex((other) => canRunTogether(first, other)) : -1
     const operations = partnerAt < 0 ? [first] : [first, ...deck.splice(partnerAt, 1)]
-    const crash = random.chance(CRASH_CHANCE) && chooseCrash(random, random.pick(CRASHES))
+    const crashes = CRASHES.filter((kind) => canDisturb(kind, operations))
+    const crash = random.chance(CRASH_CHANCE) && chooseCrash(random, random.pick(crashes))
     yield { operations, ...(crash && { crash }), seed: random.below(2 ** 31) }
   }
 }
@@ -133,6 +181,8 @@ export function parseSteps(text: string, seed: number): Step[] {
     const crashKind = CRASHES.find((kind) => words.includes(kind))
     const operations = words.filter((word) => word !== crashKind).map((word) => parseOperation(random, word))
     if (operations.length === 0) throw new Error(`"${stepText}" needs an operation, as in deploy+${crashKind}.`)
+    if (crashKind && !canDisturb(crashKind, operations))
+      throw new Error(`${crashKind} needs an operation that leaves the other hosts in service, such as deploy.`)
     return { operations, ...(crashKind && { crash: chooseCrash(random, crashKind) }), seed: random.below(2 ** 31) }
   })
 }

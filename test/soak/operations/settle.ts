@@ -2,9 +2,10 @@
 
 import { REPEATED_CRASHES } from '../../../crds/machine/host-crash.ts'
 import { type FleetReport, formatRef } from '../../../lib/diagnosis/report.ts'
-import { APPLICATIONS, STORES, VOLUMES } from './applications.ts'
+import { APPLICATIONS, SHOP, STORES, VOLUMES } from './applications.ts'
 import { backUp } from './kinds/data.ts'
 import { type Operator, patienceMs } from './operator.ts'
+import { findOrderError } from './shop.ts'
 
 export interface Unsettled {
   /** The requests that failed. */
@@ -24,7 +25,9 @@ async function findUnanswered({ run }: Operator): Promise<string[]> {
       ),
     ),
   )
-  return (await Promise.all(probes)).flat()
+  const unanswered = (await Promise.all(probes)).flat()
+  const orderError = findOrderError(run.evidence)
+  return orderError === undefined ? unanswered : [...unanswered, `${SHOP} fails under its name: ${orderError}`]
 }
 
 async function findReported(operator: Operator): Promise<Map<string, string>> {
@@ -39,19 +42,23 @@ async function findReported(operator: Operator): Promise<Map<string, string>> {
 
 /** A backup that a disturbance has failed stays a problem until its retry, which the manual's remedies bring forward. */
 async function repeatFailedBackups(operator: Operator, reported: Unsettled['reported']): Promise<void> {
-  if (reported.get('backuprepository/default')?.startsWith('ServerBackupFailed'))
+  if (/^(?:Server|Image)BackupFailed/.test(reported.get('backuprepository/default') ?? ''))
     await operator.achieve('flotilla backups enable')
   const failed = [...reported].flatMap(([object, text]) => (text.startsWith('BackupFailed') ? object : []))
   const nameOf = (reference: string): string | undefined => reference.split('/').at(-1)
   for (const store of STORES)
     if (VOLUMES[store].some((volume) => failed.some((object) => nameOf(object) === nameOf(volume))))
       await backUp(operator, store)
+  if (failed.some((object) => object.includes(`/${SHOP}/`)))
+    await operator.achieve(`flotilla volume backup statefulset/pg -n ${SHOP}`)
 }
 
 /** Ignores the objects in `known`, which have already failed an earlier step. */
 export async function settle(operator: Operator, known: ReadonlySet<string>): Promise<Unsettled> {
   const { fleet } = operator.run
-  for (const endMs = Date.now() + patienceMs(); ; await operator.pause(POLL_MS)) {
+  // A new host must copy the database's image of 290 MB before it can rebuild a member.
+  const limitMs = operator.hasAddedHost ? 2 * patienceMs() : patienceMs()
+  for (const endMs = Date.now() + limitMs; ; await operator.pause(POLL_MS)) {
     const unanswered = await findUnanswered(operator)
     const isLate = Date.now() > endMs
     if (unanswered.length > 0 && !isLate) continue

@@ -14,7 +14,7 @@ import type {
 const test = suite('the checks of the operations test')
 
 const span = (fromS: number, toS = fromS) => ({ fromMs: fromS * 1_000, toMs: toS * 1_000 })
-const NOTHING = { steps: [], requests: [], readings: [], backups: [], commands: [], effects: [] }
+const NOTHING = { steps: [], requests: [], stops: [], readings: [], backups: [], commands: [], effects: [] }
 const EMPTY: Evidence = { leaseMs: 8_000, notifyAfterMs: 5_000, ...NOTHING, notifications: [], reports: [] }
 
 function problemsOf(check: Check, evidence: Partial<Evidence>): string {
@@ -22,7 +22,7 @@ function problemsOf(check: Check, evidence: Partial<Evidence>): string {
 }
 
 function step(fromS: number, toS: number, more: Partial<PlayedStep> = {}): PlayedStep {
-  const calm = { hasCrash: false, hasReboot: false, lostStores: [], failures: [], load: 1 }
+  const calm = { hasCrash: false, hasReboot: false, hasEvictions: false, lostStores: [], failures: [], load: 1 }
   return { number: 1, name: 'drain', ...span(fromS, toS), ...calm, ...more }
 }
 
@@ -74,6 +74,15 @@ test('rows: a restore accounts only for the rows of its store, from its backup t
   )
 })
 
+test('rows: neither a crash nor a restore accounts for a row of the replicated database', () => {
+  const requests = WRITES.map((write) => ({ ...write, application: 'shop' as const }))
+  const evidence = { ...restoreOf('pvc/shop/data-pg-0'), requests, steps: [step(25, 35, { hasCrash: true })] }
+  const judge = (rows: number[]): string =>
+    problemsOf('rows', { ...evidence, readings: [{ ...reading(50, rows), store: 'shop' }] })
+  assert.is(judge([10, 20, 30, 40]), '')
+  assert.match(judge([10, 20, 40]), 'shop lacks 1 acknowledged rows')
+})
+
 test('backups: each must start, and have the rows from before its snapshot', () => {
   const judge = (rows: number[], more: Partial<RestoredBackup> = {}, steps: PlayedStep[] = []): string =>
     problemsOf('backups', { requests: WRITES, steps, backups: [{ ...reading(25, rows), snapshots: ['a1'], ...more }] })
@@ -84,11 +93,34 @@ test('backups: each must start, and have the rows from before its snapshot', () 
   assert.match(judge([], {}, [step(21, 30, { lostStores: ['ledger'] })]), 'lacks 2')
 })
 
-test('requests: only a crash excuses a failed request to a replicated application', () => {
+test('requests: a crash excuses a failed request to a replicated application', () => {
   const requests = [request('slow', 1), request('db', 12, { error: 'down' }), request('web', 15, { error: 'reset' })]
   assert.match(problemsOf('requests', { requests, steps: [step(10, 20)] }), /^1 requests to web in step 1 .*reset$/)
   assert.is(problemsOf('requests', { requests, steps: [step(10, 20, { hasCrash: true })] }), '')
   assert.match(problemsOf('requests', { requests, steps: [step(10, 14, { hasCrash: true })] }), 'to web')
+})
+
+test('requests: a stop excuses only its own application, and only while it lasts', () => {
+  const requests = [request('slow', 1), request('web', 15, { error: 'status 503' })]
+  const judge = (application: ApplicationName, toS: number): string =>
+    problemsOf('requests', { requests, stops: [{ application, ...span(10, toS) }] })
+  assert.is(judge('web', 20), '')
+  assert.match(judge('web', 14), 'to web')
+  assert.match(judge('notes', 20), 'to web')
+})
+
+test("requests: an eviction excuses only brief errors of the shop's database, and nothing an empty name", () => {
+  const judge = (failure: Partial<HttpResult>, more: Partial<PlayedStep>, recoveryS = 18): string =>
+    problemsOf('requests', {
+      requests: [request('shop', 1), request('shop', 15, failure), request('shop', recoveryS)],
+      steps: [step(10, 20, more)],
+    })
+  assert.is(judge({ error: 'status 500' }, { hasEvictions: true }), '')
+  assert.match(judge({ error: 'status 500' }, { hasEvictions: true }, 50), 'to shop')
+  assert.match(judge({ error: 'status 500' }, {}), 'to shop')
+  assert.match(judge({ error: 'status 500', application: 'web' }, { hasEvictions: true }), 'to web')
+  assert.match(judge({ error: 'ECONNREFUSED' }, { hasEvictions: true }), 'to shop')
+  assert.match(judge({ error: 'ENODATA', host: undefined }, { hasCrash: true }), 'through DNS: ENODATA')
 })
 
 test('commands: exit codes, effects and remedies must be as promised', () => {
@@ -129,6 +161,11 @@ test('alerts: a long outage needs an open problem of its application or of a mac
   assert.match(judgeOutage(60, sent('unit/ledger.service', 300)), 'not sent')
   const earlier = [message('problem', 10, 'unit/ledger.service'), message('resolved', 20, 'unit/ledger.service')]
   assert.match(judgeOutage(60, { notifications: earlier }), 'not sent')
+})
+
+test('alerts: an application that its owner has stopped has no outage', () => {
+  assert.is(judgeOutage(60, { stops: [{ application: 'ledger', ...span(100, 160) }] }), '')
+  assert.match(judgeOutage(60, { stops: [{ application: 'web', ...span(100, 160) }] }), 'not sent')
 })
 
 test('alerts: a crash extends the time for a message, and a reboot needs none', () => {

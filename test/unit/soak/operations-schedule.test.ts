@@ -9,6 +9,7 @@ import {
   type Step,
   scheduleSteps,
 } from '../../soak/operations/schedule.ts'
+import { asTenant, asUserOf } from '../../soak/operations/tenant.ts'
 
 const test = suite('the steps and remedies of the operations test')
 const KIND_COUNT = Object.keys(KINDS).length
@@ -28,6 +29,15 @@ test('every kind of operation occurs before any repeats', () => {
   assert.is(new Set(operations.slice(0, KIND_COUNT).map(({ kind }) => kind)).size, KIND_COUNT)
 })
 
+test("every seed begins with the tenant's commands, both power cuts and a bad disk, and with no long operation", () => {
+  for (let seed = 1; seed <= 100; seed++) {
+    const opening = firstSteps(seed, 4).map(formatStep).join('\n')
+    for (const subject of [/^compose$/m, /\+power-off-primary$/m, /\+power-off-all$/m, /-disk$/m])
+      assert.match(opening, subject)
+    assert.not.match(opening, /machine|server|drain|reboot|upgrade|rotate-ca/)
+  }
+})
+
 test('some steps have a crash, and some two operations that change different things', () => {
   const steps = firstSteps(1, 200)
   const pairs = steps.flatMap(({ operations: [first, second] }) => (first && second ? { first, second } : []))
@@ -38,7 +48,7 @@ test('some steps have a crash, and some two operations that change different thi
 })
 
 test('the printed steps of a seed can be named again', () => {
-  const text = firstSteps(3, 40).map(formatStep).join(',')
+  const text = firstSteps(3, 400).map(formatStep).join(',')
   assert.is(parseSteps(text, 1).map(formatStep).join(','), text)
 })
 
@@ -46,6 +56,7 @@ test('a mistyped step is refused with the choices', () => {
   assert.throws(() => parseSteps('dran', 1), /"dran" is not one of deploy, /)
   assert.throws(() => parseSteps('backup:web', 1), /backup takes db, ledger, notes/)
   assert.throws(() => parseSteps('power-off', 1), /needs an operation/)
+  assert.throws(() => parseSteps('lose-server+fail-disk', 1), /leaves the other hosts in service/)
 })
 
 test('remedies are the complete commands in an output', () => {
@@ -59,6 +70,11 @@ to add a server: flotilla machine add --server HOST
     'flotilla machine remove host1 --force',
     'flotilla why unit/slow@.service',
   ])
+})
+
+test("the remedy for a tenant's command runs as the tenant", () => {
+  assert.is(asUserOf(asTenant('flotilla compose up'), 'flotilla status'), asTenant('flotilla status'))
+  assert.is(asUserOf('flotilla drain host1', 'flotilla status'), 'flotilla status')
 })
 
 test('only a lost host is removed by force', () => {

@@ -1,9 +1,17 @@
 /** Judges the notifications and `flotilla status` by the outages that clients saw. */
 import { type Finding, groupBy, requireSome } from '../../evidence.ts'
-import type { ApplicationName } from '../applications.ts'
-import { type Evidence, formatTime, type HttpResult, type Notification, overlaps, type Span } from '../evidence.ts'
+import { type ApplicationName, SHOP } from '../applications.ts'
+import {
+  type Evidence,
+  formatTime,
+  type HttpResult,
+  isDuringStop,
+  type Notification,
+  overlaps,
+  type Span,
+} from '../evidence.ts'
 
-type Alerts = Pick<Evidence, 'leaseMs' | 'notifyAfterMs' | 'steps' | 'requests' | 'notifications' | 'reports'>
+type Alerts = Pick<Evidence, 'leaseMs' | 'notifyAfterMs' | 'steps' | 'requests' | 'stops' | 'notifications' | 'reports'>
 
 /** From the end of the first of consecutive failed requests to the start of the last. */
 interface Outage extends Span {
@@ -17,22 +25,23 @@ const PROBLEM_DEADLINE_MS = 30_000
 /** After the sending server has crashed, "another takes over within a minute". */
 const TAKEOVER_MS = 60_000
 
-function findOutages(requests: readonly HttpResult[]): Outage[] {
+function findOutages({ requests, stops }: Alerts): Outage[] {
+  const isFailure = (result?: HttpResult): boolean => result?.error !== undefined && !isDuringStop(result, stops)
   const outages: Outage[] = []
   for (const results of groupBy(requests, ({ application }) => application).values()) {
     let first: HttpResult | undefined
     for (const [at, result] of results.entries()) {
-      first = result.error === undefined ? undefined : (first ?? result)
-      const isLast = results[at + 1]?.error === undefined
+      first = isFailure(result) ? (first ?? result) : undefined
+      const isLast = !isFailure(results[at + 1])
       if (first && isLast) outages.push({ application: result.application, fromMs: first.toMs, toMs: result.fromMs })
     }
   }
   return outages
 }
 
-/** A problem of a machine covers its workloads. */
+/** A problem of a machine covers its workloads. The shop has a `web` of its own. */
 function concerns(text: string, application: ApplicationName): boolean {
-  return new RegExp(`^(?:PROBLEM[^:]*:)? *machine/|[/-]${application}\\b`, 'm').test(text)
+  return new RegExp(`^(?:PROBLEM[^:]*:)? *machine/|(?<!${SHOP})[/-]${application}\\b`, 'm').test(text)
 }
 
 function isSent({ application, fromMs, toMs }: Outage, notifications: readonly Notification[]): boolean {
@@ -79,8 +88,8 @@ function findFalseReports({ reports, steps, leaseMs }: Alerts, outages: readonly
 }
 
 export function judgeAlerts(evidence: Alerts): Finding {
-  const { requests, notifications, reports, notifyAfterMs } = evidence
-  const outages = findOutages(requests)
+  const { notifications, reports, notifyAfterMs } = evidence
+  const outages = findOutages(evidence)
   const long = outages.filter(({ fromMs, toMs }) => toMs - fromMs > notifyAfterMs)
   const sent = long.filter((outage) => isSent(outage, notifications))
   return {

@@ -18,11 +18,16 @@ const WARM_UP_S: Readonly<Record<DeployedName, number>> = { slow: 5, web: 0 }
 const BROKEN_TIMEOUT_MS = 15_000
 const OUTAGE_MARGIN_MS = 10_000
 
+export function writeComposeFile({ fleet }: Run, version: string): string {
+  return fleet.write('compose.yaml', composeFile(version))
+}
+
 /** Writes the manifest of a version, and returns the command that applies it. */
-export function applyCommand({ fleet, without }: Run, application: DeployedName, version: string): string {
+export function applyCommand(run: Run, application: DeployedName, version: string): string {
+  const { fleet, without } = run
   const file =
     application === 'web'
-      ? fleet.write('compose.yaml', composeFile(version))
+      ? writeComposeFile(run, version)
       : fleet.write('slow.json', slowManifest(version, !without.includes('requests')))
   return `flotilla apply -f ${file}`
 }
@@ -100,9 +105,13 @@ export async function deployAndUndo(operator: Operator, application: DeployedNam
   await undoOrApply(operator, application)
 }
 
-export async function restart(operator: Operator, application: DeployedName): Promise<void> {
+export async function restart(
+  operator: Operator,
+  application: DeployedName,
+  text = `flotilla restart ${WORKLOADS[application]}`,
+): Promise<void> {
   const startS = Math.floor(Date.now() / 1_000)
-  const command = await operator.achieve(`flotilla restart ${WORKLOADS[application]}`)
+  const command = await operator.achieve(text)
   const countOld = async (): Promise<string> =>
     String((await sampleReplicas(operator, application)).filter(({ startedS }) => startedS < startS).length)
   await operator.expect(command, `responses from old processes of ${application}`, '0', countOld)
@@ -116,7 +125,7 @@ export async function causeOutage(operator: Operator): Promise<void> {
     run.evidence.notifications.find(
       ({ type, atMs, object }) => type === 'problem' && atMs > brokenMs && object === 'unit/ledger.service',
     )
-  const endMs = brokenMs + sendingLimitMs(run.evidence, step.victim !== undefined) + OUTAGE_MARGIN_MS
+  const endMs = brokenMs + sendingLimitMs(run.evidence, step.victims !== undefined) + OUTAGE_MARGIN_MS
   while (findMessage() === undefined && Date.now() < endMs) await operator.pause(500)
 
   const [remedy] = operator.repairsIn(findMessage()?.undo ?? '')

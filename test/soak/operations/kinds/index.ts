@@ -1,7 +1,8 @@
 /** The implementation of each kind of operation. */
-import type { ApplicationName } from '../applications.ts'
+import type { SubjectName } from '../applications.ts'
 import type { Operator } from '../operator.ts'
 import type { KINDS, Operation, OperationKind } from '../schedule.ts'
+import { runComposeCommands } from './compose.ts'
 import { backUp, changePolicy, move, restore } from './data.ts'
 import {
   causeOutage,
@@ -25,6 +26,7 @@ const IMPLEMENTATIONS: { readonly [Kind in OperationKind]: Implementation<Subjec
   'broken-wait': deployBrokenAndUndo,
   undo: deployAndUndo,
   restart,
+  compose: runComposeCommands,
   outage: causeOutage,
   backup: backUp,
   restore,
@@ -46,6 +48,6 @@ const IMPLEMENTATIONS: { readonly [Kind in OperationKind]: Implementation<Subjec
 }
 
 export function performOperation(operator: Operator, { kind, subject }: Operation): Promise<void> {
-  const implementation = IMPLEMENTATIONS[kind] as Implementation<ApplicationName>
+  const implementation = IMPLEMENTATIONS[kind] as Implementation<SubjectName>
   return operator.perform(() => implementation(operator, subject))
 }

@@ -1,7 +1,7 @@
 /** The operations on machines and servers. */
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
-import { type ApplicationName, DEPLOYED, STORES, type StoreName, storeOfVolume } from '../applications.ts'
+import { DEPLOYED, STORES, type StoreName, type SubjectName, storeOfVolume } from '../applications.ts'
 import { listCompletedBackups } from '../backups.ts'
 import { parseRestores } from '../checks/rows.ts'
 import type { CommandResult } from '../evidence.ts'
@@ -10,17 +10,18 @@ import { type Operator, patienceMs } from '../operator.ts'
 import { findRemedies } from '../remedies.ts'
 import { locate, moveTo } from './data.ts'
 
+const DATABASE_MEMBERS = 3
 const GONE = /not found|does not exist/
 const KEPT_COPY = /was not restored: \S+ keeps a copy from the move/
 /** Long enough for an application whose volume stays behind to be reported. */
 const MAINTENANCE_MS = 15_000
 
-function chooseHostOf({ run, step }: Operator, application: ApplicationName): string {
+function chooseHostOf({ run, step }: Operator, application: SubjectName): string {
   const hosts = run.fleet.hostsOf(application)
   return step.random.pick(hosts.length > 0 ? hosts : [...run.fleet.members.keys()])
 }
 
-function expectVacated(operator: Operator, command: CommandResult, host: string, names: readonly ApplicationName[]) {
+function expectVacated(operator: Operator, command: CommandResult, host: string, names: readonly SubjectName[]) {
   const findRemaining = (): string =>
     names.filter((name) => operator.run.fleet.processesOf(name, host).length > 0).join(', ') || 'none'
   return operator.expect(command, `the applications on ${host}`, 'none', findRemaining)
@@ -34,7 +35,7 @@ async function uncordon(operator: Operator, host: string): Promise<void> {
 }
 
 /** Sometimes a first attempt times out, and the operator runs what it prints: a cancellation, and the drain again. */
-export async function drain(operator: Operator, application: ApplicationName): Promise<void> {
+export async function drain(operator: Operator, application: SubjectName): Promise<void> {
   const host = chooseHostOf(operator, application)
   const needsRemedy = operator.run.without.includes('commands')
   if (!operator.step.isDisturbed && (needsRemedy || operator.step.random.chance(0.5))) {
@@ -62,7 +63,7 @@ export async function drainWithVolumes(operator: Operator, store: StoreName): Pr
   }
 }
 
-export async function reboot(operator: Operator, application: ApplicationName): Promise<void> {
+export async function reboot(operator: Operator, application: SubjectName): Promise<void> {
   const { fleet } = operator.run
   const host = chooseHostOf(operator, application)
   const machine = fleet.hosts.machine(host)
@@ -100,6 +101,7 @@ async function add(operator: Operator, role: Role): Promise<string> {
   const host = await fleet.createHost()
   const command = await operator.achieve(`flotilla machine add ${role === 'server' ? '--server ' : ''}root@${host}`)
   fleet.members.set(host, role)
+  operator.hasAddedHost = true
   await expectMembers(operator, command)
   return host
 }
@@ -124,7 +126,7 @@ export async function addMachine(operator: Operator): Promise<void> {
 
 /** A host must not be destroyed while the injector is about to restart it. */
 async function untilNotVictim(operator: Operator, host: string): Promise<void> {
-  if (host === operator.step.victim) await operator.step.crashIsOver
+  if (operator.step.victims?.includes(host)) await operator.step.crashIsOver
 }
 
 /** Returns a host with the role that has the store, after adding the host or moving the store if necessary. */
@@ -142,8 +144,11 @@ export async function replace(operator: Operator, store: StoreName, role: Role):
   const isReplaced = operator.run.fleet.withRole(role).length > 0
   const host = await placeOnRole(operator, store, role)
   await untilNotVictim(operator, host)
+  // The member of the replicated database can move only to a host without one.
+  const addsFirst = operator.run.fleet.members.size <= DATABASE_MEMBERS
+  if (addsFirst) await add(operator, role)
   await remove(operator, host)
-  if (isReplaced) await add(operator, role)
+  if (isReplaced && !addsFirst) await add(operator, role)
 }
 
 async function expectReported(operator: Operator, command: CommandResult, store: StoreName): Promise<void> {

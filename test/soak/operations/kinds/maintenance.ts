@@ -3,9 +3,10 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { API_PORT } from '../../fleet.ts'
-import { DEPLOYED, STORES } from '../applications.ts'
+import { DEPLOYED, SHOP, STORES } from '../applications.ts'
 import type { Fleet } from '../fleet.ts'
 import { type Operator, patienceMs } from '../operator.ts'
+import { asTenant } from '../tenant.ts'
 
 const DATA = 'var/lib/flotilla'
 
@@ -50,7 +51,7 @@ function copyKubeconfig(fleet: Fleet, server: string): void {
 export async function rotateCa(operator: Operator): Promise<void> {
   const { fleet } = operator.run
   const servers = fleet.withRole('server')
-  const source = servers.find((host) => host !== operator.step.victim) ?? ''
+  const source = servers.find((host) => !operator.step.victims?.includes(host)) ?? servers[0] ?? ''
   const oldCa = fleet.readFile(source, `${DATA}/pki/ca.crt`).trim()
   const rotation = await operator.achieve('flotilla ca rotate')
   const findOldMachines = async (): Promise<string> => {
@@ -60,11 +61,15 @@ export async function rotateCa(operator: Operator): Promise<void> {
     return machines.flatMap(({ name, usesNewCA }) => (usesNewCA ? [] : name)).join(', ') || 'none'
   }
   await operator.expect(rotation, 'the machines with an old certificate', 'none', findOldMachines, patienceMs())
-  copyKubeconfig(fleet, source)
+  await operator.persist(() => copyKubeconfig(fleet, source))
+  // Any command adds the new CA to a user's kubeconfig.
+  await operator.achieve(asTenant('flotilla compose ps'))
   const finish = await operator.achieve('flotilla ca finish', { alreadyDone: /no CA rotation is in progress/ })
   const findTrusting = (): string =>
     servers.filter((host) => fleet.readFile(host, `${DATA}/pki/ca.crt`).includes(oldCa)).join(', ') || 'none'
   await operator.expect(finish, 'the servers that trust the old CA', 'none', findTrusting)
+  // It reads from the API with the pod's token.
+  await operator.achieve(`flotilla exec pod/pg-0 -n ${SHOP} -- patronictl list`)
 }
 
 function listWorkloadProcesses(fleet: Fleet): string {

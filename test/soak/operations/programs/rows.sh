@@ -25,4 +25,5 @@ if output=$(handle 2>&1); then
   printf 'Content-Type: text/plain\r\n\r\n%s\nok\n' "$output"
 else
   printf 'Status: 500 Failed\r\nContent-Type: text/plain\r\n\r\n%s\n' "$output"
+  exit 1
 fi
