@@ -6,6 +6,8 @@ import packageFile from '../../../package.json' with { type: 'json' }
 import type { Host } from './host.ts'
 
 const OWN_VERSION = packageFile.version
+/** An upgrade requires healthy servers, so their repair cannot wait for one. */
+const OLDEST_REPAIRABLE_VERSION = '0.4.0'
 
 /** Negative if `a` is older. Ignores suffixes such as a Debian revision. */
 export function compareReleases(a: string, b: string): number {
@@ -40,11 +42,13 @@ export function choosePackage(
   host: Host,
   packages: readonly DebianPackage[],
   fleetVersion?: string,
+  { isRepair = false } = {},
 ): DebianPackage | undefined {
   const { architecture, version: installed } = host
   const deb = packages.find((candidate) => candidate.architecture === architecture)
   const wanted = fleetVersion ?? deb?.version ?? OWN_VERSION
-  if (compareReleases(wanted, OWN_VERSION) < 0)
+  const oldestSupported = isRepair ? OLDEST_REPAIRABLE_VERSION : OWN_VERSION
+  if (compareReleases(wanted, oldestSupported) < 0)
     throw new Error(`the fleet runs ${wanted}: upgrade it to ${OWN_VERSION} first, or use "flotilla join"`)
 
   // A member is never upgraded here, because that requires a rollout.

@@ -46,5 +46,6 @@ async function planHost(inspected: InspectedHost, fleet: Fleet | undefined, cont
   const becomesServer = !host.isServer && (createsFleet || position < context.serverCount)
   const repair = fleet && position < context.serverCount ? await diagnoseServer(host, fleet) : undefined
   if (repair) context.note(`${host.target}: ${repair.cause}; ${REPAIR_PLANS[repair.action]}`)
-  return { ...inspected, name, becomesServer, repair, deb: choosePackage(host, context.packages, fleet?.version) }
+  const deb = choosePackage(host, context.packages, fleet?.version, { isRepair: repair !== undefined })
+  return { ...inspected, name, becomesServer, repair, deb }
 }

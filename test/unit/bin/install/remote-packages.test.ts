@@ -26,6 +26,14 @@ test("a host is not downgraded, and gets no other version than the fleet's", () 
   assert.throws(() => choose({ version: '0.1.0' }, '0.1.0'), /the fleet runs 0\.1\.0: upgrade it/)
 })
 
+test('a server of a 0.4.0 fleet can be repaired before the upgrade, and keeps its package', () => {
+  const repair = (host: Partial<Host>) => choosePackage(host as Host, PACKAGES, host.version, { isRepair: true })
+  assert.is(repair({ architecture: 'arm64', version: '0.4.0', ca: 'CA' }), undefined)
+  assert.is(repair({ architecture: 'arm64', version: '0.4.0' }), undefined)
+  assert.throws(() => repair({ version: '0.3.0' }), /the fleet runs 0\.3\.0: upgrade it/)
+  assert.throws(() => choose({}, '0.4.0'), /the fleet runs 0\.4\.0: upgrade it/)
+})
+
 test('a rebuilt package replaces the same version, except on a member', () => {
   const deb = { ...PACKAGES[0], build: 'new' } as DebianPackage
   const host = { architecture: deb.architecture, version: deb.version, build: 'old' } as Host
