@@ -30,11 +30,12 @@ const SAMPLES = [
   'clock',
 ]
 
-/** The path of a command, with every combination of aliases. */
+/** The path of a command, with every combination of aliases. The default command of a group needs no name. */
 function spellings(command: Command): string[] {
   const { parent } = command
   if (!parent) return ['']
   const names = [command.name(), ...command.aliases()]
+  if (Reflect.get(parent, '_defaultCommandName') === command.name()) names.push('')
   return spellings(parent).flatMap((prefix) => names.map((name) => `${prefix} ${name}`.trim()))
 }
 

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import type { CommanderError } from 'commander'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createProgram } from '../../../bin/program.ts'
@@ -25,5 +26,11 @@ for (const release of RELEASES)
     })
     assert.equal(differences, [])
   })
+
+test('--version and -V, which run no command, are accepted', () => {
+  const parse = createLineParser(createProgram())
+  const isVersionExit = ({ code }: CommanderError) => code === 'commander.version'
+  for (const flag of ['--version', '-V']) assert.throws(() => parse(flag), isVersionExit)
+})
 
 test.run()
