@@ -96,6 +96,16 @@ export function composeCommand(): readonly string[] | undefined {
   return COMPOSE_COMMANDS.find(isSupportedCompose)
 }
 
+const DOCKER_PLUGIN_DIRECTORIES = ['/usr/local/lib', '/usr/local/libexec', '/usr/lib', '/usr/libexec']
+
+/** The executable of Compose 2 or newer, which a test can copy to another host. */
+export function composeProgramPath(): string {
+  const plugins = DOCKER_PLUGIN_DIRECTORIES.map((directory) => `${directory}/docker/cli-plugins/docker-compose`)
+  const path = [commandPath('docker-compose'), ...plugins].find((file) => file && isSupportedCompose([file]))
+  if (!path) throw new Error('docker-compose is neither in PATH nor a system-wide Docker plugin')
+  return path
+}
+
 function systemdInstalled(): boolean {
   return executable('/usr/lib/systemd/systemd') || executable('/lib/systemd/systemd')
 }

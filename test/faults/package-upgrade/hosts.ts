@@ -10,7 +10,9 @@ export const WAIT_TIMEOUT_MS = 60_000
 /** All hosts share the cores of one. */
 export const LEASE = '--lease-duration 2m'
 
-const RELEASES = (['0.2.0', '0.3.0'] as const).map((version) => `${version}=${RELEASE_COMMITS[version]}`).join(' ')
+const RELEASES = (['0.2.0', '0.3.0', '0.4.0'] as const)
+  .map((version) => `${version}=${RELEASE_COMMITS[version]}`)
+  .join(' ')
 
 export type UpgradeHosts = Awaited<ReturnType<typeof openUpgradeHosts>>
 

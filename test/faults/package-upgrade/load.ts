@@ -1,5 +1,6 @@
 /** Repeats requests at a steady rate, and records the failures. */
 import { setTimeout as delay } from 'node:timers/promises'
+import * as assert from 'uvu/assert'
 
 export function createLoad() {
   const loops: Promise<void>[] = []
@@ -21,4 +22,11 @@ export function createLoad() {
     }
   }
   return load
+}
+
+export function assertNoneMissing(target: string, acknowledged: readonly string[], stored: readonly string[]): void {
+  console.log(`${acknowledged.length} acknowledged writes to ${target}`)
+  assert.ok(acknowledged.length > 0, `nothing was written to ${target}`)
+  const missing = acknowledged.filter((write) => !stored.includes(write))
+  assert.equal(missing, [], `${target} lost writes`)
 }

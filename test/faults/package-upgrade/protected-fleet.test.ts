@@ -1,6 +1,5 @@
 // deadline: 900 s
 /** Upgrades a fleet of release 0.3.0 on etcd that has WireGuard, backups and a receiver, while it serves requests. */
-import { copyFileSync } from 'node:fs'
 import * as assert from 'uvu/assert'
 import packageFile from '../../../package.json' with { type: 'json' }
 import { type Storage, startRestServer } from '../../support/backups/backup-repository.ts'
@@ -10,15 +9,13 @@ import { scenario } from '../../support/scenario.ts'
 import { until, untilMatches } from '../../support/until.ts'
 import { openUpgradeHosts, PACKAGES, type UpgradeHosts } from './hosts.ts'
 import { ROLLOUT_TIMEOUT_MS } from './rollout.ts'
-import { ALL, NETWORK_PACKAGES, ServingFleet } from './serving-fleet.ts'
+import { ALL, PROTECTED_PACKAGES, ServingFleet } from './serving-fleet.ts'
 
 const test = suiteOf('upgrade of a protected fleet from 0.3.0', {
   needs: ['lab', 'etcd', 'mmdebstrap', 'docker', 'wireguard', 'restic', 'rclone', 'git history'],
 })
 const step = scenario(test)
-const HOST_PACKAGES = [...NETWORK_PACKAGES, 'wireguard-tools', 'wireguard-go', 'restic', 'rsync', 'attr']
 const SLOW = { timeoutMs: ROLLOUT_TIMEOUT_MS }
-const NETWORK = `{apiVersion: flotilla.dev/v1, kind: Subnet, metadata: {name: flannel}, spec: {cidr: 10.244.0.0/16, backend: {type: wireguard}}}`
 /** Each start of the pod or the Unit appends a line to its data. */
 const STATEFUL = `
 {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}
@@ -31,6 +28,8 @@ const STATEFUL = `
   content: "[Service]\\nStateDirectory=ledger\\nExecStart=/bin/sh -c 'echo started >>/var/lib/ledger/log; exec sleep infinity'\\n"}}`
 const BROKEN = `{apiVersion: flotilla.dev/v1, kind: Unit, metadata: {name: broken.service}, spec: {content: "[Service]\\nExecStart=/bin/false\\n"}}`
 const REPOSITORY = 'backuprepository/default'
+/** The upgrade skips a release, which the servers of 0.3.0 report too while it lasts. */
+const VERSIONS = 'controlplane/versions'
 const VOLUMES = ['pvc/data', 'unit/ledger.service']
 
 let hosts: UpgradeHosts
@@ -42,8 +41,7 @@ const snapshots = new Map<string, string>()
 const flotilla = (command: string) => hosts.on('s1', `flotilla ${command}`)
 const onAll = (script: string) => Promise.all(ALL.map((name) => hosts.on(name, script)))
 const listOtherProblems = () =>
-  receiver.messages().flatMap(({ type, object, text }) => (type === 'problem' && object !== REPOSITORY ? text : []))
-const countSessions = () => onAll('wg show flannel.wg latest-handshakes | grep -cvw 0$')
+  receiver.messages().filter(({ type, object }) => type === 'problem' && object !== REPOSITORY && object !== VERSIONS)
 const readTunnels = () => onAll('wg show flannel.wg public-key; ip -o link show flannel.wg | cut -d: -f1')
 
 /** Runs a script in the directory of each volume, and returns the outputs. */
@@ -53,23 +51,11 @@ async function inVolumes(script: string): Promise<string[]> {
   return [await hosts.on('web-1', inClaim), inUnit.join('')]
 }
 
-async function backUp(volume: string): Promise<string> {
-  const output = await flotilla(`volume backup ${volume}`)
-  const [, id] = /snapshot (\w+)/.exec(output) ?? []
-  assert.ok(id, output)
-  return id
-}
-
-async function startWireguard(): Promise<void> {
-  await fleet.apply(NETWORK)
-  await until(async () => (await countSessions()).every((count) => count === '3'), { what: 'the sessions', ...SLOW })
-}
-
 async function protect(): Promise<void> {
   storage = await startRestServer(hosts.lab.hostAddress)
-  copyFileSync(storage.flags.at(-1) ?? '', hosts.path('s1', '/srv/credentials'))
-  await flotilla(`volume enable-backups --repository ${storage.url} --credentials-file /srv/credentials`)
-  for (const volume of VOLUMES) snapshots.set(volume, await until(() => backUp(volume), { what: volume, ...SLOW }))
+  await flotilla(`volume enable-backups ${fleet.shareRepository(storage)}`)
+  for (const volume of VOLUMES)
+    snapshots.set(volume, await until(() => fleet.backUp(volume), { what: volume, ...SLOW }))
   receiver = await startReceiver(hosts.lab.hostAddress)
   await flotilla(`notify add test --url ${receiver.url} --after 30s`)
   // The controllers of 0.3.0 cannot start restic as a systemd service.
@@ -77,10 +63,10 @@ async function protect(): Promise<void> {
 }
 
 test.before(async () => {
-  hosts = await openUpgradeHosts(['docker.io', ...HOST_PACKAGES])
+  hosts = await openUpgradeHosts(['docker.io', ...PROTECTED_PACKAGES])
   fleet = new ServingFleet(hosts)
-  await fleet.install('0.3.0', HOST_PACKAGES)
-  await startWireguard()
+  await fleet.install('0.3.0', PROTECTED_PACKAGES)
+  await fleet.startWireguard()
   await fleet.apply(STATEFUL)
   await until(async () => (await inVolumes('cat log')).join() === 'started,started', { what: 'the data', ...SLOW })
   await protect()
@@ -99,22 +85,23 @@ step('one command upgrades every host, and leaves the tunnels as they are', asyn
   await hosts.expect('s1', command, 0, /upgraded 4 of 4 hosts/)
   assert.equal(await hosts.versions(ALL), Array(4).fill(`${packageFile.version} installed`))
   assert.equal(await readTunnels(), tunnels)
-  assert.equal(await countSessions(), Array(4).fill('3'))
+  assert.equal(await fleet.countSessions(), Array(4).fill('3'))
 })
 
 step('the repository takes new backups, and its problem is resolved', async () => {
   await inVolumes('echo upgraded >>log')
-  for (const volume of VOLUMES) assert.is.not(await backUp(volume), snapshots.get(volume))
+  for (const volume of VOLUMES) assert.is.not(await fleet.backUp(volume), snapshots.get(volume))
   await flotilla('backups restic check --no-lock --read-data')
   await until(() => receiver.about(REPOSITORY).at(-1) === 'resolved', { what: 'the resolution', ...SLOW })
   await flotilla('status --check')
   await untilMatches(() => flotilla('status'), /no problems found/, SLOW)
 })
 
-step('no workload restarted, no request failed, and no new problem was sent', async () => {
+step('no workload restarted, no request failed, and only the version skew was sent', async () => {
   await fleet.assertUndisturbed()
   assert.equal(await inVolumes('cat log'), Array(2).fill('started\nupgraded'))
   assert.equal(listOtherProblems(), [])
+  await until(() => receiver.about(VERSIONS).at(-1) !== 'problem', { what: 'the end of the skew', ...SLOW })
 })
 
 step('the backups of 0.3.0 restore', async () => {

@@ -1,19 +1,25 @@
 /** Three servers and a machine with an earlier release, whose Ingress, API and pod network are under steady load. */
 import { copyFileSync } from 'node:fs'
-import { get } from 'node:http'
+import { get, type IncomingMessage } from 'node:http'
+import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import { openPinnedApi } from '../../../bin/cli/client/api.ts'
+import type { Storage } from '../../support/backups/backup-repository.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { commandPath } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { PACKAGES, type UpgradeHosts, WAIT_TIMEOUT_MS } from './hosts.ts'
-import { createLoad } from './load.ts'
+import { assertNoneMissing, createLoad } from './load.ts'
+import { ROLLOUT_TIMEOUT_MS } from './rollout.ts'
 
 export const SERVERS = ['s1', 's2', 's3'] as const
 export const ALL: readonly string[] = [...SERVERS, 'web-1']
 /** Every host gets these. Only `web-1` gets `docker.io`, which apt must offer too. */
 export const NETWORK_PACKAGES = ['nftables', 'conntrack', 'haproxy']
+/** For a fleet with an encrypted network and backups. */
+export const PROTECTED_PACKAGES = [...NETWORK_PACKAGES, 'wireguard-tools', 'wireguard-go', 'restic', 'rsync', 'attr']
 
+const WIREGUARD_NETWORK = `{apiVersion: flotilla.dev/v1, kind: Subnet, metadata: {name: flannel}, spec: {cidr: 10.244.0.0/16, backend: {type: wireguard}}}`
 const MANIFESTS = `
 ---
 {apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 8080}]}}
@@ -29,6 +35,7 @@ const MANIFESTS = `
 export class ServingFleet {
   readonly #hosts: UpgradeHosts
   readonly #load = createLoad()
+  readonly #writtenObjects: string[] = []
   #processes: string[] = []
 
   constructor(hosts: UpgradeHosts) {
@@ -54,6 +61,46 @@ export class ServingFleet {
     return this.#hosts.on('s1', `flotilla apply -f - <<'END'\n${manifests}\nEND`)
   }
 
+  async startWireguard(): Promise<void> {
+    await this.apply(WIREGUARD_NETWORK)
+    const isConnected = async () => (await this.countSessions()).every((count) => count === '3')
+    await until(isConnected, { what: 'the sessions', timeoutMs: ROLLOUT_TIMEOUT_MS })
+  }
+
+  /** The number of WireGuard sessions on each host. */
+  countSessions(): Promise<string[]> {
+    return Promise.all(ALL.map((name) => this.#hosts.on(name, 'wg show flannel.wg latest-handshakes | grep -cvw 0$')))
+  }
+
+  /** Gives `s1` the credentials of a repository, and returns the flags that select it there. */
+  shareRepository({ url, flags }: Storage): string {
+    copyFileSync(flags.at(-1) ?? '', this.#hosts.path('s1', '/srv/credentials'))
+    return `--repository ${url} --credentials-file /srv/credentials`
+  }
+
+  /** Returns the ID of the snapshot. */
+  async backUp(volume: string): Promise<string> {
+    const output = await this.#hosts.on('s1', `flotilla volume backup ${volume}`)
+    const [, id] = /snapshot (\w+)/.exec(output) ?? []
+    assert.ok(id, output)
+    return id
+  }
+
+  /** Sends the request to a machine, in place of the URL's host, on a new connection. Returns the body. */
+  async request(machine: string, url: string): Promise<string> {
+    const options = {
+      hostname: this.#hosts.machine(machine).address,
+      headers: { host: new URL(url).host },
+      agent: false,
+    }
+    const response = await new Promise<IncomingMessage>((resolve, reject) =>
+      get(url, options, resolve).on('error', reject),
+    )
+    const body = await text(response)
+    if (response.statusCode !== 200) throw new Error(`status ${response.statusCode}`)
+    return body
+  }
+
   /** Deploys a Unit behind an Ingress and a pod that calls it. Returns when both serve, and are under load. */
   async startLoad(): Promise<void> {
     const options = { timeoutMs: WAIT_TIMEOUT_MS }
@@ -62,15 +109,19 @@ export class ServingFleet {
     await until(async () => !(await this.#listProcesses()).includes('0'), { what: 'the processes', ...options })
     await until(() => this.#readClientLog(), { what: "the pod's first request", ...options })
     this.#processes = await this.#listProcesses()
-    for (const name of ALL) this.#load.add(name, 100, () => this.#getPage(name))
+    for (const name of ALL) this.addLoad(name, () => this.#getPage(name))
     this.#load.add('API', 300, () => this.#writeObject())
+  }
+
+  addLoad(name: string, request: () => Promise<unknown>): void {
+    this.#load.add(name, 100, request)
   }
 
   stopLoad(): Promise<void> {
     return this.#load.stop()
   }
 
-  /** Stops the load. Since its start, no Unit or container may have restarted, and no request may have failed. */
+  /** Stops the load. Fails if a Unit or container has restarted, a request has failed, or a write is missing. */
   async assertUndisturbed(): Promise<void> {
     await this.stopLoad()
     assert.equal(await this.#listProcesses(), this.#processes)
@@ -81,9 +132,11 @@ export class ServingFleet {
     })
     const lines = (await this.#readClientLog()).split('\n')
     const { requests, failures } = this.#load
-    console.log(`${requests} requests to the Ingress and the API, ${lines.length} from a pod to a Service by name`)
+    console.log(`${requests} requests from outside, ${lines.length} from a pod to a Service by name`)
     const podFailures = lines.filter((line) => !ALL.includes(line.slice(line.indexOf(' ') + 1)))
     assert.equal([...failures, ...podFailures], [])
+    const stored = (await this.#hosts.on('s1', 'flotilla get configmaps')).split(/\s+/)
+    assertNoneMissing('the API', this.#writtenObjects, stored)
   }
 
   #readClientLog(): Promise<string> {
@@ -93,16 +146,12 @@ export class ServingFleet {
   #listProcesses(): Promise<string[]> {
     return Promise.all([
       ...ALL.map((name) => this.#hosts.pids(name, 'web')),
-      this.#hosts.on('web-1', "docker inspect -f '{{.State.Pid}}' $(docker ps -aq)"),
+      this.#hosts.on('web-1', "docker inspect -f '{{.Id}} {{.State.Pid}}' $(docker ps -aq)"),
     ])
   }
 
-  #getPage(name: string): Promise<true> {
-    return new Promise((resolve, reject) => {
-      get(`http://${this.#hosts.machine(name).address}/hostname`, { agent: false }, (response) =>
-        response.resume().statusCode === 200 ? resolve(true) : reject(new Error(`status ${response.statusCode}`)),
-      ).on('error', reject)
-    })
+  #getPage(name: string): Promise<string> {
+    return this.request(name, 'http://any.example/hostname')
   }
 
   /** Each write uses a new connection, to the first server that accepts it. */
@@ -112,5 +161,6 @@ export class ServingFleet {
     const api = openPinnedApi({ kubeconfig: hosts.path('s1', '/srv/kubeconfig') }, {}, servers)
     const body = { metadata: { name: `load-${this.#load.requests}` } }
     await api.request('POST', '/api/v1/namespaces/default/configmaps', { body }).finally(() => api.close())
+    this.#writtenObjects.push(body.metadata.name)
   }
 }
