@@ -42,6 +42,7 @@ const failureOf = (work: Promise<unknown>) =>
     (output) => `succeeded: ${output}`,
     ({ message }: Error) => message,
   )
+const dockerPid = (machine: string) => on(machine, 'systemctl show -P MainPID docker')
 const gatewayOf = (machine: string) => inContainer(machine, `ip route | awk '/^default/ { print $3 }'`)
 const addressOf = async (machine: string) =>
   (await fleet.product.admin.get(Machine, machine)).status?.addresses?.find(({ type }) => type === 'InternalIP')
@@ -54,6 +55,11 @@ const networkReady = (machine: string, reason: string) =>
     if (condition?.reason !== reason) throw new Error(JSON.stringify(condition))
     return condition
   })
+
+function openImageSession(machine: string) {
+  const path = `/apis/flotilla.dev/v1/machines/${machine}${IMAGE_LOAD_PATH}?${LAYER_OFFER}=true`
+  return fleet.product.admin.openSocket(path, new AbortController().signal)
+}
 
 async function startWebContainer(machine: string): Promise<string> {
   await networkReady(machine, 'InNetwork')
@@ -83,16 +89,14 @@ test.before(async () => {
   await on('m2', `docker run -d --name old ${IMAGE} sleep 600`)
   const pids = () => on('m2', 'systemctl show -P MainPID docker; docker inspect -f {{.State.Pid}} old')
   const before = await pids()
-  const dockerPid = () => on('m1', 'systemctl show -P MainPID docker')
-  const sessionPath = `/apis/flotilla.dev/v1/machines/m1${IMAGE_LOAD_PATH}?${LAYER_OFFER}=true`
-  const imageSession = await fleet.product.admin.openSocket(sessionPath, new AbortController().signal)
-  const pidBefore = await dockerPid()
+  const imageSession = await openImageSession('m1')
+  const pidBefore = await dockerPid('m1')
   await fleet.product.admin.create(Subnet, { metadata: { name: 'flannel' }, spec: { cidr: '10.244.0.0/16' } })
   await networkReady('m2', 'DockerRestartPending')
   await eventually('m1 has configured Docker', () => on('m1', 'grep bip /etc/docker/daemon.json'))
   const { stdout: message } = await flotilla(['status'], fleet.product)
   busy = { before, after: await pids(), message }
-  loading = { before: pidBefore, after: await dockerPid() }
+  loading = { before: pidBefore, after: await dockerPid('m1') }
   imageSession.terminate()
   await on('m2', 'docker rm -f old')
   const [m1 = '', m2 = ''] = await Promise.all(fleet.machines.map(startWebContainer))
@@ -208,6 +212,33 @@ test('/run/fleet.sock serves root and core, and only while an administrator has 
   await fleet.waitForUnit('nap.service', isActive, 60_000)
   await administer('disable')
   await eventually('fleetctl is denied', async () => (await curl(500, MACHINES)).includes('403'))
+})
+
+// Runs last, because it removes the network.
+test('after the pod network is deleted, Docker restarts with its own settings, but only once it is idle', async () => {
+  const readBridge = () => on('m1', "docker network inspect bridge -f '{{.Options}}'")
+  assert.match(await readBridge(), 'enable_ip_masquerade:false')
+  const before = { m1: await dockerPid('m1'), m2: await dockerPid('m2') }
+  // A Pod or Service would cause a new network to be created.
+  await fleet.kubectl('delete', 'service/web', 'pod/web', '--grace-period=1')
+  await on('m1', 'docker rm -f web')
+  const imageSession = await openImageSession('m1')
+  try {
+    await fleet.product.admin.delete(Subnet, 'flannel')
+    for (const machine of fleet.machines)
+      await eventually(`${machine} has removed its settings`, () =>
+        on(machine, 'grep -L bip /etc/docker/daemon.json | cat'),
+      )
+    assert.equal(JSON.parse(await on('m1', 'cat /etc/docker/daemon.json')), THEIRS)
+    assert.match(await readBridge(), 'enable_ip_masquerade:false')
+    assert.is(await dockerPid('m1'), before.m1, 'restarted during an image transfer')
+  } finally {
+    imageSession.terminate()
+  }
+  await eventually('Docker on m1 has restarted', async () => ![before.m1, '0'].includes(await dockerPid('m1')))
+  assert.match(await readBridge(), 'enable_ip_masquerade:true')
+  assert.is(await on('m2', 'systemctl is-active docker'), 'active')
+  assert.is(await dockerPid('m2'), before.m2, 'restarted while it ran containers')
 })
 
 test.run()
