@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { Readable } from 'node:stream'
 import { RESEND_ARCHIVE } from '../../../lib/agent-api/images.ts'
+import { ConnectionLostError } from '../../../lib/client/exec.ts'
 import { computeChainIds, MISSING_LAYERS } from '../../../lib/images/layer-offer.ts'
 import { END_OF_ARCHIVE, tarHeader, tarPadding } from '../../../lib/images/tar.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
@@ -30,6 +31,7 @@ export interface Transfer {
 
 const FILE_MODE = 0o644
 const MAX_FULL_SENDS = 3
+const CONNECTION_LOST = 'the connection was lost during the upload; check "flotilla status", and repeat the command'
 const TERMINAL_PROGRESS_MS = 200
 const LOG_PROGRESS_MS = 10_000
 
@@ -68,6 +70,7 @@ export async function sendUntilIntact<T>(
       const result = await send(count === 1 ? plan : { ...plan, ...planUpload(plan.builds) })
       if (count === maxSends || !listProblems(result).some(needsResend)) return result
     } catch (error) {
+      if (error instanceof ConnectionLostError) throw new Error(CONNECTION_LOST, { cause: error })
       if (!needsResend(errorMessage(error))) throw error
     }
   }

@@ -16,6 +16,7 @@ import {
   sendUntilIntact,
   type UploadPlan,
 } from '../../../../bin/cli/images/transfer.ts'
+import { ConnectionLostError } from '../../../../lib/client/exec.ts'
 import { computeDigest, listArchivedImages } from '../../../../lib/images/archive.ts'
 import { MISSING_LAYERS } from '../../../../lib/images/layer-offer.ts'
 import { blobPath } from '../../../../lib/images/oci-layout.ts'
@@ -121,6 +122,12 @@ test('a shared layer is sent once, and all layers are sent if an omitted one has
     },
   )
   assert.equal(counts, [2, 3])
+})
+
+test('an upload that loses its connection names the next step', async () => {
+  const loseConnection = () => Promise.reject(new ConnectionLostError('closed'))
+  const message = await sendUntilIntact(planUpload([]), loseConnection).catch(String)
+  assert.match(message, /lost during the upload.*repeat the command/)
 })
 
 test('a layer is compressed once, unless there is no temporary directory', async () => {
