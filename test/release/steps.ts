@@ -120,7 +120,7 @@ export function listSteps(root: string): Step[] {
   const recent = 'test/conformance/recent/main.ts'
   const programs = [
     programStep('soak', 'soak', soak, 25),
-    programStep('soak', 'soak-operations', [...soak, '--operations'], 25),
+    programStep('soak', 'soak-operations', [...soak, '--operations'], 28),
     programStep('conformance', 'conformance', ['test/conformance/main.ts'], 25),
     programStep('conformance', 'conformance-recent', [recent], 4),
     programStep('conformance', 'conformance-recent-kubernetes', [recent, '--kubernetes'], 4),
