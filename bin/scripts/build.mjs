@@ -74,10 +74,10 @@ function licencesOf(inputs) {
     if (texts.length > 0) return texts.map((name) => readFileSync(join(root, directory, name), 'utf8').trim())
     return [`License: ${JSON.parse(readFileSync(join(root, directory, 'package.json'), 'utf8')).license}`]
   }
+  // The path leads to another checkout if node_modules is a symlink.
+  const nameOf = (directory) => directory.replace(/^.*?node_modules\//, '')
   const directories = [...new Set([...packages, ...inAddon])].toSorted()
-  return directories
-    .map((directory) => [`== ${directory.replace('node_modules/', '')}`, ...textsIn(directory), ''].join('\n\n'))
-    .join('')
+  return directories.map((directory) => [`== ${nameOf(directory)}`, ...textsIn(directory), ''].join('\n\n')).join('')
 }
 
 const common = {
