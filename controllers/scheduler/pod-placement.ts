@@ -1,10 +1,11 @@
 /** Translates a Pod's spec into placement constraints. Pure. */
 
 import type { Selector } from '../../crds/kind/label-selector.ts'
-import { CONFIG_HASH, toTemplateKey } from '../../crds/kubernetes/compose-labels.ts'
+import { CONFIG_HASH, isComposeObject, SERVICE_LABEL, toTemplateKey } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
 import { unmergedRequirements } from '../../crds/kubernetes/pod/label-keys.ts'
 import { PRESSURES, toleratesPressure } from '../../crds/machine/machine-pressure.ts'
+import { POD_TEMPLATE_HASH } from '../workloads/shared/template-hash.ts'
 import { matchesPodSelector } from './rules/placed-pods.ts'
 import type {
   HostPort,
@@ -35,7 +36,7 @@ export function buildPodConstraints(pod: Readonly<Pod>, name: string): PodConstr
   const machines = buildNodeAffinity(spec)
   const ports = portsOf(spec)
   const interPod = buildPodAffinity(pod, name)
-  const spread = (spec.topologySpreadConstraints ?? []).map((term): SpreadTerm => {
+  const spread = (spec.topologySpreadConstraints ?? defaultSpread(pod)).map((term): SpreadTerm => {
     const podSelector = buildPodSelector(pod, term)
     return {
       ...podSelector,
@@ -59,6 +60,17 @@ export function buildPodConstraints(pod: Readonly<Pod>, name: string): PodConstr
     ...(spec.resourceClaims?.length && { hasResourceClaims: true }),
     ...(spec.priority && { priority: spec.priority }),
   }
+}
+
+/**
+ * A Compose file has no key that keeps replicas apart. The rule is not in the template, because adding it there would
+ * restart the deployed services.
+ */
+function defaultSpread(pod: Readonly<Pod>): NonNullable<Spec['topologySpreadConstraints']> {
+  const { [SERVICE_LABEL]: service, [POD_TEMPLATE_HASH]: revision } = pod.metadata.labels ?? {}
+  if (!isComposeObject(pod) || service === undefined || revision === undefined) return []
+  const labelSelector = { matchLabels: { [POD_TEMPLATE_HASH]: revision, [SERVICE_LABEL]: service } }
+  return [{ topologyKey: 'kubernetes.io/hostname', maxSkew: 1, whenUnsatisfiable: 'ScheduleAnyway', labelSelector }]
 }
 
 function buildNodeAffinity({ nodeSelector, affinity }: Spec): NodeAffinityConstraints | undefined {

@@ -2,7 +2,7 @@ import { createRule, type Host, type Rule } from './rule.ts'
 
 /**
  * Prefers a machine that has pulled the image for the pod's template ahead of a rollout. Each such machine attracts
- * only one pod, so that further replicas still spread by load.
+ * only one pod, so that further replicas still spread.
  */
 export const preparedImage: Rule<string> = createRule({
   name: 'preparedImage',

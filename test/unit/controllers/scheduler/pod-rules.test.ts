@@ -5,7 +5,7 @@ import * as assert from 'uvu/assert'
 import { type Action, plan } from '../../../../controllers/scheduler/plan.ts'
 import { asUnits } from '../../../../controllers/scheduler/pods.ts'
 import type { Storage } from '../../../../controllers/scheduler/volume-claims.ts'
-import { CONFIG_HASH } from '../../../../crds/kubernetes/compose-labels.ts'
+import { CONFIG_HASH, MANAGED_BY, MANAGED_BY_LABEL, SERVICE_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../../../crds/kubernetes/index.ts'
 import type { Machine } from '../../../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, PROVISIONER_ANNOTATION } from '../../../../crds/machine/volume-directories.ts'
@@ -68,6 +68,14 @@ const spread = (term: object = {}) => ({
   topologySpreadConstraints: [{ topologyKey: 'zone', maxSkew: 1, whenUnsatisfiable: 'DoNotSchedule', ...web, ...term }],
 })
 
+const replica = (revision: string) => ({
+  [MANAGED_BY_LABEL]: MANAGED_BY,
+  [SERVICE_LABEL]: 'web',
+  'pod-template-hash': revision,
+})
+const BUSY_M2 = [pod('x', on('m2')), pod('y', on('m2'))]
+
+const TWO = [host('m1', 'a'), host('m2', 'a')]
 const THREE = [host('m1', 'a'), host('m2', 'a'), host('m3', 'b')]
 const CORDON = { spec: { unschedulable: true } }
 
@@ -79,6 +87,18 @@ const brief = (action: Action): string =>
 type Row = readonly [title: string, pods: readonly Pod[], expect: readonly string[], machines?: readonly Machine[]]
 
 const rows: readonly Row[] = [
+  [
+    'Compose replicas prefer different machines, even a busier one',
+    [...BUSY_M2, pod('a', on('m1'), replica('1')), pod('p', {}, replica('1'))],
+    ['p bind m2'],
+    TWO,
+  ],
+  [
+    'a Compose replica of an earlier revision does not count',
+    [...BUSY_M2, pod('a', on('m1'), replica('1')), pod('p', {}, replica('2'))],
+    ['p bind m1'],
+    TWO,
+  ],
   ['nodeSelector', [pod('p', { nodeSelector: { zone: 'b' } })], ['p bind m3']],
   [
     'machines have the standard node labels',
