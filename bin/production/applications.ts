@@ -4,6 +4,7 @@ import { hasDurableState } from '../../crds/backup/state-directories.ts'
 import { UNITS_NAMESPACE } from '../../crds/group.ts'
 import type { DaemonSet, Deployment, Pod, StatefulSet, Unit } from '../../crds/index.ts'
 import { selects } from '../../crds/kind/label-selector.ts'
+import { isComposeObject } from '../../crds/kubernetes/compose-labels.ts'
 import { podLevelResources } from '../../crds/kubernetes/pod/pod-resources.ts'
 import { declaresReplicas } from '../../crds/kubernetes/replicated-claims.ts'
 import { isMirror } from '../../crds/machine/mirror.ts'
@@ -26,6 +27,8 @@ export interface Application {
   readonly namespace: string
   /** Those of its pods or instances. */
   readonly labels: Labels
+  /** Whether it is a Compose service, whose next apply reverts any change that is not in the file. */
+  readonly isCompose: boolean
   /** Undefined if it runs on every machine. */
   readonly replicas: number | undefined
   /** False for a Unit without `spec.replicas`. */
@@ -78,6 +81,7 @@ function describeWorkload(
   const { name, namespace = '' } = metadata
   const template = spec.template as Pod
   const labels = template.metadata.labels ?? {}
+  const isCompose = isComposeObject(template)
   const pods = facts.pods.filter(
     (pod) => pod.metadata.namespace === namespace && isActive(pod) && selects(spec.selector, pod.metadata.labels),
   )
@@ -91,6 +95,7 @@ function describeWorkload(
     object: { kind, namespace, name },
     namespace,
     labels,
+    isCompose,
     replicas: 'replicas' in spec ? spec.replicas : undefined,
     isScalable: kind !== 'DaemonSet',
     members: pods.map((pod) => ({ ref: formatRef({ kind: 'Pod', ...pod.metadata }), machine: pod.spec.nodeName })),
@@ -101,7 +106,7 @@ function describeWorkload(
     hasData:
       kind === 'StatefulSet' ||
       writableVolumes(template).some((volume) => volume.persistentVolumeClaim ?? volume.hostPath),
-    spreadsOverMachines: hasMachineRule(template.spec.topologySpreadConstraints),
+    spreadsOverMachines: isCompose || hasMachineRule(template.spec.topologySpreadConstraints),
     replicatesData: kind === 'StatefulSet' && declaresReplicas({ metadata }),
     mayLeaveState: false,
     isExclusive: false,
@@ -123,6 +128,7 @@ function describeUnit(unit: Readonly<Unit>, facts: ApplicationFacts): Applicatio
     object: { kind: 'Unit', name: metadata.name },
     namespace: UNITS_NAMESPACE,
     labels,
+    isCompose: false,
     replicas: isGlobal(spec) ? undefined : (spec.replicas ?? 1),
     isScalable: spec.replicas !== undefined,
     members: instances.map((each) => ({

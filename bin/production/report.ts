@@ -59,6 +59,10 @@ function formatItem(
   return [heading, ...details.map((line) => INDENT + line)]
 }
 
+function mayRestartWorkloads({ id, state }: ItemResult): boolean {
+  return state === 'failed' && (id === 'requests' || id === 'probes')
+}
+
 function formatSummary(items: readonly ItemResult[], { kubeconfig, dataDir }: ProductionOptions): string[] {
   const byState = groupBy(items, ({ state }): string => state)
   const lines = [
@@ -68,6 +72,8 @@ function formatSummary(items: readonly ItemResult[], { kubeconfig, dataDir }: Pr
   ]
   if (byState.has('failed')) {
     lines.push('Replace the words in capitals. To accept a risk, add --skip ID or --skip ID:SUBJECT.')
+    if (items.some(mayRestartWorkloads))
+      lines.push('New requests or probes restart an application, which can interrupt one that has a single replica.')
     if (kubeconfig) lines.push(`Run the commands as "flotilla --kubeconfig ${kubeconfig} …".`)
     else if (dataDir) lines.push(`Run the commands as "flotilla --data-dir ${dataDir} …".`)
   }

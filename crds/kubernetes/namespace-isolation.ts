@@ -1,5 +1,6 @@
 /** The NetworkPolicies of `flotilla set isolation`. */
-import { MANAGED_BY, MANAGED_BY_LABEL } from './compose-labels.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL, selectsComposePods } from './compose-labels.ts'
+import type { NetworkPolicy } from './index.ts'
 
 /** Marks the policies that the command maintains. */
 export const ISOLATION_LABEL = 'flotilla.dev/isolation'
@@ -10,4 +11,9 @@ export const SAME_NAMESPACE_POLICY = 'same-namespace'
 /** The pods of that policy. Policies add up, so it would otherwise connect all networks of a Compose project. */
 export const NON_COMPOSE_PODS = {
   matchExpressions: [{ key: MANAGED_BY_LABEL, operator: 'NotIn' as const, values: [MANAGED_BY] }],
+}
+
+/** Neither the command nor a Compose project has written it. */
+export function isUserPolicy({ metadata, spec }: Readonly<NetworkPolicy>): boolean {
+  return !metadata.labels?.[ISOLATION_LABEL] && !selectsComposePods(spec?.podSelector?.matchLabels)
 }

@@ -37,6 +37,8 @@ interface Write {
 
 const KINDS = [Deployment, StatefulSet, DaemonSet, Unit]
 const MAX_ATTEMPTS = 8
+/** A warning of what "would" happen suggests that nothing does, although the real write follows. */
+const SILENT_DRY_RUN = { query: { dryRun: 'All' }, onWarning: (): void => undefined }
 
 /** Changes the spec with one request, so that the application rolls out once. */
 export async function setApplication(session: Session, word: string, settings: Settings): Promise<void> {
@@ -148,7 +150,7 @@ async function patchSpec(
 ): Promise<string> {
   const { api, signal } = session
   const path = objectPath(reference.type, reference.name, reference.namespace)
-  const options = { contentType: 'application/merge-patch+json', signal, ...(isDryRun && { query: { dryRun: 'All' } }) }
+  const options = { contentType: 'application/merge-patch+json', signal, ...(isDryRun && SILENT_DRY_RUN) }
   const isChanged = await retryOnConflict(MAX_ATTEMPTS, async () => {
     const application = await readApplication(session, reference)
     const body = withResourceVersion({ spec: plan(application) }, application.metadata.resourceVersion)

@@ -5,6 +5,7 @@ import type { ObjectOf } from '../../../crds/kind/kind.ts'
 import { selectsComposePods } from '../../../crds/kubernetes/compose-labels.ts'
 import {
   ISOLATION_LABEL,
+  isUserPolicy,
   NON_COMPOSE_PODS,
   SAME_NAMESPACE_POLICY,
 } from '../../../crds/kubernetes/namespace-isolation.ts'
@@ -41,17 +42,14 @@ async function applyPolicies({ api, out, signal }: Session, namespace: string): 
   const client = typedClient(api)
   const scope = { namespace, signal }
   const { items: policies } = await client.list(NetworkPolicy, scope)
-  // A Compose project isolates its own pods, which our policies do not select.
-  const existing = policies.filter(
-    ({ metadata, spec }) => metadata.labels?.[ISOLATION_LABEL] || !selectsComposePods(spec?.podSelector?.matchLabels),
-  )
   // Policies add up, so ours would allow traffic that the user's deny.
-  if (existing.some(({ metadata }) => !metadata.labels?.[ISOLATION_LABEL]))
+  if (policies.some(isUserPolicy))
     return await out.line(`namespace/${namespace} has NetworkPolicies of its own, so none was added or changed`)
 
   const { items: services } = await client.list(Service, scope)
   const { items: ingresses } = await client.list(Ingress, scope)
   const planned = planPolicies(services, ingresses)
+  const existing = policies.filter(({ metadata }) => metadata.labels?.[ISOLATION_LABEL])
   const existingNames = existing.map(({ metadata }) => metadata.name)
   for (const [name, spec] of planned) {
     if (existingNames.includes(name))

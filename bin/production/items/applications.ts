@@ -38,6 +38,11 @@ function rolloutCommand(application: Application, ...args: string[]): CommandPar
   return needsRule ? [change, { ...setCommand(application, SPREAD), anticipates: 'replicas' }] : [change]
 }
 
+/** `change` is what the service needs in its Compose file. */
+function failedInComposeFile({ namespace }: Application, problem: string, change: string): Finding {
+  return failed(`${problem}; in the Compose file, add ${change}`, `flotilla compose -p ${namespace} up --wait`)
+}
+
 const requests = defineItem({
   id: 'requests',
   title: 'Applications request CPU and memory',
@@ -46,11 +51,12 @@ const requests = defineItem({
     judgeApplications(facts, (application) => {
       const { missingRequests } = application
       if (missingRequests.length === 0) return undefined
+      const top = application.object.kind === 'Unit' ? 'flotilla top units' : 'flotilla top pods -A'
+      const problem = `no request for ${missingRequests.join(' and ')}; "${top}" shows the usage`
+      if (application.isCompose)
+        return failedInComposeFile(application, problem, '"cpus" and "memory" to "deploy.resources.reservations"')
       const flags = missingRequests.map((resource) => `--${resource} ${resource.toUpperCase()}`)
-      return failed(
-        `no request for ${missingRequests.join(' and ')}; "flotilla top" shows the usage`,
-        ...rolloutCommand(application, ...flags),
-      )
+      return failed(problem, ...rolloutCommand(application, ...flags))
     }),
 })
 
@@ -65,6 +71,7 @@ const probes = defineItem({
         .flatMap(({ spec }) => spec.ports ?? [])
         .find(({ protocol }) => protocol === 'TCP')
       if (port === undefined) return exempt('no Service has a TCP port to probe')
+      if (application.isCompose) return failedInComposeFile(application, 'no readiness probe', 'a "healthcheck"')
       return failed(
         'no readiness probe',
         ...rolloutCommand(application, `--probe-port ${port.targetPort ?? port.port}`),
@@ -147,11 +154,20 @@ function judgeSingleReplica(application: Application, facts: ReplicaFacts): Find
       application,
     )
   if (application.isExclusive) return exempt('an exclusive unit, which restarts on another machine')
+  if (application.isCompose) return judgeSingleComposeReplica(application)
   if (application.isScalable) return failed('only one replica', ...scaleUpCommand(application, 2, facts))
   return failed(
     'a single unit; replace it with a template NAME@.service that has "replicas: 2"',
     'flotilla apply -f FILE',
   )
+}
+
+/** Every Compose service has a Service for its name, even a scheduler, whose second replica would repeat its jobs. */
+function judgeSingleComposeReplica(application: Application): Finding {
+  const hasPorts = application.services.some(({ spec }) => spec.ports?.length)
+  return hasPorts
+    ? failedInComposeFile(application, 'only one replica', '"replicas: 2" to "deploy"')
+    : exempt('one replica without a published port, which restarts on another machine')
 }
 
 const budgets = defineItem({

@@ -3,6 +3,7 @@ import { hasExpired } from '../../../crds/access/bootstrap-token.ts'
 import { ANONYMOUS, AUTHENTICATED_GROUP, FLEET_V1_USER, isSystemName } from '../../../crds/access/identity.ts'
 import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import { type Namespace, Unit } from '../../../crds/index.ts'
+import { isUserPolicy } from '../../../crds/kubernetes/namespace-isolation.ts'
 import { ENFORCE_LABEL } from '../../../crds/kubernetes/pod-security.ts'
 import type { PolicyRule, Subject } from '../../../crds/kubernetes/rbac.ts'
 import { describeBackend, readPendingSwitch } from '../../../crds/subnet/backend.ts'
@@ -121,10 +122,11 @@ function judgeIsolation(
   if (policies.length === 0) return failed('no NetworkPolicy', fix)
   const pods = facts.pods.filter((pod) => pod.metadata.namespace === name && isActive(pod))
   const open = pods.find(({ metadata }) => selectIngressPolicies(policies, metadata.labels ?? {}).length === 0)
-  return (
-    open &&
-    failed(`no NetworkPolicy protects the pod ${open.metadata.name}; extend your policies`, 'flotilla apply -f FILE')
-  )
+  if (open === undefined) return undefined
+  const problem = `no NetworkPolicy protects the pod ${open.metadata.name}`
+  return policies.some(isUserPolicy)
+    ? failed(`${problem}; extend your policies`, 'flotilla apply -f FILE')
+    : failed(problem, fix)
 }
 
 const joinTokens = defineItem({

@@ -184,6 +184,7 @@ step('a setting that the server refuses leaves the others unapplied', async () =
     const { code, output } = await run(`flotilla set application deployment/${name} ${settings}`)
     assert.is(code, 1, output)
     assert.match(output, 'maxUnavailable')
+    assert.not.match(output, 'would')
   }
   assert.equal(await readSpecs(), before)
 })

@@ -9,6 +9,8 @@ import type { Host } from '../../../../bin/production/hosts.ts'
 import { findMaintainedName } from '../../../../bin/production/maintained-names.ts'
 import { formatItems } from '../../../../bin/production/report.ts'
 import type { DNSName } from '../../../../crds/dns/dns-name.ts'
+import { MANAGED_BY, MANAGED_BY_LABEL } from '../../../../crds/kubernetes/compose-labels.ts'
+import { ENFORCE_LABEL } from '../../../../crds/kubernetes/pod-security.ts'
 import { programWith } from '../../../support/clients/cli.ts'
 import { splitArguments } from '../../../support/clients/production.ts'
 import { deployment, inNamespace, podSpec, serviceUnit, workload } from '../../../support/objects/workload-objects.ts'
@@ -54,6 +56,14 @@ const web = (replicas: number, fields = {}) => ({
   deployments: [inNamespace('default', deployment('web', podSpec(undefined, {}, fields), { replicas }))],
   services: [named('web', { spec: { selector: LABELS, ports: [{ protocol: 'TCP', port: 80 }] } })],
 })
+const COMPOSE_LABELS = { [MANAGED_BY_LABEL]: MANAGED_BY }
+const composeWeb = (replicas: number) => {
+  const template = { metadata: { labels: { ...LABELS, ...COMPOSE_LABELS } }, spec: podSpec() }
+  return {
+    ...web(replicas),
+    deployments: [named('web', { spec: { replicas, selector: { matchLabels: LABELS }, template } })],
+  }
+}
 const backup = (phase: string, time: string, warnings: string[] = []) => ({
   metadata: { name: 'git', namespace: 'kube-system', creationTimestamp: time },
   spec: { source: { kind: 'Unit', name: 'git.service' } },
@@ -198,6 +208,7 @@ const FAILURES: readonly (readonly [id: string, expected: string, facts: Overrid
     'isolation team',
     { namespaces: [named('team')], roleBindings: [{ metadata: { namespace: 'team' }, ...GRANT }] },
   ],
+  ['probes', 'healthcheck', composeWeb(1)],
   ['join-tokens', 'forever', { joinTokens: [{ id: 'abcdef', usedBy: [] }] }],
   ['update-window', '--policy default', policy({})],
   ['update-window', 'not coordinated', policy({ strategy: 'off' })],
@@ -276,6 +287,28 @@ test("an application's command includes what would fail next, unless that is ski
   const apartByChance = { ...web(2), pods: database('web', ['m1', 'm2']).pods }
   assert.equal(listPrinted(ids, apartByChance, 'budgets'), [`${probe} --spread`])
   assert.equal(listPrinted(['probes'], apartByChance), [probe])
+})
+
+test('a Compose service is changed in its file, because its next apply would revert any other change', () => {
+  const ids = ['requests', 'probes', 'replicas', 'budgets']
+  assert.equal(listPrinted(ids, composeWeb(1)), ['flotilla compose -p default up --wait'])
+  assert.equal(listPrinted(['replicas'], { ...CROWDED, ...composeWeb(2) }), ['flotilla rebalance'])
+})
+
+test('a Compose worker without ports is not told to run twice', () => {
+  const services = [named('web', { spec: { selector: LABELS } })]
+  assert.is(judge('replicas', { ...composeWeb(1), services }).findings[0]?.state, 'exempt')
+})
+
+test('"set isolation" is the remedy for an open pod, unless the user has written policies', () => {
+  const withPolicy = (matchLabels: object) => ({
+    namespaces: [{ metadata: { name: 'team', labels: { [ENFORCE_LABEL]: 'baseline' } } }],
+    roleBindings: [{ metadata: { namespace: 'team' }, ...GRANT }],
+    pods: [{ ...pod('a'), metadata: { name: 'a', namespace: 'team' } }],
+    networkPolicies: [{ metadata: { namespace: 'team' }, spec: { podSelector: { matchLabels } } }],
+  })
+  assert.equal(listPrinted(['tenants'], withPolicy(COMPOSE_LABELS)), ['flotilla set isolation team'])
+  assert.equal(listPrinted(['tenants'], withPolicy({ app: 'db' })), ['flotilla apply -f FILE'])
 })
 
 test('one command schedules backups and restore tests', () => {
