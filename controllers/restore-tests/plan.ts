@@ -79,7 +79,8 @@ export function planTest(test: Test, observed: Observed): Plan {
   const lastWithData = findSuddenlyEmpty(history).get(newest)
   if (lastWithData) {
     const emptiness = describeEmptiness(newest, lastWithData)
-    return refuse(`the newest backup ${emptiness}; if that is intended, run "${acceptEmptyCommand(newest)}"`)
+    const restore = `if data was lost, restore the snapshot ${lastWithData.status?.snapshotID}`
+    return refuse(`the newest backup ${emptiness}; ${restore}; otherwise run "${acceptEmptyCommand(newest)}"`)
   }
 
   const settings = { ...findSetSettings(members, observed), ...test.spec }

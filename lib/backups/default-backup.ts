@@ -1,5 +1,5 @@
 /** Chooses the backup of a restore that names none, from the records of the owner's copies. Pure. */
-import { findSuddenlyEmpty, isNearlyEmpty } from '../../crds/backup/empty-backups.ts'
+import { describeEmptiness, findSuddenlyEmpty, isNearlyEmpty } from '../../crds/backup/empty-backups.ts'
 import { isReplicaBackup, replicaSeries } from '../../crds/backup/replica-backups.ts'
 import { IMPORTED, type VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import {
@@ -57,7 +57,13 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
   if (loss && backup !== newest) return skipTo(backup, loss.cause)
   if (loss?.backups.length === 0) return { backup, note: `the backup lacks the lost data, because ${loss.cause}` }
   // A volume may also shrink on purpose.
-  if (isEmptiedInPlace) return { backup, note: `an earlier backup has more data: ${describeSnapshot(withData)}` }
+  if (isEmptiedInPlace) {
+    const emptiness = describeEmptiness(backup, withData)
+    return {
+      backup,
+      note: `the backup ${emptiness}, and an earlier backup has more data: ${describeSnapshot(withData)}`,
+    }
+  }
 
   const earlier = backups.find((other) => !haveSameLineage(other, newest))
   if (earlier === undefined || wasRequested(findCurrent(copies))) return { backup }

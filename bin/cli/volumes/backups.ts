@@ -19,6 +19,7 @@ import {
   listClaimTemplates,
   memberClaimName,
 } from '../../../crds/kubernetes/replicated-claims.ts'
+import { judgeBackups } from '../../../lib/backups/health.ts'
 import { describeBackoff } from '../../../lib/backups/pause-backoff.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import {
@@ -127,6 +128,15 @@ export async function backUp(session: Session, word: string, options: ListOption
   if (isReplicaBackup(backup))
     out.note('the members of its StatefulSet are replicas, so this backup covers all of them')
   for (const warning of backup.status?.warnings ?? []) out.note(printable(`warning: ${warning}`))
+  await warnIfEmpty(session, saved)
+}
+
+async function warnIfEmpty(session: Session, source: BackupSource): Promise<void> {
+  // The backup has succeeded, even if this request fails.
+  const backups = await list<VolumeBackup>(session, VOLUME_BACKUPS, source.namespace).catch(() => [])
+  const { problems } = judgeBackups(source, { backups, now: new Date() })
+  const problem = problems.find(({ reason }) => reason === 'BackupEmpty')
+  if (problem) session.out.warn(printable(`${sourceKey(source)}: ${problem.message}`))
 }
 
 async function describeFailure(session: Session, backup: VolumeBackup): Promise<string> {

@@ -1,6 +1,7 @@
 /** `flotilla volume list`. */
 
 import type { BackupRepository } from '../../../crds/backup/backup-repository.ts'
+import { describeEmptiness, findSuddenlyEmpty } from '../../../crds/backup/empty-backups.ts'
 import {
   type BackupSource,
   backupsOf,
@@ -60,7 +61,8 @@ export async function listVolumes(
 async function listOne(session: Session, source: BackupSource, options: ListOptions): Promise<void> {
   const { out } = session
   const backups = await listBackups(session, source.namespace)
-  const rows = backupsOf(backups, source).map(summarizeBackup)
+  const empty = findSuddenlyEmpty(completedBackups(backups, source))
+  const rows = backupsOf(backups, source).map((backup) => summarizeBackup(backup, empty.get(backup)))
   if (options.output) return await out.line(JSON.stringify(rows))
   if (rows.length === 0) out.note(`${sourceKey(source)} has no backups`)
   else await printTable(session, BACKUP_FIELDS, rows)
@@ -112,14 +114,18 @@ function formatCell(field: string, value: unknown, now: Date): string {
   return String(value)
 }
 
-function summarizeBackup({ status = {} }: Readonly<VolumeBackup>): Row {
+/** `lastWithData` is set if the backup is suddenly empty. */
+function summarizeBackup(backup: Readonly<VolumeBackup>, lastWithData?: Readonly<VolumeBackup>): Row {
+  const { status = {} } = backup
+  const emptiness = lastWithData ? [`it ${describeEmptiness(backup, lastWithData)}`] : []
+  const notes = status.message ? [status.message] : (status.warnings ?? [])
   return {
     time: status.snapshotTime ?? status.completionTime,
     status: status.phase,
     snapshot: status.snapshotID,
     method: status.method,
     size: status.totalBytes,
-    message: status.message || (status.warnings ?? []).join('; '),
+    message: [...emptiness, ...notes].join('; '),
     copy: status.copy?.name,
     keptBecause: status.keptBecause,
   }

@@ -56,6 +56,22 @@ test('a deleted backup is reported as canceled', async () => {
   assert.is((await command.ended).stderr, 'error: the backup was canceled\n')
 })
 
+test('the backup of a reinitialized database is marked, and its command prints the restore', async () => {
+  const backUp = async (day: number, totalBytes: number) => {
+    const snapshot = { snapshotID: String(day).repeat(8), snapshotTime: `2026-01-0${day}T00:00:00Z` }
+    const { command, name } = await startBackup({ phase: 'Completed', ...snapshot, totalBytes, databaseID: `${day}` })
+    return { name, ...(await command.ended) }
+  }
+  const original = await backUp(1, 100)
+  const reinitialized = await backUp(2, 99)
+  const listing = await start('volume list pvc/data').ended
+  for (const { name } of [original, reinitialized]) await server.admin.delete(VolumeBackup, name, SHOP)
+  assert.not.match(original.stderr, 'warning')
+  assert.match(reinitialized.stderr, /newly initialized database.*volume restore pvc\/data -n shop --snapshot 11111111/)
+  assert.match(listing.stdout, /22222222.*newly initialized database/)
+  assert.not.match(listing.stdout, /11111111.*newly/)
+})
+
 test('a refused pause shows until when the schedule waits', async () => {
   const { command } = await startBackup({
     phase: 'Failed',
