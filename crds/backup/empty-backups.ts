@@ -1,4 +1,5 @@
 /** Recognizes backups that are suddenly empty, which usually means that the volume has lost its data. */
+import { isReplicaBackup } from './replica-backups.ts'
 import type { VolumeBackup } from './volume-backup.ts'
 
 /** Set to "true" on a VolumeBackup whose size is intended. Later backups are then compared with that one. */
@@ -18,10 +19,16 @@ export function isEmptyComparedTo(backup: Backup, earlier: Backup): boolean {
   return isNearlyEmpty(backup, earlier) || isReinitialized(backup, earlier)
 }
 
-/** Whether a new, smaller database has replaced the earlier one. A major upgrade can have the same effect. */
-function isReinitialized({ status }: Backup, { status: earlier }: Backup): boolean {
-  if (!status?.databaseID || !earlier?.databaseID) return false
-  return status.databaseID !== earlier.databaseID && (status.totalBytes ?? 0) < (earlier.totalBytes ?? 0)
+/**
+ * Whether a new database has replaced the earlier one, as also happens in a major upgrade. It may soon outgrow the lost
+ * one, so its size counts only in another lineage, which an import or a restore starts.
+ */
+function isReinitialized(backup: Backup, earlier: Backup): boolean {
+  const [after, before] = [backup.status, earlier.status]
+  if (!after?.databaseID || !before?.databaseID || after.databaseID === before.databaseID) return false
+  // Each replica has a lineage of its own.
+  const isInPlace = isReplicaBackup(backup) || after.copy?.lineage === before.copy?.lineage
+  return isInPlace || (after.totalBytes ?? 0) < (before.totalBytes ?? 0)
 }
 
 /** Completes the sentence "the backup ..." for an entry of `findSuddenlyEmpty`. */

@@ -158,16 +158,21 @@ test('the last backup before a rollback stays until the rollback is accepted', (
   assert.equal(reasons({ acceptedRollback: detectionTime }), ['keepLast', '', ''])
 })
 
-test('a reinitialized database counts as empty until it is accepted or has the earlier size', () => {
+test('a reinitialized database counts as empty until it is accepted, even if it has outgrown the lost one', () => {
   const original = backup('01T00', { totalBytes: 100, databaseID: '1' })
   const isEmpty = (later: VolumeBackup) => findSuddenlyEmpty([later, original]).has(later)
   const reinitialized = backup('02T00', { totalBytes: 40, databaseID: '2' })
   assert.ok(isEmpty(reinitialized))
   assert.equal(expired([reinitialized, original], { keepLast: 1 }), [])
-  for (const status of [{ totalBytes: 40, databaseID: '1' }, { totalBytes: 40 }, { totalBytes: 100, databaseID: '2' }])
+  const grown = backup('03T00', { totalBytes: 500, databaseID: '2' })
+  assert.ok(isEmpty(grown))
+  assert.equal(expired([grown, reinitialized, original], { keepLast: 1 }), ['02T00'])
+  const imported = { totalBytes: 500, databaseID: '2', copy: { name: 'imported', generation: 2, lineage: 'other' } }
+  for (const status of [{ totalBytes: 40, databaseID: '1' }, { totalBytes: 40 }, imported])
     assert.not.ok(isEmpty(backup('02T00', status)))
   reinitialized.metadata.annotations = { [ACCEPT_EMPTY]: 'true' }
   assert.not.ok(isEmpty(reinitialized))
+  assert.is(findSuddenlyEmpty([grown, reinitialized, original]).size, 0)
 })
 
 test.run()
