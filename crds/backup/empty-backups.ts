@@ -25,7 +25,10 @@ export function isEmptyComparedTo(backup: Backup, earlier: Backup): boolean {
  */
 function isReinitialized(backup: Backup, earlier: Backup): boolean {
   const [after, before] = [backup.status, earlier.status]
-  if (!after?.databaseID || !before?.databaseID || after.databaseID === before.databaseID) return false
+  if (!after?.databaseID || !before?.databaseID) return false
+  // The high bits are the time of `initdb`, so a restored database has a lower ID than the one that had replaced it.
+  const isNewer = Number(after.databaseID) > Number(before.databaseID)
+  if (!isNewer) return false
   // Each replica has a lineage of its own.
   const isInPlace = isReplicaBackup(backup) || after.copy?.lineage === before.copy?.lineage
   return isInPlace || (after.totalBytes ?? 0) < (before.totalBytes ?? 0)

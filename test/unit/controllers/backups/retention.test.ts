@@ -158,6 +158,12 @@ test('the last backup before a rollback stays until the rollback is accepted', (
   assert.equal(reasons({ acceptedRollback: detectionTime }), ['keepLast', '', ''])
 })
 
+test('the original database does not count as empty when it is restored over a larger, later one', () => {
+  const later = backup('01T00', { totalBytes: 100, databaseID: '7726093011223344556' })
+  const restored = backup('02T00', { totalBytes: 90, databaseID: '7726092011223344556' })
+  assert.is(findSuddenlyEmpty([restored, later]).size, 0)
+})
+
 test('a reinitialized database counts as empty until it is accepted, even if it has outgrown the lost one', () => {
   const original = backup('01T00', { totalBytes: 100, databaseID: '1' })
   const isEmpty = (later: VolumeBackup) => findSuddenlyEmpty([later, original]).has(later)
