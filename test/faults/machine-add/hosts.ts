@@ -38,6 +38,7 @@ async function runIn(directory: string, command: string, replies?: readonly Repl
     SHELL: '/bin/bash',
     KUBECONFIG: join(directory, 'fleet.kubeconfig'),
     FAST: '1',
+    PACKAGE_NODE: process.env.PACKAGE_NODE,
     NODE_LICENSE: join(ROOT, 'LICENSE'),
     npm_config_loglevel: 'silent',
     npm_config_update_notifier: 'false',
