@@ -123,13 +123,22 @@ function statusOf({ status }: ApiObject): Status {
   return (status ?? {}) as Status
 }
 
+/** Its state in systemd is then only the last one that the machine reported. */
+function isOnLostMachine(unit: ApiObject): boolean {
+  const { systemd, conditions } = statusOf(unit)
+  const active = conditions?.find(({ type }) => type === ACTIVE)
+  return systemd !== undefined && active?.reason === 'MachineLost'
+}
+
 /** `3/3` for a set, which has no state of its own. */
 function activeCell(unit: ApiObject): string | null {
+  if (isOnLostMachine(unit)) return 'unknown'
   const { systemd, readyReplicas, desiredReplicas } = statusOf(unit)
   return desiredReplicas === undefined ? (systemd?.activeState ?? null) : `${readyReplicas ?? 0}/${desiredReplicas}`
 }
 
 function subStateCell(unit: ApiObject): string | null {
+  if (isOnLostMachine(unit)) return 'unknown'
   const status = statusOf(unit)
   return findAwaitedTrigger(status) ? 'waiting' : (status.systemd?.subState ?? null)
 }

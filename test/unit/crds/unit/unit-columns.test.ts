@@ -65,4 +65,12 @@ test('a condition for an older generation is not shown as the reason', () => {
   assert.is(cellOf('Reason', unit), 'Stopped')
 })
 
+test('a unit that stays on a lost machine is not shown as running', () => {
+  const running = { systemd: { activeState: 'active', subState: 'running' } }
+  const columns = UNIT_COLUMNS.filter(({ name }) => name === 'Active' || name === 'Sub')
+  const readCells = (condition: string) => columns.map(({ cell }) => cell?.(unitWith([condition], running), NOW))
+  assert.equal(readCells('Active=True Running'), ['active', 'running'])
+  assert.equal(readCells('Active=Unknown MachineLost'), ['unknown', 'unknown'])
+})
+
 test.run()
