@@ -61,7 +61,7 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
     const emptiness = describeEmptiness(backup, withData)
     return {
       backup,
-      note: `the backup ${emptiness}, and an earlier backup has more data: ${describeSnapshot(withData)}`,
+      note: `the backup ${emptiness}, and an earlier backup has the previous data: ${describeSnapshot(withData)}`,
     }
   }
 
