@@ -3,6 +3,7 @@
 import type { Selector } from '../../crds/kind/label-selector.ts'
 import { CONFIG_HASH, isComposeObject, SERVICE_LABEL, toTemplateKey } from '../../crds/kubernetes/compose-labels.ts'
 import type { Pod } from '../../crds/kubernetes/index.ts'
+import { MACHINE_SPREAD } from '../../crds/kubernetes/node-labels.ts'
 import { unmergedRequirements } from '../../crds/kubernetes/pod/label-keys.ts'
 import { PRESSURES, toleratesPressure } from '../../crds/machine/machine-pressure.ts'
 import { POD_TEMPLATE_HASH } from '../workloads/shared/template-hash.ts'
@@ -70,7 +71,7 @@ function defaultSpread(pod: Readonly<Pod>): NonNullable<Spec['topologySpreadCons
   const { [SERVICE_LABEL]: service, [POD_TEMPLATE_HASH]: revision } = pod.metadata.labels ?? {}
   if (!isComposeObject(pod) || service === undefined || revision === undefined) return []
   const labelSelector = { matchLabels: { [POD_TEMPLATE_HASH]: revision, [SERVICE_LABEL]: service } }
-  return [{ topologyKey: 'kubernetes.io/hostname', maxSkew: 1, whenUnsatisfiable: 'ScheduleAnyway', labelSelector }]
+  return [{ ...MACHINE_SPREAD, labelSelector }]
 }
 
 function buildNodeAffinity({ nodeSelector, affinity }: Spec): NodeAffinityConstraints | undefined {

@@ -27,3 +27,10 @@ export function architecture(machine: string): string {
 export function zoneOf({ metadata: { labels } }: Pick<Machine, 'metadata'>): string {
   return labels?.zone ?? labels?.['topology.kubernetes.io/zone'] ?? ''
 }
+
+/** A spread rule that prefers different machines, but never leaves a replica unscheduled. */
+export const MACHINE_SPREAD = {
+  topologyKey: 'kubernetes.io/hostname',
+  maxSkew: 1,
+  whenUnsatisfiable: 'ScheduleAnyway',
+} as const

@@ -1,6 +1,7 @@
 /** Turns the settings of `flotilla set` into one merge patch of an application's spec. Pure. */
 import { type DaemonSet, type Deployment, type Pod, type StatefulSet, Unit } from '../../../crds/index.ts'
 import { quantityNumber } from '../../../crds/kind/quantity.ts'
+import { MACHINE_SPREAD } from '../../../crds/kubernetes/node-labels.ts'
 import { readFailoverOptions } from '../../../crds/unit/x-fleet.ts'
 
 type Workload = Deployment | StatefulSet | DaemonSet
@@ -21,8 +22,6 @@ export interface Settings {
   readonly maxUnavailable?: string | undefined
 }
 
-/** Only a preference, so that a replica still runs when few machines are left. */
-const MACHINE_SPREAD = { topologyKey: 'kubernetes.io/hostname', maxSkew: 1, whenUnsatisfiable: 'ScheduleAnyway' }
 const MIN_MEMORY_BYTES = 2 ** 20
 
 /** Throws for mistakes that the server cannot see or explain. */
