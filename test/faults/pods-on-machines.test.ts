@@ -15,7 +15,6 @@ import { importTutorialImages } from '../support/pods/tutorial-images.ts'
 import { startWeb } from '../support/pods/web-deployment.ts'
 import { flotilla } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { removeTree } from '../support/temp-dir.ts'
 import { parseTranscript } from '../support/transcript/parse.ts'
 import { runScene } from '../support/transcript/play.ts'
 import { namespaceStage, shellOf } from '../support/transcript/stage.ts'
@@ -36,8 +35,6 @@ test.before(async () => {
 test.after(async () => {
   await faults?.restore()
   await fleet?.[Symbol.asyncDispose]()
-  // Removing Docker's layers takes longer than the runner allows for process exit.
-  if (fleet) removeTree(fleet.product.dataDir)
 })
 
 /** The connection is valid until the machine reboots. */

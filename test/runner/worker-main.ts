@@ -7,7 +7,7 @@ import { killAllGroups } from '../support/processes/process.ts'
 import { RerunPassed } from '../support/processes/rerun.ts'
 import { removeTempDirs } from '../support/temp-dir.ts'
 import { takeUnscheduled } from './strict-uvu.ts'
-import { FILE_END } from './worker-output.ts'
+import { FILE_END, FILE_IDLE } from './worker-output.ts'
 
 const initialEnvironment = { ...process.env }
 
@@ -23,6 +23,7 @@ function resetGlobalState(): void {
 }
 
 function finishFile(): void {
+  process.stdout.write(FILE_IDLE)
   resetGlobalState()
   if (process.exitCode) return
   process.once('message', runFile)

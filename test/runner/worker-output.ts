@@ -1,6 +1,8 @@
 /** Collects what a worker prints while it runs one file. */
 import type { ChildProcess } from 'node:child_process'
 
+/** What a worker prints when the file has no open handle left, before it removes the file's directories. */
+export const FILE_IDLE = '\n== no open handles\n'
 /** What a worker prints when it is ready for the next file. */
 export const FILE_END = '\n== end of file\n'
 /** The start of the last line of uvu's summary. */
@@ -13,6 +15,8 @@ export interface Output extends Disposable {
   /** Settles once the last test has finished. */
   readonly summarized: Promise<void>
   /** Settles once the file has no work left, unless the process exits. */
+  readonly idle: Promise<void>
+  /** Settles once the worker has also cleaned up after a file that passed. */
   readonly ended: Promise<void>
 }
 
@@ -29,8 +33,9 @@ export function readOutput({ stdout, stderr }: ChildProcess): Output {
       })
     })
   return {
-    text: () => text.replace(FILE_END, ''),
+    text: () => text.replace(FILE_IDLE, '').replace(FILE_END, ''),
     summarized: waitFor(SUMMARY_END),
+    idle: waitFor(FILE_IDLE),
     ended: waitFor(FILE_END),
     [Symbol.dispose]: () => {
       for (const stream of [stdout, stderr]) stream?.removeAllListeners('data')

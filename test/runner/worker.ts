@@ -76,8 +76,10 @@ async function reasonToKill(file: TestFile, output: Output, stop: AbortSignal, d
   const lingering = output.summarized
     .then(() => delay(LINGER_MS, undefined, { signal: done }))
     .then(() => `leaks handles: still running ${LINGER_MS / 1000} s after its last test`)
+  // Removing Docker's layers can take a minute, so only the deadline limits the cleanup.
+  const leak = Promise.race([lingering, output.idle]).then((reason) => reason ?? deadline)
   const stopped = stop.aborted ? Promise.resolve() : once(stop, 'abort', { signal: done })
-  return await Promise.race([deadline, lingering, stopped.then(() => 'the run was stopped')])
+  return await Promise.race([deadline, leak, stopped.then(() => 'the run was stopped')])
 }
 
 async function exitOf(child: ChildProcess): Promise<Exit> {

@@ -14,7 +14,7 @@ import {
   upgradeHost,
 } from '../support/lab/release-hosts.ts'
 import { suiteOf } from '../support/requirements.ts'
-import { removeTempDirs, tempDir } from '../support/temp-dir.ts'
+import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
 
 export interface Release {
@@ -154,8 +154,6 @@ export function upgradeFromRelease(release: Release, fleet = TWO_HOSTS): void {
   })
   test.after(async () => {
     await lab?.close({ removeData: true })
-    // At exit, removing thousands of files could exceed the time that the runner allows after the last test.
-    removeTempDirs()
   })
   test('an upgrade restarts no container or unit, rolls out no workload, and everything keeps working', () =>
     upgrade(release, fleet))

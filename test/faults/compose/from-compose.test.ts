@@ -22,7 +22,7 @@ import { runProcess } from '../../support/processes/process.ts'
 import { BUNDLE } from '../../support/processes/product.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
-import { removeTempDirs, tempDir } from '../../support/temp-dir.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
 import { createShop, expectPost, installWordPress, type Post, publishPost, type Site } from './wordpress.ts'
 
@@ -101,8 +101,6 @@ function createShell(kubeconfig: string): Shell {
 test.after(async () => {
   await faults?.restore()
   for (const fixture of [fleet, storage, pebble, user]) await fixture?.[Symbol.asyncDispose]()
-  // Removing Docker's layers takes longer than the runner allows for process exit.
-  removeTempDirs()
 })
 
 step('WordPress runs under Compose, and gets a post with an attachment', async () => {

@@ -133,7 +133,7 @@ export async function startComposeFleet(env: FlotillaOptions['env'] = {}): Promi
     },
     async [Symbol.asyncDispose]() {
       await product.stop()
-      // Removing Docker's layers takes longer than the runner allows for process exit.
+      // In a file with its own namespaces, the runner would take the slow removal of Docker's layers at exit for a leak.
       removeTree(product.dataDir)
     },
   }
