@@ -87,7 +87,8 @@ test('confirmed backups follow their namespace, also in a read-only fleet', asyn
   const untilListedIn = (namespace: string) =>
     eventually(`one backup, in ${namespace}`, async () => {
       const [only, other] = await fleet.backups('shop')
-      return !other && only?.metadata.namespace === namespace && only.status
+      // A second controller adds `keptBecause` to the new record.
+      return !other && only?.metadata.namespace === namespace && only.status?.keptBecause && only.status
     })
   await fleet.client.create(Namespace, { metadata: { name: 'shop' } })
   const status = await untilListedIn('shop')
