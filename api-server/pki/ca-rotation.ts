@@ -91,8 +91,10 @@ function read(registry: Registry): CaRotation | undefined {
 }
 
 async function syncRotation({ registry, pki, servers, oldClients, log }: Deps): Promise<void> {
-  const replacement = read(registry)
-  if (replacement === undefined) return restoreRotationSecret(registry, pki)
+  const entry = registry.find(PLACE)
+  if (entry === undefined) return restoreRotationSecret(registry, pki)
+  const secret = objectOf(entry)
+  const replacement = readCaRotation(secret)
   const { stage, authorities } = replacement
   if (stage === 'wanted') return begin(registry, pki)
   await applyStage(replacement, pki)
@@ -119,7 +121,8 @@ async function syncRotation({ registry, pki, servers, oldClients, log }: Deps): 
   if (next !== undefined) await change(registry, stage, (now) => ({ ...now, stage: next }))
   if (stage !== 'alone') return
   await annotateMachines(registry, authorities.slice(0, 1))
-  await registry.delete(PLACE).catch(ignoreStatus(404))
+  // Another server may have completed this rotation meanwhile, and the next one has the same name.
+  await registry.delete(PLACE, { preconditions: { uid: secret.metadata.uid } }).catch(ignoreStatus(404, 409))
   log.info({ authority: authorities[0] }, 'CA rotation is complete; the old CA is no longer trusted')
 }
 

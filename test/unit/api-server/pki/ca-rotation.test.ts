@@ -132,4 +132,31 @@ test('after the rotation only the new CA is trusted, and the rotation state is r
   assert.is((await openPki(firstDir)).caHash, pkis[0]?.caHash, join(firstDir, 'pki'))
 })
 
+test('a server that is late to complete a rotation does not delete the next one', async () => {
+  const ownStore = openMemoryStore()
+  cleanups.push(async () => ownStore[Symbol.asyncDispose]())
+  const { registry } = await startRegistry(ownStore, log, cleanups)
+  const read = () => {
+    const entry = registry.find(PLACE)
+    return entry && readCaRotation(objectOf(entry))
+  }
+  const rotate = () => registry.create(Secret, 'kube-system', buildCaRotationSecret(NEW_CA_ROTATION))
+  // While this server lists the members, another one completes the rotation, and a user starts the next.
+  const all = async () => {
+    if (read()?.servers.late === 'alone') {
+      await registry.delete(PLACE)
+      await rotate()
+    }
+    return ['late']
+  }
+  const pki = await openPki(tempDir())
+  cleanups.push(startCaRotation({ registry, pki, servers: { own: 'late', all }, oldClients, log }))
+  await rotate()
+  const first = await until(() => read()?.stage === 'signing' && read(), { what: 'the first rotation signs' })
+  const data = encodeCaRotation({ ...first, stage: 'serving' })
+  await registry.update(PLACE, (secret) => ({ ...secret, data }), undefined)
+  const replacesFirst = () => read()?.authorities[1] === first.authorities[0]
+  await until(replacesFirst, { what: 'the second rotation has created its CA' })
+})
+
 test.run()
