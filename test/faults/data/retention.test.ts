@@ -87,8 +87,9 @@ test('confirmed backups follow their namespace, also in a read-only fleet', asyn
   const untilListedIn = (namespace: string) =>
     eventually(`one backup, in ${namespace}`, async () => {
       const [only, other] = await fleet.backups('shop')
-      // A second controller adds `keptBecause` to the new record.
-      return !other && only?.metadata.namespace === namespace && only.status?.keptBecause && only.status
+      if (other || only?.metadata.namespace !== namespace || !only.status) return undefined
+      // A second controller derives these reasons later, and a new record has one more.
+      return { ...only.status, keptBecause: undefined }
     })
   await fleet.client.create(Namespace, { metadata: { name: 'shop' } })
   const status = await untilListedIn('shop')
