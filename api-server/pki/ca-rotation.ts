@@ -122,7 +122,8 @@ async function syncRotation({ registry, pki, servers, oldClients, log }: Deps): 
   if (stage !== 'alone') return
   await annotateMachines(registry, authorities.slice(0, 1))
   // Another server may have completed this rotation meanwhile, and the next one has the same name.
-  await registry.delete(PLACE, { preconditions: { uid: secret.metadata.uid } }).catch(ignoreStatus(404, 409))
+  const { uid = '' } = secret.metadata
+  await registry.delete(PLACE, { preconditions: { uid } }).catch(ignoreStatus(404, 409))
   log.info({ authority: authorities[0] }, 'CA rotation is complete; the old CA is no longer trusted')
 }
 
