@@ -61,6 +61,16 @@ function addIncidents(incidents: Map<string, Incident>, findings: Observation['f
       incidents.set(key, { object: formatRef(finding.object), startMs: nowMs, resolutions: 0 })
 }
 
+/** Follows a step of the wall clock, which would otherwise count as time in which each problem lasted or was absent. */
+export function shiftIncidents(incidents: Readonly<Record<string, Incident>>, byMs: number): Record<string, Incident> {
+  const shift = ({ startMs, absentSinceMs, ...rest }: Incident): Incident => ({
+    ...rest,
+    startMs: startMs + byMs,
+    absentSinceMs: absentSinceMs === undefined ? undefined : absentSinceMs + byMs,
+  })
+  return Object.fromEntries(Object.entries(incidents).map(([key, incident]) => [key, shift(incident)]))
+}
+
 /** `before` has the last known result of each policy by UID. One that has ended when first seen is not reported. */
 export function planUpdates(before: Readonly<Record<string, string>>, policies: readonly UpdatePolicy[]) {
   const updates: Record<string, string> = {}

@@ -4,7 +4,7 @@ import type { Logger } from 'pino'
 import { Namespace, Secret, UpdatePolicy } from '../../crds/index.ts'
 import { type NotificationReceiver, urlSecretOf } from '../../crds/notification/receiver.ts'
 import { gatherEvidence } from '../../lib/diagnosis/evidence.ts'
-import { sleep, systemClock } from '../../lib/time/clock.ts'
+import { sleep, systemClock, watchClock } from '../../lib/time/clock.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import type { DiagnosisService } from '../diagnosis/diagnosis-service.ts'
 import type { AgentProxy } from '../http/subresources/agent-proxy.ts'
@@ -14,6 +14,7 @@ import type { Observation } from './findings.ts'
 import { toPayload } from './formats.ts'
 import { createMessage, type Message } from './message.ts'
 import { Outbox } from './outbox.ts'
+import { shiftIncidents } from './plan.ts'
 import type { Outcome } from './responses.ts'
 import { loadState, type State, saveState } from './state.ts'
 import { list, read, readEvidence, withStoreTimeout } from './storage.ts'
@@ -40,6 +41,7 @@ export class Sender {
   readonly #state: State
   readonly #outbox: Outbox
   readonly #abort = new AbortController()
+  readonly #readClockStepMs = watchClock(systemClock)
   /** The settings of the current pass. */
   #receiver: NotificationReceiver
   #urls = { url: '', heartbeatUrl: '' }
@@ -139,6 +141,8 @@ export class Sender {
     // A receiver would learn of its own failure only after it has recovered.
     if (findings.get(self)?.cause.reason === 'DeliveryFailed') findings.delete(self)
     const readText = (path: string): Promise<string> => readEvidence(registry, proxy, path)
+    const clockStepMs = Math.round(this.#readClockStepMs())
+    if (clockStepMs !== 0) this.#state.incidents = shiftIncidents(this.#state.incidents, clockStepMs)
     await enqueueDueMessages(this.#state, {
       spec,
       observation: { ...observation, findings },

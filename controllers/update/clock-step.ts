@@ -3,22 +3,6 @@
  * was suspended. Otherwise every reboot lock would expire at once, or never.
  */
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
-import type { Clock } from '../../lib/time/clock.ts'
-
-/** Smaller steps, such as NTP adjustments, are ignored. */
-const MIN_STEP_MS = 5_000
-
-/** The returned function reports how far the clock was stepped since its last call, or 0. */
-export function watchClock(clock: Pick<Clock, 'monotonicMs' | 'now'>): () => number {
-  const difference = (): number => clock.now().getTime() - clock.monotonicMs()
-  let before = difference()
-  return () => {
-    const setByMs = difference() - before
-    if (Math.abs(setByMs) < MIN_STEP_MS) return 0
-    before += setByMs
-    return setByMs
-  }
-}
 
 type Status = NonNullable<UpdatePolicy['status']>
 

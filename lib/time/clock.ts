@@ -60,6 +60,21 @@ export async function sleepUntilClockStep(clock: Clock, delayMs: number, signal:
   return false
 }
 
+/** Smaller steps, such as NTP adjustments, are ignored. */
+const MIN_REPORTED_STEP_MS = 5_000
+
+/** The returned function reports how far the clock was stepped since its last call, or 0. */
+export function watchClock(clock: Pick<Clock, 'monotonicMs' | 'now'>): () => number {
+  const difference = (): number => clock.now().getTime() - clock.monotonicMs()
+  let before = difference()
+  return () => {
+    const setByMs = difference() - before
+    if (Math.abs(setByMs) < MIN_REPORTED_STEP_MS) return 0
+    before += setByMs
+    return setByMs
+  }
+}
+
 /** The next step for an error that a wrong clock can cause. */
 export function checkClock(host: string): string {
   return `check the clock of ${host}, which reads ${new Date().toISOString().slice(0, 16)}Z (timedatectl set-ntp true)`

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { observe } from '../../../../api-server/notifications/findings.ts'
 import { describeProblem } from '../../../../api-server/notifications/message.ts'
-import { type Incident, planIncidents, planUpdates } from '../../../../api-server/notifications/plan.ts'
+import { type Incident, planIncidents, planUpdates, shiftIncidents } from '../../../../api-server/notifications/plan.ts'
 import type { UpdatePolicy } from '../../../../crds/index.ts'
 import type { Cause, FleetReport, ObjectRef, Problem } from '../../../../lib/diagnosis/report.ts'
 
@@ -52,6 +52,21 @@ test('a problem is sent once after the delay, although its pods and its reason c
 test('a short problem is not sent, but one that keeps returning is', () => {
   assert.equal(play(600, (s) => observed(s % 300 < 50 ? [crash()] : [])).sent, [])
   assert.equal(play(600, (s) => observed(s % 40 < 20 ? [crash()] : [])).sent, ['120 problem deployment/shop'])
+})
+
+test('a step of the clock neither shortens nor extends the delays of a problem and of its resolution', () => {
+  const pending = play(10, () => observed([crash()])).stored
+  const absent = play(110, (s) => observed(s < 100 ? [crash()] : [])).stored
+  for (const stepMs of [3_600_000, -3_600_000]) {
+    const planAt = (second: number, stored: typeof pending, problems: Problem[]) => {
+      const options = { nowMs: second * 1_000 + stepMs, afterMs: 60_000, room: 100 }
+      return planIncidents(shiftIncidents(stored, stepMs), observed(problems), options)
+    }
+    assert.is(planAt(59, pending, [crash()]).opened.length, 0)
+    assert.is(planAt(60, pending, [crash()]).opened.length, 1)
+    assert.is(planAt(129, absent, []).resolved.length, 0)
+    assert.is(planAt(130, absent, []).resolved.length, 1)
+  }
 })
 
 test('six hours of flapping every five minutes cause five messages', () => {

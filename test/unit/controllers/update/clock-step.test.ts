@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { shiftTimes, watchClock } from '../../../../controllers/update/clock-step.ts'
+import { shiftTimes } from '../../../../controllers/update/clock-step.ts'
+import { watchClock } from '../../../../lib/time/clock.ts'
 import { policyOf } from './fleet.ts'
 
 const test = suite('clock steps during an update')
