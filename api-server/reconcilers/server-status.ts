@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto'
 import { readFile, statfs } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
-import { parseCertificates } from '../../lib/pki/certificates.ts'
+import { parseCertificates, renewalDueMs } from '../../lib/pki/certificates.ts'
 import type { CertificateStatus, ServerStatus } from '../../lib/server-api/server-status.ts'
 import packageFile from '../../package.json' with { type: 'json' }
 import type { EtcdTls } from '../store/etcd/endpoint.ts'
@@ -76,6 +76,8 @@ export function createStatusAnnotation(source: StatusSource): () => string {
         const first = own.sort((a, b) => a.validTo.localeCompare(b.validTo)).slice(0, 1)
         const provided = certificates.filter(({ isProvided }) => isProvided)
         value = JSON.stringify({ ...status, certificates: [...first, ...provided] })
+        // After a suspend, an expired certificate is renewed within seconds, and must not be reported for longer.
+        if (first.some((certificate) => renewalDueMs(certificate) <= Date.now())) readAtMs = Number.NEGATIVE_INFINITY
       })
     }
     return value

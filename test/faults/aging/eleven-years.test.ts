@@ -13,8 +13,9 @@ import { copyFileSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { openPki } from '../../../api-server/pki/files.ts'
-import { ConfigMap, Machine, Unit } from '../../../crds/index.ts'
+import { ConfigMap, Lease, Machine, Unit } from '../../../crds/index.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
+import { parseServerStatus, SERVER_STATUS_ANNOTATION } from '../../../lib/server-api/server-status.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isActive } from '../../../lib/workloads/unit-state.ts'
 import { fetchServedCertificate } from '../../support/auth/served-certificate.ts'
@@ -51,7 +52,7 @@ const file = (name: string) => join(directory, name)
 const eventually = <T>(what: string, check: () => T | Promise<T>) =>
   until(check, { what: `day ${today}: ${what}`, timeoutMs: 90_000 })
 const readCertificate = (path: string) => new X509Certificate(readFileSync(path))
-const daysLeft = ({ validTo }: X509Certificate) => (Date.parse(validTo) - Date.now()) / DAY_MS - today
+const daysLeft = ({ validTo }: Pick<X509Certificate, 'validTo'>) => (Date.parse(validTo) - Date.now()) / DAY_MS - today
 const fetchCertificate = (url = '') => fetchServedCertificate(Number(new URL(url).port))
 const sentProblems = () => receiver.messages().filter(({ type, repeat }) => type === 'problem' && repeat !== 'reminder')
 const waitForMessage = (pattern: RegExp) =>
@@ -109,6 +110,16 @@ async function checkPodCa(): Promise<void> {
   await run(file('pod'), 'get namespace default')
 }
 
+/** Otherwise the next step of the clock would make the certificates in a server's status expire. */
+async function areRenewalsPublished(): Promise<boolean> {
+  const { items } = await observer.list(Lease, { namespace: 'kube-system' })
+  const statuses = items.flatMap(
+    ({ metadata }) => parseServerStatus(metadata.annotations?.[SERVER_STATUS_ANNOTATION]) ?? [],
+  )
+  const own = statuses.flatMap(({ certificates }) => certificates).filter(({ isProvided }) => !isProvided)
+  return own.length === servers.length && own.every((certificate) => daysLeft(certificate) > 120)
+}
+
 async function advance(...days: number[]): Promise<void> {
   for (const day of days) {
     today = day
@@ -117,6 +128,7 @@ async function advance(...days: number[]): Promise<void> {
     if (agent) await checkMachine()
     await checkPodCa()
     await run(file('admin'), 'get machines')
+    await eventually('the published renewals', areRenewalsPublished)
   }
 }
 
