@@ -49,14 +49,13 @@ export function sleep(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
 }
 
 const STEP_CHECK_MS = 10_000
-const MIN_STEP_MS = 60_000
 
 /** Like `sleep`, but also resolves true soon after the wall clock is stepped or the host resumes from suspend. */
 export async function sleepUntilClockStep(clock: Clock, delayMs: number, signal: AbortSignal): Promise<boolean> {
-  const offsetMs = (): number => clock.now().getTime() - clock.monotonicMs()
-  const [initialMs, endMs] = [offsetMs(), clock.monotonicMs() + delayMs]
+  const readStepMs = watchClock(clock)
+  const endMs = clock.monotonicMs() + delayMs
   while (await sleep(clock, Math.min(STEP_CHECK_MS, endMs - clock.monotonicMs()), signal))
-    if (clock.monotonicMs() >= endMs || Math.abs(offsetMs() - initialMs) >= MIN_STEP_MS) return true
+    if (clock.monotonicMs() >= endMs || readStepMs() !== 0) return true
   return false
 }
 
