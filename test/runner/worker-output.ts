@@ -33,7 +33,7 @@ export function readOutput({ stdout, stderr }: ChildProcess): Output {
       })
     })
   return {
-    text: () => text.replace(FILE_IDLE, '').replace(FILE_END, ''),
+    text: () => text.replaceAll(FILE_IDLE, '').replace(FILE_END, ''),
     summarized: waitFor(SUMMARY_END),
     idle: waitFor(FILE_IDLE),
     ended: waitFor(FILE_END),

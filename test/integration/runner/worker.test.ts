@@ -61,15 +61,19 @@ test('an open server after the last test is a failure', async () => {
   assertRefused(await verdictOn(source), /leaks handles/)
 })
 
-test('a slow removal of temporary directories is not a leak', async () => {
-  const verdict = await verdictOn(`import fs from 'node:fs'
+test('a slow removal of temporary directories is not a leak, even in a file that reruns itself', async () => {
+  const source = `import fs from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { tempDir } from '${REPOSITORY}/test/support/temp-dir.ts'
 fs.rmSync = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 11_000)
 syncBuiltinESMExports()
 test('one', () => void tempDir())
-test.run()`)
-  assert.equal([verdict.passed, verdict.problems], [1, []], verdict.output)
+test.run()`
+  const rerun = `import { rerunUnder } from '${REPOSITORY}/test/support/processes/rerun.ts'
+if (!process.env.IS_RERUN) rerunUnder(['env'], 'IS_RERUN')
+${source}`
+  for (const verdict of await Promise.all([verdictOn(source), verdictOn(rerun)]))
+    assert.equal([verdict.passed, verdict.problems], [1, []], verdict.output)
 })
 
 test('a test that never ends is a failure', async () => {

@@ -11,7 +11,6 @@ import { FAULT_REQUIREMENTS, type LabFaults, labFaults } from '../lab/lab-faults
 import { findInitPid } from '../lab/traces.ts'
 import type { Finished } from '../processes/process.ts'
 import { type FlotillaOptions, flotilla, type Product, startProduct } from '../processes/product.ts'
-import { removeTree } from '../temp-dir.ts'
 import { until } from '../until.ts'
 import { USER_DOCKER_REQUIREMENTS } from './compose.ts'
 
@@ -133,8 +132,6 @@ export async function startComposeFleet(env: FlotillaOptions['env'] = {}): Promi
     },
     async [Symbol.asyncDispose]() {
       await product.stop()
-      // In a file with its own namespaces, the runner would take the slow removal of Docker's layers at exit for a leak.
-      removeTree(product.dataDir)
     },
   }
 }
