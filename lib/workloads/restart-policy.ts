@@ -4,7 +4,7 @@ import { parseRetryLimit, RESTART_POLICY } from '../../crds/kubernetes/docker-an
 import type { Pod } from '../../crds/kubernetes/index.ts'
 
 /** Docker restarts a container without a backoff after a run of this length. */
-const STABLE_RUN_MS = 10_000
+export const STABLE_RUN_MS = 10_000
 
 interface Run {
   readonly startedAt?: string | null | undefined

@@ -7,7 +7,7 @@ import { hasExitedByItself, listExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { listOwnedCandidates, listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
-import { withReplicaAvailability } from './availability.ts'
+import { isCrashingAtStart, withReplicaAvailability } from './availability.ts'
 import { assessUnmatchedDaemonSet, matchesNoMachine } from './daemon-set.ts'
 import { explainData } from './data.ts'
 import { checkExits } from './exits.ts'
@@ -70,12 +70,17 @@ function summarizeRollout(workload: Workload): Rollout {
 /** A workload's status lags behind that of its pods, for as long as no controllers run. */
 function discountUnavailable(workload: Workload, pods: readonly CheckedPod[], view: View): Rollout {
   const rollout = summarizeRollout(workload)
-  // A DaemonSet counts machines, and no status counts a new pod yet.
-  if (workload.kind === 'DaemonSet') return rollout
-  const counted = pods.filter(
-    ({ pod }) => isActive(pod) && view.isOlderThan(pod.metadata.creationTimestamp, CONTROLLER_GRACE_MS),
-  )
-  const unavailable = counted.filter(({ pod }) => !isPodAvailable(pod))
+  const unavailable = pods.filter(({ pod, cause }) => {
+    if (!isActive(pod)) return false
+    if (isCrashingAtStart(pod, cause, view)) return true
+    // No status counts a new pod yet.
+    return view.isOlderThan(pod.metadata.creationTimestamp, CONTROLLER_GRACE_MS) && !isPodAvailable(pod)
+  })
+  // A DaemonSet counts machines, each of which has two pods during a surge.
+  if (workload.kind === 'DaemonSet') {
+    if (!pods.some(({ pod, cause }) => isCrashingAtStart(pod, cause, view))) return rollout
+    return { ...rollout, available: Math.min(rollout.available, pods.length - unavailable.length) }
+  }
   return { ...rollout, available: Math.min(rollout.available, Math.max(0, rollout.existing - unavailable.length)) }
 }
 

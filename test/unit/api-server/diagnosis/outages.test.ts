@@ -32,6 +32,22 @@ test('exits that crashes of the host have caused are not a crash loop', async ()
   assert.equal([await assessExit('Error'), await assessExit('HostCrashed')], ['CrashLoopBackOff', undefined])
 })
 
+for (const kind of ['Pod', 'StatefulSet', 'DaemonSet'])
+  test(`a ${kind} that crashes at each start is down even while it is Ready`, async () => {
+    const machines = { desiredNumberScheduled: 1, currentNumberScheduled: 1, numberAvailable: 1 }
+    const status = kind === 'DaemonSet' ? machines : { replicas: 1, availableReplicas: 1 }
+    const owners = kind === 'Pod' ? [] : [stored(workload(kind, 'web', podSpec()), status)]
+    const isDown = async (lastRunSeconds: number, runSeconds: number) => {
+      const lastState = { terminated: { exitCode: 1, startedAt: ago(30 + lastRunSeconds), finishedAt: ago(30) } }
+      const metadata = owners[0] ? ownedBy(owners[0]) : {}
+      const restarted = pod({ ...running(runSeconds), restartCount: 3, lastState }, { isReady: true, metadata })
+      const { assessment } = await assessFirst([...owners, restarted])
+      assert.is(assessment.cause?.reason, 'CrashLoopBackOff')
+      return assessment.isDown === true
+    }
+    assert.equal([await isDown(5, 1), await isDown(5, 12), await isDown(60, 1)], [true, false, false])
+  })
+
 test('one crash of a host is a notice, and repeated ones are a problem', async () => {
   const countEntries = async (reason: string) => {
     const { report } = await assessFirst([
