@@ -8,6 +8,8 @@ import { HOSTS, type PowerFleet } from '../../power/fleet.ts'
 import { NAMESPACE } from './setup.ts'
 
 const ELECTION = { timeoutMs: 120_000 }
+/** The client gives up after 5 s, which a server on an overloaded test host can exceed. */
+const READ = { timeoutMs: 30_000 }
 
 interface Member {
   readonly pod: string
@@ -16,10 +18,11 @@ interface Member {
 
 /** Patroni names its members in the annotations of ConfigMaps. */
 async function findMember({ admin }: PowerFleet, configMap: string, annotation: string): Promise<Member> {
-  const { metadata } = await admin.get(ConfigMap, configMap, { namespace: NAMESPACE })
+  const scope = { namespace: NAMESPACE }
+  const { metadata } = await until(() => admin.get(ConfigMap, configMap, scope), { what: configMap, ...READ })
   const pod = metadata.annotations?.[annotation]
   if (!pod) throw new Error(`the database has no ${annotation}`)
-  const { spec } = await admin.get(Pod, pod, { namespace: NAMESPACE })
+  const { spec } = await until(() => admin.get(Pod, pod, scope), { what: pod, ...READ })
   return { pod, host: spec.nodeName ?? '' }
 }
 
