@@ -37,7 +37,7 @@ export async function assess(object: PartialObject, view: View): Promise<Assessm
     const removal = assessment.cause?.reason === STUCK_TERMINATING ? suggestFinalizerRemoval(object, view) : []
     return { ...assessment, next: [...assessment.next, ...removal] }
   }
-  const isDown = isSingletonDown(object, assessment, view)
+  const isDown = isSingletonDown(object, assessment)
   const current: Assessment = isDown ? { ...assessment, isDown } : assessment
   return await withProgressDeadline(object, await withRepeatedFailures(object, current, view), rule, view)
 }

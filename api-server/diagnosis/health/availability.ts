@@ -4,14 +4,12 @@ import { UNITS_NAMESPACE } from '../../../crds/group.ts'
 import { Machine, Pod, PodDisruptionBudget, type StatefulSet, Unit } from '../../../crds/index.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
 import { parseValidUnit } from '../../../crds/unit/unit-trigger.ts'
-import type { Assessment, Cause } from '../../../lib/diagnosis/report.ts'
+import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { isStateful, judgeReplicas, type Replicas } from '../../../lib/workloads/availability.ts'
 import { budgetSelects } from '../../../lib/workloads/disruption.ts'
 import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
-import { STABLE_RUN_MS, wasStableRun } from '../../../lib/workloads/restart-policy.ts'
 import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
-import { listContainerStatuses } from '../containers.ts'
 import { listOwnedCandidates } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { isOfKind } from './result.ts'
@@ -44,24 +42,15 @@ async function findBudgets(set: PartialObject, view: View): Promise<Readonly<Pod
 }
 
 /** For the kinds that have no replicas to count. A task that has failed is not down, because it serves nothing. */
-export function isSingletonDown(object: PartialObject, { health, cause }: Assessment, view: View): boolean {
+export function isSingletonDown(object: PartialObject, { health, cause }: Assessment): boolean {
   if (health === 'healthy' || (health === 'failed' && isTask(object))) return false
   if (isOfKind(object, Machine)) return !isMachineReady(object as Machine)
-  if (isOfKind(object, Pod)) return !isPodAvailable(object as Pod) || isCrashingAtStart(object as Pod, cause, view)
+  if (isOfKind(object, Pod)) return !isPodAvailable(object as Pod)
   if (!isOfKind(object, Unit)) return false
   const unit = object as Unit
   if (isParent(unit) || unit.spec.desiredState !== 'launched') return false
   // A unit in a crash loop is active for a moment after each start.
   return !isUnitAvailable(unit) || cause?.reason === 'CrashLoop'
-}
-
-/** Such a pod is not counted as available, although without a readiness probe it is Ready for a moment after each start. */
-export function isCrashingAtStart(pod: Readonly<Pod>, cause: Cause | undefined, view: View): boolean {
-  if (cause?.reason !== 'CrashLoopBackOff' && cause?.reason !== 'OOMKilled') return false
-  const { state, lastState } = listContainerStatuses(pod).find(({ name }) => name === cause.container) ?? {}
-  const exit = state?.terminated ?? lastState?.terminated
-  if (exit === undefined || wasStableRun(exit)) return false
-  return state?.running === undefined || !view.isOlderThan(state.running.startedAt, STABLE_RUN_MS)
 }
 
 function isTask(object: PartialObject): boolean {

@@ -18,7 +18,7 @@ import {
   isPodAvailable,
   schedulingRefusal,
 } from '../../../lib/workloads/pod-state.ts'
-import { restartsLikeDocker, wasStableRun } from '../../../lib/workloads/restart-policy.ts'
+import { restartsLikeDocker, STABLE_RUN_MS, wasStableRun } from '../../../lib/workloads/restart-policy.ts'
 import {
   type ContainerStatus,
   containerLabel,
@@ -257,7 +257,14 @@ async function checkCrashLoop(
   const message = `${describeExit(containerLabel(pod, name), exit)} (CrashLoopBackOff, ${restarts})${probe ? `; ${probe}` : ''}`
   const since = pod.status?.conditions?.find(({ type }) => type === 'Ready')?.lastTransitionTime ?? undefined
   const details = { ...logDetails(pod, name, state.terminated === undefined), exitCode: exit.exitCode, since }
-  return failed(pod, exit.reason === 'OOMKilled' ? exit.reason : 'CrashLoopBackOff', message, details)
+  const failure = failed(pod, exit.reason === 'OOMKilled' ? exit.reason : 'CrashLoopBackOff', message, details)
+  return isCrashingAtStart(status, exit, view) ? { ...failure, isDown: true } : failure
+}
+
+/** Such a container serves nothing, although without a readiness probe it is ready for a moment after each start. */
+function isCrashingAtStart({ state }: ContainerStatus, lastExit: Exit, view: View): boolean {
+  if (wasStableRun(lastExit)) return false
+  return state?.running === undefined || !view.isOlderThan(state.running.startedAt, STABLE_RUN_MS)
 }
 
 function checkWaitingContainer(

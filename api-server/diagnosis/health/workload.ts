@@ -7,7 +7,7 @@ import { hasExitedByItself, listExits } from '../../../lib/workloads/exits.ts'
 import { isActive, isOnLostMachine, isPodAvailable, isTerminal } from '../../../lib/workloads/pod-state.ts'
 import { listOwnedCandidates, listOwners } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
-import { isCrashingAtStart, withReplicaAvailability } from './availability.ts'
+import { withReplicaAvailability } from './availability.ts'
 import { assessUnmatchedDaemonSet, matchesNoMachine } from './daemon-set.ts'
 import { explainData } from './data.ts'
 import { checkExits } from './exits.ts'
@@ -70,20 +70,23 @@ function summarizeRollout(workload: Workload): Rollout {
 /** A workload's status lags behind that of its pods, for as long as no controllers run. */
 function discountUnavailable(workload: Workload, pods: readonly CheckedPod[], view: View): Rollout {
   const rollout = summarizeRollout(workload)
-  const unavailable = pods.filter(({ pod, cause }) => {
+  const unavailable = pods.filter(({ pod, isDown }) => {
     if (!isActive(pod)) return false
-    if (isCrashingAtStart(pod, cause, view)) return true
+    if (workload.kind === 'DaemonSet') return isDown && !maySurge(workload as DaemonSet)
     // No status counts a new pod yet.
-    return view.isOlderThan(pod.metadata.creationTimestamp, CONTROLLER_GRACE_MS) && !isPodAvailable(pod)
+    const isCounted = view.isOlderThan(pod.metadata.creationTimestamp, CONTROLLER_GRACE_MS)
+    return isDown || (isCounted && !isPodAvailable(pod))
   })
-  // A DaemonSet counts machines, each of which has two pods during a surge.
-  if (workload.kind === 'DaemonSet') {
-    if (!pods.some(({ pod, cause }) => isCrashingAtStart(pod, cause, view))) return rollout
-    return { ...rollout, available: Math.min(rollout.available, pods.length - unavailable.length) }
-  }
   return { ...rollout, available: Math.min(rollout.available, Math.max(0, rollout.existing - unavailable.length)) }
 }
 
+/** A DaemonSet counts machines. During a surge, a machine whose new pod is down is still served by its old pod. */
+function maySurge({ spec }: Readonly<DaemonSet>): boolean {
+  const { maxSurge = 0 } = spec.updateStrategy?.rollingUpdate ?? {}
+  return maxSurge !== 0 && maxSurge !== '0%'
+}
+
+/** Omits the pods whose status shows that they are healthy. */
 export async function checkOwnedPods(owner: PartialObject, view: View): Promise<CheckedPod[]> {
   const checked: CheckedPod[] = []
   for (const pod of await listOwnedCandidates<Pod>(owner, Pod, view))

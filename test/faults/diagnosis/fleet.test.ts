@@ -27,7 +27,7 @@ import { importBusybox } from '../../support/pods/dockerd.ts'
 import { flotilla, type Product, startProduct } from '../../support/processes/product.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
-import { removeTree, tempDir } from '../../support/temp-dir.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 import { until, untilMatches } from '../../support/until.ts'
 import { type Expectation, expectFault, expectNotified, expectResolved, readStatus } from './check.ts'
 import { FAST_PROBE, SERVE, WORKLOAD_FAULTS } from './workload-faults.ts'
@@ -138,7 +138,6 @@ test.after(async () => {
   await product?.stop()
   await receiver?.close()
   await withoutLogs?.close()
-  if (product) removeTree(product.dataDir)
 })
 
 step('a healthy fleet reports no problem while it starts its workloads and rolls them out', async () => {

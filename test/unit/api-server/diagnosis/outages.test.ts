@@ -9,6 +9,7 @@ import {
   ago,
   assessFirst,
   condition,
+  crashes,
   createTestDiagnoser,
   M1,
   machine,
@@ -47,6 +48,24 @@ for (const kind of ['Pod', 'StatefulSet', 'DaemonSet'])
     }
     assert.equal([await isDown(5, 1), await isDown(5, 12), await isDown(60, 1)], [true, false, false])
   })
+
+test('a pod that crashes at each start does not hide the healthy pods of its DaemonSet', async () => {
+  const assess = async (machines: number, maxSurge: number) => {
+    const status = {
+      desiredNumberScheduled: machines,
+      currentNumberScheduled: machines,
+      updatedNumberScheduled: machines,
+      numberAvailable: machines,
+    }
+    const updateStrategy = { rollingUpdate: { maxSurge } }
+    const set = stored(workload('DaemonSet', 'web', podSpec(), { updateStrategy }), status)
+    const crashing = pod({ ...running(1), ...crashes(3) }, { isReady: true, metadata: ownedBy(set) })
+    const { assessment } = await assessFirst([set, crashing])
+    return [assessment.verdict, assessment.isDown]
+  }
+  assert.equal(await assess(3, 0), ['has 2 of 3 pods available', undefined])
+  assert.equal(await assess(1, 1), ['has 1 of 1 pods available', undefined])
+})
 
 test('one crash of a host is a notice, and repeated ones are a problem', async () => {
   const countEntries = async (reason: string) => {
