@@ -20,6 +20,8 @@ export const NETWORK_PACKAGES = ['nftables', 'conntrack', 'haproxy']
 export const PROTECTED_PACKAGES = [...NETWORK_PACKAGES, 'wireguard-tools', 'wireguard-go', 'restic', 'rsync', 'attr']
 
 const WIREGUARD_NETWORK = `{apiVersion: flotilla.dev/v1, kind: Subnet, metadata: {name: flannel}, spec: {cidr: 10.244.0.0/16, backend: {type: wireguard}}}`
+/** In 0.2.0, a connection hangs if it reaches a machine before the rule for its new unit, so each machine must answer first. */
+const WAIT_FOR_ENDPOINTS = `for host in ${ALL.join(' ')}; do until timeout 2 wget -qO- web:8080/hostname | grep -x $host; do sleep 0.1; done; done`
 const MANIFESTS = `
 ---
 {apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 8080}]}}
@@ -30,7 +32,7 @@ const MANIFESTS = `
   content: "[Service]\\nExecStart=/srv/busybox httpd -f -p 8080 -h /etc\\n[X-Fleet]\\nGlobal=true\\n"}}
 ---
 {apiVersion: v1, kind: Pod, metadata: {name: client}, spec: {nodeName: web-1, containers: [{name: main, image: 'busybox:1',
-  command: [sh, -c, 'until wget -qO- web:8080/hostname; do sleep 1; done >/dev/null 2>&1; while sleep 0.1; do wget -qO- web:8080/hostname; done']}]}}`
+  command: [sh, -c, '${WAIT_FOR_ENDPOINTS} >/dev/null 2>&1; while sleep 0.1; do wget -qO- web:8080/hostname; done']}]}}`
 
 export class ServingFleet {
   readonly #hosts: UpgradeHosts
