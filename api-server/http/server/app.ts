@@ -58,7 +58,7 @@ import { userContextRoutes } from '../routes/user-context.ts'
 import { addHooks } from './hooks.ts'
 import type { Metrics } from './metrics.ts'
 import { handleNotFound } from './not-found.ts'
-import { createTlsServer, LIMITS, type Limits, sendFailure } from './tls-server.ts'
+import { createTlsServer, drainConnections, LIMITS, type Limits, sendFailure } from './tls-server.ts'
 import { serveUpgrade } from './upgrades.ts'
 
 export interface AppOptions extends Backends {
@@ -160,6 +160,7 @@ export function createApp(options: AppOptions): FastifyInstance {
   app.server.on('upgrade', (request, socket, head) => void serveUpgrade(upgrades, request, socket, head))
 
   app.addHook('preClose', async () => {
+    await drainConnections(app.server, limits.drainMs)
     streams.end()
     proxy.end()
     for (const legacy of legacyApis) legacy.closeWatches()

@@ -4,6 +4,7 @@
  */
 import { METHODS } from 'node:http'
 import type { ServerOptions } from 'node:https'
+import { Server } from 'node:net'
 import type { Duplex } from 'node:stream'
 import fastify, { type FastifyInstance, type FastifyReply } from 'fastify'
 import type { Logger } from 'pino'
@@ -36,6 +37,8 @@ export interface Limits {
   /** How often `headersMs` and `requestMs` are checked. */
   readonly checkEveryMs: number
   readonly idleMs: number
+  /** Time for connected clients to send a last request during shutdown. */
+  readonly drainMs: number
   /** Time for responses to finish during shutdown. */
   readonly shutdownGraceMs: number
 }
@@ -46,6 +49,7 @@ export const LIMITS: Limits = {
   requestMs: 60_000,
   checkEveryMs: 5_000,
   idleMs: 75_000,
+  drainMs: 250,
   shutdownGraceMs: 2_000,
 }
 
@@ -107,6 +111,21 @@ export function createTlsServer(
   // still applies.
   app.server.maxHeadersCount = 0
   return app
+}
+
+/**
+ * Refuses new connections, and resolves when the open ones have closed, or after `drainMs`. A refused client can use
+ * another server, but one whose connection is reset cannot know whether its write was applied.
+ */
+export function drainConnections(server: Server, drainMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, drainMs)
+    // The HTTP server's own method would also close the connections that are between two requests.
+    Server.prototype.close.call(server, () => {
+      clearTimeout(timer)
+      resolve()
+    })
+  })
 }
 
 /**

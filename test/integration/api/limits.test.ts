@@ -1,10 +1,12 @@
 /** Slow clients: every method of holding an idle connection times out. */
+import { once } from 'node:events'
 import { connect as connectTcp, type Socket } from 'node:net'
 import { type ConnectionOptions, connect as connectTls } from 'node:tls'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import { openWatch, UNITS, unitBody } from '../../support/api/raw-api.ts'
+import { until } from '../../support/until.ts'
 import { within } from '../../support/within.ts'
 
 const test = suite<{ api: TestServer }>('slow clients')
@@ -113,6 +115,28 @@ test('an in-flight request completes during shutdown', async () => {
   )
   assert.ok(codes.filter((code) => code === 201).length > 0)
   await within(3_000, closed, 'the stop')
+})
+
+function isRefused(port: number): Promise<boolean> {
+  const socket = connectTcp(port, '127.0.0.1')
+  return once(socket, 'connect')
+    .then(() => false)
+    .catch(({ code }) => code === 'ECONNREFUSED')
+    .finally(() => socket.destroy())
+}
+
+test('a stopping server refuses new connections, and serves a last write on an open one', async () => {
+  await using api = await startTestServer({ limits: { drainMs: 60_000 } })
+  const socket = await api.connect()
+  const received = receivedBy(socket)
+  socket.write('GET /version HTTP/1.1\r\nhost: x\r\n\r\n')
+  await once(socket, 'data')
+  const closed = api.close()
+  await until(() => isRefused(api.port), { what: 'a refused connection' })
+  const body = JSON.stringify(unitBody('last.service'))
+  socket.write(`POST ${UNITS} HTTP/1.1\r\nhost: x\r\ncontent-length: ${body.length}\r\n\r\n${body}`)
+  assert.match(await received, /HTTP\/1\.1 201 [\s\S]*connection: close/i)
+  await within(5_000, closed, 'the stop')
 })
 
 test('a client that stays connected does not block shutdown', async () => {

@@ -22,7 +22,9 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
   const { dataDir = tempDir() } = options
   // The timeline's recorder would change the store's revision at times that no test expects.
   const defaults = { listen: '127.0.0.1:0', store: 'memory', recordsProblems: false, log } as const
-  const server = await startApiServer({ ...defaults, ...options, dataDir })
+  // The fixture's own idle connections would delay every stop.
+  const limits = { drainMs: 0, ...options.limits }
+  const server = await startApiServer({ ...defaults, ...options, limits, dataDir })
   const port = Number(new URL(server.url).port)
   const admin = connect({ kubeconfigPath: server.kubeconfigPath })
   const adminPair = await server.pki.adminCredentials()
