@@ -33,6 +33,8 @@ export interface Step {
 /** The files outside test/vm that cannot run beside every other step. */
 export const EXCLUSIVE_FILES: Readonly<Record<string, Exclusivity>> = {
   'test/faults/os/build.test.ts': 'vm-cache',
+  // With its lease of 2 s, a stall that another step causes stops the unit on a healthy machine.
+  'test/faults/exclusive.test.ts': 'host',
   // Its fleet must get all of the little CPU time that the test grants.
   'test/faults/slow-host.test.ts': 'host',
   'test/faults/thirty-machines.test.ts': 'host',
