@@ -20,12 +20,12 @@ export interface Output extends Disposable {
   readonly ended: Promise<void>
 }
 
-export function readOutput({ stdout, stderr }: ChildProcess): Output {
+export function readOutput({ stdout }: ChildProcess): Output {
   let text = ''
   const append = (chunk: string): void => {
     text = (text + chunk).slice(-KEPT_CHARACTERS)
   }
-  for (const stream of [stdout, stderr]) stream?.setEncoding('utf8').on('data', append)
+  stdout?.setEncoding('utf8').on('data', append)
   const waitFor = (marker: string): Promise<void> =>
     new Promise((resolve) => {
       stdout?.on('data', (chunk: string) => {
@@ -38,7 +38,7 @@ export function readOutput({ stdout, stderr }: ChildProcess): Output {
     idle: waitFor(FILE_IDLE),
     ended: waitFor(FILE_END),
     [Symbol.dispose]: () => {
-      for (const stream of [stdout, stderr]) stream?.removeAllListeners('data')
+      stdout?.removeAllListeners('data')
     },
   }
 }

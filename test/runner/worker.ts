@@ -61,10 +61,11 @@ function start(root: string, mark: string, directory: string, bundle: Bundle | u
   const program = bundle?.programOf(WORKER_MAIN)
   // tsx/esm leaves CommonJS packages alone: half the start-up time of plain tsx.
   const argv = program ? [program] : ['--enable-source-maps', '--import', 'tsx/esm', WORKER_MAIN]
-  return spawn(process.execPath, [...V8_FLAGS, ...argv], {
+  // On a pipe of its own, a file's stderr could arrive after the line that ends the file.
+  return spawn('sh', ['-c', 'exec "$@" 2>&1', 'sh', process.execPath, ...V8_FLAGS, ...argv], {
     cwd: root,
     detached: true, // a process group of its own, to be killed as one
-    stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+    stdio: ['ignore', 'pipe', 'ignore', 'ipc'],
     env: { ...process.env, [MARK]: mark, FLOTILLA_TEST_TMP: directory, NO_COLOR: '1', FORCE_COLOR: '0' },
   })
 }
@@ -199,9 +200,9 @@ export class Worker implements AsyncDisposable {
     this.#ending ??= this.#exited.then(async (exit) => {
       const cleanUp = this.#killed === undefined ? cleanUpEnded : cleanUpKilled
       const leftBehind = await cleanUp(this.#mark, this.#directory)
-      const drained = [this.#child.stdout, this.#child.stderr].map((stream) => stream && finished(stream))
-      // A process that dropped the marker may hold the pipes open, so the wait is bounded.
-      await within(SETTLE_MS, Promise.all(drained), 'the rest of the output').catch(() => undefined)
+      const { stdout } = this.#child
+      // A process that dropped the marker may hold the pipe open, so the wait is bounded.
+      if (stdout) await within(SETTLE_MS, finished(stdout), 'the rest of the output').catch(() => undefined)
       return { ...exit, leftBehind }
     })
     return this.#ending

@@ -54,6 +54,13 @@ two.run()`
   assert.equal([run.lastLine, run.code], ['0 passed, 2 failed', 1])
 })
 
+test('stdout and stderr are shown in the order in which they were written', async () => {
+  const source = `for (let line = 0; line < 40; line++) console[line % 2 ? 'error' : 'log']('line', line)\n${BAD}`
+  const run = await runIn(repositoryOf({ 'test/unit/order.test.ts': source }), ['unit'])
+  const expected = Array.from({ length: 40 }, (_, line) => `line ${line}`)
+  assert.equal(run.stdout.match(/line \d+/g), expected)
+})
+
 test('a test that is declared but never runs fails the run', async () => {
   const source = `${GOOD}test('too late', () => {})\nimport { suite } from 'uvu'\nsuite('second')('forgotten', () => {})`
   const run = await runIn(repositoryOf({ 'test/unit/unrun.test.ts': source, 'test/unit/good.test.ts': GOOD }), ['unit'])
