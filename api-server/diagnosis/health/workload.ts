@@ -1,6 +1,7 @@
 /** The health of Deployments, ReplicaSets, ReplicationControllers, StatefulSets and DaemonSets, from their pods. */
 
 import { isSameTemplate } from '../../../controllers/workloads/shared/template-hash.ts'
+import { scaleIntOrPercent } from '../../../controllers/workloads/shared/values.ts'
 import { type DaemonSet, type Deployment, Pod, type ReplicaSet, type StatefulSet } from '../../../crds/index.ts'
 import type { Assessment } from '../../../lib/diagnosis/report.ts'
 import { hasExitedByItself, listExits } from '../../../lib/workloads/exits.ts'
@@ -72,7 +73,7 @@ function discountUnavailable(workload: Workload, pods: readonly CheckedPod[], vi
   const rollout = summarizeRollout(workload)
   const unavailable = pods.filter(({ pod, isDown }) => {
     if (!isActive(pod)) return false
-    if (workload.kind === 'DaemonSet') return isDown && !maySurge(workload as DaemonSet)
+    if (workload.kind === 'DaemonSet') return isDown && !maySurge(workload as DaemonSet, rollout.desired)
     // No status counts a new pod yet.
     const isCounted = view.isOlderThan(pod.metadata.creationTimestamp, CONTROLLER_GRACE_MS)
     return isDown || (isCounted && !isPodAvailable(pod))
@@ -81,9 +82,9 @@ function discountUnavailable(workload: Workload, pods: readonly CheckedPod[], vi
 }
 
 /** A DaemonSet counts machines. During a surge, a machine whose new pod is down is still served by its old pod. */
-function maySurge({ spec }: Readonly<DaemonSet>): boolean {
+function maySurge({ spec }: Readonly<DaemonSet>, machineCount: number): boolean {
   const { maxSurge = 0 } = spec.updateStrategy?.rollingUpdate ?? {}
-  return maxSurge !== 0 && maxSurge !== '0%'
+  return scaleIntOrPercent(maxSurge, machineCount, Math.ceil) > 0
 }
 
 /** Omits the pods whose status shows that they are healthy. */
