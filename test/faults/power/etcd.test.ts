@@ -35,9 +35,15 @@ function isServing(host: string): Promise<boolean> {
   )
 }
 
+/** After a boot, a member is consistent before its server has finished its own check and listens. */
+async function untilAllServe(): Promise<void> {
+  for (const host of HOSTS) await until(() => isServing(host), { what: `the server on ${host}`, ...SLOW })
+}
+
 for (const fault of ['hang', 'makeReadOnly', 'fail'] as const)
   test(`the other servers keep writing after a disk fault of the leader: ${fault}`, async () => {
     await untilConsistent()
+    await untilAllServe()
     const leader = await until(findLeader, { what: 'a leader', ...SLOW })
     const name = fault.toLowerCase()
     await fleet.disk(leader)[fault]()
@@ -60,7 +66,7 @@ for (const fault of ['hang', 'makeReadOnly', 'fail'] as const)
 test('a server with a flipped bit does not serve, is reported, and can be rejoined', async () => {
   const readAccount = (host: string): Promise<string> =>
     fleet.kubectl("get configmap payee -o jsonpath='{.data.account}'", host)
-  await until(() => isServing('host1'), { what: 'the server on host1', ...SLOW })
+  await untilAllServe()
   await fleet.kubectl('create configmap payee --from-literal account=ACCOUNT-1000', 'host1')
   await untilConsistent()
   await fleet.on('host1', `systemctl stop flotilla-server && grep -qa ACCOUNT-1000 ${DATABASE}`)
