@@ -23,7 +23,7 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { UpdatePolicy } from '../../../crds/update-policy/update-policy.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
-import { setControllerObserver } from '../../../lib/controller/controller.ts'
+import { queueDepths, setControllerObserver } from '../../../lib/controller/controller.ts'
 import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
 import {
   NODE_LEASE_SECONDS,
@@ -50,6 +50,8 @@ const reads = new Set<string>()
 const reconciles = new Map<string, number>()
 /** The GET and LIST requests of the garbage collector, by resource. */
 const lookups: string[] = []
+/** The API server's own loops, some of which run every 2 s however idle the controllers are. */
+const serverLoops = new Set<string>()
 let quietRounds = 0
 
 function recordReads<T>(kind: Kind, object: T): T {
@@ -96,6 +98,7 @@ function recordingClient(client: ApiClient): ApiClient {
 
 /** The machine-lifecycle controller polls the leases, and so serves as the clock. */
 function countReconcile(controller: string): void {
+  if (serverLoops.has(controller)) return
   quietRounds = controller === 'machine-lifecycle' ? quietRounds + 1 : 0
   reconciles.set(controller, (reconciles.get(controller) ?? 0) + 1)
 }
@@ -144,6 +147,7 @@ async function createUnrelated(): Promise<void> {
 test.before(async () => {
   server = await startTestServer()
   admin = server.admin
+  for (const [name] of queueDepths()) serverLoops.add(name)
   nodes = await simulateNodes(admin, { names: ['near', 'far'], kind: 'Machine' })
   // Replaces the observer of the server's metrics.
   const ignore = () => undefined
