@@ -24,6 +24,8 @@ export interface Choice {
   readonly skipsNewest?: true
   /** The last backup of an earlier fleet, if the chosen one may be of replicas that started empty in this fleet. */
   readonly ofEarlierFleet?: Backup
+  /** The last backup of the previous database, if the chosen one has a newly initialized database. */
+  readonly ofEarlierDatabase?: Backup
 }
 
 /** Data that its owner has lost, or no longer uses although no user requested that. */
@@ -51,24 +53,29 @@ export function chooseDefault(backups: readonly Backup[], copies: readonly Copy[
   const backup = loss?.backups[0] ?? newest
   const withData = findSuddenlyEmpty(backups).get(backup)
   const isEmptiedInPlace = withData !== undefined && haveSameLineage(withData, backup)
-  // A new database of some size may have been migrated, so it is not skipped.
-  if (withData && isNearlyEmpty(backup, withData) && !isEmptiedInPlace && !hasRequestedData(backup, copies))
+  const isRecreatedEmpty = withData !== undefined && !isEmptiedInPlace && !hasRequestedData(backup, copies)
+  if (isRecreatedEmpty && isNearlyEmpty(backup, withData))
     return skipTo(withData, 'the volume was recreated without its data')
-  if (loss && backup !== newest) return skipTo(backup, loss.cause)
+  // A new database of some size may be the result of a loss or of a migration, so only the user can choose.
+  const isNewDatabase = (isEmptiedInPlace || isRecreatedEmpty) && !isNearlyEmpty(backup, withData)
+  const alternative = isNewDatabase ? { ofEarlierDatabase: withData } : {}
+  if (loss && backup !== newest) return { ...skipTo(backup, loss.cause), ...alternative }
   if (loss?.backups.length === 0) return { backup, note: `the backup lacks the lost data, because ${loss.cause}` }
   // A volume may also shrink on purpose.
-  if (isEmptiedInPlace) {
+  if (isEmptiedInPlace || isNewDatabase) {
     const emptiness = describeEmptiness(backup, withData)
-    return {
-      backup,
-      note: `the backup ${emptiness}, and an earlier backup has the previous data: ${describeSnapshot(withData)}`,
-    }
+    const note = `the backup ${emptiness}, and an earlier backup has the previous data: ${describeSnapshot(withData)}`
+    return { backup, note, ...alternative }
   }
+  return chooseNewest(newest, backups, copies)
+}
 
-  const earlier = backups.find((other) => !haveSameLineage(other, newest))
+/** Mentions the last backup of an earlier volume, unless the user has replaced that volume. */
+function chooseNewest(backup: Backup, backups: readonly Backup[], copies: readonly Copy[]): Choice {
+  const earlier = backups.find((other) => !haveSameLineage(other, backup))
   if (earlier === undefined || wasRequested(findCurrent(copies))) return { backup }
   const note = `the volume was recreated after an earlier backup: ${describeSnapshot(earlier)}`
-  const isNewFleet = isReplicaBackup(newest) && isImported(earlier) && !isImported(newest)
+  const isNewFleet = isReplicaBackup(backup) && isImported(earlier) && !isImported(backup)
   return isNewFleet ? { backup, note, ofEarlierFleet: earlier } : { backup, note }
 }
 
@@ -117,6 +124,13 @@ function haveSameLineage(one: Backup, other: Backup): boolean {
   if (series.length === 1) return isImported(one) === isImported(other)
   const [a, b] = [one.status, other.status]
   return a?.copy && b?.copy ? a.copy.lineage === b.copy.lineage : a?.series === b?.series
+}
+
+/** Undefined unless the chosen backup has a newly initialized database. */
+export function describeDatabaseChoice({ backup, ofEarlierDatabase }: Choice): string | undefined {
+  if (ofEarlierDatabase === undefined) return undefined
+  const previous = `the previous database's last: ${describeSnapshot(ofEarlierDatabase)}`
+  return `its database was newly initialized, so choose a backup; ${previous}; the new one's: ${describeSnapshot(backup)}`
 }
 
 export function describeSnapshot({ status }: Backup): string {

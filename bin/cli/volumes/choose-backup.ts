@@ -9,7 +9,12 @@ import {
   sourceOf,
   type VolumeBackup,
 } from '../../../crds/backup/volume-backup.ts'
-import { type Choice, chooseDefault, describeSnapshot } from '../../../lib/backups/default-backup.ts'
+import {
+  type Choice,
+  chooseDefault,
+  describeDatabaseChoice,
+  describeSnapshot,
+} from '../../../lib/backups/default-backup.ts'
 import type { Copy } from '../../../lib/data-copies/copies.ts'
 
 type Backup = Readonly<VolumeBackup>
@@ -43,6 +48,8 @@ export function chooseBackup(all: readonly Backup[], source: BackupSource, query
 
 /** A newly initialized database is too large to be recognized as empty. */
 function requireUnambiguous(choice: Choice, key: string): Choice {
+  const databaseChoice = describeDatabaseChoice(choice)
+  if (databaseChoice) throw new Error(`${key}: ${databaseChoice}`)
   if (choice.ofEarlierFleet === undefined) return choice
   throw new Error(
     `${key} started empty in this fleet, so choose a backup; the earlier fleet's last: ${describeSnapshot(choice.ofEarlierFleet)}; this fleet's newest: ${describeSnapshot(choice.backup)}`,

@@ -56,7 +56,7 @@ test('a deleted backup is reported as canceled', async () => {
   assert.is((await command.ended).stderr, 'error: the backup was canceled\n')
 })
 
-test('the backup of a reinitialized database is marked, and its command prints the restore', async () => {
+test('the backup of a reinitialized database is marked, and a restore must name its backup', async () => {
   const backUp = async (day: number, totalBytes: number) => {
     const snapshot = { snapshotID: String(day).repeat(8), snapshotTime: `2026-01-0${day}T00:00:00Z` }
     const { command, name } = await startBackup({ phase: 'Completed', ...snapshot, totalBytes, databaseID: `${day}` })
@@ -65,11 +65,14 @@ test('the backup of a reinitialized database is marked, and its command prints t
   const original = await backUp(1, 100)
   const reinitialized = await backUp(2, 99)
   const listing = await start('volume list pvc/data').ended
+  const restore = await start('volume restore pvc/data').ended
   for (const { name } of [original, reinitialized]) await server.admin.delete(VolumeBackup, name, SHOP)
   assert.not.match(original.stderr, 'warning')
   assert.match(reinitialized.stderr, /newly initialized database.*volume restore pvc\/data -n shop --snapshot 11111111/)
   assert.match(listing.stdout, /22222222.*newly initialized database/)
   assert.not.match(listing.stdout, /11111111.*newly/)
+  assert.is(restore.code, 1)
+  assert.match(restore.stderr, /choose a backup.*--snapshot 11111111.*--snapshot 22222222/)
 })
 
 test('a refused pause shows until when the schedule waits', async () => {

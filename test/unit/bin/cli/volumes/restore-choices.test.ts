@@ -2,6 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chooseBackup, findSet } from '../../../../../bin/cli/volumes/choose-backup.ts'
 import { planRecovery } from '../../../../../bin/cli/volumes/lost-volumes.ts'
+import { ACCEPT_EMPTY } from '../../../../../crds/backup/empty-backups.ts'
 import { IMPORTED, sourceFor, sourceKey, type VolumeBackup } from '../../../../../crds/backup/volume-backup.ts'
 import type { CopyStatus, DataCopy } from '../../../../../crds/machine/data-copy.ts'
 
@@ -62,6 +63,25 @@ test('the empty backup of a new volume is skipped, unless the user has requested
     chooseBackup(backups, DATA, { copies: [copy('data', 3, 'old', { lineage: { id: '3', operation } })] })
   assert.is(chooseAfter('Creation').backup, backups[0])
   assert.equal(chooseAfter('Reset'), { backup: backups[1] })
+})
+
+const ofDatabase = (day: number, databaseID: string, status = {}, annotations = {}) =>
+  backup('data', day, { ...ofCopy(1), databaseID, ...status }, annotations)
+
+test('the backup of a newly initialized database is restored only if it is named or accepted', () => {
+  const original = ofDatabase(2, '1')
+  const copies = [copy('data', 1, 'old')]
+  const inPlace = ofDatabase(4, '2')
+  const inNewVolume = ofDatabase(4, '2', { ...ofCopy(3), totalBytes: 900 })
+  const refusal = /newly initialized, so choose a backup.*--snapshot abcdef02.*--snapshot abcdef04/
+  assert.throws(() => chooseBackup([original, inPlace], DATA, { copies }), refusal)
+  assert.throws(() => chooseBackup([original, inNewVolume], DATA, { copies: [copy('data', 3, 'old')] }), refusal)
+
+  assert.is(chooseBackup([original, inPlace], DATA, { copies, snapshot: 'abcdef04' }).backup, inPlace)
+  const accepted = ofDatabase(4, '2', {}, { [ACCEPT_EMPTY]: 'true' })
+  assert.equal(chooseBackup([original, accepted], DATA, { copies }), { backup: accepted })
+  const imported = [copy('data', 3, 'old', { lineage: { id: '3', operation: 'Import' } })]
+  assert.equal(chooseBackup([original, inNewVolume], DATA, { copies: imported }), { backup: inNewVolume })
 })
 
 test('a backup from the second in which a rollback was detected is skipped', () => {
@@ -147,6 +167,12 @@ const RECOVERIES: [string, object, string][] = [
   ['a claim on a machine that may return', claimWith({ state: 'Unreachable' }), 'ask'],
   ['a claim that cannot be checked', { ...claimWith({}), unconfirmed: new Set(['pvc/shop/data']) }, 'ask'],
   ['a lost claim without a backup', { ...claimWith(REMOVED), backups: [] }, 'ask'],
+  [
+    'a lost, reinitialized database',
+    { ...claimWith(REMOVED), backups: [ofDatabase(2, '1'), ofDatabase(3, '2')] },
+    'ask',
+  ],
+  ['a reinitialized database', { ...claimWith({}), backups: [ofDatabase(2, '1'), ofDatabase(3, '2')] }, 'skip'],
   ['a lost claim with a dump', { ...claimWith(REMOVED), backups: [backup('data', 2, { method: 'Dump' })] }, 'ask'],
   ['a disk that was rolled back and backed up again', rolledBackTo(1), 'pvc/shop/data@2'],
   ['a rolled-back disk that is newer than the backup', rolledBackTo(3), 'ask'],
