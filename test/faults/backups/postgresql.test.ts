@@ -156,4 +156,24 @@ step('no probe has failed during a pause', async () => {
   )
 })
 
+step('after a wipe and a backup, a restore requires a choice, and the earlier backup has the rows', async () => {
+  const { machine, host } = await findDatabase()
+  const rowCount = await sql(host, 'select count(*) from rows')
+  await run('volume backup pvc/data-db-0')
+  await faults.inside(machine, 'rm -rf /var/lib/flotilla/agent/volumes/*/pg')
+  await product.admin.delete(Pod, 'db-0', IN_DEFAULT)
+  const isReinitialized = async () => (await sql(host, `select to_regclass('rows') is null`)) === 't'
+  await until(isReinitialized, { what: 'a new database', ...SLOW })
+  await findDatabase()
+  await run('volume backup pvc/data-db-0')
+
+  const { code, stderr } = await flotilla(['volume', 'restore', 'pvc/data-db-0'], { ...product, ...SLOW })
+  assert.is(code, 1, stderr)
+  const [, snapshot] = /previous database's last: .*?--snapshot (\w+)/.exec(stderr) ?? []
+  assert.ok(snapshot, stderr)
+  await run(`volume restore pvc/data-db-0 --snapshot ${snapshot}`)
+  const restored = await findDatabase()
+  assert.is(await sql(restored.host, 'select count(*) from rows'), rowCount)
+})
+
 test.run()
