@@ -21,6 +21,7 @@ export const RELEASE_COMMITS = {
   '0.2.0': '2c7118d4',
   '0.3.0': '7cc1fd71',
   '0.4.0': 'b35476de',
+  '0.5.0': 'ec36ab02',
 } as const
 
 const PROBE_TIMEOUT_MS = 10_000
