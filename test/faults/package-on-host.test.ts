@@ -28,7 +28,7 @@ const on = (script: string): Promise<string> => hosts.on('host', script)
 
 test.before(async () => {
   hosts = await openDebianHosts({ repository: REPOSITORY })
-  await hosts.clone('npm run package')
+  await hosts.providePackage()
   await hosts.create('host')
 })
 test.after(async () => {

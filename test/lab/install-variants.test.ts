@@ -16,7 +16,8 @@ const tokenLine = () => on('first', 'flotilla token create 2>/dev/null')
 
 test.before(async () => {
   hosts = await openDebianHosts()
-  await Promise.all([hosts.clone('npm run package'), hosts.create('first'), hosts.create('other')])
+  await hosts.providePackage()
+  await Promise.all([hosts.create('first'), hosts.create('other')])
 })
 test.after(async () => {
   await hosts?.[Symbol.asyncDispose]()

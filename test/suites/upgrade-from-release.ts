@@ -3,12 +3,12 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { Lab, Machine } from '../../bin/lab/index.ts'
+import type { ReleaseVersion } from '../support/builds/packages.ts'
 import {
   type Fleet,
   installHosts,
   on,
   openSilentLab,
-  type ReleaseVersion,
   untilSucceeds,
   untilUpgraded,
   upgradeHost,

@@ -13,7 +13,8 @@ const SECRET = '{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData:
 
 test('an installed server backs up by default, and the commands in the manual restore it on a new host', async () => {
   await using hosts = await openDebianHosts()
-  await Promise.all([hosts.clone('npm run package'), hosts.create('server')])
+  await hosts.providePackage()
+  await hosts.create('server')
   const on = (script: string) => hosts.on('server', script)
   const fileOf = (path: string) => join(`/proc/${hosts.machine('server').pid()}/root`, path)
   const backupIn = (directory: string) =>

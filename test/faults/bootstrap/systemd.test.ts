@@ -11,7 +11,7 @@ const SERVERS = ['one', 'two', 'three']
 test('three hosts become servers despite a power cut, and a fourth becomes a machine', async () => {
   await using hosts = await openDebianHosts()
   const { on } = hosts
-  await hosts.clone('npm run package')
+  await hosts.providePackage()
   await Promise.all([...SERVERS, 'four'].map(hosts.create))
   const install = 'apt install etcd-server ./flotilla_*.deb && systemctl disable --now etcd'
   await Promise.all([...SERVERS.map((name) => on(name, install)), on('four', 'apt install ./flotilla_*.deb')])

@@ -115,7 +115,7 @@ test.after(async () => {
 
 test('one file forms a cluster whose containers find each other through etcd, even after a host is lost', async () => {
   hosts = await openDebianHosts({ repository: ['docker.io', 'etcd-client', 'nftables', 'conntrack', 'curl'] })
-  await hosts.clone('npm run package')
+  await hosts.providePackage()
   await Promise.all(HOSTS.map(hosts.create))
   await followGuide().catch(async (error: Error) => {
     throw new Error(`${error.message}\n${await journals()}`, { cause: error })

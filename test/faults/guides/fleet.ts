@@ -82,8 +82,9 @@ async function setUp(hosts: SshHosts, docker: UserDocker): Promise<ReadmeFleet> 
     await hosts.on(name, 'echo FLOTILLA_LEASE_DURATION=45s >/etc/flotilla/agent.env')
   }
 
-  await Promise.all(SERVERS.map(createHost))
-  await createManualRunner({ '': workstation }, new Map())(readme)
+  await Promise.all([...SERVERS.map(createHost), hosts.providePackage()])
+  const afterPackaging = readme.filter(({ text }) => text !== 'npm run package')
+  await createManualRunner({ '': workstation }, new Map())(afterPackaging)
   return {
     hosts,
     docker,

@@ -14,7 +14,7 @@ const CTRL_C = '\x03'
 /** dpkg's lock is a POSIX record lock: F_SETLK with F_WRLCK on the whole file. */
 const HOLD_LOCK = `perl -e 'open F, ">", "/var/lib/dpkg/lock-frontend"; $l = pack "s x30", 1; fcntl F, 6, $l or die; sleep'`
 const RECORD_PROCESSES = `sh -c 'while sleep 0.2; do cat /proc/[0-9]*/cmdline; done >/var/log/processes 2>&1'`
-const BUILD_PACKAGES = `set -e; npm run package; deb=$(ls dist/package/*.deb); head -c 1000000 $deb >truncated.deb
+const BUILD_PACKAGES = `set -e; deb=$(ls dist/package/*.deb); head -c 1000000 $deb >truncated.deb
 variant() {
   mkdir -p $1/DEBIAN; dpkg-deb --field $deb | sed "$2" >$1/DEBIAN/control; dpkg-deb --build --root-owner-group $1
 }
@@ -40,6 +40,7 @@ test.before(async () => {
   hosts = await openSshHosts(['tcsh'])
   await Promise.all(['a', 'b', 'c'].map(hosts.create))
   await hosts.on('c', CUSTOMIZE_LOGIN)
+  await hosts.providePackage()
   const { code, output } = await hosts.workstation(BUILD_PACKAGES)
   assert.is(code, 0, output)
 })

@@ -68,7 +68,7 @@ async function assertPasses(args: string): Promise<void> {
 
 test.before(async () => {
   hosts = await openSshHosts(['ufw', 'firewalld', 'nftables', 'conntrack', 'wireguard-tools', 'wireguard-go'])
-  await Promise.all([...NAMES.map(hosts.create), succeeds('npm run package')])
+  await Promise.all([...NAMES.map(hosts.create), hosts.providePackage()])
 })
 test.after(async () => {
   await hosts?.[Symbol.asyncDispose]()

@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { appendFileSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { copyPackage, PACKAGE_ENV } from '../../support/builds/packages.ts'
 import type { ShellResult } from '../../support/clients/manual.ts'
 import { type DiskOptions, openDebianHosts } from '../../support/lab/debian-hosts.ts'
 import { commandPath } from '../../support/requirements.ts'
@@ -37,9 +38,8 @@ async function runIn(directory: string, command: string, replies?: readonly Repl
     PATH: `${directory}/tools:${process.env.PATH}`,
     SHELL: '/bin/bash',
     KUBECONFIG: join(directory, 'fleet.kubeconfig'),
-    FAST: '1',
+    ...PACKAGE_ENV,
     PACKAGE_NODE: process.env.PACKAGE_NODE,
-    NODE_LICENSE: join(ROOT, 'LICENSE'),
     npm_config_loglevel: 'silent',
     npm_config_update_notifier: 'false',
   }
@@ -75,6 +75,8 @@ export async function openSshHosts(repository: readonly string[] = [], product =
     ...hosts,
     directory,
     workstation,
+    /** Gives the workstation, and no host, the result of `npm run package` from the cache. */
+    providePackage: () => copyPackage(join(directory, 'dist/package'), directory),
     /** Adds the host's key to known_hosts. */
     trust,
     /** The address of the test's own host on a host's network. */

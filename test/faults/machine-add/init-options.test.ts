@@ -39,8 +39,7 @@ test.before(async () => {
   hosts = await openSshHosts(['nftables', 'conntrack', 'wireguard-tools', 'wireguard-go'])
   await Promise.all([...BEHIND_NAT, 'other'].map(hosts.create))
   await Promise.all(BEHIND_NAT.map(translateAddresses))
-  const { code, output } = await hosts.workstation('npm run package')
-  assert.is(code, 0, output)
+  await hosts.providePackage()
 })
 test.after(async () => {
   await hosts?.[Symbol.asyncDispose]()

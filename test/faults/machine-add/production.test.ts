@@ -11,7 +11,8 @@ let hosts: SshHosts
 test.before(async () => {
   hosts = await openSshHosts(['docker.io', 'nftables', 'wireguard-tools', 'wireguard-go', 'unattended-upgrades'])
   await hosts.create('host1')
-  const { code, output } = await hosts.workstation('npm run package && flotilla machine add --server root@host1')
+  await hosts.providePackage()
+  const { code, output } = await hosts.workstation('flotilla machine add --server root@host1')
   assert.is(code, 0, output)
 })
 test.after(async () => {

@@ -10,7 +10,7 @@ import { RoleTable } from '../../support/roles/table.ts'
 import { openSshHosts, type SshHosts } from './hosts.ts'
 
 const test = suiteOf('roles and the commands for hosts', { needs: ['lab', 'mmdebstrap', 'sshd', 'docker'] })
-const SET_UP = `set -e; OUT=$PWD npm run package
+const SET_UP = `set -e; mv dist/package/* .
 flotilla machine add --server root@a --lease-duration 2m --package flotilla_*.deb
 dpkg-deb --raw-extract flotilla_*.deb tree; echo 1 >tree/usr/lib/flotilla/rebuilt
 dpkg-deb --build --root-owner-group -Zzstd -z1 tree rebuilt.deb`
@@ -23,6 +23,7 @@ let table: RoleTable
 test.before(async () => {
   hosts = await openSshHosts(['docker.io', 'nftables', 'conntrack', 'haproxy', 'unattended-upgrades'])
   await Promise.all(['a', 'b', 'c'].map(hosts.create))
+  await hosts.providePackage()
   const { code, output } = await hosts.workstation(SET_UP)
   assert.is(code, 0, output)
   const kubeconfig = join(hosts.directory, 'fleet.kubeconfig')

@@ -16,7 +16,7 @@ import { LEASE, openUpgradeHosts, PACKAGES, type UpgradeHosts, WAIT_TIMEOUT_MS }
 
 const test = suiteOf('host calls of an upgrade', { needs: ['lab', 'etcd', 'mmdebstrap', 'git history'] })
 const step = scenario(test)
-const INSTALLED = { server: 'current', old: '0.3.0', oldest: '0.2.0' }
+const INSTALLED = { server: 'current', old: '0.3.0', oldest: '0.2.0' } as const
 const STORED = '/var/lib/flotilla-upgrade/packages'
 const { signal } = new AbortController()
 
@@ -48,7 +48,7 @@ function waitForResult(name: string, id: string): Promise<Attempt> {
 
 test.before(async () => {
   hosts = await openUpgradeHosts()
-  await hosts.createAll(Object.keys(INSTALLED))
+  await hosts.createAll(Object.keys(INSTALLED), [INSTALLED.old, INSTALLED.oldest])
   for (const [name, file] of Object.entries(INSTALLED)) await hosts.on(name, `apt install ${PACKAGES}/${file}.deb`)
   await hosts.on('server', `flotilla install server ${LEASE}`)
   for (const name of Object.keys(INSTALLED)) await hosts.on(name, await hosts.joinLine('server'))

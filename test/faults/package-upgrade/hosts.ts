@@ -1,8 +1,16 @@
-/** Debian hosts with the packages of packages.sh in /opt/packages/all. */
-import { join } from 'node:path'
+/** Debian hosts with the packages of variants.sh and of earlier releases in /opt/packages/all. */
+import { copyFile, cp } from 'node:fs/promises'
+import { basename, join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { buildOnce, digestFiles } from '../../support/builds/cache.ts'
+import {
+  buildPackage,
+  buildReleasePackage,
+  findDebianPackage,
+  type ReleaseVersion,
+  runBuild,
+} from '../../support/builds/packages.ts'
 import { openDebianHosts } from '../../support/lab/debian-hosts.ts'
-import { RELEASE_COMMITS } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 
 export const PACKAGES = '/opt/packages/all'
@@ -10,9 +18,22 @@ export const WAIT_TIMEOUT_MS = 60_000
 /** All hosts share the cores of one. */
 export const LEASE = '--lease-duration 2m'
 
-const RELEASES = (['0.2.0', '0.3.0', '0.4.0'] as const)
-  .map((version) => `${version}=${RELEASE_COMMITS[version]}`)
-  .join(' ')
+async function buildVariants(): Promise<string> {
+  const current = await buildPackage()
+  const inputs = [basename(current), digestFiles(import.meta.dirname, ['variants.sh'])]
+  return buildOnce({ kind: 'package-variants', inputs }, async (output) => {
+    await copyFile(findDebianPackage(current), join(output, 'current.deb'))
+    await runBuild('./variants.sh', import.meta.dirname, output)
+  })
+}
+
+async function copyPackages(target: string, releases: readonly ReleaseVersion[]): Promise<void> {
+  await cp(await buildVariants(), target, { recursive: true })
+  for (const version of releases) {
+    const release = await buildReleasePackage(version)
+    await copyFile(findDebianPackage(release), join(target, `${version}.deb`))
+  }
+}
 
 export type UpgradeHosts = Awaited<ReturnType<typeof openUpgradeHosts>>
 
@@ -29,11 +50,9 @@ export async function openUpgradeHosts(repository: readonly string[] = []) {
   }
   return {
     ...hosts,
-    async createAll(names: readonly string[]) {
-      const { code, output } = await hosts.clone(
-        `cp -r "$(${join(import.meta.dirname, 'packages.sh')} ${RELEASES})" $OUT/all`,
-      )
-      if (code !== 0) throw new Error(output)
+    /** The hosts can install each of `releases` from VERSION.deb. */
+    async createAll(names: readonly string[], releases: readonly ReleaseVersion[] = []) {
+      await copyPackages(join(hosts.packages, 'all'), releases)
       await Promise.all(names.map(hosts.create))
     },
     /** The path of a host's file for this process. */

@@ -25,7 +25,7 @@ const countInstallations = async () => (await onAll("grep -c ' upgrade flotilla'
 
 test.before(async () => {
   hosts = await openUpgradeHosts()
-  await hosts.createAll(ALL)
+  await hosts.createAll(ALL, ['0.3.0'])
   await onAll(`systemctl mask etcd; apt install --no-install-recommends ${PACKAGES}/0.3.0.deb etcd-server`)
   await hosts.installServers(SERVERS)
   for (const name of ALL) await hosts.on(name, await hosts.joinLine('s1'))

@@ -5,6 +5,7 @@ import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import { openPinnedApi } from '../../../bin/cli/client/api.ts'
 import type { Storage } from '../../support/backups/backup-repository.ts'
+import type { ReleaseVersion } from '../../support/builds/packages.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
 import { commandPath } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
@@ -44,9 +45,9 @@ export class ServingFleet {
     this.#hosts = hosts
   }
 
-  async install(version: string, packages: readonly string[] = NETWORK_PACKAGES): Promise<void> {
+  async install(version: ReleaseVersion, packages: readonly string[] = NETWORK_PACKAGES): Promise<void> {
     const hosts = this.#hosts
-    await hosts.createAll(ALL)
+    await hosts.createAll(ALL, [version])
     for (const name of ALL) {
       copyFileSync(commandPath('busybox') ?? '', hosts.path(name, '/srv/busybox'))
       const role = name === 'web-1' ? 'docker.io' : 'etcd-server'

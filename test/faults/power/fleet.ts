@@ -36,7 +36,7 @@ export interface PowerFleetOptions {
 export async function openPowerHosts(fileSystem: FileSystemType = 'ext4'): Promise<PowerFleet> {
   const fleet = new PowerFleet(await openSshHosts(PACKAGES, undefined, { fileSystem, preinstall: true }))
   try {
-    await Promise.all([...HOSTS.map((name) => fleet.createHost(name)), fleet.run('bash bin/scripts/package.sh')])
+    await Promise.all([...HOSTS.map((name) => fleet.createHost(name)), fleet.hosts.providePackage()])
     return fleet
   } catch (error) {
     await fleet[Symbol.asyncDispose]()

@@ -45,7 +45,7 @@ async function readState(): Promise<string> {
 test.before(async () => {
   hosts = await openSshHosts(PACKAGES)
   await hosts.create('host1')
-  await succeeds('npm run package')
+  await hosts.providePackage()
   storage = await startRestServer(hosts.gateway('host1'))
   const credentials = Object.entries(storage.env).map(([name, value]) => `${name}=${value}\n`)
   writeFileSync(join(hosts.directory, 's3.env'), credentials.join(''))

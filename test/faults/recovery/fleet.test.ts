@@ -68,7 +68,7 @@ async function readState(server: string, machine: string): Promise<string> {
 
 test.before(async () => {
   hosts = await openDebianHosts({ repository: PACKAGES })
-  await hosts.clone('npm run package')
+  await hosts.providePackage()
 })
 test.after(async () => {
   await storage?.[Symbol.asyncDispose]()

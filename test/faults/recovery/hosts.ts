@@ -25,7 +25,8 @@ export async function openRecoveryHosts() {
     ...hosts,
     spareAddress,
     async install() {
-      await Promise.all([hosts.clone('npm run package'), hosts.create('server')])
+      await hosts.providePackage()
+      await hosts.create('server')
       await on(
         'server',
         `apt install ./flotilla_*.deb && flotilla install server && echo '${SECRET}' | flotilla apply -f -`,

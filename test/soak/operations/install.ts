@@ -27,7 +27,7 @@ export async function installFleet(operator: Operator): Promise<void> {
   await fleet.read(`${PROGRAMS}/build-files.sh ${BUSYBOX} ${findPostgresql()}`)
   const [hosts] = await Promise.all([
     Promise.all(Array.from({ length: SERVER_COUNT }, () => fleet.createHost())),
-    fleet.read('FAST=1 NODE_LICENSE=LICENSE bash bin/scripts/package.sh'),
+    fleet.power.hosts.providePackage(),
   ])
   const targets = hosts.map((host) => `root@${host}`).join(' ')
   const command = await operator.achieve(

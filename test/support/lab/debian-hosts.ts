@@ -2,6 +2,7 @@
 import { mkdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { type Lab, type Machine, openLab } from '../../../bin/lab/index.ts'
+import { copyPackage, PACKAGE_ENV } from '../builds/packages.ts'
 import type { Shell, ShellResult } from '../clients/manual.ts'
 import { runProcess } from '../processes/process.ts'
 import { tempDir } from '../temp-dir.ts'
@@ -48,7 +49,11 @@ export interface DebianHosts extends AsyncDisposable {
   /** Returns a script's trimmed stdout and stderr. Rejects if the script fails. */
   on(name: string, script: string): Promise<string>
   shell(name: string): Shell
-  /** Builds packages from this clone and provides them to the hosts. */
+  /** The hosts see this directory as /opt/packages. */
+  readonly packages: string
+  /** Gives present and future hosts the package of this build, from the cache. */
+  providePackage(): Promise<void>
+  /** Runs a command in this clone, and provides the packages that it builds to the hosts. */
   readonly clone: Shell
   /** Rebuilds the package with another version. */
   repack(version: string): Promise<void>
@@ -120,6 +125,11 @@ export async function openDebianHosts({ repository = [], disks }: DebianHostsOpt
       if (code !== 0) throw new Error(`${name}$ ${script}\n${output}(exit code ${code})`)
       return output.trim()
     },
+    packages,
+    providePackage: async () => {
+      await copyPackage(packages)
+      await copyToAll()
+    },
     clone: async (command) => {
       const result = await runInClone(command, packages)
       await copyToAll()
@@ -173,9 +183,9 @@ function shellOn(machine: () => Machine): Shell {
   }
 }
 
-/** Optimizes for build speed instead of package size, and writes to a test directory. */
+/** Packages are written to a test directory. */
 async function runInClone(command: string, packages: string): Promise<ShellResult> {
-  const env = { FAST: '1', OUT: packages, NODE_LICENSE: join(ROOT, 'LICENSE'), npm_config_loglevel: 'silent' }
+  const env = { ...PACKAGE_ENV, OUT: packages, npm_config_loglevel: 'silent' }
   const argv = ['bash', '-c', `exec 2>&1; ${command}`]
   const { code, stdout } = await runProcess(argv, { cwd: ROOT, env, timeoutMs: COMMAND_TIMEOUT_MS })
   // Without PACKAGE_NODE the package embeds the Node.js of the tests, which may be past its end of life.

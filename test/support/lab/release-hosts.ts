@@ -1,22 +1,25 @@
 /** Lab hosts that run an earlier release, built from this repository's history, and are upgraded to this build. */
 
-import { mkdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
+import { copyFile, cp } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import * as assert from 'uvu/assert'
 import { type Lab, type Machine, openLab } from '../../../bin/lab/index.ts'
 import { AGENT_FEATURES } from '../../../crds/machine/agent-features.ts'
-import { extractCommit } from '../builds/commit-tree.ts'
-import { runProcess } from '../processes/process.ts'
-import { commandPath, RELEASE_COMMITS } from '../requirements.ts'
+import {
+  buildReleasePackage,
+  buildReleaseProgram,
+  copyPackage,
+  type ReleaseVersion,
+  runBuild,
+} from '../builds/packages.ts'
+import { commandPath } from '../requirements.ts'
 import { tempDir } from '../temp-dir.ts'
 import { until } from '../until.ts'
-
-export type ReleaseVersion = keyof typeof RELEASE_COMMITS
 
 export interface Fleet {
   /** The first host is also the server. */
   readonly hostNames: readonly string[]
-  /** Installs the archive of each release instead of its dist/ directory. Packaging compresses Node.js four times. */
+  /** Installs the archive of each release instead of its dist/ directory. */
   readonly isPackaged: boolean
 }
 
@@ -35,11 +38,6 @@ export async function on(host: Machine, script: string): Promise<string> {
   return stdout.trim()
 }
 
-async function here(script: string, cwd: string, env: Record<string, string> = {}): Promise<void> {
-  const { code, stderr } = await runProcess(['bash', '-ec', script], { cwd, env, timeoutMs: TIMEOUT_MS })
-  assert.is(code, 0, stderr)
-}
-
 /** Lays out the files of a built tree like the archive. */
 const COPY_BUILD = `mkdir -p "$OUT/flotilla/dist"
 cp -r dist/*.js dist/package.json dist/console "$OUT/flotilla/dist"
@@ -49,13 +47,14 @@ chmod +x "$OUT/flotilla/flotilla"
 tar -C "$OUT" -cf "$OUT/flotilla.tar" flotilla`
 
 async function buildArchives(shared: string, version: ReleaseVersion, { isPackaged }: Fleet): Promise<void> {
-  const old = await extractCommit(RELEASE_COMMITS[version])
-  for (const [name, tree] of Object.entries({ old, new: ROOT })) {
-    mkdirSync(join(shared, name))
-    const env = { FAST: '1', OUT: join(shared, name), NODE_LICENSE: join(ROOT, 'LICENSE') }
-    await here(isPackaged ? 'npm run --silent package' : `bash bin/scripts/ensure-built.sh\n${COPY_BUILD}`, tree, env)
+  if (isPackaged) {
+    await cp(await buildReleasePackage(version), join(shared, 'old'), { recursive: true })
+    await copyPackage(join(shared, 'new'))
+    return
   }
-  if (!isPackaged) await here(`cp '${process.execPath}' node`, shared)
+  await runBuild(COPY_BUILD, await buildReleaseProgram(version), join(shared, 'old'))
+  await runBuild(COPY_BUILD, ROOT, join(shared, 'new'))
+  await copyFile(process.execPath, join(shared, 'node'))
 }
 
 const unpack = (release: string) =>
@@ -78,7 +77,7 @@ export async function installHosts(
   fleet: Fleet,
 ): Promise<Machine[]> {
   await buildArchives(shared, version, fleet)
-  await here(`cp ${commandPath('busybox')} .`, shared)
+  await copyFile(commandPath('busybox') ?? 'busybox', join(shared, 'busybox'))
   const files = [{ path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="1m"\n' }]
   const options = { binds: [{ source: shared, target: '/opt/shared' }], files }
   const hosts: Machine[] = []

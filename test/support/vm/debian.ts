@@ -3,9 +3,10 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { hardwareArguments, QEMU } from '../../../bin/os/run/qemu.ts'
+import { copyPackage } from '../builds/packages.ts'
 import { commandsBelow, createManualRunner } from '../clients/manual.ts'
 import { COUNTED_CLOCK, Guest, publicKey, SSH_KEY } from './guest.ts'
-import { HOME, ROOT, runIsolated, shell, WORK } from './host.ts'
+import { HOME, runIsolated, shell, WORK } from './host.ts'
 import { fetchKubeconfig, LEAN_KERNEL } from './page.ts'
 import { deployWorkloads, expectWorkloads } from './workloads.ts'
 
@@ -48,7 +49,7 @@ export interface Firewall {
 
 export async function installBehind({ enable, reload }: Firewall): Promise<void> {
   await buildDebian()
-  await shell(`ls package/*.deb || FAST=1 OUT=$PWD/package bash ${ROOT}/bin/scripts/package.sh`)
+  await copyPackage(join(WORK, 'package'))
   const consoleFile = join(WORK, 'console.log')
   const disk = `format=raw,file=${DEBIAN}/disk.img,snapshot=on`
   const forwards = ['2222-:22', '6443-:6443', '8080-:8080', '30080-:30080'].map(

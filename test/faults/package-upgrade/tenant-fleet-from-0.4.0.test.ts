@@ -1,0 +1,4 @@
+// deadline: 900 s
+import { upgradeTenantFleet } from './tenant-fleet.ts'
+
+upgradeTenantFleet('0.4.0')
