@@ -5,7 +5,7 @@
  */
 import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import type { Command, Option } from 'commander'
+import type { Argument, Command, Option } from 'commander'
 import { runOrThrow } from '../../lib/os/command.ts'
 import { extractCommit } from '../support/builds/commit-tree.ts'
 import { createLineParser, isGroup, listCommands } from '../support/commands/parse.ts'
@@ -28,7 +28,10 @@ const SAMPLES = [
   'true',
   'routine',
   'clock',
+  'a=1',
 ]
+/** The error for a flag of Compose that is declared only to name its alternative. */
+const REFUSED_FLAG = ' is not supported; '
 
 /** The path of a command, with every combination of aliases. The default command of a group needs no name. */
 function spellings(command: Command): string[] {
@@ -39,9 +42,15 @@ function spellings(command: Command): string[] {
   return spellings(parent).flatMap((prefix) => names.map((name) => `${prefix} ${name}`.trim()))
 }
 
+function sampleValues(argument: Argument): string[] {
+  const isParsedPair = argument.parseArg !== undefined && argument.name().includes('=')
+  const sample = isParsedPair ? 'x=1' : 'x'
+  return argument.variadic ? [sample, sample] : [argument.argChoices?.[0] ?? sample]
+}
+
 /** The fewest arguments come first, then each further count, and each choice. */
 function argumentLists({ registeredArguments: all }: Command): string[][] {
-  const longest = all.flatMap(({ argChoices, variadic }) => (variadic ? ['x', 'x'] : [argChoices?.[0] ?? 'x']))
+  const longest = all.flatMap(sampleValues)
   const fewest = all.filter(({ required }) => required).length
   const counts = Array.from({ length: longest.length - fewest + 1 }, (_, extra) => longest.slice(0, fewest + extra))
   const choices = all.flatMap(({ argChoices = [] }, at) => argChoices.map((choice) => longest.with(at, choice)))
@@ -70,7 +79,8 @@ function recordLines(program: Command): Record<string, string[]> {
       try {
         lines[line] = Object.keys(parse(line)).toSorted()
         return
-      } catch {
+      } catch (error) {
+        if ((error as Error).message.includes(REFUSED_FLAG)) return
         // The next sample may fit.
       }
     }

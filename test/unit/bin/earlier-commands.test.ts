@@ -10,7 +10,7 @@ import { createLineParser } from '../../support/commands/parse.ts'
 
 const test = suite('the command lines of earlier releases')
 const FIXTURES = join(import.meta.dirname, '../../fixtures/commands')
-const RELEASES = ['0.3.0', '0.4.0']
+const RELEASES = ['0.3.0', '0.4.0', '0.5.0']
 
 for (const release of RELEASES)
   test(`every command, alias, argument count, flag and choice of ${release} is accepted and sets the same options`, () => {
