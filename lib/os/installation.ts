@@ -6,9 +6,12 @@ import { dirname, join } from 'node:path'
 /** The data directory of the services. */
 export const DATA_DIR = '/var/lib/flotilla'
 
+/** The data directory of an ordinary user, relative to the home directory. */
+export const USER_DATA_DIR = '.local/share/flotilla'
+
 const isRoot = process.getuid?.() === 0
 
-export const DEFAULT_DATA_DIR = isRoot ? DATA_DIR : join(homedir(), '.local/share/flotilla')
+export const DEFAULT_DATA_DIR = isRoot ? DATA_DIR : join(homedir(), USER_DATA_DIR)
 
 /** Holds service settings and the credentials of a joined host. */
 export const CONFIG_DIR = '/etc/flotilla'

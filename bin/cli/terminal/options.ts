@@ -3,13 +3,16 @@
 import { InvalidArgumentError, Option } from 'commander'
 import { parseRange, rangeText } from '../../../crds/subnet/ipv4-range.ts'
 import { parseServiceRange } from '../../../crds/subnet/service-range.ts'
-import { CONFIG_DIR, DEFAULT_DATA_DIR } from '../../../lib/os/installation.ts'
+import { CONFIG_DIR, DATA_DIR, DEFAULT_DATA_DIR, USER_DATA_DIR } from '../../../lib/os/installation.ts'
 
 export const configDirOption = () =>
   new Option('--config-dir <dir>', "directory for the machine's credentials").default(CONFIG_DIR)
 
+/** The help names both defaults, so that the generated reference is the same for every user. */
 export const dataDirOption = () =>
-  new Option('--data-dir <dir>', 'data directory').env('FLOTILLA_DATA_DIR').default(DEFAULT_DATA_DIR)
+  new Option('--data-dir <dir>', 'data directory')
+    .env('FLOTILLA_DATA_DIR')
+    .default(DEFAULT_DATA_DIR, `${DATA_DIR} for root, otherwise ~/${USER_DATA_DIR}`)
 
 export const serviceCidrOption = (description: string): Option =>
   new Option('--service-cidr <cidr>', description).argParser((text) => {
