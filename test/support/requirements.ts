@@ -9,8 +9,15 @@ const CACHED_KUBECTL_1_20 = join(ROOT, 'node_modules/.cache/kubectl-1.20/usr/bin
 /** The programs that `.ci/install` fetches because Debian 12 lacks them. */
 const INSTALLED_PROGRAMS = join(ROOT, 'node_modules/.cache/programs/bin')
 
-/** The Node.js that a release embeds. `.ci/install` fetches it. */
-export const NODE_24 = join(ROOT, 'node_modules/.cache/node-24/bin/node')
+/** The builds of Node.js that `.ci/install` fetches. The official one needs other libraries than conda-forge's. */
+export type NodeBuild = '20' | '22' | '24' | '26' | '26-official'
+
+export function nodePath(build: NodeBuild): string {
+  return join(ROOT, `node_modules/.cache/node-${build}/bin/node`)
+}
+
+/** The Node.js that a release embeds. */
+export const NODE_24 = nodePath('24')
 
 /** Requirements that may be unmet in CI. Any other unmet requirement fails the tests that need it. */
 export const ALLOWED_TO_LACK_IN_CI: readonly string[] = ['kubectl 1.34', 'git history']
@@ -120,6 +127,13 @@ function bridgeFilters(): boolean {
 const command = (name: string) => () => commandPath(name) !== undefined
 const hasCommands = (names: readonly string[]) => names.every((name) => commandPath(name) !== undefined)
 
+function nodeProbe(build: NodeBuild, installCommand: string): { holds: () => boolean; lacking: string } {
+  return {
+    holds: () => existsSync(nodePath(build)),
+    lacking: `Node.js ${build} is not installed; run "${installCommand}"`,
+  }
+}
+
 export function faketimeLibrary(): string | undefined {
   return readdirSync('/usr/lib')
     .map((architecture) => join('/usr/lib', architecture, 'faketime/libfaketimeMT.so.1'))
@@ -153,10 +167,12 @@ const PROBES = {
   },
   mmdebstrap: { holds: command('mmdebstrap'), lacking: 'mmdebstrap is not installed' },
   dpkg: { holds: command('dpkg-deb'), lacking: 'dpkg is not installed' },
-  'node 24': {
-    holds: () => existsSync(NODE_24),
-    lacking: 'Node.js 24 is not installed; run "bash .ci/install" on a host with micromamba',
-  },
+  'node 20': nodeProbe('20', 'bash .ci/install'),
+  'node 22': nodeProbe('22', 'bash .ci/install --release'),
+  'node 24': nodeProbe('24', 'bash .ci/install'),
+  'node 26': nodeProbe('26', 'bash .ci/install --release'),
+  'node 26-official': nodeProbe('26-official', 'bash .ci/install --release'),
+  locales: { holds: () => existsSync('/usr/share/i18n/locales'), lacking: 'the package locales is not installed' },
   chromium: { holds: command('chromium'), lacking: 'chromium is not installed' },
   docker: {
     holds: () => hasCommands(DOCKER),
