@@ -1,28 +1,16 @@
 /**
- * `embed-node.mjs NODE ARCH DIR`: copies a Node.js into DIR without running it, with its private shared libraries and
- * their licenses. Prints the Debian package that it needs, if any. Warns if it is not a maintained LTS release.
+ * `embed-node.mjs NODE ARCH DIR`: copies a Node.js into DIR without running it, with its private shared libraries,
+ * libatomic if it needs that, and their licenses. Prints the Debian package that it needs, if any. Warns if it is not a
+ * maintained LTS release.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 // biome-ignore lint/correctness/useImportExtensions: the rule expects the extension of the declaration file
 import { findSupportProblem } from '../../lib/os/node-support.mjs'
+import { isElfFor, neededLibraries, searchPrivateLibraries } from './elf.mjs'
 
-const ELF_MACHINES = { amd64: 62, arm64: 183 }
-const SHT_DYNAMIC = 6
-const DT_NEEDED = 1
-
-/** The names of the shared libraries that a 64-bit ELF file needs. ldd works only for this host's architecture. */
-function neededLibraries(path) {
-  const elf = readFileSync(path)
-  const word = (at) => Number(elf.readBigUInt64LE(at))
-  const sections = Array.from({ length: elf.readUInt16LE(60) }, (_, index) => word(40) + index * 64)
-  const dynamic = sections.find((header) => elf.readUInt32LE(header + 4) === SHT_DYNAMIC)
-  if (dynamic === undefined) return []
-  const strings = word(sections[elf.readUInt32LE(dynamic + 40)] + 24)
-  const entries = Array.from({ length: word(dynamic + 32) / 16 }, (_, index) => word(dynamic + 24) + index * 16)
-  const names = entries.filter((entry) => word(entry) === DT_NEEDED).map((entry) => strings + word(entry + 8))
-  return names.map((at) => elf.toString('latin1', at, elf.indexOf(0, at)))
-}
+const TRIPLETS = { amd64: 'x86_64-linux-gnu', arm64: 'aarch64-linux-gnu' }
+const LIBATOMIC = 'libatomic.so.1'
 
 /** Libraries that were installed with this Node.js, as conda does. The official builds have none. */
 function privateLibraries(node, prefix) {
@@ -86,22 +74,46 @@ function checkRuntime(node, arch, libraries) {
     )
 }
 
+function addLibrary(target, name, content) {
+  mkdirSync(join(target, 'lib'), { recursive: true })
+  writeFileSync(join(target, 'lib', name), content)
+}
+
+/**
+ * Copies this host's libatomic, which the official builds need from version 25 and a minimal Debian lacks. It cannot be
+ * a dependency, because `flotilla upgrade` downloads none.
+ */
+function addLibatomic(target, arch) {
+  const native = { name: 'libatomic1', path: `/usr/lib/${TRIPLETS[arch]}/${LIBATOMIC}` }
+  const cross = { name: `libatomic1-${arch}-cross`, path: `/usr/${TRIPLETS[arch]}/lib/${LIBATOMIC}` }
+  const installed = [native, cross].find(({ path }) => existsSync(path))
+  if (installed === undefined) {
+    const hostArch = process.arch === 'x64' ? 'amd64' : process.arch
+    const { name } = arch === hostArch ? native : cross
+    throw new Error(
+      `this Node.js needs ${LIBATOMIC} for ${arch}, which the package must include; run "apt install ${name}"`,
+    )
+  }
+  addLibrary(target, LIBATOMIC, readFileSync(installed.path))
+  writeFileSync(join(target, 'licences/libatomic.txt'), readFileSync(`/usr/share/doc/${installed.name}/copyright`))
+}
+
 function embed(path, arch, target) {
   if (!existsSync(path)) throw new Error(`${path} does not exist; pass the path of a node executable with --node`)
   const node = realpathSync(path)
   const prefix = dirname(dirname(node))
   const elf = readFileSync(node)
-  if (elf.toString('latin1', 0, 5) !== '\x7fELF\x02' || elf[18] !== ELF_MACHINES[arch])
+  if (!isElfFor(elf, arch))
     throw new Error(`${path} is not an executable for ${arch}; pass a matching pair of --arch and --node`)
   const libraries = privateLibraries(node, prefix)
   checkRuntime(node, arch, libraries)
   writeFileSync(join(target, 'licences/node.txt'), licenses(prefix))
+  for (const library of libraries) addLibrary(target, basename(library), withoutPrefix(readFileSync(library), prefix))
+
+  const needsLibatomic = [node, ...libraries].some((file) => neededLibraries(file).includes(LIBATOMIC))
+  if (needsLibatomic && !existsSync(join(target, 'lib', LIBATOMIC))) addLibatomic(target, arch)
+  if (needsLibatomic || libraries.length > 0) searchPrivateLibraries(elf)
   writeFileSync(join(target, 'node'), elf, { mode: 0o755 })
-  // The executable searches lib/ beside itself.
-  for (const library of libraries) {
-    mkdirSync(join(target, 'lib'), { recursive: true })
-    writeFileSync(join(target, 'lib', basename(library)), withoutPrefix(readFileSync(library), prefix))
-  }
 }
 
 try {

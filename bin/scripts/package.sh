@@ -82,6 +82,9 @@ fill_lib_directory() {
   libnode=$(node bin/scripts/embed-node.mjs "$node" "$arch" "$lib")
   [[ -z $libnode ]] || echo "note: this Node.js is Debian's, so the package and the archive need $libnode on the host" >&2
   add_store_addon
+  # The lmdb addon determines the minimum libc version.
+  depends="libc6 (>= 2.34), libstdc++6 (>= 11), systemd (>= 249), dbus${libnode:+, $libnode}"
+  node bin/scripts/check-libraries.mjs "$lib" "$depends"
   local strip=strip
   [[ $arch == "$(dpkg --print-architecture)" ]] || strip=$(sed 's/arm/aarch/; s/amd/x86_/' <<<"$arch")-linux-gnu-strip
   if command -v "$strip" >/dev/null; then
@@ -113,7 +116,7 @@ move_precompiled_code() {
   done
 }
 
-# Adds the Debian packaging. The lmdb addon determines the minimum libc version.
+# Adds the Debian packaging.
 # wireguard-tools recommends wireguard-modules, for which apt would install a kernel unless this package provided it.
 fill_package() {
   local doc=$root/usr/share/doc/flotilla
@@ -134,7 +137,7 @@ Version: $version
 Architecture: $arch
 Maintainer: Flotilla <flotilla@example.invalid>
 Installed-Size: $(du -sk "$root/usr" | cut -f1)
-Depends: libc6 (>= 2.34), libstdc++6 (>= 11), systemd (>= 249), dbus${libnode:+, $libnode}
+Depends: $depends
 Recommends: iproute2, nftables, conntrack, wireguard-tools, wireguard-go, haproxy, restic, rsync, attr, openssh-client, ca-certificates, docker.io | docker-ce
 Suggests: etcd-server
 Provides: wireguard-modules (= 1.0.0)

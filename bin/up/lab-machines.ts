@@ -152,9 +152,11 @@ async function runtimeMounts(): Promise<{ node: string; binds: Bind[] }> {
   if (node.startsWith('/usr/')) return { node, binds }
   binds.push({ source: node, target: join(NODE, 'node') })
   // A conda-forge build loads libnode and its dependencies from ../lib or ./lib, so one target serves both layouts.
+  // The archive of an official build may have libatomic in ./lib.
+  const privateLibraries = [`libnode.so.${process.versions.modules}`, 'libatomic.so.1']
   const libraries = ['../lib', 'lib']
     .map((path) => join(dirname(node), path))
-    .find((path) => existsSync(join(path, `libnode.so.${process.versions.modules}`)))
+    .find((path) => privateLibraries.some((name) => existsSync(join(path, name))))
   if (libraries) binds.push({ source: libraries, target: join(NODE, 'lib') })
   return { node: join(NODE, 'node'), binds }
 }

@@ -83,7 +83,7 @@ export function runInTree(tree: string, script: string, what: string, context: T
 /** One line for each package: its name, a tab and its version. */
 export async function listPackages(tree: string, context: ToolContext): Promise<string> {
   const debian = await runInTree(tree, 'dpkg-query --show', 'dpkg-query', context)
-  // The tree has no /proc, which the loader needs to find the private libraries of a Node.js from conda-forge.
+  // The tree has no /proc, which the loader needs to find the libraries that come with the embedded Node.js.
   const versions = `export LD_LIBRARY_PATH=/usr/lib/flotilla/lib
 printf 'flotilla\\t'; flotilla --version; printf 'flotilla-node\\t'; /usr/lib/flotilla/node --version`
   const flotilla = await runInTree(tree, versions, 'running Flotilla on Debian 13', context)
