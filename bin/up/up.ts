@@ -5,6 +5,7 @@
 
 import { join } from 'node:path'
 import type { ApiServer } from '../../api-server/main.ts'
+import { shellWord } from '../../lib/os/shell-quoting.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { createLog, openDataDir, stopSignal } from '../daemons/daemon.ts'
 import { explainStartFailure } from '../daemons/full-disk.ts'
@@ -22,6 +23,13 @@ import { findUnmetSlotRequirement } from './slots.ts'
 
 const DEFAULT_MACHINES = 3
 
+interface MachineChoice {
+  /** The number of isolated machines. */
+  readonly count: number
+  /** Whether this host is a machine too. */
+  readonly here: boolean
+}
+
 export async function up(flags: UpFlags): Promise<void> {
   await openDataDir(flags.dataDir)
   const signal = stopSignal()
@@ -31,8 +39,9 @@ export async function up(flags: UpFlags): Promise<void> {
   const begun = performance.now()
   try {
     const running = { flags, progress, teardown, log, signal }
-    const server = await bringUp(running)
-    if (!signal.aborted) await printReady(running, server, performance.now() - begun)
+    const machines = await chooseMachines(flags, progress)
+    const server = await bringUp(running, machines)
+    if (!signal.aborted) await printReady(running, server, machines, performance.now() - begun)
     await aborted(signal)
   } catch (error) {
     if (!signal.aborted) explainStartFailure(error, flags.dataDir)
@@ -43,10 +52,7 @@ export async function up(flags: UpFlags): Promise<void> {
 }
 
 /** Chooses the number of isolated machines, falling back to `--here` if the host cannot run them. */
-async function chooseMachines(
-  { machines, here = false }: UpFlags,
-  progress: Progress,
-): Promise<{ count: number; here: boolean }> {
+async function chooseMachines({ machines, here = false }: UpFlags, progress: Progress): Promise<MachineChoice> {
   if (machines === 0 || (here && machines === undefined)) return { count: 0, here }
   const missing = await missingForLab()
   if (missing === undefined) return { count: machines ?? DEFAULT_MACHINES, here }
@@ -58,9 +64,8 @@ async function chooseMachines(
  * Loading code is most of each process's startup. The other processes therefore start first, and load theirs while this
  * one loads and starts the API server.
  */
-async function bringUp(running: Running): Promise<ApiServer> {
+async function bringUp(running: Running, { count, here }: MachineChoice): Promise<ApiServer> {
   const { flags, progress, teardown, log, signal } = running
-  const { count, here } = await chooseMachines(flags, progress)
   const controllers = prepareControllers(flags, log)
   teardown.add('waiting controllers', controllers.close)
   const lab =
@@ -150,18 +155,21 @@ async function bootAll(lab: Lab, count: number, running: Running): Promise<void>
   await Promise.all(names.map((name) => bootLabMachine(lab, { ...common, name })))
 }
 
-async function printReady(running: Running, server: ApiServer, tookMs: number): Promise<void> {
+async function printReady(running: Running, server: ApiServer, machines: MachineChoice, tookMs: number): Promise<void> {
   const { openConsoles } = await import('./server.ts')
   const { print } = running.progress
   const { kubeconfigPath } = server
   const { command, examples } = detectInvocation()
+  // The web server runs on any host, whereas the socket and the timer need systemd.
+  const isOnlyThisHost = machines.here && machines.count === 0
+  const manifests = isOnlyThisHost ? join(examples, 'web.yaml') : examples
   print(`\nready: kubeconfig ${kubeconfigPath}`)
   await openConsoles(running, server)
   print(`
 after ${(tookMs / 1000).toFixed(1)} s. Next:
-  export KUBECONFIG=${kubeconfigPath}
+  export KUBECONFIG=${shellWord(kubeconfigPath)}
   kubectl get machines
-  kubectl apply -f ${examples}
+  kubectl apply -f ${shellWord(manifests)}
   kubectl get units -w
 Without kubectl: ${command} get machines | apply -f … | watch units | journal web.service -f
 Ctrl-C stops everything.`)

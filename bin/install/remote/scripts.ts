@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { installationRoot } from '../../../lib/os/installation.ts'
+import { shellCommand } from '../../../lib/os/shell-quoting.ts'
 
 type ScriptName =
   | 'prelude'
@@ -35,16 +36,6 @@ export function networkCommand(operation: 'sockets' | 'source' | 'answer' | 'sen
 
 function readProgram(file: string): string {
   return readFileSync(join(installationRoot(), 'manifests/install/remote', file), 'utf8')
-}
-
-/** Quotes each word, so that the shell passes it on unchanged. */
-export function shellCommand(words: readonly string[]): string {
-  return words.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(' ')
-}
-
-/** Quotes a word only if necessary, for a command that the user copies. */
-export function shellWord(word: string): string {
-  return /^[\w@:./-]+$/.test(word) ? word : shellCommand([word])
 }
 
 /** A command that changes the host, and must not overlap with a step of an earlier run. */

@@ -5,6 +5,7 @@
 
 import { hasSecureDefaults } from '../../../crds/access/fleet-settings.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
+import { shellCommand } from '../../../lib/os/shell-quoting.ts'
 import { printable } from '../../cli/terminal/output.ts'
 import { step } from '../../cli/terminal/progress.ts'
 import { enableLiveRestore } from '../live-restore/enable.ts'
@@ -19,7 +20,6 @@ import { readPodNetwork, readSettings } from './objects.ts'
 import { findRebuild } from './packages.ts'
 import { findNetworkFaults } from './pod-network.ts'
 import { repairServers } from './repair/apply.ts'
-import { shellCommand } from './scripts.ts'
 import type { ResolvedContext } from './settings.ts'
 import { checkMachine, checkServer, installFirstServer, installPackages, joinFleet, toFlags } from './steps.ts'
 

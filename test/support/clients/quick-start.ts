@@ -21,20 +21,33 @@ function allowAnyUrl(command: ManualCommand): ManualCommand {
   return { ...command, shown: command.shown.map((line) => line.replace(PAGE_URL, 'http://…')) }
 }
 
-/** Returns the URL that the last command prints. Pass a free `port` if the machine shares this host's network. */
-export async function followQuickStart({ kubeconfig }: Product, port?: number): Promise<string> {
-  const values = new Map([['/var/lib/flotilla/kubeconfig', kubeconfig]])
-  if (port !== undefined) values.set(MANIFEST, copyManifestWithPort(port))
-  let output = ''
-  const shell: Shell = async (command) => {
-    const options = { cwd: ROOT, env: { FLOTILLA_KUBECONFIG: undefined }, timeoutMs: COMMAND_TIMEOUT_MS }
-    const { code, stdout, stderr } = await runProcess(['sh', '-ec', command], options)
-    output = stdout + stderr
-    return { code: code ?? 1, output }
+/** Runs the commands of the second terminal, and returns the URL that the last one prints. */
+export async function followQuickStartIn(
+  shell: Shell,
+  replacements: ReadonlyMap<string, string> = new Map(),
+): Promise<string> {
+  let lastOutput = ''
+  const recordingShell: Shell = async (command) => {
+    const result = await shell(command)
+    lastOutput = result.output
+    return result
   }
-  const follow = createManualRunner({ '': shell }, values)
+  const follow = createManualRunner({ '': recordingShell }, replacements)
   await follow(commandsBelow('../README.md', 'Quick start').map(allowAnyUrl))
-  const [url] = PAGE_URL.exec(output) ?? []
-  if (url === undefined) throw new Error(`the last command of the quick start printed no URL:\n${output}`)
+  const [url] = PAGE_URL.exec(lastOutput) ?? []
+  if (url === undefined) throw new Error(`the last command of the quick start printed no URL:\n${lastOutput}`)
   return url
+}
+
+/** Follows the quick start in this checkout. Pass a free `port` if the machine shares this host's network. */
+export function followQuickStart({ dataDir }: Product, port?: number): Promise<string> {
+  const replacements = new Map<string, string>()
+  if (port !== undefined) replacements.set(MANIFEST, copyManifestWithPort(port))
+  const env = { FLOTILLA_KUBECONFIG: undefined, FLOTILLA_DATA_DIR: dataDir }
+  const shell: Shell = async (command) => {
+    const options = { cwd: ROOT, env, timeoutMs: COMMAND_TIMEOUT_MS }
+    const { code, stdout, stderr } = await runProcess(['sh', '-ec', command], options)
+    return { code: code ?? 1, output: stdout + stderr }
+  }
+  return followQuickStartIn(shell, replacements)
 }

@@ -2,8 +2,9 @@ import { execFileSync } from 'node:child_process'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { waitForEtcd } from '../../../../bin/install/remote/etcd-health.ts'
-import { loadScript, parseFields, shellCommand } from '../../../../bin/install/remote/scripts.ts'
+import { loadScript, parseFields } from '../../../../bin/install/remote/scripts.ts'
 import { toLoginError } from '../../../../bin/install/remote/ssh-errors.ts'
+import { shellCommand } from '../../../../lib/os/shell-quoting.ts'
 
 const test = suite('installation over SSH')
 const { signal } = new AbortController()
