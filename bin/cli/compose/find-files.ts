@@ -1,6 +1,6 @@
 /** Finds the files of a project by Compose's rules. Compose itself does not print which files it has read. */
 
-import { existsSync } from 'node:fs'
+import { existsSync, realpathSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, relative, resolve } from 'node:path'
 import { isWithin } from '../../../lib/compose/names.ts'
@@ -112,19 +112,29 @@ function searchFrom(start: string, listed: readonly string[]): Selection {
   }
 }
 
-/** A COMPOSE_FILE that the shell has exported for another project must not redirect an apply or a delete. */
+/** Finds the files that the argument of `-f` stands for. COMPOSE_FILE may add to that argument, but not replace it. */
 function expand(path: string, directory: string, listed: readonly string[]): Selection {
-  if (listed.some((file) => isWithin(file, directory))) {
+  const isDirectory = path === directory
+  const isListed = listed.some((file) => (isDirectory ? isWithin(file, directory) : isSameFile(file, path)))
+  if (isListed) {
     const shown = listed.map((file) => relative('', file)).join(', ')
     return { files: listed, notes: [`reading ${shown} from COMPOSE_FILE, as "docker compose up" does`] }
   }
-  const main = path === directory ? findFirst(directory, DEFAULT_FILES) : path
+  const main = isDirectory ? findFirst(directory, DEFAULT_FILES) : path
   if (main === undefined)
     throw new ProjectError(`${directory} has no compose.yaml; pass the Compose file to -f by itself`)
   const files = withOverride(main)
   const notes = files.slice(1).map((file) => `also reading ${relative('', file)}, as "docker compose up" does`)
-  if (listed.length > 0) notes.push(`COMPOSE_FILE is ignored, because it names no file in ${directory}`)
+  if (listed.length > 0) {
+    const cause = isDirectory ? `names no file in ${directory}` : `does not list ${relative('', path)}`
+    notes.push(`COMPOSE_FILE is ignored, because it ${cause}; to read its files, pass each of them to -f`)
+  }
   return { files, notes }
+}
+
+/** A path that the shell has built from $PWD may lead through a symbolic link. */
+function isSameFile(first: string, second: string): boolean {
+  return existsSync(first) && existsSync(second) && realpathSync(first) === realpathSync(second)
 }
 
 function withOverride(file: string): string[] {

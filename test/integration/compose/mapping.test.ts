@@ -122,6 +122,29 @@ test('files are found through COMPOSE_FILE and in parent directories, unless the
   )
 })
 
+test('COMPOSE_FILE may add to the file that apply or delete names, but never replaces it', async () => {
+  const directory = writeProject('shop', {
+    'compose.yaml': 'services: {named: {image: a}}',
+    'other.yaml': 'services: {other: {image: a}}',
+    '.env': 'COMPOSE_FILE=other.yaml',
+  })
+  symlinkSync('.', join(directory, 'link'))
+  const describeSelection = async (): Promise<string> => {
+    const selection = { files: [join(directory, 'compose.yaml')], expandsDefaultFile: true }
+    const { services, notes } = await loadProject(selection, signal)
+    return `${Object.keys(services).join()}: ${notes.join()}`
+  }
+  assert.match(await describeSelection(), /^named: COMPOSE_FILE is ignored/)
+  try {
+    process.env.COMPOSE_FILE = 'other.yaml'
+    assert.match(await describeSelection(), /^named: COMPOSE_FILE is ignored/)
+    process.env.COMPOSE_FILE = 'link/compose.yaml:other.yaml'
+    assert.match(await describeSelection(), /^named,other: reading/)
+  } finally {
+    delete process.env.COMPOSE_FILE
+  }
+})
+
 test("a checkout's umask changes no object, and a key stays private", async () => {
   const files = {
     'compose.yaml': 'services: {web: {image: a, volumes: ["./conf:/conf:ro"]}}',
