@@ -1,7 +1,7 @@
 /** `flotilla compose rollback`: returns a whole project to its previous apply, without that apply's files. */
 
 import type { Session } from '../client/session.ts'
-import { checkDetachments } from './data/check.ts'
+import { checkDetachments, warnOfMovedMounts } from './data/check.ts'
 import { executePlan, type ReviewedPlan } from './deploy/execute.ts'
 import { type DeployOptions, lockAndPrepare, type Operation, runOperation } from './deploy/operation.ts'
 import { findProblems, hasChanges } from './deploy/prepare.ts'
@@ -59,7 +59,7 @@ async function prepareRollback(operation: Operation): Promise<ReviewedPlan> {
     plan,
     restored,
     isChanging,
-    warnings: [...warnings, ...warnOfStoppedServices(plan, restored)],
+    warnings: [...warnings, ...warnOfMovedMounts(plan), ...warnOfStoppedServices(plan, restored)],
     machines,
     images,
   }

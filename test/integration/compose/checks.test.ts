@@ -127,6 +127,22 @@ test('a checkout without an uploaded directory, and a renamed volume, are refuse
   assert.not((await project.names('configmaps')).includes('ConfigMap/flotilla-compose-mounts'))
 })
 
+test('a mount may change its target, unless that leaves an anonymous volume behind', async () => {
+  const project = await createTenantProject(fleet, 'retargeted')
+  project.write({ db: { volumes: ['data:/data', '/logs'] } }, VOLUMES)
+  await project.apply(0)
+  await waitUntilBound(project)
+  project.write({ db: { volumes: ['data:/var/data', '/var/logs'] } }, VOLUMES)
+  const refusal = await refusalOf(project)
+  assert.not.match(refusal, 'pvc/data')
+  const name = /mount a volume with "name: (\S+)" at the new target/.exec(refusal)?.[1]
+  assert.ok(name, refusal)
+  project.write({ db: { volumes: ['data:/var/data', 'logs:/var/logs'] } }, { volumes: { data: {}, logs: { name } } })
+  assert.match((await project.apply(0)).stderr, 'pvc/data moves from /data to /var/data')
+  assert.is((await project.names('pvc')).length, 2)
+  assert.not.match((await project.apply(0)).stderr, 'moves from')
+})
+
 test('a volume with a name gets a warning, and its service cannot change while its machine is lost', async () => {
   const project = await createTenantProject(fleet, 'stranded')
   const volumes = { volumes: { data: { name: 'common' } } }

@@ -70,6 +70,17 @@ export function isSameLocation(before: Attachment, after: Attachment | undefined
   return before.store === after.store || before.store === ''
 }
 
+/** The path in the container to which a deployed mount moves with its data. Undefined if it stays or is removed. */
+export function findNewTarget(
+  mount: Attachment,
+  deployed: readonly Attachment[],
+  planned: readonly Attachment[],
+): string | undefined {
+  if (!isPersistent(mount) || isSameLocation(mount, resolveTarget(planned, mount.target))) return undefined
+  const added = planned.filter(({ target }) => !isSameLocation(mount, resolveTarget(deployed, target)))
+  return added.find((each) => isSameLocation(mount, each))?.target
+}
+
 export function describeLocation({ type, store, path }: Attachment): string {
   switch (type) {
     case 'claim':

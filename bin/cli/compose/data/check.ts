@@ -1,4 +1,4 @@
-/** Refuses a plan that would start a service without the data that it had. */
+/** Refuses a plan that would start a service without the data that it had, and warns if the data changes its path. */
 import { isGeneratedBuild } from '../../../../crds/image/reference.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import { recordsAt } from '../../../../crds/kind/record.ts'
@@ -7,6 +7,7 @@ import { repositoryName, toServiceLabel } from '../deploy/ownership.ts'
 import type { ProjectPlan } from '../deploy/plan.ts'
 import { isServiceWorkload, podTemplate, serviceName } from '../deploy/state.ts'
 import { describeClaims } from '../fleet-facts.ts'
+import { describeLocation, findNewTarget } from './attachments.ts'
 import { checkRecreatedClaims } from './deleted-claims.ts'
 import { type Comparison, describeDetachment, findDetachments } from './detachments.ts'
 import { groupAttachments, readDeployedAttachments } from './record.ts'
@@ -32,6 +33,21 @@ export function checkDetachments(
     .filter(({ service }) => !confirmed.has(service))
     .map((detachment) => describeDetachment(detachment, comparison))
   return [...detachments, ...checkRecreatedClaims(plan, confirmed)]
+}
+
+/** A program that still uses the previous path of a mount would start without its data. */
+export function warnOfMovedMounts({ state, services }: ProjectPlan): string[] {
+  const deployedByService = readDeployedAttachments(state)
+  const plannedByService = groupAttachments(services.map(({ workload }) => workload.object))
+  return [...plannedByService].flatMap(([service, planned]) => {
+    const deployed = deployedByService.get(service) ?? []
+    return deployed.flatMap((mount) => {
+      const target = findNewTarget(mount, deployed, planned)
+      if (target === undefined) return []
+      const change = `the mount of ${describeLocation(mount)} moves from ${mount.target} to ${target}`
+      return `service ${service}: ${change}; check that the program uses the new path`
+    })
+  })
 }
 
 function listPrograms(workloads: readonly ApiObject[]): Map<string, string> {

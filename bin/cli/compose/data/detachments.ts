@@ -1,8 +1,11 @@
 /** Finds the changes after which a service would no longer see its data. Pure. */
+import { posix } from 'node:path'
+import { isWithin } from '../../../../lib/compose/names.ts'
 import type { FleetFacts } from '../mapping/input.ts'
 import {
   type Attachment,
   describeLocation,
+  findNewTarget,
   isPersistent,
   isSameLocation,
   type ProjectAttachments,
@@ -44,12 +47,11 @@ function compareMounts(
   planned: readonly Attachment[],
   comparison: Comparison,
 ): Detachment[] {
-  // A new volume inside an existing one hides the files that were written there.
-  const nested = planned
-    .filter((each) => isWritableData(each) && !deployed.some(({ target }) => target === each.target))
-    .flatMap(({ target }) => resolveTarget(deployed, target) ?? [])
-    .filter(isWritableData)
-  return [...deployed, ...nested]
+  const expected = deployed.flatMap((mount): Attachment[] => {
+    const target = findNewTarget(mount, deployed, planned) ?? mount.target
+    return [{ ...mount, target }, ...listHiddenParts(mount, target, deployed, planned)]
+  })
+  return expected
     .map((before) => ({ service, before, after: resolveTarget(planned, before.target) }))
     .filter(({ before, after }) => {
       const isReplaced = planned.some(({ target }) => target === before.target)
@@ -58,6 +60,25 @@ function compareMounts(
       if (before.isReadOnly && (!isReplaced || isNewUpload)) return false
       return losesData(before, after, comparison)
     })
+}
+
+/** The parts of a deployed mount that a new volume inside it would hide, once it is mounted at `target`. */
+function listHiddenParts(
+  mount: Attachment,
+  target: string,
+  deployed: readonly Attachment[],
+  planned: readonly Attachment[],
+): Attachment[] {
+  if (!isWritableData(mount)) return []
+  const nested = planned.filter(
+    (each) => isWritableData(each) && each.target !== target && isWithin(each.target, target),
+  )
+  return nested.flatMap((inner) => {
+    const subPath = posix.relative(target, inner.target)
+    const part: Attachment = { ...mount, target: inner.target, path: posix.resolve(mount.path, subPath) }
+    const wasVisible = isSameLocation(part, resolveTarget(deployed, posix.join(mount.target, subPath)))
+    return wasVisible ? part : []
+  })
 }
 
 /** A new service succeeds one that has left the file if both mount the same path, and may run the same program. */
@@ -114,8 +135,10 @@ function describeRemedy({ before, after }: Detachment): string {
   const { type, store, path, target } = before
   if (type === 'host' && after?.type === 'host' && path === after.path)
     return `to keep it, set "x-flotilla.machine: ${store}"`
-  if (type === 'claim' && after !== undefined && after.store !== store)
-    return `to keep it, restore the previous mount, or mount a volume with "name: ${store}" at ${target}`
+  if (type === 'claim' && after?.store !== store) {
+    const place = after === undefined ? 'the new target' : target
+    return `to keep it, restore the previous mount, or mount a volume with "name: ${store}" at ${place}`
+  }
   const isImportable = type !== 'claim' && after?.type === 'claim'
   return `to keep it, restore the previous mount${isImportable ? ', or copy it first with "flotilla volume import"' : ''}`
 }

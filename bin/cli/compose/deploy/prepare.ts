@@ -6,7 +6,7 @@ import { hasPermission, permissionFor } from '../../client/permissions.ts'
 import type { Session } from '../../client/session.ts'
 import type { Change } from '../../objects/atomic/change.ts'
 import { isUnchanged, type Transaction } from '../../objects/atomic/transaction.ts'
-import { checkDetachments } from '../data/check.ts'
+import { checkDetachments, warnOfMovedMounts } from '../data/check.ts'
 import { readDeployedAttachments } from '../data/record.ts'
 import { warnOfTwin } from '../data/twin.ts'
 import { type Problem, ProjectError } from '../error.ts'
@@ -85,6 +85,7 @@ export async function prepareProject(
     ...mapped.warnings,
     ...(isChanging ? warnOfMissingInputs(missing) : []),
     ...warnOfRemovedUploads(plan),
+    ...warnOfMovedMounts(plan),
     ...(await warnOfUncheckedPorts(session, plan)),
     ...(await warnOfSharedNetworks(session, project, state, writesNamespace)),
   ]

@@ -7,6 +7,7 @@ const test = suite('changes that detach a Compose service from its data')
 
 const DATA: Attachment = { target: '/data', type: 'claim', store: 'data', path: '/', isReadOnly: false }
 const EMPTY: Attachment = { ...DATA, store: 'unbound' }
+const MOVED: Attachment = { ...DATA, target: '/var/data' }
 const HOST: Attachment = { ...DATA, type: 'host', store: 'm1', path: '/srv/db' }
 const UPLOAD: Attachment = { ...DATA, type: 'upload', store: '', isReadOnly: true }
 const README: Attachment = { ...UPLOAD, isPlaceholder: true }
@@ -28,7 +29,11 @@ function isRefused([, before, after, newName = 'db']: Case): boolean {
 const REFUSED: readonly Case[] = [
   ['a renamed volume', [DATA], [EMPTY]],
   ['a removed mount', [DATA], []],
-  ['another target', [DATA], [{ ...DATA, target: '/var/data' }]],
+  ['another target and another volume', [DATA], [{ ...MOVED, store: 'unbound' }]],
+  ['another target and another subpath', [DATA], [{ ...MOVED, path: '/db' }]],
+  ['another target with a new volume inside', [DATA], [MOVED, { ...EMPTY, target: '/var/data/wal' }]],
+  ['a target that moves into another volume', [HOST, MOVED], [HOST, { ...DATA, target: '/data/db' }]],
+  ['replacing one of two mounts of a volume', [DATA, MOVED], [EMPTY, MOVED]],
   ['another subpath', [DATA], [{ ...DATA, path: '/db' }]],
   ['a new volume inside the old one', [DATA], [DATA, { ...EMPTY, target: '/data/wal' }]],
   ['a path in place of a volume', [DATA], [HOST]],
@@ -44,6 +49,15 @@ const REFUSED: readonly Case[] = [
 ]
 
 const ACCEPTED: readonly Case[] = [
+  ['another target', [DATA], [MOVED]],
+  ['another target for a path', [HOST], [{ ...HOST, target: '/var/data' }]],
+  ['a target below the previous one', [DATA], [{ ...DATA, target: '/data/db' }]],
+  ['a target above the previous one', [MOVED], [{ ...DATA, target: '/var' }]],
+  [
+    'moving nested mounts together',
+    [DATA, { ...HOST, target: '/data/a' }],
+    [MOVED, { ...HOST, target: '/var/data/a' }],
+  ],
   ['an additional volume', [DATA], [DATA, { ...EMPTY, target: '/logs' }]],
   ['a file inside a volume', [DATA], [DATA, { ...UPLOAD, target: '/data/db.conf' }]],
   ['the parent of both path and target', [{ ...HOST, target: '/data/db' }], [{ ...HOST, path: '/srv' }]],
