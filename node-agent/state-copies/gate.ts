@@ -53,6 +53,8 @@ interface Verdict extends StateVerdict {
 
 /** A start follows a change of its Unit, which is always checked. Without one, a verdict is reused for this long. */
 const VERDICT_MS = 5_000
+/** `flotilla start` gives up on an obstacle within seconds, so one that is gone must not be reported for long. */
+const OBSTACLE_MS = 500
 /** The other Units wait this long for a check. */
 const WAIT_MS = 2_000
 const HUNG_MS = 20_000
@@ -85,7 +87,8 @@ export function createGate(inventory: Inventory, { onChange, onSynced, signal }:
     const judge = async (unit: Readonly<Unit>): Promise<StateVerdict> => {
       const { name } = unit.metadata
       const verdict = verdicts.get(unit)
-      const isRecent = verdict !== undefined && performance.now() - verdict.checkedMs < VERDICT_MS
+      const maxAgeMs = verdict?.obstacle === undefined ? VERDICT_MS : OBSTACLE_MS
+      const isRecent = verdict !== undefined && performance.now() - verdict.checkedMs < maxAgeMs
       const isReusable = isRecent && (verdict.obstacle !== undefined || !isSkipped(unitNameOf(unit)))
       if (isReusable && !slowChecks.has(name)) return verdict
       return slowChecks.run(unit, () => checkUnit(unit, online, installed.has(name)), input.wake)

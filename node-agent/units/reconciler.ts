@@ -75,7 +75,8 @@ async function runPass(deps: ReconcilerDeps, wake: () => void): Promise<Result> 
   await apply(due, observation, { ...deps, unit })
   state.departingSinceMs = departingSinceMs
   onReconciled(observation.desired)
-  return scheduleNextPass(due, deps)
+  const awaitsState = observation.desired.some(({ missing }) => missing?.reason === 'StateMissing')
+  return scheduleNextPass(due, awaitsState, deps)
 }
 
 function observeInput(deps: ReconcilerDeps): ObserveInput {
@@ -100,11 +101,13 @@ function observeInput(deps: ReconcilerDeps): ObserveInput {
 }
 
 /** The manager signals when a stop completes; an immediate pass would only repeat the request. */
-function scheduleNextPass(done: readonly Action[], { state, nowMs }: ReconcilerDeps): Result {
+function scheduleNextPass(done: readonly Action[], awaitsState: boolean, { state, nowMs }: ReconcilerDeps): Result {
   const hasChanges = done.some(({ do: verb }) => verb !== 'stop' && verb !== 'keep')
   if (hasChanges) return AGAIN
   const isStopping = done.some(({ do: verb }) => verb === 'stop')
-  return { requeueAfterMs: Math.min(isStopping ? RETRY_MS : RESYNC_MS, nextCheckMs(state, nowMs())) }
+  // No event reports that a state directory is back.
+  const intervalMs = isStopping || awaitsState ? RETRY_MS : RESYNC_MS
+  return { requeueAfterMs: Math.min(intervalMs, nextCheckMs(state, nowMs())) }
 }
 
 function nextCheckMs(state: AgentState, nowMs: number): number {

@@ -11,6 +11,7 @@ import type { Api } from '../client/api.ts'
 import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
+import { trackMissingState } from './missing-state.ts'
 import { checkRestartResult, runUnitAction } from './unit-actions.ts'
 import { asUnit, instancesOf, unitNameOf } from './units.ts'
 
@@ -104,15 +105,25 @@ function isDead({ metadata, spec, status }: Readonly<Unit>): boolean {
 
 async function follow(api: Api, patched: Readonly<Unit>, untilMs: number, signal: AbortSignal): Promise<Result> {
   const { name, generation = 0 } = patched.metadata
+  const findMissingState = trackMissingState(api, signal)
   for (;;) {
     const unit = asUnit(await readObject(api, UNITS, name, { signal }))
     const verdict = checkConvergence(unit, generation)
     if (verdict !== undefined) return { name, ...verdict }
+    const missingState = needsState(unit) ? await findMissingState(unit) : undefined
+    if (missingState !== undefined) return { name, isConverged: false, text: missingState }
     if (performance.now() > untilMs)
       return { name, isConverged: false, text: `timed out waiting for ${name}: ${describeLastStatus(unit)}` }
     await sleep(systemClock, POLL_INTERVAL_MS, signal)
     signal.throwIfAborted()
   }
+}
+
+/** An agent neither starts nor installs a unit without its state, but it does stop one. */
+function needsState(unit: Readonly<Unit>): boolean {
+  const { spec, status } = unit
+  const awaitsInstallation = spec.desiredState === 'loaded' && !isParent(unit) && status?.currentState === 'inactive'
+  return spec.desiredState === 'launched' || awaitsInstallation
 }
 
 /** Undefined while the unit is converging. Status from an older generation is ignored. */

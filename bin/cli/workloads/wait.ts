@@ -85,7 +85,7 @@ const FINAL_REASONS = new Set([
   'Refused',
 ])
 
-const STALL_REASONS = new Set(['CrashLoop', 'MachineNotReady'])
+const STALL_REASONS = new Set(['CrashLoop', 'MachineNotReady', 'StateMissing'])
 const UNAVAILABLE = new Set(['Forbidden', 'NotFound'])
 
 /** As in kubectl, a timeout of 0 means no limit. */
@@ -278,7 +278,7 @@ function createProgress(session: Session): (checked: readonly Checked[]) => void
   }
 }
 
-/** A unit's crash loop or a machine's outage may pass, so the wait continues. Explains it once for each target. */
+/** A crash loop, a machine's outage or a missing disk may pass, so the wait continues. Explains it once per target. */
 function createStallReporter(session: Session): (unhealthy: readonly Checked[]) => Promise<void> {
   const explained = new Set<string>()
   return async (unhealthy) => {

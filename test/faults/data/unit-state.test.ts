@@ -46,6 +46,13 @@ async function expectWait(name: string) {
   await fleet.waitForUnit(`${name}.service`, (unit) => activeReason(unit) === 'StateMissing', timeoutMs)
 }
 
+async function expectFailure(command: string, remedy: string): Promise<void> {
+  const { code, stderr } = await fleet.attempt(`${command} --timeout 20s`)
+  assert.is(code, 1, stderr)
+  assert.match(stderr, remedy)
+  assert.not.match(stderr, 'timed out')
+}
+
 async function listCopies(name: string) {
   return (await fleet.admin.list(DataCopy, { fieldSelector: `spec.owner.name=${name}.service` })).items
 }
@@ -113,6 +120,7 @@ test('a Unit waits for its disk, and starts when the disk is mounted', async () 
   await fleet.on('m1', 'umount /var/lib/disk; touch /var/lib/disk/stale')
   await expectWait('disk')
   await fleet.on('m1', 'mount --bind /run/disk /var/lib/disk')
+  await fleet.run('start disk')
   assert.is(await readFiles('disk'), 'orders')
   await awaitReasons('disk', 'Current')
 })
@@ -123,10 +131,23 @@ test('a Unit whose directory was deleted is neither restarted nor moved, and sta
   assert.is((await fleet.attempt('restart erased.service')).code, 1)
   assert.is((await fleet.attempt(`volume move unit/erased.service --to ${otherMachine(machine)}`)).code, 1)
   await unload('erased')
-  await expectWait('erased')
+  for (const verb of ['load', 'start', 'start'])
+    await expectFailure(`${verb} erased`, 'volume reset unit/erased.service')
   assert.is(await fleet.on(machine, 'find /var/lib -maxdepth 1 -name "erased*"'), '')
   await fleet.run('volume reset unit/erased.service')
+  await fleet.run('start erased')
   assert.is(await readFiles('erased'), '')
+})
+
+test('the start of a set fails if the directory of a stopped instance was deleted', async () => {
+  const service = ['StateDirectory=shard-%i', 'ExecStart=/bin/sleep infinity']
+  await fleet.apply({ 'shard@.service': { service, spec: { ...PINNED, replicas: 2 } } })
+  await fleet.run('start shard@.service')
+  const machine = await awaitMachine('shard@2')
+  await awaitGuard('shard@2', machine)
+  await fleet.run('stop shard@.service')
+  await fleet.on(machine, 'rm -r /var/lib/shard-2')
+  await expectFailure('start shard@.service', 'volume reset unit/shard@2.service')
 })
 
 test('a recreated Unit returns to its state, also if it is bound to another machine', async () => {

@@ -1,0 +1,38 @@
+/** Detects that a unit cannot start until an operator provides its state. */
+
+import type { Unit } from '../../../crds/unit/unit.ts'
+import { ACTIVE } from '../../../crds/unit/unit-conditions.ts'
+import { isParent } from '../../../crds/unit/unit-set.ts'
+import { findCondition } from '../../../lib/controller/conditions.ts'
+import type { Api } from '../client/api.ts'
+import { printable } from '../terminal/output.ts'
+import { instancesOf } from './units.ts'
+
+/** Takes the latest version of the unit, and resolves with the cause and the remedy once waiting is pointless. */
+type MissingStateCheck = (unit: Readonly<Unit>) => Promise<string | undefined>
+
+/** The agent repeats its check every second, so a report may briefly outlast the mount or the reset that resolves it. */
+const CONFIRM_MS = 3_000
+/** Finding the instances of a set lists all Units. */
+const CHECK_INTERVAL_MS = 500
+
+/** Follows one unit, or the instances of one set. */
+export function trackMissingState(api: Api, signal: AbortSignal): MissingStateCheck {
+  let checkedMs = performance.now()
+  let firstSeenMs = new Map<string, number>()
+  return async (unit) => {
+    if (performance.now() - checkedMs < CHECK_INTERVAL_MS) return undefined
+    const units = isParent(unit) ? await instancesOf(api, unit, signal) : [unit]
+    const reports = units.flatMap((each) => describeMissingState(each) ?? [])
+    checkedMs = performance.now()
+    firstSeenMs = new Map(reports.map((report) => [report, firstSeenMs.get(report) ?? checkedMs]))
+    const isConfirmed = [...firstSeenMs.values()].some((seenMs) => checkedMs - seenMs >= CONFIRM_MS)
+    return isConfirmed ? reports.join('\n') : undefined
+  }
+}
+
+function describeMissingState({ metadata, status }: Readonly<Unit>): string | undefined {
+  const active = findCondition(status?.conditions, ACTIVE)
+  if (active?.reason !== 'StateMissing' || active.observedGeneration !== metadata.generation) return undefined
+  return `${metadata.name}: ${printable(active.message)}`
+}
