@@ -1,0 +1,2 @@
+/** The current CLI, as the release's tests call it. */
+export { createProgram } from '../../../bin/program.ts'
