@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { appendFileSync, readdirSync, statSync } from 'node:fs'
-import { createServer, get } from 'node:http'
+import { createServer, get, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -75,10 +75,20 @@ test('a follower gets each line once across a rotation', async () => {
   await follower.return(undefined)
 })
 
+/** Fails if the handler corks the response. Node.js itself may, as version 26 does in `write`. */
+function forbidCorking(response: ServerResponse): void {
+  const cork = response.cork.bind(response)
+  response.cork = () => {
+    const [, , caller = ''] = new Error('cork').stack?.split('\n') ?? []
+    assert.match(caller, 'node:_http_outgoing', 'Node.js 24 loses the corked end of a response')
+    cork()
+  }
+}
+
 /** Reads the log as the CLI does, from the agent's HTTP handler. */
 async function readSince(traffic: Traffic, at: number) {
   await using server = createServer(({ url = '' }, response) => {
-    response.cork = () => assert.unreachable('Node.js 24 loses the corked end of a response')
+    forbidCorking(response)
     void ingressLogHandler(traffic, new URL(url, 'http://agent'))?.(response, signal)
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')

@@ -144,8 +144,9 @@ const MISBEHAVIOUR: readonly { title: string; answer: Handler; reason: DownloadE
 ]
 
 function endless(response: ServerResponse): void {
-  const more = (): void => {
-    if (!response.destroyed) response.write(FILE, more)
+  const more = (error?: Error | null): void => {
+    // Node.js 26 fails the writes to a closed socket before it destroys the response.
+    if (!error && !response.destroyed) response.write(FILE, more)
   }
   more()
 }
