@@ -1,8 +1,20 @@
+import { spawnSync } from 'node:child_process'
+import { existsSync, writeFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { parseUnit } from '../../../../../crds/unit/unit-syntax.ts'
 import { fenceTimes } from '../../../../../node-agent/units/driver.ts'
-import { fenceDropIn, fenceFiles, fenceUnsupportedReason } from '../../../../../node-agent/units/systemd/fence-units.ts'
+import { catchRefusal } from '../../../../../node-agent/units/systemd/bus.ts'
+import {
+  FENCE_DIR,
+  fenceDropIn,
+  fenceFiles,
+  fenceUnsupportedReason,
+  LEASE_FILE,
+  SCRIPT_TEXT,
+} from '../../../../../node-agent/units/systemd/fence-units.ts'
+import { stopCompletely } from '../../../../../node-agent/units/systemd/jobs.ts'
+import { tempDir } from '../../../../support/temp-dir.ts'
 
 const test = suite('fence units and drop-ins')
 const TIMES = fenceTimes(8_000)
@@ -42,6 +54,43 @@ TimeoutStopSec=infinity\nTimeoutStopFailureMode=abort\nTimeoutAbortSec=1h\nExecS
   assert.is(last('TimeoutStopFailureMode'), 'kill')
   assert.equal([...unit.all('Service', 'ExecStop'), ...unit.all('Service', 'ExecStopPost')], [])
   assert.is(unit.last('Unit', 'RefuseManualStop'), 'no')
+})
+
+test('once the watchdog has seen the lease expire, no unit can restart, even one with its own root', () => {
+  const root = tempDir()
+  // The script sees only this directory, so it finds no unit to kill.
+  const relocate = (text: string) => text.replaceAll(FENCE_DIR, '.').replaceAll(/\/(?:proc|run|sys)\//g, './')
+  const inRoot = (path: string) => `${root}/${relocate(path)}`
+  const canStart = (content: string) =>
+    whole(content)
+      .all('Unit', 'ConditionPathExists')
+      .every((path) => existsSync(inRoot(path)))
+  const units = [PLAIN, `${PLAIN}RootDirectory=/srv/web\n`]
+  writeFileSync(inRoot('/proc/uptime'), '20.00 0.00\n')
+  writeFileSync(inRoot(LEASE_FILE), '1000\n')
+  assert.equal(units.map(canStart), [true, true])
+
+  const script = `systemctl() { echo "$@"; }\n${relocate(SCRIPT_TEXT)}`
+  const { stdout } = spawnSync('sh', ['-c', script, 'fence.sh', 'watch', '100'], { cwd: root, encoding: 'utf8' })
+  assert.equal(units.map(canStart), [false, false])
+  assert.is(stdout, 'stop --no-block flotilla-lease.target\n')
+})
+
+test('a unit whose process survives SIGKILL, as on a hung disk, does not count as stopped', async () => {
+  const stop = (survives: boolean) => {
+    let isKilled = false
+    const bus = {
+      manager: async (member: string) => {
+        isKilled ||= member === 'KillUnit'
+        return ['/job/1']
+      },
+      property: async () => undefined,
+      jobResult: async () => (isKilled && !survives ? 'done' : ''),
+    }
+    return catchRefusal(stopCompletely(bus, 'web.service', TIMES.graceMs))
+  }
+  assert.is(await stop(false), undefined)
+  assert.match((await stop(true)) ?? '', 'still running after SIGKILL')
 })
 
 test('KillMode=mixed is preserved', () => {
