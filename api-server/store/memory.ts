@@ -28,6 +28,8 @@ export interface MemoryOptions {
   readonly watchBounds?: Bounds
   /** Changes retained for watches and historical reads. */
   readonly historyMaxChanges?: number
+  /** The keys that the store begins with. Its history begins at `revision`. */
+  readonly content?: { readonly revision: Revision; readonly items: Iterable<KeyValue> }
 }
 
 type ListOptions = CallOptions & { readonly at?: Revision; readonly limit?: number }
@@ -73,7 +75,11 @@ class CurrentState {
 /** Every transaction since `compacted`; each revision has exactly one. */
 class Log implements History {
   #transactions: (readonly Event[])[] = []
-  #compacted: Revision = 0n
+  #compacted: Revision
+
+  constructor(compacted: Revision) {
+    this.#compacted = compacted
+  }
 
   get compacted(): Revision {
     return this.#compacted
@@ -119,12 +125,14 @@ class Log implements History {
 
 class MemoryStore implements Store {
   readonly #current = new CurrentState()
-  readonly #log = new Log()
+  readonly #log: Log
   readonly #hub: WatchHub
   readonly #historyMaxChanges: number
   #closed = false
 
-  constructor({ watchBounds = DEFAULT_BOUNDS, historyMaxChanges = 100_000 }: MemoryOptions) {
+  constructor({ watchBounds = DEFAULT_BOUNDS, historyMaxChanges = 100_000, content }: MemoryOptions) {
+    this.#log = new Log(content?.revision ?? 0n)
+    for (const kv of content?.items ?? []) this.#current.apply({ type: 'put', kv, previous: undefined })
     this.#hub = createWatchHub(watchBounds)
     this.#historyMaxChanges = historyMaxChanges
   }
@@ -214,7 +222,7 @@ class MemoryStore implements Store {
   }
 }
 
-/** Opens an empty store that lives as long as the process. */
+/** Opens a store that lives as long as the process. */
 export function openMemoryStore(options: MemoryOptions = {}): Store {
   return new MemoryStore(options)
 }
