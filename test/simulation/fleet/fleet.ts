@@ -1,0 +1,123 @@
+/** The processes and machines of one run, their faults, and the invariants that watch them. */
+import { runControllers } from '../../../controllers/main.ts'
+import { connect } from '../../../lib/client/client.ts'
+import { Budgets } from '../invariants/budgets.ts'
+import { DataSurvival } from '../invariants/data.ts'
+import { Exclusivity } from '../invariants/exclusivity.ts'
+import type { Crash, Victim, Violation } from '../protocol.ts'
+import { Disk, type Files } from '../runtime/disk.ts'
+import { kernel } from '../runtime/kernel.ts'
+import { createTraceLog } from '../runtime/log.ts'
+import { Network } from '../runtime/network.ts'
+import { randomUUID } from '../substitutes/crypto.ts'
+import { setActiveFleet } from './active.ts'
+import { Daemon } from './daemon.ts'
+import { Host } from './host.ts'
+import { Server } from './server.ts'
+import type { StoreContent } from './storage.ts'
+import type { Task } from './task.ts'
+
+export const MACHINE_NAMES = ['m1', 'm2', 'm3'] as const
+/** One is shorter than the lease, and one is longer. */
+const REBOOT_MS = [3_000, 15_000]
+/** Covers a reboot, and the election of a new leader. */
+const RECOVERY_MS = 16_000
+
+export class Fleet {
+  readonly network = new Network()
+  readonly server: Server
+  readonly controllers = new Daemon('controllers', new Disk('controllers'), startControllers)
+  readonly hosts: readonly Host[] = MACHINE_NAMES.map((name) => new Host(this, name))
+  /** The backup repository: the saved directories, by snapshot ID. */
+  readonly snapshots = new Map<string, readonly { readonly path: string; readonly files: Files }[]>()
+  readonly startedTasks: Task[] = []
+  /** The protections that a control has removed. */
+  readonly defects = new Set<'no fence' | 'no final pass'>()
+
+  readonly data = new DataSurvival(this)
+  readonly exclusivity = new Exclusivity(this)
+  readonly budgets = new Budgets(this)
+  readonly violations: Violation[] = []
+  /** By the name of a known fault whose preconditions hold, the violations that it explains. */
+  readonly exemptions = new Map<string, RegExp>()
+
+  /** The place of each write since `planCrash`: `store`, or the name of a machine. */
+  writes: string[] = []
+  readonly crashed: Victim[] = []
+  /** The time by which the victim of the last crash is running again. */
+  recoveredAtMs = 0
+  #crash: Crash | undefined
+
+  constructor(pki: Files) {
+    this.server = new Server(pki, (description) => this.onWrite('store', description))
+    setActiveFleet(this)
+  }
+
+  host(name: string): Host {
+    const host = this.hosts.find((candidate) => candidate.name === name)
+    if (host === undefined) throw new Error(`the fleet has no machine "${name}"`)
+    return host
+  }
+
+  listTasks(workload: string): Task[] {
+    return this.hosts.flatMap(({ tasks }) => [...tasks]).filter(({ spec }) => spec.workload === workload)
+  }
+
+  report(violation: Violation): void {
+    const text = `${violation.invariant}: ${violation.message}`
+    const [knownFault] = [...this.exemptions].find(([, pattern]) => pattern.test(text)) ?? []
+    kernel.record(`VIOLATION ${text}`)
+    this.violations.push({ ...violation, knownFault })
+  }
+
+  /** Restarts the count of writes, and replaces the planned crash. */
+  planCrash(crash: Crash | undefined): void {
+    this.writes = []
+    this.#crash = crash
+  }
+
+  onWrite(place: string, description: string): void {
+    const count = this.writes.push(place)
+    kernel.record(`write ${count} ${place}: ${description}`)
+    if (count === this.#crash?.afterWrite) this.#kill(this.#crash.victim)
+  }
+
+  partition(machine: string): void {
+    kernel.record(`host ${machine}: is cut off`)
+    this.budgets.suspend()
+    this.network.isolated.add(machine)
+  }
+
+  reconnect(machine: string): void {
+    kernel.record(`host ${machine}: is connected again`)
+    this.network.isolated.delete(machine)
+  }
+
+  restoreServer(backup: StoreContent): void {
+    kernel.record(`server: is restored to revision ${backup.revision}`)
+    this.budgets.suspend()
+    this.server.daemon.crash()
+    this.controllers.crash()
+    this.server.storage.restore(backup)
+  }
+
+  #kill(victim: Victim): void {
+    kernel.record(`crash: ${victim}`)
+    this.crashed.push(victim)
+    this.recoveredAtMs = Date.now() + RECOVERY_MS
+    const [component, machine = ''] = victim.split('-')
+    if (component === 'server') this.server.daemon.crash()
+    else if (component === 'controllers') this.controllers.crash()
+    else if (component === 'agent') this.host(machine).agent.crash()
+    else {
+      const host = this.host(machine)
+      host.powerOff()
+      kernel.root.post(kernel.random.pick(REBOOT_MS), () => host.powerOn())
+    }
+  }
+}
+
+function startControllers(): Promise<void> {
+  const client = connect({ kubeconfigPath: 'controllers', dropsManagedFields: true })
+  return runControllers({ client, identity: randomUUID(), log: createTraceLog(), signal: new AbortController().signal })
+}

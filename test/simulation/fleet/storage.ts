@@ -1,0 +1,58 @@
+/** The API server's store, which outlives its process, and its backups. */
+import { Safeguards } from '../../../api-server/backups/offline/safeguards.ts'
+import { openMemoryStore } from '../../../api-server/store/memory.ts'
+import { type KeyValue, type Operation, prefixRange, type Store } from '../../../api-server/store/store.ts'
+import { tryParseObject } from '../../../lib/encoding/json.ts'
+import { elapse } from '../runtime/kernel.ts'
+
+export interface StoreContent {
+  readonly revision: bigint
+  readonly items: readonly KeyValue[]
+}
+
+/** As in a real restore, the new revisions are above all that the fleet has seen. */
+const RESTORE_GAP = 1_000_000_000n
+/** Heartbeats and Events are neither traced nor followed by a crash. */
+const ROUTINE_KEY = /\/(?:leases|events)\//
+
+export class Storage {
+  readonly #onWrite: (description: string) => void
+  #store = openMemoryStore()
+
+  constructor(onWrite: (description: string) => void) {
+    this.#onWrite = onWrite
+  }
+
+  read(): Promise<StoreContent> {
+    return this.#store.list(prefixRange(''))
+  }
+
+  /** Each process gets its own copy, so that no write wakes the watches of a dead one. */
+  async open(): Promise<Store> {
+    const store = openMemoryStore({ content: await this.read() })
+    const commit = store.txn.bind(store)
+    store.txn = async (transaction, options) => {
+      await elapse(1)
+      const result = await commit(transaction, options)
+      const operations = transaction.operations.filter(({ key }) => !ROUTINE_KEY.test(key))
+      if (result.ok && operations.length > 0) this.#onWrite(operations.map(describeOperation).join(', '))
+      return result
+    }
+    this.#store = store
+    return store
+  }
+
+  /** The server must be stopped. */
+  restore(backup: StoreContent): void {
+    const safeguards = new Safeguards({ revision: backup.revision, storedFiles: [] }, undefined, new Date())
+    const items = backup.items.map((item) => safeguards.apply(item))
+    this.#store = openMemoryStore({ content: { revision: this.#store.revision + RESTORE_GAP, items } })
+  }
+}
+
+function describeOperation(operation: Operation): string {
+  if (!('value' in operation)) return `delete ${operation.key}`
+  const object = tryParseObject(Buffer.from(operation.value).toString())
+  const { phase, role, state, reason, machineName, message } = (object?.status ?? {}) as Record<string, unknown>
+  return `put ${operation.key} ${JSON.stringify({ phase, role, state, reason, machineName, message })}`
+}

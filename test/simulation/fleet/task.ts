@@ -1,0 +1,79 @@
+/** A workload's process, in a container or a systemd service. With a data directory, it appends rows until it exits. */
+import type { Inode } from '../runtime/disk.ts'
+import { kernel, SimulatedProcess } from '../runtime/kernel.ts'
+import type { Host } from './host.ts'
+
+export interface TaskSpec {
+  /** The name of the pod or unit. */
+  readonly name: string
+  readonly workload: string
+  readonly version: string
+  readonly dataPath: string | undefined
+  readonly startupMs: number
+  /** Called when the task has become ready or has exited. */
+  readonly onChange: () => void
+}
+
+const WRITE_EVERY_MS = 700
+const SHUTDOWN_MS = 600
+
+export class Task {
+  readonly host: Host
+  readonly spec: TaskSpec
+  /** It stays open if it is renamed or removed. */
+  readonly directory: Inode | undefined
+  readonly startedMs = Date.now()
+  readonly pid: number
+  readonly #process: SimulatedProcess
+  state: 'starting' | 'ready' | 'stopping' | 'exited' = 'starting'
+
+  constructor(host: Host, spec: TaskSpec) {
+    this.host = host
+    this.spec = spec
+    this.directory = spec.dataPath === undefined ? undefined : host.disk.get(spec.dataPath)
+    this.pid = host.fleet.startedTasks.push(this)
+    this.#process = new SimulatedProcess(spec.name, host.disk)
+    this.#record(`starts version ${spec.version} in ${spec.dataPath ?? '/'}`)
+    host.tasks.add(this)
+    host.fleet.exclusivity.onStart(this)
+    if (this.directory) {
+      host.fleet.data.onStart(this)
+      this.#keepWriting()
+    }
+    this.#process.post(spec.startupMs, () => {
+      if (this.state !== 'starting') return
+      this.state = 'ready'
+      spec.onChange()
+    })
+  }
+
+  /** Sends SIGTERM. Like a database, the task writes once more before it exits. */
+  stop(): void {
+    if (this.state === 'stopping' || this.state === 'exited') return
+    const wasReady = this.state === 'ready'
+    this.state = 'stopping'
+    this.#record('stops')
+    if (wasReady) this.host.fleet.budgets.onStop(this)
+    this.#process.post(SHUTDOWN_MS, () => {
+      this.host.fleet.data.appendRow(this)
+      this.kill()
+      this.spec.onChange()
+    })
+  }
+
+  kill(): void {
+    this.state = 'exited'
+    this.#process.kill()
+    this.host.tasks.delete(this)
+    this.#record('has exited')
+  }
+
+  #keepWriting(): void {
+    this.host.fleet.data.appendRow(this)
+    this.#process.post(WRITE_EVERY_MS, () => this.#keepWriting())
+  }
+
+  #record(text: string): void {
+    kernel.record(`task ${this.host.name}: ${this.spec.name} ${text}`)
+  }
+}

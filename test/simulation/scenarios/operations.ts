@@ -1,0 +1,124 @@
+/** The operations from which a random run draws. Each ends its own faults, and may be refused by the product. */
+import { REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
+import { completedBackups } from '../../../crds/backup/volume-backup.ts'
+import { BackupRepository, Machine, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
+import { ignoreApiError } from '../../../lib/client/api-error.ts'
+import { type Copy, isKept } from '../../../lib/data-copies/copies.ts'
+import { MACHINE_NAMES } from '../fleet/fleet.ts'
+import type { StoreContent } from '../fleet/storage.ts'
+import type { Operator } from '../operator/operator.ts'
+import type { ClaimWorkload, Stateful } from '../operator/stateful.ts'
+import { requestRestart, type UnitSet, type WebDeployment } from '../operator/stateless.ts'
+import { specPatch } from '../operator/user.ts'
+import { attemptTransfer, backUp, discard, expire, listRecords, startTransfer } from '../operator/volumes.ts'
+import { eventually } from '../operator/waits.ts'
+import type { Workload } from '../operator/workload.ts'
+import { elapse, kernel } from '../runtime/kernel.ts'
+
+/** The subjects that the seed has chosen for one step. */
+export interface Step {
+  readonly operator: Operator
+  readonly machine: string
+  readonly workload: Workload
+  readonly stateful: Stateful
+  readonly database: ClaimWorkload
+  readonly web: WebDeployment
+  readonly set: UnitSet
+}
+
+export type Operations = Readonly<Record<string, (step: Step) => Promise<unknown>>>
+
+const DRAIN_TIMEOUT_MS = 40_000
+
+export function pause(limitMs: number): Promise<void> {
+  return elapse(kernel.random.below(limitMs))
+}
+
+/** Creates a kept copy first, if there is none. */
+async function withKeptCopy(stateful: Stateful, use: (copy: Copy) => Promise<unknown>): Promise<void> {
+  const listKept = async (): Promise<Copy[]> => (await listRecords(stateful)).filter(isKept)
+  if ((await listKept()).length === 0) await attemptTransfer(stateful, { machineName: pickTarget(stateful) })
+  const kept = await listKept()
+  if (kept.length > 0) await use(kernel.random.pick(kept)).catch(ignoreApiError(404))
+}
+
+function pickTarget({ tasks }: Stateful): string {
+  return kernel.random.pick(MACHINE_NAMES.filter((name) => name !== tasks[0]?.host.name))
+}
+
+export const WORKLOAD_OPERATIONS: Operations = {
+  'roll out': ({ workload }) => workload.rollOut(),
+  restart: ({ set }) => requestRestart(set).catch(ignoreApiError(409)),
+  evict: ({ web }) => web.evictAll(),
+  async 'delete and recreate'({ workload }) {
+    await workload.delete()
+    await pause(3_000)
+    await workload.apply()
+  },
+  async 'stop and start'({ stateful }) {
+    await stateful.scale(0)
+    await pause(3_000)
+    await stateful.scale(1)
+  },
+  'recreate a claim in use': ({ database }) => database.recreateClaim(),
+  move: ({ stateful }) => attemptTransfer(stateful, { machineName: pickTarget(stateful) }),
+  async 'cancel a move'({ stateful }) {
+    const name = await startTransfer(stateful, { machineName: pickTarget(stateful) })
+    await pause(3_000)
+    await stateful.user.delete(VolumeTransfer, name, { namespace: stateful.owner.namespace })
+  },
+  async 'back up and restore'({ stateful }) {
+    await backUp(stateful)
+    const { items } = await stateful.user.list(VolumeBackup, { namespace: stateful.owner.namespace })
+    const backups = completedBackups(items, stateful.owner)
+    if (backups.length > 0) await attemptTransfer(stateful, { backupName: kernel.random.pick(backups).metadata.name })
+  },
+  reset: ({ stateful }) => attemptTransfer(stateful, { empty: true }),
+  revert: ({ stateful }) =>
+    withKeptCopy(stateful, (copy) => attemptTransfer(stateful, { copyName: copy.metadata.name })),
+  discard: ({ stateful }) => withKeptCopy(stateful, (copy) => discard(stateful, copy, 'IfSafe')),
+  'expire the source of a move': ({ stateful }) =>
+    withKeptCopy(stateful, async (copy) => copy.status?.reason === 'Moved' && (await expire(stateful, copy))),
+}
+
+export const MACHINE_OPERATIONS: Operations = {
+  async drain({ operator, machine }) {
+    await operator.drain(machine)
+    await pause(10_000)
+    await operator.uncordon(machine)
+  },
+  async 'drain with volumes'({ operator, machine }) {
+    await operator.requestDrain(machine, { moveVolumes: true }, DRAIN_TIMEOUT_MS)
+    await operator.uncordon(machine)
+  },
+  async 'power off'({ operator, machine }) {
+    const host = operator.fleet.host(machine)
+    host.powerOff()
+    await pause(30_000)
+    host.powerOn()
+  },
+  async partition({ operator, machine }) {
+    operator.fleet.partition(machine)
+    await pause(30_000)
+    operator.fleet.reconnect(machine)
+  },
+  async 'remove and rejoin'({ operator, machine }) {
+    operator.fleet.host(machine).powerOff()
+    await pause(12_000)
+    await operator.admin.delete(Machine, machine)
+    await eventually(
+      `the removal of ${machine}`,
+      async () => !(await operator.admin.get(Machine, machine).catch(ignoreApiError(404))),
+    )
+    await pause(10_000)
+    await operator.join(machine)
+  },
+}
+
+/** Afterward, the operator enables backups again and applies the current manifests. */
+export async function restoreServer(operator: Operator, backup: StoreContent): Promise<void> {
+  operator.fleet.restoreServer(backup)
+  await elapse(20_000)
+  await operator.admin.patch(BackupRepository, REPOSITORY_NAME, specPatch({ readOnly: false }))
+  for (const workload of operator.workloads) await workload.apply()
+}

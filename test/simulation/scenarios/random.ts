@@ -1,0 +1,83 @@
+/** Plays random steps on three machines. A step has one operation or two at once, and usually a crash. */
+import { MACHINE_NAMES } from '../fleet/fleet.ts'
+import type { StoreContent } from '../fleet/storage.ts'
+import { awaitConvergence } from '../invariants/convergence.ts'
+import type { Operator } from '../operator/operator.ts'
+import { ClaimWorkload, UnitWorkload } from '../operator/stateful.ts'
+import { ExclusiveUnit, UnitSet, WebDeployment } from '../operator/stateless.ts'
+import { type Crash, RANDOM_SCENARIO, type Victim } from '../protocol.ts'
+import { kernel } from '../runtime/kernel.ts'
+import { RECREATED_CLAIM } from './known-faults.ts'
+import {
+  MACHINE_OPERATIONS,
+  type Operations,
+  pause,
+  restoreServer,
+  type Step,
+  WORKLOAD_OPERATIONS,
+} from './operations.ts'
+import type { Scenario } from './scenario.ts'
+
+interface ServerBackup {
+  readonly content: StoreContent
+  /** How often the claim had been recreated. */
+  readonly recreations: number
+}
+
+const STEPS = 6
+const SHARES = { crash: 0.7, machineOperation: 0.5, serverRestore: 0.15 }
+/** About the number of writes of one operation. */
+const CRASH_WITHIN_WRITES = 40
+
+function drawCrash(): Crash {
+  const { random } = kernel
+  const machine = random.pick(MACHINE_NAMES)
+  const victim = random.pick<Victim>(['controllers', 'server', `agent-${machine}`, `machine-${machine}`])
+  return { victim, afterWrite: 1 + random.below(CRASH_WITHIN_WRITES) }
+}
+
+async function playOneOf(operations: Operations, step: Step): Promise<void> {
+  const [name, operation] = kernel.random.pick(Object.entries(operations))
+  await pause(2_000)
+  kernel.record(`operation: ${name}`)
+  await operation(step)
+}
+
+async function play(operator: Operator): Promise<void> {
+  const { fleet, workloads } = operator
+  const { random } = kernel
+  const named = { database: new ClaimWorkload(operator), web: new WebDeployment(operator), set: new UnitSet(operator) }
+  const withData = [named.database, new UnitWorkload(operator)]
+  new ExclusiveUnit(operator)
+  for (const workload of workloads) await workload.apply()
+  await awaitConvergence(operator)
+
+  const backups: ServerBackup[] = []
+  for (let number = 1; number <= STEPS && fleet.violations.length === 0; number++) {
+    kernel.record(`step ${number}`)
+    fleet.planCrash(random.chance(SHARES.crash) ? drawCrash() : undefined)
+    if (backups.length > 0 && random.chance(SHARES.serverRestore)) {
+      const { content, recreations } = random.pick(backups)
+      if (named.database.recreations > recreations) fleet.exemptions.set(RECREATED_CLAIM, /^stale: db .* starts at row/)
+      await restoreServer(operator, content)
+    } else {
+      backups.push({ content: await fleet.server.storage.read(), recreations: named.database.recreations })
+      const step = {
+        ...named,
+        operator,
+        machine: random.pick(MACHINE_NAMES),
+        workload: random.pick(workloads),
+        stateful: random.pick(withData),
+      }
+      const groups = random.chance(SHARES.machineOperation)
+        ? [WORKLOAD_OPERATIONS, MACHINE_OPERATIONS]
+        : [WORKLOAD_OPERATIONS]
+      await Promise.all(groups.map((operations) => playOneOf(operations, step)))
+    }
+    await awaitConvergence(operator)
+    fleet.exemptions.clear()
+    for (const { name } of withData) fleet.data.historyOf(name).allowedRewinds = 0
+  }
+}
+
+export const RANDOM: Scenario = { name: RANDOM_SCENARIO, machineCount: MACHINE_NAMES.length, play }
