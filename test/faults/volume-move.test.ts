@@ -1,5 +1,8 @@
-// deadline: 1500 s
-/** PostgreSQL is moved under continuous writes, while each component is killed in each phase of the move. */
+// deadline: 450 s
+/**
+ * PostgreSQL is moved under continuous writes, while each component is killed once. The simulation's `sweep/move` kills
+ * each of them after every write.
+ */
 import * as assert from 'uvu/assert'
 import { Machine, PersistentVolume, type Pod, VolumeTransfer } from '../../crds/index.ts'
 import { isFinished } from '../../crds/machine/volume-transfer.ts'
@@ -127,21 +130,21 @@ async function moveWithFault(phase: string, fault: Fault): Promise<boolean> {
   return isInPhase
 }
 
-const FAULTS: Readonly<Record<string, Fault>> = {
-  'the controllers': (_, controllers) => process.kill(controllers, 'SIGKILL'),
-  "the source's agent": ({ source }) => faults.killAgent(source),
-  "the target's agent": ({ target }) => faults.killAgent(target),
-  'the source machine': ({ source }) => faults.killMachine(source),
-  'the target machine': ({ target }) => faults.killMachine(target),
-}
+/** The phase is one in which the victim has real work in progress. */
+const FAULTS: readonly { readonly victim: string; readonly phase: string; readonly fault: Fault }[] = [
+  { victim: 'the controllers', phase: 'Switching', fault: (_, controllers) => process.kill(controllers, 'SIGKILL') },
+  { victim: "the source's agent", phase: 'Stopping', fault: ({ source }) => faults.killAgent(source) },
+  { victim: "the target's agent", phase: 'Finishing', fault: ({ target }) => faults.killAgent(target) },
+  { victim: 'the source machine', phase: 'Copying', fault: ({ source }) => faults.killMachine(source) },
+  { victim: 'the target machine', phase: 'Finishing', fault: ({ target }) => faults.killMachine(target) },
+]
 
-for (const [victim, fault] of Object.entries(FAULTS))
-  for (const phase of ['Copying', 'Stopping', 'Finishing', 'Switching'])
-    test(`no acknowledged row is lost when ${victim} is killed during ${phase}`, async () => {
-      console.log(victim)
-      for (let attempt = 1; !(await moveWithFault(phase, fault)); attempt++)
-        assert.ok(attempt < 5, `the test never caught the move during ${phase}`)
-    })
+for (const { victim, phase, fault } of FAULTS)
+  test(`no acknowledged row is lost when ${victim} is killed during ${phase}`, async () => {
+    console.log(victim)
+    for (let attempt = 1; !(await moveWithFault(phase, fault)); attempt++)
+      assert.ok(attempt < 5, `the test never caught the move during ${phase}`)
+  })
 
 test('the command moves the database, and its pages and indexes are intact', async () => {
   const { target } = await endpoints()

@@ -1,10 +1,12 @@
 // deadline: 300 s
-/** A rolling restart under systemd restarts each instance once and in place, whichever process is killed. */
+/**
+ * A rolling restart under systemd restarts each instance once and in place, whichever process is killed. The
+ * simulation's `sweep/restart` kills each daemon after every write.
+ */
 import * as assert from 'uvu/assert'
 import { Unit } from '../../../crds/unit/unit.ts'
 import { readRestartStamp } from '../../../crds/unit/unit-restart.ts'
 import { parentName } from '../../../crds/unit/unit-set.ts'
-import { isUnitAvailable } from '../../../lib/workloads/unit-state.ts'
 import { type LabFleet, startLabFleet, type TestUnitSpec } from '../../support/lab/lab-fleet.ts'
 import { killCommandWhen, startKillableControllers } from '../../support/processes/kills.ts'
 import { flotilla } from '../../support/processes/product.ts'
@@ -45,23 +47,16 @@ async function countStarts(instances: readonly Readonly<Unit>[]): Promise<number
   return counts
 }
 
-function describeStep(unit: Readonly<Unit>): string | undefined {
-  const { metadata, spec, status } = unit
-  if (status?.restart?.phase === 'Pending') return 'requested'
-  return readRestartStamp(spec) && `${metadata.name} ${isUnitAvailable(unit) ? 'available' : 'stamped'}`
-}
-
-test('a restart completes after SIGKILL of the client, and of the leader at each step', async () => {
+test('a restart completes after SIGKILL of the client, and of the leader', async () => {
   const name = 'web@.service'
   const { product } = lab
   const instances = await createSet(name, { spec: { replicas: 3, minReadySeconds: 2 } })
   await using controllers = await startKillableControllers(product)
-  await using kills = await controllers.killAtEachStep(Unit, describeStep)
+  await using kills = await controllers.killAtEachStep(Unit, ({ spec }) => readRestartStamp(spec) && 'first stamp')
   await killCommandWhen(['restart', name], product, async () => (await product.admin.get(Unit, name)).status?.restart)
   await lab.waitForUnit(name, ({ status }) => status?.restart?.phase === 'Complete', TIMEOUT_MS)
   assert.equal(await countStarts(instances), [2, 2, 2])
-  for (const step of ['requested', ...instances.map(({ metadata }) => `${metadata.name} stamped`)])
-    assert.ok(kills.steps.includes(step), `no kill at "${step}", only at ${kills.steps}`)
+  assert.equal(kills.steps, ['first stamp'])
 })
 
 test('an agent that is killed while it restarts an instance of a Global unit does not repeat the restart', async () => {

@@ -1,11 +1,6 @@
-/** The same operations through the `flotilla` command, and through plain API requests as kubectl sends them. */
-import { randomUUID } from 'node:crypto'
+/** The operations on a workload's data, through the `flotilla` command. */
 import * as assert from 'uvu/assert'
-import { completedBackups } from '../../../../crds/backup/volume-backup.ts'
-import { DataCopy, Machine, StatefulSet, Unit, VolumeBackup, VolumeTransfer } from '../../../../crds/index.ts'
-import { activeRequest, requestStatus } from '../../../../crds/machine/drain-request.ts'
-import { isFinished } from '../../../../crds/machine/volume-transfer.ts'
-import { isApiError } from '../../../../lib/client/api-error.ts'
+import { DataCopy, StatefulSet } from '../../../../crds/index.ts'
 import type { ApiClient } from '../../../../lib/client/client.ts'
 import { type Copy, copiesOf, isKept } from '../../../../lib/data-copies/copies.ts'
 import { runCommand } from '../../../support/clients/cli.ts'
@@ -29,13 +24,6 @@ export interface VolumeClient {
   discard(named?: Copy): Promise<'discarded' | 'refused'>
 }
 
-export interface Client {
-  readonly name: string
-  forVolume(user: User, workload: StatefulWorkload): VolumeClient
-  drain(user: User, machine: string): Promise<void>
-  drainWithVolumes(user: User, machine: string): Promise<void>
-}
-
 export const eventually = <T>(what: string, condition: () => Promise<T>) =>
   until(condition, { what, timeoutMs: 40_000 })
 
@@ -56,7 +44,7 @@ export function waitForKeptCopy(user: User, workload: StatefulWorkload): Promise
   return eventually(`a kept copy of ${workload.name}`, async () => (await listCopies(user, workload)).find(isKept))
 }
 
-function commandsFor(user: User, { kind, owner, volume }: StatefulWorkload): VolumeClient {
+export function commandsFor(user: User, { kind, owner, volume }: StatefulWorkload): VolumeClient {
   const succeed = async (line: string): Promise<void> => void (await run(user, line))
   return {
     setRunning: (isRunning) =>
@@ -79,75 +67,4 @@ function commandsFor(user: User, { kind, owner, volume }: StatefulWorkload): Vol
 
 async function scale({ api }: User, { name, namespace }: StatefulWorkload['owner'], isRunning: boolean): Promise<void> {
   await api.patch(StatefulSet, name, { namespace, ...specPatch({ replicas: isRunning ? 1 : 0 }) })
-}
-
-function requestsFor(user: User, workload: StatefulWorkload): VolumeClient {
-  const { api } = user
-  const { kind, owner } = workload
-  const { name, namespace } = owner
-  async function transfer(operation: VolumeTransfer['spec']): Promise<void> {
-    const metadata = { name: randomUUID() }
-    const subject = kind === 'unit' ? { unitName: name } : { claimName: name }
-    await api.create(VolumeTransfer, { metadata, spec: { ...subject, ...operation } }, { namespace })
-    const status = await eventually(`the transfer of ${name}`, async () => {
-      const current = await api.get(VolumeTransfer, metadata.name, { namespace })
-      if (!isFinished(current)) throw new Error(JSON.stringify(current.status))
-      return current.status
-    })
-    assert.is(status.phase, 'Succeeded', status.message)
-  }
-  return {
-    async setRunning(isRunning) {
-      if (kind === 'claim') await scale(user, owner, isRunning)
-      else await api.patch(Unit, name, specPatch({ desiredState: isRunning ? 'launched' : 'inactive' }))
-    },
-    move: (machineName) => transfer({ machineName }),
-    async restore() {
-      const [backup] = completedBackups((await api.list(VolumeBackup, { namespace })).items, owner)
-      assert.ok(backup, `${name} has a backup`)
-      await transfer({ backupName: backup.metadata.name })
-    },
-    revert: async () => transfer({ copyName: (await waitForKeptCopy(user, workload)).metadata.name }),
-    reset: () => transfer({ empty: true }),
-    async discard(named) {
-      const copyName = (named ?? (await waitForKeptCopy(user, workload))).metadata.name
-      try {
-        await api.patch(DataCopy, copyName, { namespace, ...specPatch({ discard: named ? 'Force' : 'IfSafe' }) })
-      } catch (error) {
-        if (isApiError(error, 403) && !error.message.includes('cannot patch')) return 'refused'
-        throw error
-      }
-      return await eventually(`a decision on ${copyName}`, async () => {
-        const copy = (await listCopies(user, workload)).find(({ metadata }) => metadata.name === copyName)
-        if (copy?.spec.discard) throw new Error(JSON.stringify(copy.status))
-        return copy ? 'refused' : 'discarded'
-      })
-    },
-  }
-}
-
-export const CLI: Client = {
-  name: 'cli',
-  forVolume: commandsFor,
-  drain: async (user, machine) => void (await run(user, `drain ${machine}`)),
-  drainWithVolumes: async (user, machine) => void (await run(user, `drain ${machine} --move-volumes`)),
-}
-
-export const API: Client = {
-  name: 'api',
-  forVolume: requestsFor,
-  async drain({ api }, machine) {
-    const taints = [{ key: 'flotilla.dev/drain', effect: 'NoSchedule' }]
-    await api.patch(Machine, machine, specPatch({ unschedulable: true, taints }))
-  },
-  async drainWithVolumes({ api }, machine) {
-    const drain = { id: randomUUID(), moveVolumes: true }
-    await api.patch(Machine, machine, specPatch({ unschedulable: true, drain }))
-    const status = await eventually(`the drain of ${machine}`, async () => {
-      const current = await api.get(Machine, machine)
-      if (activeRequest(current)) throw new Error(JSON.stringify(requestStatus(current)))
-      return requestStatus(current)
-    })
-    assert.is(status.phase, 'Succeeded', status.message)
-  },
 }

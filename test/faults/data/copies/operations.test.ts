@@ -1,11 +1,11 @@
 // deadline: 900 s
 /**
- * {claim, Unit} × {CLI, API} × the operations that could start a workload empty or delete its last copy. Each test is a
- * row, whose workloads begin on m1 with the data `old`.
+ * {claim, Unit} × the commands that could start a workload empty or delete its last copy. Each test is a row, whose
+ * workloads begin on m1 with the data `old`. `test/simulation/scenarios/copies.ts` has the same rows as API requests.
  */
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { DataCopy, PersistentVolumeClaim, Pod, Unit } from '../../../../crds/index.ts'
+import { DataCopy, Machine, PersistentVolumeClaim, Pod, Unit } from '../../../../crds/index.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { type Copy, findCurrent } from '../../../../lib/data-copies/copies.ts'
 import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
@@ -13,7 +13,7 @@ import { runCommand } from '../../../support/clients/cli.ts'
 import { suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { DATA_REQUIREMENTS } from '../lab.ts'
-import { API, CLI, eventually, listCopies, run, specPatch, waitForKeptCopy } from './clients.ts'
+import { eventually, listCopies, run, specPatch, waitForKeptCopy } from './clients.ts'
 import { type Cell, inEach, Table } from './table.ts'
 
 const test = suiteOf('copies of data', { needs: DATA_REQUIREMENTS })
@@ -80,37 +80,36 @@ async function runPrintedCommand({ user, workload }: Cell, verb: 'revert' | 'dis
   await run(user, command)
 }
 
-// A drain affects the whole machine, so the clients take turns.
-for (const client of [CLI, API])
-  test(`drain (${client.name}): data stays or moves with its workload, even a stopped one`, async () => {
-    const running = await table.startRow('drain', [client])
-    const stopped = await table.startRow('stopped', [client])
-    await inEach(stopped, stop)
-    await client.drain(table.admin, 'm1')
-    await inEach(running, async (cell) => {
-      if (cell.workload.kind === 'claim') await expectUnschedulable(cell)
-    })
-    await run(table.admin, 'uncordon m1')
-    await inEach(running, async ({ workload }) => {
-      await workload.expectRunning('m1: old')
-      await workload.expectStored('m1: old')
-    })
-
-    await client.drainWithVolumes(table.admin, 'm1')
-    await inEach(stopped, ({ setRunning }) => setRunning(true))
-    await inEach([...running, ...stopped], async ({ workload }) => {
-      await workload.expectRunning('m2: old')
-      await workload.expectStored('m1: old', 'm2: old')
-    })
+test('drain: data stays or moves with its workload, even a stopped one', async () => {
+  const running = await table.startRow('drain')
+  const stopped = await table.startRow('stopped')
+  await inEach(stopped, stop)
+  await run(table.admin, 'drain m1')
+  await inEach(running, async (cell) => {
+    if (cell.workload.kind === 'claim') await expectUnschedulable(cell)
+  })
+  await run(table.admin, 'uncordon m1')
+  await inEach(running, async ({ workload }) => {
+    await workload.expectRunning('m1: old')
+    await workload.expectStored('m1: old')
   })
 
+  await run(table.admin, 'drain m1 --move-volumes')
+  await inEach(stopped, ({ setRunning }) => setRunning(true))
+  await inEach([...running, ...stopped], async ({ workload }) => {
+    await workload.expectRunning('m2: old')
+    await workload.expectStored('m1: old', 'm2: old')
+  })
+})
+
 test('drain: a claim that was deleted while in use is kept, and can be brought back', async () => {
-  const cells = [CLI, API].map((client) => table.buildCell('deleted', 'claim', client))
+  const cells = [table.buildCell('deleted', 'claim')]
   await table.startCells(cells)
   await inEach(cells, ({ user, workload: { owner } }) =>
     user.api.delete(PersistentVolumeClaim, owner.name, { namespace: owner.namespace }),
   )
-  await API.drain(table.admin, 'm1')
+  const taints = [{ key: 'flotilla.dev/drain', effect: 'NoSchedule' }]
+  await table.admin.api.patch(Machine, 'm1', specPatch({ unschedulable: true, taints }))
   await inEach(cells, ({ user, workload }) => waitForKeptCopy(user, workload))
   await run(table.admin, 'uncordon m1')
   await inEach(cells, async ({ workload, discard, revert }) => {
@@ -138,12 +137,10 @@ test('unload: a workload waits for the machine with its data, although another o
 test('failover: a workload waits for its data, or the state that it has left is a problem until resolved', async () => {
   const waiting = await table.startRow('failover')
   const defaultFailover = { unitSpec: {} }
-  const revertedByCli = table.buildCell('reverted', 'unit', CLI, defaultFailover)
-  const revertedByApi = table.buildCell('reverted', 'unit', API, defaultFailover)
-  const discardedByCli = table.buildCell('discarded', 'unit', CLI, defaultFailover)
-  const discardedByApi = table.buildCell('discarded', 'unit', API, defaultFailover)
-  const leaving = [revertedByCli, revertedByApi, discardedByCli, discardedByApi]
-  const disposable = table.buildCell('disposable', 'unit', API, { unitSpec: { disposableState: true } })
+  const reverted = table.buildCell('reverted', 'unit', defaultFailover)
+  const discarded = table.buildCell('discarded', 'unit', defaultFailover)
+  const leaving = [reverted, discarded]
+  const disposable = table.buildCell('disposable', 'unit', { unitSpec: { disposableState: true } })
   await table.startCells([...leaving, disposable])
   await inEach([...waiting, ...leaving], (cell) => waitForCurrentCopy(cell, 'Present'))
 
@@ -162,20 +159,13 @@ test('failover: a workload waits for its data, or the state that it has left is 
     await cell.workload.write('new')
     assert.is(await cell.discard(), 'refused', 'state that was left behind is discarded only by name')
   })
-  await run(table.admin, `volume backup ${revertedByCli.workload.volume}`)
+  await run(table.admin, `volume backup ${reverted.workload.volume}`)
   await inEach(leaving, expectProblem)
 
-  await Promise.all([
-    runPrintedCommand(revertedByCli, 'revert'),
-    revertedByApi.revert(),
-    runPrintedCommand(discardedByCli, 'discard'),
-    waitForKeptCopy(table.admin, discardedByApi.workload).then(discardedByApi.discard),
-  ])
-  await inEach([revertedByCli, revertedByApi], async ({ workload }) => {
-    await workload.expectRunning('m1: old')
-    await workload.expectStored('m1: old', 'm2: new')
-  })
-  await inEach([discardedByCli, discardedByApi], ({ workload }) => workload.expectStored('m2: new'))
+  await Promise.all([runPrintedCommand(reverted, 'revert'), runPrintedCommand(discarded, 'discard')])
+  await reverted.workload.expectRunning('m1: old')
+  await reverted.workload.expectStored('m1: old', 'm2: new')
+  await discarded.workload.expectStored('m2: new')
   await inEach([...waiting, ...leaving, disposable], expectNoProblem)
 })
 
@@ -239,21 +229,17 @@ test('expiry: the source of a move expires only while the target has the data', 
 })
 
 test('restore: both Units that share a state directory restart on the restored state', async () => {
-  const pairs = [CLI, API].map((client) => {
-    const service = table.buildCell('service', 'unit', client)
-    const { name, owner } = service.workload
-    const options = { stateDirectory: name, unitSpec: { placement: { machineOf: [owner.name] } } }
-    return { service, worker: table.buildCell('worker', 'unit', client, options) }
-  })
-  await table.startCells(pairs.flatMap(({ service, worker }) => [service, worker]))
-  for (const { service, worker } of pairs) {
-    await run(table.admin, `volume backup ${service.workload.volume}`)
-    await worker.workload.write('new')
-    await service.restore()
-    await inEach([service, worker], ({ workload }) => workload.expectRunning('m1: old'))
-    await service.workload.expectStored('m1: old', 'm1: new')
-    await inEach([service, worker], expectNoProblem)
-  }
+  const service = table.buildCell('service', 'unit')
+  const { name, owner } = service.workload
+  const options = { stateDirectory: name, unitSpec: { placement: { machineOf: [owner.name] } } }
+  const worker = table.buildCell('worker', 'unit', options)
+  await table.startCells([service, worker])
+  await run(table.admin, `volume backup ${service.workload.volume}`)
+  await worker.workload.write('new')
+  await service.restore()
+  await inEach([service, worker], ({ workload }) => workload.expectRunning('m1: old'))
+  await service.workload.expectStored('m1: old', 'm1: new')
+  await inEach([service, worker], expectNoProblem)
 })
 
 test('restored server: a workload continues on the target of a move that the backup lacks', async () => {

@@ -1,4 +1,4 @@
-/** The fleet of the table test, and its cells: a workload, with the client and the user that operate on it. */
+/** The fleet of the table test, and its cells: a workload, with the user who operates on it. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -15,7 +15,7 @@ import {
 import { flotilla, type Product, startProduct } from '../../../support/processes/product.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { type BackupLab, SLOW, startBackupLab } from '../lab.ts'
-import { API, CLI, type Client, run, type User, type VolumeClient } from './clients.ts'
+import { commandsFor, run, type User, type VolumeClient } from './clients.ts'
 
 export interface Cell extends VolumeClient {
   readonly workload: StatefulWorkload
@@ -53,12 +53,12 @@ export class Table implements AsyncDisposable {
     return new Table(fleet, kubeconfig)
   }
 
-  buildCell(row: string, kind: WorkloadKind, client: Client, options: WorkloadOptions = {}): Cell {
+  buildCell(row: string, kind: WorkloadKind, options: WorkloadOptions = {}): Cell {
     const shells = { machines: this.#fleet.machines, on: this.faults.inside }
-    const name = `${row}-${kind}-${client.name}`
+    const name = `${row}-${kind}`
     const workload = new StatefulWorkload(shells, kind, name, { namespace: NAMESPACE, ...options })
     const user = kind === 'claim' ? this.#tenant : this.admin
-    return { workload, user, ...client.forVolume(user, workload) }
+    return { workload, user, ...commandsFor(user, workload) }
   }
 
   /** Starts the workloads on m1, with the data `old`. */
@@ -69,9 +69,9 @@ export class Table implements AsyncDisposable {
     await run(this.admin, 'uncordon m2')
   }
 
-  /** Starts a claim and a Unit with `failover: none` for each client. */
-  async startRow(row: string, clients: readonly Client[] = [CLI, API]): Promise<Cell[]> {
-    const cells = WORKLOAD_KINDS.flatMap((kind) => clients.map((client) => this.buildCell(row, kind, client)))
+  /** Starts a claim and a Unit with `failover: none`. */
+  async startRow(row: string): Promise<Cell[]> {
+    const cells = WORKLOAD_KINDS.map((kind) => this.buildCell(row, kind))
     await this.startCells(cells)
     return cells
   }
