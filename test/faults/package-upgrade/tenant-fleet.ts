@@ -77,6 +77,8 @@ let lastRow = 0
 
 const flotilla = (command: string) => hosts.on('s1', `flotilla ${command}`)
 const asTenant = (command: string) => hosts.on('s1', `cd /srv; export KUBECONFIG=/srv/anna.kubeconfig; ${command}`)
+/** A Unit with state needs this setting, for which 0.4.0 has no command. */
+const disableFailover = () => flotilla('set failover ledger.service none')
 const readLedgerPids = () => Promise.all(ALL.map((name) => hosts.pids(name, 'ledger')))
 const readRows = async ({ origins }: Database) => (await fleet.request('s1', `${origins[0]}/rows`)).trim().split('\n')
 
@@ -102,6 +104,7 @@ async function deploy(version: ReleaseVersion): Promise<void> {
   for (const database of databases)
     for (const name of ALL)
       await until(() => writeRows(database, name), { what: `${database.volume} on ${name}`, ...SLOW })
+  if (version !== '0.4.0') await disableFailover()
   ledgerPids = await readLedgerPids()
 }
 
@@ -155,7 +158,7 @@ export function upgradeTenantFleet(version: ReleaseVersion): void {
       `dpkg-deb --fsys-tarfile ${PACKAGES}/current.deb | tar -xO .${BUNDLE} | md5sum`,
     )
     for (const name of ALL) assert.is(await hosts.on(name, `md5sum <${BUNDLE}`), checksum, name)
-    await flotilla('set failover ledger.service none')
+    if (version === '0.4.0') await disableFailover()
   })
 
   step("the tenant's kubeconfig works with both commands, and only in its namespace", async () => {
