@@ -5,6 +5,7 @@ import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
 import { HOSTS } from '../power/fleet.ts'
+import { ORDER_INTERVAL_MS } from './site/client.ts'
 import { findPrimary, findSynchronousStandby, gatherLeaders, listRoles } from './site/leaders.ts'
 import {
   type Fault,
@@ -21,21 +22,23 @@ import { NAMESPACE, SITE_REQUIREMENTS, type Site, startSite } from './site/setup
 const CONTROL_PLANE_OUTAGE_MS = 300_000
 const PROBATION_MS = 120_000
 const REBOOTS_TIMEOUT_MS = 900_000
+/** A planned change of the primary must not cost more orders than the manual allows for its loss: those of 30 s. */
+const MAX_FAILED_ORDERS_PER_REBOOT = 30_000 / ORDER_INTERVAL_MS
 const STATUS_TIMEOUT_MS = 120_000
 
 const test = suiteOf('a site that loses its hosts', { needs: SITE_REQUIREMENTS })
 const step = scenario(test)
 let site: Site
 
-/** Checks that a disruption loses no order and never empties the name. Returns the errors of the failed orders. */
+/** Checks that a disruption loses no order and never empties the name. Returns the error of each failed order. */
 async function expectNoLostOrder(disrupt: () => Promise<void>): Promise<string[]> {
   const startMs = performance.now()
   await disrupt()
   await waitUntilRedundant(site)
   const orders = site.client.ordersSince(startMs)
   const failures = orders.filter(hasFailed)
-  const errors = [...new Set(failures.map(({ error }) => String(error)))]
-  console.log(`${new Date().toISOString()} ${failures.length} of ${orders.length} orders failed`, errors)
+  const errors = failures.map(({ error }) => String(error))
+  console.log(`${new Date().toISOString()} ${failures.length} of ${orders.length} orders failed`, new Set(errors))
   assert.equal(await findLostOrders(site), [])
   const unresolved = failures.filter(({ address }) => address === undefined)
   assert.equal(unresolved, [])
@@ -84,6 +87,8 @@ step('a rolling reboot withdraws each host from DNS before it stops', async () =
   // The application fails or waits while the primary changes. Any other error is that of a proxy or its host.
   const proxyErrors = errors.filter((error) => !/^status 500|no answer$/.test(error))
   assert.equal(proxyErrors, [])
+  const limit = HOSTS.length * MAX_FAILED_ORDERS_PER_REBOOT
+  assert.ok(errors.length <= limit, `${errors.length} orders failed during the reboots; the limit is ${limit}`)
 })
 
 step('a power cut of all hosts loses no order', async () => {

@@ -2,7 +2,7 @@
 import { send } from '../../../support/ingress/objects.ts'
 import { SITE, SiteResolver } from './resolver.ts'
 
-const ORDER_INTERVAL_MS = 250
+export const ORDER_INTERVAL_MS = 250
 const ORDER_TIMEOUT_MS = 5_000
 
 export interface Order {
