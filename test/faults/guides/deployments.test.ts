@@ -8,11 +8,13 @@ import type { HttpResponse } from '../../support/ingress/objects.ts'
 import { runProcess } from '../../support/processes/process.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { preparePowerFleet } from '../power/fleet.ts'
 import { expectNoFailedRequest } from './client.ts'
 import { GUIDE_REQUIREMENTS, logged, type ReadmeFleet, SERVERS, startReadmeFleet } from './fleet.ts'
 import { openGuide } from './guide.ts'
-import { buildNginxImages } from './images.ts'
+import { buildNginxImages, downloadNginx } from './images.ts'
 
+await preparePowerFleet(downloadNginx)
 const test = suiteOf('the guides for Units, Helm and CI', { needs: [...GUIDE_REQUIREMENTS, 'helm'] })
 const JOB_TIMEOUT_MS = 600_000
 const HOST_POD = `'{"spec": {"hostPID": true}}'`

@@ -1,32 +1,17 @@
-/** The fleet that the guides assume: three hosts and a workstation, set up with only the README's commands. */
+/** The fleet that the guides assume: three hosts from `machine init`, a workstation, and the README's site. */
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { commandsBelow, createManualRunner, type ManualRunner, type Shell } from '../../support/clients/manual.ts'
 import { startUserDocker, USER_DOCKER_REQUIREMENTS, type UserDocker } from '../../support/compose/compose.ts'
-import { openSshHosts, type SshHosts } from '../machine-add/hosts.ts'
+import type { SshHosts } from '../machine-add/hosts.ts'
+import { NEEDS, type PowerFleet, startPowerFleet } from '../power/fleet.ts'
 
-export const GUIDE_REQUIREMENTS = [
-  'lab',
-  'mmdebstrap',
-  'sshd',
-  'wireguard',
-  'kubectl',
-  ...USER_DOCKER_REQUIREMENTS,
-] as const
+export const GUIDE_REQUIREMENTS = [...NEEDS, 'kubectl', ...USER_DOCKER_REQUIREMENTS] as const
 export const SERVERS = ['host1', 'host2', 'host3']
 
-const PACKAGES = [
-  'docker.io',
-  'nftables',
-  'conntrack',
-  'haproxy',
-  'wireguard-tools',
-  'wireguard-go',
-  'restic',
-  'rsync',
-  'attr',
-]
+/** The commands of the README whose results a cloned fleet already has. */
+const INSTALLATION = /^(?:npm run package$|flotilla machine init )/
 /** Commands that a reader would repeat until the fleet has caught up. None of them writes. */
 const RETRIED = /^(?:curl \S+ \S+$|flotilla (?:machine list|why|status)\b)/
 const RUNNER_OPTIONS = { retried: RETRIED, timeoutMs: 60_000 }
@@ -58,7 +43,8 @@ export function logged(shell: Shell): Shell {
   }
 }
 
-async function setUp(hosts: SshHosts, docker: UserDocker): Promise<ReadmeFleet> {
+async function setUp(installed: PowerFleet, docker: UserDocker): Promise<ReadmeFleet> {
+  const { hosts } = installed
   const { directory } = hosts
   // The README must provide the command and the kubeconfig.
   rmSync(join(directory, 'tools/flotilla'))
@@ -77,20 +63,15 @@ async function setUp(hosts: SshHosts, docker: UserDocker): Promise<ReadmeFleet> 
     await run(`flotilla user create ${namespace} --role edit -n ${namespace} >${namespace}.kubeconfig`)
   }
   const address = (host: string): string => hosts.machine(host).address
-  const createHost = async (name: string): Promise<void> => {
-    await hosts.create(name)
-    await hosts.on(name, 'echo FLOTILLA_LEASE_DURATION=45s >/etc/flotilla/agent.env')
-  }
 
-  await Promise.all([...SERVERS.map(createHost), hosts.providePackage()])
-  const afterPackaging = readme.filter(({ text }) => text !== 'npm run package')
-  await createManualRunner({ '': workstation }, new Map())(afterPackaging)
+  const afterInstallation = readme.filter(({ text }) => !INSTALLATION.test(text))
+  await createManualRunner({ '': workstation }, new Map())(afterInstallation)
   return {
     hosts,
     docker,
     gateway: hosts.gateway('host1'),
     address,
-    createHost,
+    createHost: (name) => installed.createHost(name),
     async createRunner(values = new Map(), shells = {}) {
       const runner = createManualRunner({ '': workstation, ...shells }, values, RUNNER_OPTIONS)
       await runner(profile)
@@ -117,20 +98,21 @@ async function setUp(hosts: SshHosts, docker: UserDocker): Promise<ReadmeFleet> 
     },
     async [Symbol.asyncDispose]() {
       await docker[Symbol.asyncDispose]()
-      await hosts[Symbol.asyncDispose]()
+      await installed[Symbol.asyncDispose]()
     },
   }
 }
 
+/** The file must call `preparePowerFleet` first. */
 export async function startReadmeFleet(): Promise<ReadmeFleet> {
-  const hosts = await openSshHosts(PACKAGES)
+  const installed = await startPowerFleet()
   let docker: UserDocker | undefined
   try {
     docker = await startUserDocker()
-    return await setUp(hosts, docker)
+    return await setUp(installed, docker)
   } catch (error) {
     await docker?.[Symbol.asyncDispose]()
-    await hosts[Symbol.asyncDispose]()
+    await installed[Symbol.asyncDispose]()
     throw error
   }
 }

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { architecture } from '../../../crds/kubernetes/node-labels.ts'
 import type { UserDocker } from '../../support/compose/compose.ts'
-import type { Packages } from '../../support/lab/debian-packages.ts'
+import { type Packages, unpack } from '../../support/lab/debian-packages.ts'
 import { importDebianImage } from '../../support/pods/debian-image.ts'
 import { runProcess } from '../../support/processes/process.ts'
 
@@ -15,6 +15,17 @@ const POSTGRESQL: Packages = {
   packages: ['postgresql-15', 'busybox', 'util-linux'],
 }
 const NGINX: Packages = { ...WITH_DEPENDENCIES, name: 'guides-nginx', packages: ['nginx', 'busybox'] }
+
+// After its download, an image can be built without Internet access.
+export const downloadPostgres = (): void => unpack(POSTGRESQL)
+export const downloadNginx = (): void => unpack(NGINX)
+export const downloadPatroni = (): Promise<void> => runPatroniScript(['--download-only'])
+
+async function runPatroniScript(args: readonly string[], env: UserDocker['env'] = {}): Promise<void> {
+  const script = join(import.meta.dirname, 'images/patroni.sh')
+  const { code, stderr } = await runProcess([script, ...args], { env, timeoutMs: BUILD_TIMEOUT_MS })
+  assert.is(code, 0, stderr)
+}
 
 /** Builds `postgres:17`, which contains Debian 12's PostgreSQL 15. */
 export async function buildPostgresImage(docker: UserDocker): Promise<void> {
@@ -32,8 +43,6 @@ export async function buildNginxImages(docker: UserDocker, tags: readonly string
 }
 
 /** Builds `patroni:1` from the example's own Dockerfile. The result is cached until its inputs change. */
-export async function buildPatroniImage({ env }: UserDocker): Promise<void> {
-  const script = join(import.meta.dirname, 'images/patroni.sh')
-  const { code, stderr } = await runProcess([script], { env, timeoutMs: BUILD_TIMEOUT_MS })
-  assert.is(code, 0, stderr)
+export function buildPatroniImage({ env }: UserDocker): Promise<void> {
+  return runPatroniScript([], env)
 }

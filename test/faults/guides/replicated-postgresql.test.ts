@@ -9,10 +9,12 @@ import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { removeTempDirs } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
+import { preparePowerFleet } from '../power/fleet.ts'
 import { GUIDE_REQUIREMENTS, type ReadmeFleet, startReadmeFleet } from './fleet.ts'
 import { type Guide, openGuide } from './guide.ts'
-import { buildPatroniImage } from './images.ts'
+import { buildPatroniImage, downloadPatroni } from './images.ts'
 
+await preparePowerFleet(downloadPatroni)
 const test = suiteOf('replicated PostgreSQL', { needs: [...GUIDE_REQUIREMENTS, 'seaweedfs'] })
 const step = scenario(test)
 const PRIMARY = 'service/pg'
@@ -36,7 +38,7 @@ test.after(async () => {
   removeTempDirs()
 })
 
-step('the README creates the fleet', async () => {
+step("the README's fleet starts", async () => {
   fleet = await startReadmeFleet()
   // This is the guide's build, with a cache and without a network.
   await buildPatroniImage(fleet.docker)

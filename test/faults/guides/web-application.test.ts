@@ -11,11 +11,13 @@ import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { removeTempDirs } from '../../support/temp-dir.ts'
 import { until } from '../../support/until.ts'
+import { preparePowerFleet } from '../power/fleet.ts'
 import { expectNoFailedRequest } from './client.ts'
 import { GUIDE_REQUIREMENTS, type ReadmeFleet, startReadmeFleet } from './fleet.ts'
 import { type Guide, openGuide } from './guide.ts'
-import { buildPostgresImage } from './images.ts'
+import { buildPostgresImage, downloadPostgres } from './images.ts'
 
+await preparePowerFleet(downloadPostgres)
 const test = suiteOf('a web application and a dead host', { needs: [...GUIDE_REQUIREMENTS, 'pebble', 'seaweedfs'] })
 const step = scenario(test)
 const ORDERS = 'https://shop.example/orders'
@@ -44,7 +46,7 @@ test.after(async () => {
   removeTempDirs()
 })
 
-step('the README creates the fleet', async () => {
+step("the README's fleet starts", async () => {
   fleet = await startReadmeFleet()
   await buildPostgresImage(fleet.docker)
   await fleet.run('docker save postgres:17 | flotilla image load -')

@@ -11,7 +11,7 @@ import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
 import { POWER_CUT } from '../failover/site/outage.ts'
-import { HOSTS, IMAGE, NEEDS, type PowerFleet, startPowerFleet } from '../power/fleet.ts'
+import { HOSTS, IMAGE, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from '../power/fleet.ts'
 
 const SITE = 'shop.example'
 const AS_OWNER = '-n shop --kubeconfig owner.kubeconfig'
@@ -20,6 +20,7 @@ const SLOW = { timeoutMs: 240_000 }
 /** Requests are counted per minute. */
 const TOLERANCE_MS = 60_000
 
+await preparePowerFleet()
 const test = suiteOf('a night', { needs: [...NEEDS, 'kubectl', 'chromium'] })
 const step = scenario(test)
 const evening = new Date().toISOString()

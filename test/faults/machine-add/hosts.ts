@@ -10,6 +10,7 @@ import { commandPath } from '../../support/requirements.ts'
 import { tempDir } from '../../support/temp-dir.ts'
 
 export const PASSWORD = 'c0rrect "horse" $battery'
+export const SSH_PACKAGES = ['openssh-server', 'sudo']
 const ROOT = resolve(import.meta.dirname, '../../..')
 const TIMEOUT_MS = 600_000
 /** `ssh` on the PATH only replaces ~/.ssh/config, which $HOME cannot move, and records its arguments. */
@@ -66,10 +67,14 @@ export async function openSshHosts(repository: readonly string[] = [], product =
   const workstation = (command: string, replies?: readonly Reply[]) => runIn(directory, command, replies)
   const { code, output } = await workstation(setUpWorkstation(product))
   if (code !== 0) throw new Error(output)
-  const hosts = await openDebianHosts({ repository: ['openssh-server', 'sudo', ...repository], disks })
+  const hosts = await openDebianHosts({ repository: [...SSH_PACKAGES, ...repository], disks })
   const trust = async (name: string) => {
     const key = await hosts.on(name, 'cat /etc/ssh/ssh_host_ed25519_key.pub')
     appendFileSync(join(directory, 'known_hosts'), `${hosts.machine(name).address} ${key}\n`)
+  }
+  const register = async (name: string) => {
+    appendFileSync(join(directory, 'ssh_config'), `Host ${name}\n  HostName ${hosts.machine(name).address}\n`)
+    await trust(name)
   }
   return {
     ...hosts,
@@ -79,13 +84,14 @@ export async function openSshHosts(repository: readonly string[] = [], product =
     providePackage: () => copyPackage(join(directory, 'dist/package'), directory),
     /** Adds the host's key to known_hosts. */
     trust,
+    /** Lets `ssh` reach a host by its name, and trusts its key. */
+    register,
     /** The address of the test's own host on a host's network. */
     gateway: (name: string): string => hosts.machine(name).address.replace(/\d+$/, '1'),
     async create(name: string) {
-      const { address } = await hosts.create(name)
+      await hosts.create(name)
       await hosts.on(name, setUpHost(readFileSync(join(directory, 'key.pub'), 'utf8').trim()))
-      appendFileSync(join(directory, 'ssh_config'), `Host ${name}\n  HostName ${address}\n`)
-      await trust(name)
+      await register(name)
     },
   }
 }

@@ -8,8 +8,9 @@ import { findCondition } from '../../../lib/controller/conditions.ts'
 import { runOrThrow } from '../../../lib/os/command.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { NEEDS, type PowerFleet, startPowerFleet } from './fleet.ts'
+import { NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
+await preparePowerFleet()
 const test = suiteOf("the agent's loops", { needs: NEEDS })
 const SLOW = { timeoutMs: 90_000 }
 const CACHES = '/var/lib/flotilla/agent'

@@ -15,8 +15,9 @@ import { send } from '../../support/ingress/objects.ts'
 import { type Random, seeded } from '../../support/inputs/random.ts'
 import { commandPath, suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { HOSTS, NEEDS, type PowerFleet, startPowerFleet } from './fleet.ts'
+import { HOSTS, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
+await preparePowerFleet()
 const test = suiteOf('power cuts under a database', { needs: [...NEEDS, 'postgresql'] })
 const SEED = Number(process.env.FLOTILLA_TEST_SEED ?? 1)
 const CUTS = Number(process.env.FLOTILLA_TEST_CUTS ?? 10)

@@ -6,8 +6,9 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { isReady } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { IMAGE, NEEDS, type PowerFleet, startPowerFleet } from './fleet.ts'
+import { IMAGE, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
+await preparePowerFleet()
 const test = suiteOf('a broken Docker on installed hosts', { needs: NEEDS })
 const NAMESPACE = { namespace: 'default' }
 let fleet: PowerFleet

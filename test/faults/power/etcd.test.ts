@@ -5,8 +5,9 @@ import { hostOfMemberName } from '../../../lib/diagnosis/report.ts'
 import { MEMBERS_PATH, type MemberReport } from '../../../lib/server-api/control-plane.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until, untilMatches } from '../../support/until.ts'
-import { HOSTS, NEEDS, type PowerFleet, startPowerFleet } from './fleet.ts'
+import { HOSTS, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
+await preparePowerFleet()
 const test = suiteOf('power: a bad etcd member', { needs: NEEDS })
 const SLOW = { timeoutMs: 120_000 }
 const MAX_WRITE_MS = 15_000

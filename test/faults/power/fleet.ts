@@ -5,12 +5,16 @@ import type { Machine } from '../../../bin/lab/index.ts'
 import { Node } from '../../../crds/kubernetes/index.ts'
 import { type ApiClient, connect } from '../../../lib/client/client.ts'
 import { createServerList } from '../../../lib/client/server-list.ts'
+import { buildOnce, digestFiles } from '../../support/builds/cache.ts'
 import type { ShellResult } from '../../support/clients/manual.ts'
+import { prepareDebian } from '../../support/lab/debian-hosts.ts'
 import type { FileSystemType, HostDisk } from '../../support/lab/host-disk.ts'
+import { moveToOwnNetwork } from '../../support/lab/own-namespaces.ts'
 import { importBusyboxScript } from '../../support/pods/import-busybox.ts'
-import { commandPath } from '../../support/requirements.ts'
+import { commandPath, requirement } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { openSshHosts, type SshHosts } from '../machine-add/hosts.ts'
+import { openSshHosts, SSH_PACKAGES, type SshHosts } from '../machine-add/hosts.ts'
+import { bootClones, moveToSnapshot } from './snapshot.ts'
 
 export const HOSTS = ['host1', 'host2', 'host3'] as const
 /** Has all of busybox in /bin, and is on every host's disk. */
@@ -22,6 +26,16 @@ const PACKAGES = [
   ...['docker.io', 'nftables', 'conntrack', 'haproxy', 'wireguard-tools', 'wireguard-go'],
   ...['restic', 'rsync', 'attr'],
 ]
+const ROOT = join(import.meta.dirname, '../../..')
+/** The test code that determines the contents of an installed host. */
+const FIXTURE_FILES = [
+  'test/faults/machine-add/hosts.ts',
+  'test/faults/power/fleet.ts',
+  'test/faults/power/snapshot.ts',
+  'test/support/lab/debian-disk.sh',
+  'test/support/lab/debian-hosts.ts',
+  'test/support/pods/import-busybox.ts',
+]
 const API_PORT = 6443
 const BOOT_TIMEOUT_MS = 60_000
 
@@ -32,11 +46,28 @@ export interface PowerFleetOptions {
   readonly leaseS?: number
 }
 
-/** The hosts and the package, before `machine init`. */
-export async function openPowerHosts(fileSystem: FileSystemType = 'ext4'): Promise<PowerFleet> {
+/**
+ * Call this first in a file that calls `startPowerFleet`. The file continues in its own network namespace, so that
+ * concurrent files get the same addresses and can share a snapshot. That namespace has no Internet access, so `download`
+ * must cache whatever else the file needs.
+ */
+export async function preparePowerFleet(download?: () => unknown): Promise<void> {
+  const isSkipped = NEEDS.some((need) => requirement(need))
+  if (isSkipped) return
+  await prepareDebian({ repository: [...SSH_PACKAGES, ...PACKAGES] })
+  await download?.()
+  moveToOwnNetwork()
+}
+
+/** `addHosts` gets an empty lab, and a workstation that has the package. */
+async function openFleet(
+  fileSystem: FileSystemType,
+  addHosts: (fleet: PowerFleet) => Promise<void>,
+): Promise<PowerFleet> {
   const fleet = new PowerFleet(await openSshHosts(PACKAGES, undefined, { fileSystem, preinstall: true }))
   try {
-    await Promise.all([...HOSTS.map((name) => fleet.createHost(name)), fleet.hosts.providePackage()])
+    await fleet.hosts.providePackage()
+    await addHosts(fleet)
     return fleet
   } catch (error) {
     await fleet[Symbol.asyncDispose]()
@@ -44,23 +75,53 @@ export async function openPowerHosts(fileSystem: FileSystemType = 'ext4'): Promi
   }
 }
 
-/** Resolves when all machines are Ready, and everything is on their disks. The fleet has no workloads. */
-export async function startPowerFleet(options: PowerFleetOptions = {}): Promise<PowerFleet> {
-  const { fileSystem, leaseS = 40 } = options
-  const fleet = await openPowerHosts(fileSystem)
-  try {
-    await fleet.flotilla(`machine init --lease-duration ${leaseS}s ${HOSTS.map((name) => `root@${name}`).join(' ')}`)
-    // The first host stands in for the workstation's Docker.
-    await fleet.run(`scp ${commandPath('busybox')} root@host1:/tmp/busybox`)
-    await fleet.on('host1', importBusyboxScript(IMAGE, '/tmp/busybox'))
-    await fleet.run(`ssh root@host1 docker save ${IMAGE} >busybox.tar && flotilla image load busybox.tar`)
-    await fleet.waitUntilBack()
+async function createHosts(fleet: PowerFleet): Promise<void> {
+  await Promise.all(HOSTS.map((name) => fleet.createHost(name)))
+}
+
+async function install(fleet: PowerFleet, leaseS: number): Promise<void> {
+  await createHosts(fleet)
+  await fleet.flotilla(`machine init --lease-duration ${leaseS}s ${HOSTS.map((name) => `root@${name}`).join(' ')}`)
+  // The first host stands in for the workstation's Docker.
+  await fleet.run(`scp ${commandPath('busybox')} root@host1:/tmp/busybox`)
+  await fleet.on('host1', importBusyboxScript(IMAGE, '/tmp/busybox'))
+  await fleet.run(`ssh root@host1 docker save ${IMAGE} >busybox.tar && flotilla image load busybox.tar`)
+  await fleet.waitUntilBack()
+}
+
+/** The file that installs the fleet also boots a clone, so that no test depends on whether it ran first. */
+async function cloneInstalled(fleet: PowerFleet, leaseS: number): Promise<void> {
+  const { hosts } = fleet
+  // A snapshot is used only on the day of its installation, because credentials and backups age.
+  const today = new Date().toDateString()
+  const packageDigest = digestFiles(hosts.directory, ['dist/package'])
+  const inputs = [packageDigest, digestFiles(ROOT, FIXTURE_FILES), hosts.lab.cidr, String(leaseS), today]
+  const snapshot = await buildOnce({ kind: 'installed-fleet', inputs }, async (output) => {
+    await install(fleet, leaseS)
+    await fleet.reconnect()
+    await moveToSnapshot(hosts, output)
+  })
+  await bootClones(hosts, snapshot)
+  await fleet.waitUntilBack()
+  const isHealthy = async () => (await fleet.flotilla('status --check')).includes('no problems found')
+  await until(isHealthy, { what: 'a healthy clone of the fleet', timeoutMs: BOOT_TIMEOUT_MS })
+}
+
+/** Fresh hosts and the package, before `machine init`. */
+export function openPowerHosts(): Promise<PowerFleet> {
+  return openFleet('ext4', createHosts)
+}
+
+/**
+ * Resolves when all machines are Ready, and everything is on their disks. The fleet has no workloads. It is cloned from
+ * a snapshot, except on XFS, which refuses to mount two copies of a disk.
+ */
+export function startPowerFleet({ fileSystem = 'ext4', leaseS = 40 }: PowerFleetOptions = {}): Promise<PowerFleet> {
+  return openFleet(fileSystem, async (fleet) => {
+    if (fileSystem === 'ext4') await cloneInstalled(fleet, leaseS)
+    else await install(fleet, leaseS)
     await fleet.flush()
-    return fleet
-  } catch (error) {
-    await fleet[Symbol.asyncDispose]()
-    throw error
-  }
+  })
 }
 
 /** A method that takes a list of hosts acts on them concurrently, and by default on all of `HOSTS`. */

@@ -6,8 +6,9 @@ import { writeImageArchive } from '../../support/compose/image-archive.ts'
 import { isReady } from '../../support/pods/pod-machine.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { HOSTS, NEEDS, type PowerFleet, startPowerFleet } from './fleet.ts'
+import { HOSTS, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
+await preparePowerFleet()
 const test = suiteOf('images and power cuts', { needs: NEEDS })
 const IN_DEFAULT = { namespace: 'default' }
 let fleet: PowerFleet

@@ -7,8 +7,9 @@ import { type DiskFailureReason, findDiskFailure } from '../../../crds/machine/m
 import { isPodAvailable, machineOfPod } from '../../../lib/workloads/pod-state.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { IMAGE, NEEDS, type PowerFleet, startPowerFleet } from './fleet.ts'
+import { IMAGE, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
+await preparePowerFleet()
 const test = suiteOf('a machine with a failed disk or Docker', { needs: [...NEEDS] })
 
 let fleet: PowerFleet

@@ -4,8 +4,9 @@ import * as assert from 'uvu/assert'
 import { suiteOf } from '../../support/requirements.ts'
 import { scenario } from '../../support/scenario.ts'
 import { until } from '../../support/until.ts'
-import { NEEDS, type PowerFleet, startPowerFleet } from './fleet.ts'
+import { NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
+await preparePowerFleet()
 const test = suiteOf('rejoining a server', { needs: NEEDS })
 const step = scenario(test)
 const DATA = '/var/lib/flotilla'

@@ -4,8 +4,9 @@ import * as assert from 'uvu/assert'
 import { Pod } from '../../../crds/index.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
-import { IMAGE, NEEDS, type PowerFleet, startPowerFleet } from './fleet.ts'
+import { IMAGE, NEEDS, type PowerFleet, preparePowerFleet, startPowerFleet } from './fleet.ts'
 
+await preparePowerFleet()
 const test = suiteOf('status after power cuts', { needs: NEEDS })
 const SLOW = { timeoutMs: 60_000 }
 let fleet: PowerFleet

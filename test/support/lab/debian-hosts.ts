@@ -39,6 +39,10 @@ export interface DebianHosts extends AsyncDisposable {
   readonly dataDir: string
   /** Creates a host with the current packages in /root, where its shells start. */
   create(name: string): Promise<Machine>
+  /** Holds the disk and the identity of a host. */
+  directoryOf(name: string): string
+  /** Adds a host whose directory is already filled, at the lowest free address. Does not wait for its boot. */
+  boot(name: string): Promise<Machine>
   /** Also removes the host's disk. */
   destroy(name: string): Promise<void>
   /** Returns the TCP ports of a host that are reachable from an unrelated host on its network. */
@@ -75,23 +79,35 @@ const FILES = [
   { path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="2m"\n' },
 ]
 
-export async function openDebianHosts({ repository = [], disks }: DebianHostsOptions = {}): Promise<DebianHosts> {
+/** Downloads and builds the cached files from which hosts are created. Nothing else here needs the Internet. */
+export async function prepareDebian({ repository = [], disks }: DebianHostsOptions) {
   const system = await cached('debian-tree.sh')
   const source = repository.length > 0 && (await cached('debian-repository.sh', system, ...repository))
   const preinstalled = source && disks?.preinstall ? [source, ...repository] : []
   const baseImage = disks && (await cached('debian-disk.sh', system, disks.fileSystem, ...preinstalled))
+  return { system, source, baseImage }
+}
+
+export async function openDebianHosts(options: DebianHostsOptions = {}): Promise<DebianHosts> {
+  const { disks } = options
+  const { system, source, baseImage } = await prepareDebian(options)
   const hostDisks = new Map<string, HostDisk>()
   const packages = tempDir()
   const dataDir = tempDir()
   const lab = await openLab({ dataDir, log })
   const binds = [{ source: packages, target: PACKAGES }, ...(source ? [{ source, target: REPOSITORY }] : [])]
   const copyPackages = (machine: Machine) => machine.exec(['sh', '-c', `cp --update ${PACKAGES}/*.deb /root/`])
-  const create = async (name: string): Promise<Machine> => {
-    if (hostDisks.has(name)) throw new Error(`host ${name} already exists`)
-    const directory = join(dataDir, 'machines', name)
-    const image = disks && baseImage ? await createRootImage(baseImage, disks.fileSystem, directory) : undefined
+  const directoryOf = (name: string): string => join(dataDir, 'machines', name)
+  const boot = async (name: string): Promise<Machine> => {
+    const image = disks && rootImageIn(directoryOf(name), disks.fileSystem)
     const machine = await lab.create(name, { system, diskImage: image?.path, binds, files: FILES })
     if (image) hostDisks.set(name, new HostDisk(machine, image))
+    return machine
+  }
+  const create = async (name: string): Promise<Machine> => {
+    if (hostDisks.has(name)) throw new Error(`host ${name} already exists`)
+    if (disks && baseImage) await createRootImage(baseImage, disks.fileSystem, directoryOf(name))
+    const machine = await boot(name)
     await machine.waitRunning(BOOT_TIMEOUT_MS)
     await copyPackages(machine)
     if (source) await machine.exec(['sh', '-c', ADD_REPOSITORY], { timeoutMs: COMMAND_TIMEOUT_MS })
@@ -104,6 +120,8 @@ export async function openDebianHosts({ repository = [], disks }: DebianHostsOpt
     lab,
     dataDir,
     create,
+    directoryOf,
+    boot,
     shell,
     machine: (name) => machineOf(lab, name),
     disk: (name) => {
@@ -146,12 +164,14 @@ export async function openDebianHosts({ repository = [], disks }: DebianHostsOpt
   }
 }
 
+function rootImageIn(directory: string, type: FileSystemType): DiskImage {
+  return { path: join(directory, 'root.img'), type, mountPoint: '/' }
+}
+
 /** `directory` is the host's own, which the lab removes with it. */
-async function createRootImage(base: string, type: FileSystemType, directory: string): Promise<DiskImage> {
-  const image: DiskImage = { path: join(directory, 'root.img'), type, mountPoint: '/' }
+async function createRootImage(base: string, type: FileSystemType, directory: string): Promise<void> {
   mkdirSync(directory, { recursive: true })
-  await cloneImage(base, image)
-  return image
+  await cloneImage(base, rootImageIn(directory, type))
 }
 
 /** Tries every TCP port; a closed one refuses the connection immediately. */

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Builds manifests/examples/postgresql as patroni:1 in the Docker of DOCKER_HOST, or loads the cached result.
-# Prints the path of the cached archive.
+# Prints the path of the cached archive. With --download-only, only caches the packages that the build needs.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../../.."
 
 context=manifests/examples/postgresql
 tree=$(test/support/lab/debian-tree.sh)
 repository=$(test/support/lab/debian-repository.sh "$tree" patroni postgresql-15 tini)
+if [[ ${1:-} == --download-only ]]; then exit 0; fi
 inputs=("${BASH_SOURCE[0]}" "$repository/Packages" "$context/Dockerfile" "$context"/member/*.py)
 archive=$tree-patroni-$(cat "${inputs[@]}" | sha256sum | cut -c 1-8).tar
 
