@@ -12,6 +12,7 @@ import { findTestFiles, GROUPS, type Group, type GroupName, pathMatches, type Te
 import { closingLine, createReport, sumTotals } from './runner/report.ts'
 import { type GroupResult, runGroup } from './runner/run-group.ts'
 import { SMOKE_PATHS } from './runner/smoke.ts'
+import { recordTimes } from './runner/times.ts'
 import { WORKER_MAIN } from './runner/worker.ts'
 import { bundle } from './support/builds/bundle.ts'
 import { ALLOWED_TO_LACK_IN_CI, addInstalledProgramsToPath, requirement } from './support/requirements.ts'
@@ -25,7 +26,7 @@ function groupsOfAll(): GroupName[] {
   return lab ? ['unit', 'integration', 'lab'] : ['unit', 'integration']
 }
 
-function groupsNamed(name: string | undefined): Group[] {
+function groupsNamed(name: string): Group[] {
   if (name === 'all') return groupsOfAll().map((each) => GROUPS[each])
   if (name === 'extended') return [GROUPS.integration, GROUPS.lab]
   const known = Object.values(GROUPS).find((group) => group.name === name)
@@ -45,7 +46,7 @@ interface Chosen {
   readonly files: readonly TestFile[]
 }
 
-function chosenFrom(group: Group, command: string | undefined, filters: readonly string[]): Chosen[] {
+function chosenFrom(group: Group, command: string, filters: readonly string[]): Chosen[] {
   const onlySmoke = command === 'all' && group === GROUPS.integration && !ci
   const files = findTestFiles(root, group, filters).filter(({ path, isExtended }) => {
     if (command === 'extended') return isExtended
@@ -85,7 +86,7 @@ function queuesOf(chosen: readonly Chosen[]): Chosen[] {
   return [...others, queue]
 }
 
-async function main([name, ...filters]: readonly string[]): Promise<number> {
+async function main([name = '', ...filters]: readonly string[]): Promise<number> {
   const signal = stopSignal()
   addInstalledProgramsToPath()
   // Node.js 20 parses this file at every start, and only the extended and fault tests download with Node.js.
@@ -116,9 +117,11 @@ async function main([name, ...filters]: readonly string[]): Promise<number> {
     report.end(result)
     results.push(result)
   }
+  const verdicts = results.flatMap((result) => result.verdicts)
+  if (filters.length === 0) report.slowest(verdicts, recordTimes(root, name, verdicts))
   const offered = name === 'all' ? [GROUPS.integration, GROUPS.lab] : groups
   report.close(results, filters.length > 0 || name === 'extended' ? [] : omissionsOf(offered, chosen))
-  return sumTotals(results.flatMap(({ verdicts }) => verdicts)).failed === 0 ? 0 : 1
+  return sumTotals(verdicts).failed === 0 ? 0 : 1
 }
 
 if (!existsSync(root)) throw new Error(`no such directory: ${root}`)

@@ -1,12 +1,15 @@
 import { styleText } from 'node:util'
 import { GROUPS, type Group } from './groups.ts'
 import type { GroupResult } from './run-group.ts'
+import { slowestFirst } from './times.ts'
 import type { Verdict } from './verdict.ts'
 
 export interface Report {
   begin(group: Group, files: number): void
   file(verdict: Verdict): void
   end(result: GroupResult): void
+  /** Lists the slowest files, and names the table that has the times of all. */
+  slowest(verdicts: readonly Verdict[], tablePath: string): void
   /** Lists the omitted files, the skips and the failures, then prints the counts as the last line. */
   close(results: readonly GroupResult[], omissions: readonly string[]): void
 }
@@ -18,6 +21,7 @@ export interface Totals {
 }
 
 const SHOWN_CHARACTERS = 20_000
+const SLOWEST_FILES = 10
 /** A run of more unit files than this prints a count at this interval, instead of a line for each file that passes. */
 const FILES_PER_COUNT = 100
 
@@ -103,6 +107,12 @@ export function createReport(print: (line: string) => void, useColor: boolean): 
     print(paint('dim', `  ${group.name}: ${timesOf({ durationMs, cpuMs })}`))
   }
 
+  function slowest(verdicts: readonly Verdict[], tablePath: string): void {
+    print(`\n${paint('bold', 'slowest files')} (all are in ${tablePath})`)
+    for (const verdict of slowestFirst(verdicts).slice(0, SLOWEST_FILES))
+      print(`  ${verdict.path}  ${timesOf(verdict)}`)
+  }
+
   function close(results: readonly GroupResult[], omissions: readonly string[]): void {
     if (omissions.length > 0) print(`\n${paint('bold', 'not run')}`)
     for (const omission of omissions) print(`  ${omission}`)
@@ -116,5 +126,5 @@ export function createReport(print: (line: string) => void, useColor: boolean): 
     print(`\n${closingLine(sumTotals(verdicts))}`)
   }
 
-  return { begin, file, end, close }
+  return { begin, file, end, slowest, close }
 }

@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -29,6 +30,21 @@ test('the last line has only the counts', async () => {
   assert.is(run.lastLine, '1 passed, 0 failed, 1 skipped')
   assert.match(run.stdout, 'test/unit/skipped.test.ts: 1 tests: x: root: needs root')
   assert.is(run.code, 0, run.stdout)
+})
+
+test('the time of each file is recorded, and the slowest ten are printed', async () => {
+  const paths = Array.from({ length: 12 }, (_, index) => `test/unit/${index}.test.ts`)
+  const root = repositoryOf(Object.fromEntries(paths.map((path) => [path, GOOD])))
+  const { stdout } = await runIn(root, ['unit'])
+  const [, ...lines] = readFileSync(join(root, 'test-times/unit.tsv'), 'utf8').trimEnd().split('\n')
+  const recordedPaths = lines.map((line) => line.split('\t')[0])
+  const seconds = lines.map((line) => Number(line.split('\t')[1]))
+  assert.equal(recordedPaths.toSorted(), paths.toSorted())
+  assert.equal(
+    seconds,
+    seconds.toSorted((one, other) => other - one),
+  )
+  assert.equal(stdout.split('slowest files')[1]?.match(/test\/unit\/\S+/g), recordedPaths.slice(0, 10))
 })
 
 test('a failure anywhere fails the run and shows its output', async () => {
