@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
 import { vmTest } from '../support/vm/host.ts'
-import { resume } from '../support/vm/page.ts'
+import { updateByChannel } from '../support/vm/page.ts'
 import { BUSYBOX } from '../support/vm/workloads.ts'
 
 const EXPORT = `mkdir -p /srv/share/site; echo hello >/srv/share/site/greeting
@@ -46,7 +46,7 @@ spec:
 const countMounts = "cat /proc/[0-9]*/mounts 2>/dev/null | grep -c '^10.0.2.15:' || true"
 
 vmTest('a pod mounts NFS exports inline and through a PersistentVolume, and leaves no mount behind', async () => {
-  const guest = await resume('updated')
+  const guest = await updateByChannel()
   await guest.run(EXPORT)
   await guest.kubectl('create --validate=false -f -', OBJECTS)
   await guest.until('the pod', async () => (await guest.kubectl('get pod client')).includes('Running'))

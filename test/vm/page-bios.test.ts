@@ -16,5 +16,5 @@ vmTest('on BIOS, following the manual gives a machine that runs a unit, pod and 
   await guest.until('Docker to join the pod network', async () =>
     /inet 10\.244\./.test(await guest.run('ip -4 address show docker0')),
   )
-  await save(guest, 'joined')
+  await save(guest)
 })

@@ -5,7 +5,7 @@ import { expectWorkloads, waitForUpdate } from '../support/vm/workloads.ts'
 
 vmTest('an update completes despite power cuts during the installation and during the trial', async () => {
   await buildRelease('2.0')
-  const installing = await resume('joined')
+  const installing = await resume()
   await publishUpdate(installing)
   await waitForUpdate(installing, { phase: 'Staging', version: '1.0' })
   await installing.run(`until [ "$(awk '{print $7}' /sys/block/vda/vda3/stat)" -gt 0 ]; do sleep 0.2; done`)

@@ -1,8 +1,9 @@
 import * as assert from 'uvu/assert'
 import { vmTest } from '../support/vm/host.ts'
-import { save, updateByChannel } from '../support/vm/page.ts'
+import { followOnServer, updateByChannel } from '../support/vm/page.ts'
+import { expectWorkloads, waitForUpdate } from '../support/vm/workloads.ts'
 
-vmTest('a release that is published to a channel is confirmed, and data and local changes are kept', async () => {
+vmTest('a release from a channel is confirmed and then rolled back, and data and local changes are kept', async () => {
   const guest = await updateByChannel()
   assert.match(await guest.run('cat /proc/cmdline'), /example\.release=2 .*rauc\.slot=B/)
   assert.match(await guest.run('cat /boot/grubenv'), /^PROVEN=B$/m)
@@ -10,5 +11,10 @@ vmTest('a release that is published to a channel is confirmed, and data and loca
   assert.is(await guest.run('cat /home/core/note'), 'kept')
   await guest.run('id anna; id example')
   assert.is(await guest.run('systemctl --failed --no-legend'), '')
-  await save(guest, 'updated')
+
+  await followOnServer(guest, 'Roll back')
+  await guest.disconnect()
+  await waitForUpdate(guest, { phase: 'RolledBack', version: '1.0' })
+  await expectWorkloads(guest)
+  assert.is(await guest.run('cat /etc/example.conf'), 'a=local\n\nb=1')
 })

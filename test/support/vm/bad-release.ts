@@ -70,7 +70,7 @@ async function buildBundle({ contents, files }: BadRelease): Promise<void> {
 export async function expectFallBack(release: BadRelease): Promise<void> {
   await buildBundle(release)
   await serveReleases()
-  const before = await resume('joined', '-no-reboot')
+  const before = await resume('-no-reboot')
   const spec = {
     release: { version: VERSION, url: 'http://10.0.2.2:8000/bad.raucb' },
     bootTries: release.attempts.length,

@@ -1,4 +1,4 @@
-/** Follows docs/operations/os.md, and saves the guest after joining and after the update, so that other scenarios start from there. */
+/** Follows docs/operations/os.md, and saves the guest after joining, so that other scenarios start from there. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -85,29 +85,27 @@ export async function publishUpdate(guest: Guest): Promise<void> {
 
 export async function updateByChannel(): Promise<Guest> {
   await buildRelease('2.0')
-  const guest = await resume('joined')
+  const guest = await resume()
   await publishUpdate(guest)
   await waitForUpdate(guest, { phase: 'Confirmed', version: '2.0' })
   await expectWorkloads(guest)
   return guest
 }
 
-type Stage = 'joined' | 'updated'
-
 /** Stores the guest's memory and disk, and stops it. */
-export async function save(guest: Guest, stage: Stage): Promise<void> {
+export async function save(guest: Guest): Promise<void> {
   await guest.disconnect()
   await guest.monitor('stop')
   assert.is(await guest.monitor('savevm saved'), '')
   await guest.cutPower()
-  await shell(`rm -rf ${stage} ${stage}.partial; mkdir ${stage}.partial; cp -a ${MACHINE_DIRECTORY} ${stage}.partial/machine
-    cp kubeconfig ${stage}.partial; mv ${stage}.partial ${stage}`)
+  await shell(`rm -rf joined joined.partial; mkdir joined.partial; cp -a ${MACHINE_DIRECTORY} joined.partial/machine
+    cp kubeconfig joined.partial; mv joined.partial joined`)
 }
 
-/** Continues a copy of a saved guest, creating that first if necessary. */
-export async function resume(stage: Stage, qemuArguments = ''): Promise<Guest> {
-  if (!existsSync(join(WORK, stage))) await save(await (stage === 'joined' ? bootAndJoin() : updateByChannel()), stage)
-  await shell(`rm -rf ${MACHINE_DIRECTORY}; cp -a ${stage}/machine ${MACHINE_DIRECTORY}; cp ${stage}/kubeconfig .`)
+/** Continues a copy of the saved guest, creating that first if necessary. */
+export async function resume(qemuArguments = ''): Promise<Guest> {
+  if (!existsSync(join(WORK, 'joined'))) await save(await bootAndJoin())
+  await shell(`rm -rf ${MACHINE_DIRECTORY}; cp -a joined/machine ${MACHINE_DIRECTORY}; cp joined/kubeconfig .`)
   const guest = await runServer('', `${COUNTED_CLOCK} -loadvm saved ${qemuArguments}`)
   await guest.until('the API server', () => guest.kubectl('get --raw /readyz'))
   return guest
