@@ -1,14 +1,13 @@
 // deadline: 2400 s
 /** The long form of test/lab/exclusive.test.ts. */
 import { exclusiveRoundsSuite } from '../suites/exclusive-rounds.ts'
-import { stressCount } from '../support/inputs/stress-count.ts'
 
 const seed = Number(process.env.FLOTILLA_TEST_SEED ?? Date.now() % 1_000_000)
 console.log(`seed ${seed} (FLOTILLA_TEST_SEED)`)
 
 exclusiveRoundsSuite('exclusive units, long', {
-  rounds: stressCount(200),
-  freezes: stressCount(20),
+  rounds: 200,
+  freezes: 20,
   seed,
   leaseSeconds: 2,
 })

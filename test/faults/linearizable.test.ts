@@ -1,12 +1,11 @@
 // deadline: 900 s
 /** The long form of test/integration/store/linearizable.test.ts. */
 import { embeddedRun, etcdRun } from '../suites/linearizable.ts'
-import { stressCount } from '../support/inputs/stress-count.ts'
 import { NAMESPACE_REQUIREMENTS } from '../support/lab/own-namespaces.ts'
 import { suiteOf } from '../support/requirements.ts'
 
-const OPERATIONS = stressCount(20_000)
-const KILLS = stressCount(20)
+const OPERATIONS = 20_000
+const KILLS = 20
 
 const alone = suiteOf('the API is linearizable: one server', { needs: [] })
 
@@ -22,7 +21,7 @@ const shared = suiteOf('the API is linearizable: two servers over three etcd mem
 
 shared(`${OPERATIONS} operations stay linearizable through crashes, pauses and partitions`, async () => {
   const faults = ['kill', 'pause', 'part', 'isolate', 'kill-server', 'pause-server'] as const
-  const { text } = await etcdRun({ operations: OPERATIONS, rounds: stressCount(8), faults, timeoutMs: 800_000 })
+  const { text } = await etcdRun({ operations: OPERATIONS, rounds: 8, faults, timeoutMs: 800_000 })
   console.log(text)
 })
 

@@ -3,11 +3,10 @@
 import { suite } from 'uvu'
 import { killRounds } from '../suites/store-kills/rounds.ts'
 import { startEtcd } from '../support/etcd/etcd.ts'
-import { stressCount } from '../support/inputs/stress-count.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 
-const ROUNDS = stressCount(300)
+const ROUNDS = 300
 
 const embedded = suite('embedded store: kill -9, long')
 

@@ -1,8 +1,10 @@
 /** Identifies the content that a step's result is valid for. Commits, file times and the checkout's path play no part. */
+import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { repositoryPaths } from '../checks/sources.ts'
+import { embeddedNode } from '../support/requirements.ts'
 import { createInputFinder, type Files, isTestInput } from './inputs.ts'
 import type { Step } from './steps.ts'
 
@@ -11,11 +13,10 @@ export interface Fingerprint {
   readonly key: string
   /** The digest of each file that the step reads, by path, and that of the product. */
   readonly inputs: Readonly<Record<string, string>>
-  /** Like `key`, but with only the step's subject instead of the whole product. */
-  readonly subjectKey?: string | undefined
 }
 
 const PRODUCT = 'the product'
+const NODE_TIMEOUT_MS = 60_000
 
 function digest(content: Buffer | string): string {
   return createHash('sha256').update(content).digest('hex').slice(0, 20)
@@ -39,19 +40,17 @@ export function createFingerprinter(files: Files): (step: Step) => Fingerprint {
   const digests = new Map([...files].map(([path, content]) => [path, digest(content)]))
   const digestsByPath = (paths: readonly string[]): Record<string, string> =>
     Object.fromEntries(paths.map((path) => [path, digests.get(path) ?? 'missing']))
-  const combine = (...parts: readonly unknown[]): string => digest(JSON.stringify([process.version, ...parts]))
+  const nodeVersion = execFileSync(embeddedNode(), ['--version'], { encoding: 'utf8', timeout: NODE_TIMEOUT_MS })
+  const combine = (...parts: readonly unknown[]): string => digest(JSON.stringify([nodeVersion, ...parts]))
   const productPaths = [...files.keys()].filter((path) => !isTestInput(path))
   const productDigest = combine(digestsByPath(productPaths))
   const findInputs = createInputFinder(files)
 
-  return ({ entryPoint, command, subject }) => {
+  return ({ entryPoint, command }) => {
     const [script = entryPoint] = command
     const testInputs = digestsByPath(findInputs([script, entryPoint]))
     const inputs = { [PRODUCT]: productDigest, ...testInputs }
-    const key = combine(command, inputs)
-    if (subject === undefined) return { key, inputs }
-    const subjectPaths = productPaths.filter((path) => subject.prefixes.some((prefix) => path.startsWith(prefix)))
-    return { key, inputs, subjectKey: combine(command, testInputs, digestsByPath(subjectPaths)) }
+    return { key: combine(command, inputs), inputs }
   }
 }
 

@@ -10,10 +10,15 @@ export interface StepState {
   readonly history: readonly StepResult[]
 }
 
+export interface Shard {
+  /** From 1 to `count`. */
+  readonly number: number
+  readonly count: number
+}
+
 /** The runs that are valid for the current content, oldest first. */
-export function currentResults({ step, history, fingerprint }: StepState): StepResult[] {
-  const key = step.subject?.whenUnchanged === 'reuse' ? 'subjectKey' : 'key'
-  return history.filter((result) => result.fingerprint[key] === fingerprint[key])
+export function currentResults({ history, fingerprint }: StepState): StepResult[] {
+  return history.filter((result) => result.fingerprint.key === fingerprint.key)
 }
 
 export function hasPassed(state: StepState): boolean {
@@ -22,51 +27,61 @@ export function hasPassed(state: StepState): boolean {
 
 /** The failures of a step that later passed on the same content. A run that only skipped tests is not one. */
 export function flakyFailures(state: StepState): StepResult[] {
-  const results = currentResults(state)
-  const last = results.at(-1)
-  if (!last?.hasPassed) return []
-  // A change outside the step's subject may have fixed the failure of another build.
-  return results.filter((result) => result.failed > 0 && result.fingerprint.key === last.fingerprint.key)
+  return hasPassed(state) ? currentResults(state).filter((result) => result.failed > 0) : []
 }
 
 function failedLastTime({ history }: StepState): boolean {
   return history.at(-1)?.hasPassed === false
 }
 
-/** Ignores failed runs, which can be much shorter or longer. */
-function expectedDurationMs({ step, history }: StepState): number {
-  return history.findLast((result) => result.hasPassed)?.durationMs ?? step.estimateMs
+function longestFirst(one: Step, other: Step): number {
+  return other.estimateMs - one.estimateMs
 }
 
-/** Whether a stress test has passed its full count on the current subject, and has not failed since. */
-export function canShorten({ step, fingerprint, history }: StepState): boolean {
-  if (step.subject?.whenUnchanged !== 'shorten') return false
-  const sinceLastFailure = history.slice(history.findLastIndex((result) => !result.hasPassed) + 1)
-  const fullRuns = sinceLastFailure.filter((result) => !result.isShortened)
-  return fullRuns.some((result) => result.fingerprint.subjectKey === fingerprint.subjectKey)
+/** Divides the steps into shards of similar duration, and returns one of them. */
+export function selectShard(steps: readonly Step[], { number, count }: Shard): Step[] {
+  const loadsMs = Array.from({ length: Math.min(count, steps.length) }, () => 0)
+  const selected: Step[] = []
+  for (const step of steps.toSorted(longestFirst)) {
+    const lightestMs = Math.min(...loadsMs)
+    const index = loadsMs.indexOf(lightestMs)
+    loadsMs[index] = lightestMs + step.estimateMs
+    if (index === number - 1) selected.push(step)
+  }
+  return selected
 }
 
 /** Recent failures come first. Steps that need the whole host come last, when they keep no other step waiting. */
 function rank(state: StepState): number {
   if (failedLastTime(state)) return 0
-  return state.step.exclusivity === 'host' ? 2 : 1
+  return state.step.footprint === 'host' ? 2 : 1
 }
 
-/** The steps that have not passed on the current content, by rank, and then shortest first. */
+/** The steps that have not passed on the current content. Long ones start early, so that none runs alone at the end. */
 export function pendingSteps(states: readonly StepState[]): StepState[] {
   const pending = states.filter((state) => !hasPassed(state))
-  return pending.sort((one, other) => rank(one) - rank(other) || expectedDurationMs(one) - expectedDurationMs(other))
+  return pending.sort((one, other) => rank(one) - rank(other) || longestFirst(one.step, other.step))
 }
 
-/** Chooses the step to start beside the running ones, if there is any. */
-export function nextStep(pending: readonly StepState[], running: readonly Step[]): StepState | undefined {
-  if (running.length === 0) return pending[0]
-  const held = running.map((step) => step.exclusivity)
-  if (held.includes('host') || pending[0]?.step.exclusivity === 'host') return undefined
+function canStart({ footprint }: Step, running: readonly Step[], cores: number): boolean {
+  const occupied = running.map((step) => step.footprint)
+  if (footprint === 'host' || occupied.includes('host')) return false
+  if (footprint === 'processes') return true
+  if (footprint === 'vm' && occupied.includes('vm')) return false
+  const fleetsAndVms = occupied.filter((each) => each !== 'processes')
+  return fleetsAndVms.length < cores
+}
 
-  const isVmCacheFree = !held.includes('vm-cache')
-  const usesVmCache = ({ step }: StepState): boolean => step.exclusivity === 'vm-cache'
-  const startable = pending.filter((state) => (usesVmCache(state) ? isVmCacheFree : state.step.exclusivity === 'none'))
-  // The VM steps run one after another, so they would determine the total time if they started last.
-  return startable.find(failedLastTime) ?? startable.find(usesVmCache) ?? startable[0]
+/** Chooses the step to start beside the running ones, if there is any. Each fleet and VM gets a core. */
+export function nextStep(
+  pending: readonly StepState[],
+  running: readonly Step[],
+  cores: number,
+): StepState | undefined {
+  if (running.length === 0) return pending[0]
+  if (pending[0]?.step.footprint === 'host') return undefined
+  const startable = pending.filter(({ step }) => canStart(step, running, cores))
+  // The fleets and VMs determine the total time, and the other steps use the CPU time that those leave idle.
+  const fleetOrVm = startable.find(({ step }) => step.footprint !== 'processes')
+  return startable.find(failedLastTime) ?? fleetOrVm ?? startable[0]
 }

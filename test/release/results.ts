@@ -12,13 +12,10 @@ const StepResultSchema = z.object({
   fingerprint: z.object({
     key: z.string(),
     inputs: z.record(z.string(), z.string()),
-    subjectKey: z.string().optional(),
   }),
   /** The checkout's commit, followed by `-dirty` if tracked files were modified. */
   commit: z.string().optional(),
   hasPassed: z.boolean(),
-  /** A stress test ran a fraction of its full count. */
-  isShortened: z.boolean(),
   durationMs: z.number(),
   passed: z.number(),
   failed: z.number(),

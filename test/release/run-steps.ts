@@ -1,14 +1,14 @@
 /** Runs steps and records their results. Further steps start while the running ones leave CPU time idle. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { closeSync, existsSync, openSync, readFileSync } from 'node:fs'
+import { closeSync, openSync, readFileSync } from 'node:fs'
+import { availableParallelism } from 'node:os'
 import { resolve } from 'node:path'
 import { idleShare, MIN_IDLE_SHARE } from '../runner/lanes.ts'
 import { parseClosingLine } from '../runner/report.ts'
-import { SHORT_STRESS_VARIABLE } from '../support/inputs/stress-count.ts'
-import { NODE_24 } from '../support/requirements.ts'
+import { embeddedNode } from '../support/requirements.ts'
 import { changedInputs, createFingerprinter, readFiles } from './fingerprint.ts'
-import { canShorten, nextStep, type StepState } from './plan.ts'
+import { nextStep, type StepState } from './plan.ts'
 import type { ResultStore } from './results.ts'
 import { describeResult, listBriefly } from './status.ts'
 import type { Step } from './steps.ts'
@@ -18,9 +18,6 @@ const GIT_TIMEOUT_MS = 60_000
 
 /** With these variables a step would test another build than the one in its fingerprint. */
 const UNSET = { FLOTILLA_TEST_BUNDLE: undefined, FLOTILLA_VM_KEEP: undefined }
-
-/** The packages under test embed the same Node.js as the published ones. Only a partial run may lack it. */
-const DEFAULTS = existsSync(NODE_24) ? { PACKAGE_NODE: NODE_24 } : {}
 
 export interface RunOptions {
   readonly root: string
@@ -33,11 +30,12 @@ export interface RunOptions {
 /** Resolves with the exit code. Each suite enforces its own deadlines, and cleans up when it is interrupted. */
 async function execute(state: StepState, logPath: string, signal: AbortSignal): Promise<number | null> {
   const log = openSync(logPath, 'w')
-  const child = spawn(process.execPath, ['--import', 'tsx/esm', ...state.step.command], {
+  const node = embeddedNode()
+  const child = spawn(node, ['--import', 'tsx/esm', ...state.step.command], {
     cwd: REPOSITORY,
     detached: true, // in its own process group, so that Ctrl-C reaches it only once
     stdio: ['ignore', log, log],
-    env: { ...DEFAULTS, ...process.env, ...UNSET, [SHORT_STRESS_VARIABLE]: canShorten(state) ? '1' : undefined },
+    env: { ...process.env, ...UNSET, PACKAGE_NODE: node },
   })
   closeSync(log)
   const interrupt = (): boolean => child.kill('SIGINT')
@@ -77,7 +75,7 @@ async function runStep(state: StepState, { root, store, signal }: RunOptions): P
 
   const totals = parseClosingLine(readFileSync(logPath, 'utf8')) ?? { passed: 0, failed: 1, skipped: 0 }
   const hasPassed = code === 0 && totals.passed > 0 && totals.failed + totals.skipped === 0
-  const result = { runId, fingerprint, commit, hasPassed, isShortened: canShorten(state), durationMs, ...totals }
+  const result = { runId, fingerprint, commit, hasPassed, durationMs, ...totals }
   store.record(step, result)
   console.log(describeResult(step, result, store))
 }
@@ -103,7 +101,8 @@ export async function runSteps(steps: readonly StepState[], options: RunOptions)
   }
 
   while (pending.length > 0 && !options.signal.aborted) {
-    const next = running.size < options.jobs ? nextStep(pending, [...running.keys()]) : undefined
+    const hasFreeJob = running.size < options.jobs
+    const next = hasFreeJob ? nextStep(pending, [...running.keys()], availableParallelism()) : undefined
     if (next === undefined) await Promise.race(running.values())
     else if (running.size === 0 || (await hasIdleCpu(options.signal))) start(next)
   }

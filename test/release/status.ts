@@ -12,14 +12,13 @@ export function listBriefly(names: readonly string[]): string {
   return names.length > LISTED_NAMES ? `${listed} and ${names.length - LISTED_NAMES} more` : listed
 }
 
-function formatDuration(durationMs: number): string {
+export function formatDuration(durationMs: number): string {
   const seconds = Math.round(durationMs / 1_000)
   return seconds < 600 ? `${seconds} s` : `${Math.round(seconds / 60)} min`
 }
 
 export function describeResult(step: Step, result: StepResult, store: ResultStore): string {
-  const duration = formatDuration(result.durationMs) + (result.isShortened ? ' (shortened)' : '')
-  const summary = `${step.name}  ${closingLine(result)}  ${duration}`
+  const summary = `${step.name}  ${closingLine(result)}  ${formatDuration(result.durationMs)}`
   return result.hasPassed ? `  ok   ${summary}` : `  FAIL ${summary}; see ${store.logPath(step, result.runId)}`
 }
 
@@ -32,16 +31,19 @@ function describePending(state: StepState, store: ResultStore): string {
   return `  todo ${state.step.name}  ${changed} changed`
 }
 
-/** Undefined unless the step's pass is from another build. */
-function describeReused(state: StepState, store: ResultStore): string | undefined {
-  const result = currentResults(state).at(-1)
-  if (!result?.hasPassed || buildId(result.fingerprint) === buildId(state.fingerprint)) return undefined
-  const commit = result.commit === undefined ? '' : `, commit ${result.commit}`
-  return `${describeResult(state.step, result, store)}; build ${buildId(result.fingerprint)}${commit}`
+function lastResults(states: readonly StepState[]): StepResult[] {
+  return states.flatMap((state) => currentResults(state).at(-1) ?? [])
 }
 
-function describeSuite(suite: Suite, states: readonly StepState[]): string {
-  const results = states.flatMap((state) => currentResults(state).at(-1) ?? [])
+/** A build has several commits if they differ only in tests or docs. */
+function describeBuild(states: readonly StepState[]): string[] {
+  const commits = new Set(lastResults(states).flatMap(({ commit }) => commit ?? []))
+  const origin = commits.size > 0 ? `, commit ${[...commits].join(', ')}` : ''
+  return states.slice(0, 1).map(({ fingerprint }) => `build ${buildId(fingerprint)}${origin}`)
+}
+
+function describeSuite(suite: Suite | 'total', states: readonly StepState[]): string {
+  const results = lastResults(states)
   const steps = `${states.filter(hasPassed).length} of ${states.length} steps passed`
   const durationMs = results.reduce((sum, result) => sum + result.durationMs, 0)
   return `${suite}: ${steps}; tests: ${closingLine(sumTotals(results))}; ${formatDuration(durationMs)}`
@@ -51,11 +53,9 @@ function section(heading: string, lines: readonly string[]): string[] {
   return lines.length === 0 ? [] : [heading, ...lines, '']
 }
 
-/** Lists the reused, pending and flaky steps, followed by the current build and the counts of each suite. */
+/** Lists the pending and flaky steps, followed by the current build and the counts of each suite. */
 export function formatStatus(states: readonly StepState[], store: ResultStore): string {
   const pending = pendingSteps(states).map((state) => describePending(state, store))
-  const reused = states.flatMap((state) => describeReused(state, store) ?? [])
-  const build = states.slice(0, 1).map(({ fingerprint }) => `build ${buildId(fingerprint)}`)
   const flakes = states.flatMap((state) => flakyFailures(state).map((run) => describeResult(state.step, run, store)))
   const suites = SUITES.flatMap((suite) => {
     const members = states.filter(({ step }) => step.suite === suite)
@@ -64,11 +64,11 @@ export function formatStatus(states: readonly StepState[], store: ResultStore): 
   const flakyHeading =
     'flaky: passed after failing; fix the cause, or if it was the host, delete the .json beside the log'
   return [
-    ...section('passed on another build with the same subject', reused),
     ...section('not passed', pending),
     ...section(flakyHeading, flakes),
-    ...build,
+    ...describeBuild(states),
     ...suites,
+    ...(suites.length > 1 ? [describeSuite('total', states)] : []),
   ].join('\n')
 }
 

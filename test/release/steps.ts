@@ -1,22 +1,20 @@
-/** The steps of `npm run test:release`. */
+/** The steps of `npm run test:release` and `npm run test:nightly`. Each test that CI leaves out is in one of them. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { findTestFiles, GROUPS, type GroupName, pathMatches } from '../runner/groups.ts'
+import { GATE_PATHS } from './gate.ts'
 
-export const SUITES = ['extended', 'faults', 'vm', 'soak', 'conformance'] as const
+export const TIERS = ['release', 'nightly'] as const
+export type Tier = (typeof TIERS)[number]
+
+export const SUITES = ['extended', 'faults', 'vm', 'soak', 'conformance', 'compatibility', 'simulation'] as const
 export type Suite = (typeof SUITES)[number]
 
-/** What a step cannot share with another: nothing, the cache of VM images, or the whole host. */
-export type Exclusivity = 'none' | 'vm-cache' | 'host'
-
-/** The part of the product that a step targets. */
-export interface Subject {
-  readonly prefixes: readonly string[]
-  /** After a change to another part, the step runs a fraction of its count, or keeps its result. */
-  readonly whenUnchanged: 'shorten' | 'reuse'
-}
+/** What a step occupies: a few processes, a fleet of isolated machines, the cache of VM images, or the whole host. */
+export type Footprint = 'processes' | 'fleet' | 'vm' | 'host'
 
 export interface Step {
+  readonly tier: Tier
   readonly suite: Suite
   /** Unique; the path of a test file, or a name that starts with that of the suite. */
   readonly name: string
@@ -24,115 +22,150 @@ export interface Step {
   readonly entryPoint: string
   /** A script relative to this repository, and its arguments. */
   readonly command: readonly string[]
-  readonly exclusivity: Exclusivity
-  /** Orders the step until a duration is recorded. */
+  readonly footprint: Footprint
+  /** Orders the steps and balances the shards. It is not measured, because all hosts must compute the same shards. */
   readonly estimateMs: number
-  readonly subject?: Subject | undefined
 }
 
-/** The files outside test/vm that cannot run beside every other step. */
-export const EXCLUSIVE_FILES: Readonly<Record<string, Exclusivity>> = {
-  'test/faults/os/build.test.ts': 'vm-cache',
+const GROUP_FOOTPRINTS: Readonly<Record<GroupName, Footprint>> = {
+  unit: 'processes',
+  integration: 'processes',
+  lab: 'fleet',
+  faults: 'fleet',
+  vm: 'vm',
+}
+
+/** The files that occupy more than the others of their group. */
+export const FILE_FOOTPRINTS: Readonly<Record<string, Footprint>> = {
+  'test/faults/os/build.test.ts': 'vm',
   // With its lease of 2 s, a stall that another step causes stops the unit on a healthy machine.
   'test/faults/exclusive.test.ts': 'host',
+  // It limits the number of failed orders, which a stall increases.
+  'test/faults/failover/site.test.ts': 'host',
   // Its fleet must get all of the little CPU time that the test grants.
   'test/faults/slow-host.test.ts': 'host',
   'test/faults/thirty-machines.test.ts': 'host',
-}
-
-export const STRESS_SUBJECTS: Readonly<Record<string, readonly string[]>> = {
-  'test/faults/store-kill.test.ts': ['api-server/store/', 'lib/os/', 'package-lock.json'],
-  'test/faults/linearizable.test.ts': ['api-server/store/', 'api-server/registry/', 'package-lock.json'],
-  'test/faults/exclusive.test.ts': ['node-agent/units/', 'node-agent/machine/', 'controllers/', 'lib/controller/'],
-}
-
-const OS_IMAGE = [
-  'bin/os/',
-  'bin/install/',
-  'bin/scripts/',
-  'manifests/os/',
-  'manifests/install/',
-  'node-agent/cloud-config/',
-  'node-agent/update/',
-  'lib/os/',
-  'package-lock.json',
-]
-
-/**
- * These steps vary the environment of code that other steps test on every build. `hardware/image.test.ts` is not one of
- * them, because any change can enlarge the image.
- */
-export const ENVIRONMENT_SUBJECTS: Readonly<Record<string, readonly string[]>> = {
-  'test/faults/newest-docker-suites.test.ts': [
-    ...['pods', 'images', 'logs', 'stats', 'static', 'server'].map((name) => `node-agent/${name}/`),
-    ...['network', 'network-policy', 'services', 'dns'].map((name) => `node-agent/${name}/`),
-    ...['images', 'archive', 'network', 'firewall', 'os'].map((name) => `lib/${name}/`),
-    'bin/cli/images/',
-    'bin/lab/',
-    'bin/up/',
-    'manifests/install/',
-    'package-lock.json',
-  ],
-  'test/vm/hardware/bare-metal.test.ts': OS_IMAGE,
-  'test/vm/hardware/disks.test.ts': OS_IMAGE,
-  'test/vm/hardware/network-adapters.test.ts': OS_IMAGE,
-  'test/vm/hardware/proxmox.test.ts': OS_IMAGE,
-  // It starts no part of the product.
-  'conformance-recent-kubernetes': ['package-lock.json'],
-}
-
-function findSubject(name: string): Subject | undefined {
-  if (STRESS_SUBJECTS[name]) return { prefixes: STRESS_SUBJECTS[name], whenUnchanged: 'shorten' }
-  if (ENVIRONMENT_SUBJECTS[name]) return { prefixes: ENVIRONMENT_SUBJECTS[name], whenUnchanged: 'reuse' }
-  return undefined
 }
 
 const MINUTE_MS = 60_000
 /** A file usually takes about this fraction of its deadline. */
 const TYPICAL_DEADLINE_SHARE = 0.25
 
+/** Named instead of dealt until a deadline, so that a slow host checks as much as a fast one. */
+const GATE_OPERATIONS = [
+  'restore:notes+hang-disk',
+  'outage+power-off-all',
+  'deploy:web+power-off-primary',
+  'compose',
+  'drain-volumes:db',
+].join(',')
+
+/** A step that is not a test file. */
+interface Program extends Pick<Step, 'suite' | 'name' | 'footprint'> {
+  readonly command: readonly [string, ...string[]]
+  readonly minutes: number
+}
+
+const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
+  release: [
+    {
+      suite: 'soak',
+      name: 'soak-operations',
+      command: ['test/soak/main.ts', '--seed', '1', '--minutes', '120', '--operations', GATE_OPERATIONS],
+      footprint: 'host',
+      minutes: 18,
+    },
+    {
+      suite: 'conformance',
+      name: 'conformance',
+      command: ['test/conformance/main.ts'],
+      footprint: 'fleet',
+      minutes: 25,
+    },
+    {
+      suite: 'conformance',
+      name: 'conformance-recent',
+      command: ['test/conformance/recent/main.ts'],
+      footprint: 'fleet',
+      minutes: 4,
+    },
+    {
+      suite: 'compatibility',
+      name: 'compatibility',
+      command: ['test/compatibility/main.ts'],
+      // It runs as many files at a time as the cores allow.
+      footprint: 'host',
+      minutes: 8,
+    },
+    {
+      suite: 'simulation',
+      name: 'simulation',
+      command: ['test/simulation/main.ts', '--seeds', '100'],
+      footprint: 'processes',
+      minutes: 3,
+    },
+  ],
+  nightly: [
+    {
+      suite: 'soak',
+      name: 'soak-faults',
+      command: ['test/soak/main.ts', '--seed', '1', '--minutes', '20'],
+      footprint: 'host',
+      minutes: 25,
+    },
+    {
+      suite: 'soak',
+      name: 'soak-operations-long',
+      command: ['test/soak/main.ts', '--seed', '1', '--minutes', '20', '--operations'],
+      footprint: 'host',
+      minutes: 28,
+    },
+    {
+      suite: 'conformance',
+      name: 'conformance-recent-kubernetes',
+      command: ['test/conformance/recent/main.ts', '--kubernetes'],
+      footprint: 'host',
+      minutes: 4,
+    },
+    {
+      suite: 'simulation',
+      name: 'simulation-long',
+      command: ['test/simulation/main.ts', '--seeds', '1000'],
+      footprint: 'processes',
+      minutes: 30,
+    },
+  ],
+}
+
 function fileSteps(root: string, suite: Suite, group: GroupName): Step[] {
   const files = findTestFiles(root, GROUPS[group]).filter(({ isExtended }) => suite !== 'extended' || isExtended)
   return files.map(({ path, deadlineMs }) => ({
+    tier: suite === 'extended' || GATE_PATHS.includes(path) ? 'release' : 'nightly',
     suite,
     name: path,
     entryPoint: path,
     command: ['test/run.ts', group, path],
-    exclusivity: suite === 'vm' ? 'vm-cache' : (EXCLUSIVE_FILES[path] ?? 'none'),
+    footprint: FILE_FOOTPRINTS[path] ?? GROUP_FOOTPRINTS[group],
     estimateMs: deadlineMs * TYPICAL_DEADLINE_SHARE,
-    subject: findSubject(path),
   }))
 }
 
-/** A program that needs the whole host. */
-function programStep(suite: Suite, name: string, command: readonly [string, ...string[]], minutes: number): Step {
-  return {
-    suite,
-    name,
-    entryPoint: command[0],
-    command,
-    exclusivity: 'host',
+export function programSteps(tier: Tier): Step[] {
+  return PROGRAMS[tier].map(({ minutes, ...program }) => ({
+    ...program,
+    tier,
+    entryPoint: program.command[0],
     estimateMs: minutes * MINUTE_MS,
-    subject: findSubject(name),
-  }
+  }))
 }
 
 export function listSteps(root: string): Step[] {
-  const soak = ['test/soak/main.ts', '--seed', '1', '--minutes', '20'] as const
-  const recent = 'test/conformance/recent/main.ts'
-  const programs = [
-    programStep('soak', 'soak', soak, 25),
-    programStep('soak', 'soak-operations', [...soak, '--operations'], 28),
-    programStep('conformance', 'conformance', ['test/conformance/main.ts'], 25),
-    programStep('conformance', 'conformance-recent', [recent], 4),
-    programStep('conformance', 'conformance-recent-kubernetes', [recent, '--kubernetes'], 4),
-  ]
   return [
     ...fileSteps(root, 'extended', 'integration'),
     ...fileSteps(root, 'extended', 'lab'),
     ...fileSteps(root, 'faults', 'faults'),
     ...fileSteps(root, 'vm', 'vm'),
-    ...programs.filter(({ entryPoint }) => existsSync(join(root, entryPoint))),
+    ...TIERS.flatMap(programSteps).filter(({ entryPoint }) => existsSync(join(root, entryPoint))),
   ]
 }
 

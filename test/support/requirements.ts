@@ -53,6 +53,11 @@ export function addInstalledProgramsToPath(): void {
   if (existsSync(INSTALLED_PROGRAMS)) process.env.PATH = `${INSTALLED_PROGRAMS}${delimiter}${process.env.PATH}`
 }
 
+/** The Node.js that a release embeds, or the current one on a host that lacks it. */
+export function embeddedNode(): string {
+  return existsSync(NODE_24) ? NODE_24 : process.execPath
+}
+
 function succeeds(command: string, ...args: string[]): boolean {
   return spawnSync(command, args, { stdio: 'ignore', timeout: PROBE_TIMEOUT_MS, killSignal: 'SIGKILL' }).status === 0
 }

@@ -11,7 +11,7 @@ const TIMEOUT_MS = 900_000
  */
 export async function expectTestsToPass(prefix: `test/${string}`, wrapper: readonly string[] = []): Promise<void> {
   const [, group = ''] = prefix.split('/')
-  const argv = [...wrapper, 'node_modules/.bin/tsx', 'test/run.ts', group, prefix]
+  const argv = [...wrapper, process.execPath, '--import', 'tsx/esm', 'test/run.ts', group, prefix]
   const { code, stdout, stderr } = await runProcess(argv, { cwd: ROOT, timeoutMs: TIMEOUT_MS })
   assert.is(code, 0, `${stdout}${stderr}`)
   assert.match(stdout, /\n\d+ passed, 0 failed\n$/)

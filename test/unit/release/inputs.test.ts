@@ -1,11 +1,10 @@
-import { existsSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { resolve } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { repositoryPaths } from '../../checks/sources.ts'
 import { readFiles } from '../../release/fingerprint.ts'
 import { createInputFinder } from '../../release/inputs.ts'
-import { ENVIRONMENT_SUBJECTS, EXCLUSIVE_FILES, listSteps, STRESS_SUBJECTS } from '../../release/steps.ts'
+import { listSteps } from '../../release/steps.ts'
 
 const ROOT = resolve(import.meta.dirname, '../../..')
 const ENTRY = 'test/faults/entry.test.ts'
@@ -63,17 +62,6 @@ test('the runner and the common fixtures depend on no page and no test', async (
   const inputs = createInputFinder(await readFiles(ROOT))(common)
   assert.equal(
     inputs.filter((path) => /\.(?:md|test\.ts)$/.test(path)),
-    [],
-  )
-})
-
-test('the names and paths in the tables of steps exist', () => {
-  const subjects = { ...STRESS_SUBJECTS, ...ENVIRONMENT_SUBJECTS }
-  const names = listSteps(ROOT).map((step) => step.name)
-  for (const name of Object.keys({ ...EXCLUSIVE_FILES, ...subjects })) assert.ok(names.includes(name), name)
-  const paths = Object.values(subjects).flat()
-  assert.equal(
-    paths.filter((path) => !existsSync(join(ROOT, path))),
     [],
   )
 })

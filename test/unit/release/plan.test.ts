@@ -1,78 +1,73 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { canShorten, flakyFailures, hasPassed, nextStep, pendingSteps, type StepState } from '../../release/plan.ts'
+import { flakyFailures, hasPassed, nextStep, pendingSteps, type StepState } from '../../release/plan.ts'
 import type { StepResult } from '../../release/results.ts'
-import type { Exclusivity, Subject } from '../../release/steps.ts'
+import type { Footprint } from '../../release/steps.ts'
 
-const CURRENT = { key: 'current', inputs: {}, subjectKey: 'subject' }
+const CURRENT = { key: 'current', inputs: {} }
 const EARLIER = { ...CURRENT, key: 'earlier' }
 const FAILED = { hasPassed: false }
 
 /** Each run defaults to a pass on earlier content. */
-function state(name: string, exclusivity: Exclusivity, ...runs: Partial<StepResult>[]): StepState {
+function state(name: string, footprint: Footprint, ...runs: Partial<StepResult>[]): StepState {
   const counts = { passed: 1, failed: 0, skipped: 0 }
-  const pass = { runId: '', fingerprint: EARLIER, hasPassed: true, isShortened: false, durationMs: 1, ...counts }
+  const pass = { runId: '', fingerprint: EARLIER, hasPassed: true, durationMs: 1, ...counts }
   return {
-    step: { suite: 'faults', name, entryPoint: name, command: [], exclusivity, estimateMs: 50 },
+    step: { tier: 'release', suite: 'faults', name, entryPoint: name, command: [], footprint, estimateMs: 50 },
     fingerprint: CURRENT,
     history: runs.map((run) => ({ ...pass, ...run })),
   }
 }
 
-function withSubject(whenUnchanged: Subject['whenUnchanged'], ...runs: Partial<StepResult>[]): StepState {
-  const plain = state('step', 'none', ...runs)
-  return { ...plain, step: { ...plain.step, subject: { prefixes: [], whenUnchanged } } }
+function estimated(name: string, estimateMs: number): StepState {
+  const plain = state(name, 'fleet')
+  return { ...plain, step: { ...plain.step, estimateMs } }
 }
 
 const test = suite('the plan of a release run')
 
-test('recent failures run first, then short steps, and a pass on the same content is not repeated', () => {
+test('recent failures run first, then long steps, and a pass on the same content is not repeated', () => {
   const pending = pendingSteps([
-    state('alone', 'host', { durationMs: 1 }),
-    state('long', 'none', { durationMs: 90 }),
-    state('new', 'none'),
-    state('short', 'none', { durationMs: 10 }),
-    state('failed', 'none', { durationMs: 900 }, FAILED),
-    state('reverted', 'none', { fingerprint: CURRENT }, FAILED),
+    state('alone', 'host'),
+    estimated('short', 10),
+    estimated('long', 90),
+    state('failed', 'fleet', {}, FAILED),
+    state('reverted', 'fleet', { fingerprint: CURRENT }, FAILED),
   ])
   assert.equal(
     pending.map(({ step }) => step.name),
-    ['failed', 'short', 'new', 'long', 'alone'],
+    ['failed', 'long', 'short', 'alone'],
   )
 })
 
+const light = state('light', 'processes')
+const fleet = state('fleet', 'fleet')
+const vm = state('vm', 'vm')
+const alone = state('alone', 'host')
+
 test('one VM step runs beside the others, and nothing beside a step that needs the host', () => {
-  const shared = state('shared', 'none')
-  const vm = state('vm', 'vm-cache')
-  const alone = state('alone', 'host')
-  assert.is(nextStep([shared, vm], []), shared)
-  assert.is(nextStep([shared, vm], [shared.step]), vm)
-  assert.is(nextStep([vm, shared], [vm.step]), shared)
-  assert.is(nextStep([vm, alone], [vm.step]), undefined)
-  assert.is(nextStep([alone, shared], [shared.step]), undefined)
-  assert.is(nextStep([shared], [alone.step]), undefined)
+  assert.is(nextStep([light, vm], [], 2), light)
+  assert.is(nextStep([light, vm], [light.step], 2), vm)
+  assert.is(nextStep([vm, fleet], [vm.step], 2), fleet)
+  assert.is(nextStep([vm, alone], [vm.step], 2), undefined)
+  assert.is(nextStep([alone, light], [light.step], 2), undefined)
+  assert.is(nextStep([light], [alone.step], 2), undefined)
 })
 
-test('a stress test is shortened only after a full pass on the same subject, with no failure since', () => {
-  const isShortenedAfter = (...runs: Partial<StepResult>[]) => canShorten(withSubject('shorten', ...runs))
-  assert.ok(isShortenedAfter({}, { isShortened: true }))
-  assert.not.ok(isShortenedAfter())
-  assert.not.ok(isShortenedAfter({ isShortened: true }))
-  assert.not.ok(isShortenedAfter({ fingerprint: { ...EARLIER, subjectKey: 'other' } }))
-  assert.not.ok(isShortenedAfter({}, FAILED))
+test('no more fleets and VMs run than the host has cores', () => {
+  assert.is(nextStep([fleet, light], [fleet.step, vm.step], 2), light)
+  assert.is(nextStep([fleet, light], [fleet.step, vm.step], 3), fleet)
 })
 
-test('a pass on another build is reused until the step fails, and never for a stress test', () => {
-  assert.ok(hasPassed(withSubject('reuse', {})))
-  assert.not.ok(hasPassed(withSubject('reuse', {}, FAILED)))
-  assert.not.ok(hasPassed(withSubject('shorten', {})))
-  assert.not.ok(canShorten(withSubject('reuse', {})))
+test('a pass on another build does not count', () => {
+  assert.not.ok(hasPassed(state('step', 'fleet', {})))
 })
 
-test('a reused result is flaky only if its own build also failed', () => {
+test('a step is flaky only if it failed on the content on which it passed', () => {
   const failure = { ...FAILED, failed: 1 }
-  assert.is(flakyFailures(withSubject('reuse', failure, {})).length, 1)
-  assert.is(flakyFailures(withSubject('reuse', failure, { fingerprint: CURRENT })).length, 0)
+  const current = { fingerprint: CURRENT }
+  assert.is(flakyFailures(state('step', 'fleet', { ...failure, ...current }, current)).length, 1)
+  assert.is(flakyFailures(state('step', 'fleet', failure, current)).length, 0)
 })
 
 test.run()

@@ -1,0 +1,28 @@
+/**
+ * The fault and VM tests in the release gate, by subject. All others run nightly, including a new file until it is
+ * listed here, so that the gate stays within 150 minutes on two cores.
+ */
+const GATE_FILES: Readonly<Record<string, readonly string[]>> = {
+  installation: ['faults/machine-add/three-servers', 'faults/bootstrap/peers', 'faults/node-versions/package'],
+  'the upgrade from the last release': ['faults/package-upgrade/tenant-fleet'],
+  'OS updates': ['vm/page-bios', 'vm/update', 'faults/updates/trials'],
+  'the Kubernetes API': ['faults/api/kubernetes-parity', 'faults/admission/helm', 'faults/aggregation/kube-apiserver'],
+  'legacy clients': ['faults/coreos/guide'],
+  'the store': ['faults/store-failing-disk', 'faults/aging/defragmentation'],
+  certificates: ['faults/authority-replacement'],
+  'backups of the store': ['faults/backups/etcd', 'faults/recovery/three-servers', 'faults/data/restored-server'],
+  'backups of volumes': ['faults/backups/freeze', 'faults/data/restores'],
+  'copies and moves of data': ['faults/data/copies/operations', 'faults/data/unit-state', 'faults/volume-move'],
+  workloads: ['faults/workloads/verbs', 'faults/workloads/unit-restart', 'faults/availability/operations'],
+  Compose: ['faults/compose/lifecycle', 'faults/compose/differential'],
+  images: ['faults/loaded-images'],
+  'the pod network': ['faults/wireguard', 'faults/nat', 'faults/traffic/cut-off-machine'],
+  'traffic from outside': ['faults/ingress/ingress', 'faults/failover/floating-address'],
+  'power cuts and bad disks': ['faults/power/database'],
+  'diagnosis and monitoring': ['faults/diagnosis/fleet', 'faults/monitoring/prometheus', 'faults/history/night'],
+  guides: ['faults/guides/web-application'],
+}
+
+export const GATE_PATHS: readonly string[] = Object.values(GATE_FILES)
+  .flat()
+  .map((name) => `test/${name}.test.ts`)
