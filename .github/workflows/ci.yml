@@ -32,11 +32,10 @@ jobs:
           persist-credentials: false
           # The upgrade test builds the previous release from the history.
           fetch-depth: 0
-      - name: Allow git to use the checkout, which belongs to the runner's user
-        run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - name: Load the kernel modules of the pod network
-        run: |
-          apt-get -q update
-          apt-get -q install -y --no-install-recommends kmod
-          modprobe -a br_netfilter overlay vxlan
+      - uses: ./.github/actions/prepare-host
       - run: bash .ci/run
+      - uses: actions/upload-artifact@v6
+        if: always()
+        with:
+          name: test-times
+          path: test-times
