@@ -1,6 +1,7 @@
 // deadline: 120 s
 /** Two bare machines boot with a file each: one becomes the server, the other joins it as in the introduction of CoreOS. */
-import { readFileSync, realpathSync } from 'node:fs'
+
+import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
@@ -9,6 +10,7 @@ import type { Machine } from '../../crds/machine/machine.ts'
 import type { Subnet } from '../../crds/subnet/subnet.ts'
 import type { UpdatePolicy } from '../../crds/update-policy/update-policy.ts'
 import { findCondition } from '../../lib/controller/conditions.ts'
+import { listNodeBinds } from '../support/lab/node-binds.ts'
 import { BUNDLE } from '../support/processes/product.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
@@ -193,7 +195,7 @@ function boot(name: string, config: string, units: Readonly<Record<string, strin
   })
   return lab.create(name, {
     binds: [
-      { source: realpathSync(process.execPath), target: '/opt/flotilla/node' },
+      ...listNodeBinds('/opt/flotilla/node'),
       { source: resolve(BUNDLE, '..'), target: '/opt/flotilla/dist' },
       ...['manifests', 'prebuilds'].map((directory) => ({
         source: join(ROOT, directory),

@@ -1,12 +1,13 @@
 /** Real lab machines on this host. The file is long because its tests share a lab of three machines. */
 
 import { spawnSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, realpathSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { connect, createServer, type Server } from 'node:net'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { type Lab, type Machine, missingForLab, openLab, removeLeftovers } from '../../bin/lab/index.ts'
 import { buildTestProgram } from '../support/builds/built-program.ts'
+import { listNodeBinds } from '../support/lab/node-binds.ts'
 import { startProcess } from '../support/processes/process.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
@@ -45,10 +46,7 @@ async function createThree(target: Lab): Promise<readonly [Machine, Machine, Mac
   const scripts = tempDir()
   writeFileSync(join(scripts, 'greeter.mjs'), GREETER_SOURCE)
   const options = {
-    binds: [
-      { source: realpathSync(process.execPath), target: '/opt/flotilla/node' },
-      { source: scripts, target: '/opt/greeter' },
-    ],
+    binds: [...listNodeBinds('/opt/flotilla/node'), { source: scripts, target: '/opt/greeter' }],
     files: [{ path: '/etc/flotilla/given', content: 'by the caller', mode: 0o600 }],
     units: [
       { name: 'greeter.service', content: GREETER, enable: true },

@@ -1,9 +1,10 @@
 /** Tests the unit driver against real systemd instances. The suite is bundled and runs inside a machine. */
-import { realpathSync } from 'node:fs'
+
 import { join, resolve } from 'node:path'
 import { build } from 'esbuild'
 import * as assert from 'uvu/assert'
 import { type Lab, type Machine, openLab } from '../../bin/lab/index.ts'
+import { listNodeBinds } from '../support/lab/node-binds.ts'
 import { suiteOf } from '../support/requirements.ts'
 import { tempDir } from '../support/temp-dir.ts'
 import { until } from '../support/until.ts'
@@ -30,10 +31,7 @@ test.before(async () => {
   })
   lab = await openLab({ dataDir: tempDir(), log: { debug: silent, info: silent, warn: silent } })
   machine = await lab.create('m1', {
-    binds: [
-      { source: realpathSync(process.execPath), target: '/opt/flotilla/node' },
-      { source: bundle, target: '/opt/suite' },
-    ],
+    binds: [...listNodeBinds('/opt/flotilla/node'), { source: bundle, target: '/opt/suite' }],
   })
   await machine.waitRunning(BOOT_TIMEOUT_MS)
 })

@@ -2,6 +2,7 @@
  * Three servers with managed etcd members and three machines, each a lab host with its own systemd. They are set up
  * with `flotilla install` and `flotilla join`, like real hosts. Each has /var on a small ext4 disk.
  */
+
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import pino from 'pino'
@@ -13,6 +14,7 @@ import { type ApiClient, connect } from '../../lib/client/client.ts'
 import { createServerList } from '../../lib/client/server-list.ts'
 import { run, runOrThrow } from '../../lib/os/command.ts'
 import { HostDisk } from '../support/lab/host-disk.ts'
+import { listNodeBinds } from '../support/lab/node-binds.ts'
 import { loadTarget, type Target } from '../support/linearizability/target.ts'
 import { importBusyboxScript } from '../support/pods/import-busybox.ts'
 import { commandPath } from '../support/requirements.ts'
@@ -158,10 +160,7 @@ export async function startSoakFleet(options: SoakFleetOptions): Promise<SoakFle
   defer(() => Promise.all([...disks.values()].map((each) => each.thaw())))
   const { authority } = await openSigner(releases)
   defer(await serveReleases({ directory: releases, host: lab.hostAddress, log }))
-  const binds = [
-    { source: product, target: PRODUCT },
-    { source: process.execPath, target: NODE },
-  ]
+  const binds = [{ source: product, target: PRODUCT }, ...listNodeBinds(NODE)]
   const boot = async (name: string, content: CreateOptions): Promise<void> => {
     const diskImage = join(hostDirectory(name), VAR_IMAGE)
     const created = await lab.create(name, { ...content, diskImage, binds, signal })

@@ -72,6 +72,8 @@ async function buildInitramfs(): Promise<string> {
     for program in ${process.execPath} $(for name in ip bridge nft wg unshare nsenter modprobe; do command -v $name; done); do
       cp -L $program usr/sbin; cp -L --parents $(ldd $program | grep -o '/[^ ]*' | xargs realpath -s) .
     done
+    # A conda-forge build of Node.js loads its private libraries relative to the executable.
+    ln -s ${join(process.execPath, '../../lib')} usr/sbin/lib
     cp $(command -v busybox) bin; for name in sh mount cat nc ping kill pidof; do ln -s busybox bin/$name; done
     ln -s /usr/sbin/modprobe sbin; cp -r ${kernel}/lib/modules lib; depmod -b . $(ls lib/modules)
     find . | busybox cpio -o -H newc >../initramfs`

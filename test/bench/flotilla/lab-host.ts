@@ -1,7 +1,8 @@
 /** Makes the measured build and the benchmark's Node.js available on a lab host. */
-import { existsSync } from 'node:fs'
+
 import { join } from 'node:path'
 import type { Bind } from '../../../bin/lab/index.ts'
+import { listNodeBinds } from '../../support/lab/node-binds.ts'
 import { bundle } from './bundle.ts'
 
 const PRODUCT = '/opt/flotilla'
@@ -11,13 +12,5 @@ const NODE = '/opt/node/bin/node'
 export const FLOTILLA_ON_HOST = `${NODE} ${PRODUCT}/dist/flotilla.js`
 
 export function listProgramBinds(): Bind[] {
-  const binds = [
-    { source: join(bundle(), '../..'), target: PRODUCT },
-    { source: process.execPath, target: NODE },
-  ]
-  // A conda-forge build of Node.js has private libraries.
-  const libraries = join(process.execPath, '../../lib')
-  if (existsSync(join(libraries, `libnode.so.${process.versions.modules}`)))
-    binds.push({ source: libraries, target: join(NODE, '../../lib') })
-  return binds
+  return [{ source: join(bundle(), '../..'), target: PRODUCT }, ...listNodeBinds(NODE)]
 }

@@ -2,10 +2,12 @@
  * Runs Flotilla as root or as user `nobody` on a simulated host without systemd. A private mount namespace hides
  * systemd's sockets and exposes the build and node, even if they are in a directory that only root can read.
  */
+
 import { chmodSync, chownSync, mkdirSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { BUNDLE } from '../processes/product.ts'
 import { TEMP_ROOT, tempDir } from '../temp-dir.ts'
+import { listNodeBinds } from './node-binds.ts'
 
 export interface HostSandbox {
   /** Command prefix for starting node. */
@@ -54,14 +56,17 @@ export function createUnprivilegedSandbox(): HostSandbox {
   chmodSync(home, 0o711)
   const tree = join(home, 'tree')
   const node = join(home, 'node')
-  mkdirSync(tree)
-  writeFileSync(node, '')
-  const source = dirname(dirname(BUNDLE))
-  const binds = `mount --bind '${source}' '${tree}'; mount --bind '${process.execPath}' '${node}'`
+  const binds = [{ source: dirname(dirname(BUNDLE)), target: tree }, ...listNodeBinds(node)]
+  for (const { target } of binds) {
+    if (target === node) writeFileSync(target, '')
+    else mkdirSync(target)
+  }
+  const mounts = binds.map(({ source, target }) => `mount --bind '${source}' '${target}'`).join('; ')
   return {
-    before: inNamespace(`${HIDE_SYSTEMD}; ${binds}; ${BECOME_NOBODY}`),
+    before: inNamespace(`${HIDE_SYSTEMD}; ${mounts}; ${BECOME_NOBODY}`),
     program: [node, join(tree, basename(dirname(BUNDLE)), basename(BUNDLE))],
-    env: environment(home, NOBODY),
+    // A conda-forge build exits if the user may not read the configuration in its original directory.
+    env: { ...environment(home, NOBODY), OPENSSL_CONF: '/dev/null' },
     dataDir: ownDir(home, 'data', NOBODY),
   }
 }

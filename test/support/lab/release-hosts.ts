@@ -15,6 +15,7 @@ import {
 import { commandPath } from '../requirements.ts'
 import { tempDir } from '../temp-dir.ts'
 import { until } from '../until.ts'
+import { listNodeBinds } from './node-binds.ts'
 
 export interface Fleet {
   /** The first host is also the server. */
@@ -25,6 +26,7 @@ export interface Fleet {
 
 const ROOT = resolve(import.meta.dirname, '../../..')
 const { version: VERSION } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
+const NODE = '/opt/node/node'
 const TIMEOUT_MS = 120_000
 
 const IMPORT_BUSYBOX = `systemctl start docker; mkdir -p /var/image/bin; cp /opt/shared/busybox /var/image/bin
@@ -42,7 +44,7 @@ export async function on(host: Machine, script: string): Promise<string> {
 const COPY_BUILD = `mkdir -p "$OUT/flotilla/dist"
 cp -r dist/*.js dist/package.json dist/console "$OUT/flotilla/dist"
 cp -r manifests prebuilds "$OUT/flotilla"
-printf '#!/bin/sh\\nexec /opt/shared/node /var/opt/flotilla/dist/flotilla.js "$@"\\n' >"$OUT/flotilla/flotilla"
+printf '#!/bin/sh\\nexec ${NODE} /var/opt/flotilla/dist/flotilla.js "$@"\\n' >"$OUT/flotilla/flotilla"
 chmod +x "$OUT/flotilla/flotilla"
 tar -C "$OUT" -cf "$OUT/flotilla.tar" flotilla`
 
@@ -54,7 +56,6 @@ async function buildArchives(shared: string, version: ReleaseVersion, { isPackag
   }
   await runBuild(COPY_BUILD, await buildReleaseProgram(version), join(shared, 'old'))
   await runBuild(COPY_BUILD, ROOT, join(shared, 'new'))
-  await copyFile(process.execPath, join(shared, 'node'))
 }
 
 const unpack = (release: string) =>
@@ -79,7 +80,7 @@ export async function installHosts(
   await buildArchives(shared, version, fleet)
   await copyFile(commandPath('busybox') ?? 'busybox', join(shared, 'busybox'))
   const files = [{ path: '/etc/flotilla/agent.env', content: 'FLOTILLA_LEASE_DURATION="1m"\n' }]
-  const options = { binds: [{ source: shared, target: '/opt/shared' }], files }
+  const options = { binds: [{ source: shared, target: '/opt/shared' }, ...listNodeBinds(NODE)], files }
   const hosts: Machine[] = []
   for (const name of fleet.hostNames) hosts.push(await lab.create(name, options))
   for (const host of hosts) {
