@@ -1,10 +1,10 @@
 /** Selects a release's integration tests of commands. Pure. */
 import { posix } from 'node:path'
-import { GROUPS, parseDirectives, pathMatches } from '../runner/groups.ts'
+import { pathMatches } from '../runner/groups.ts'
 import { listImports, type TestSources } from './imports.ts'
 
-/** The fixtures for Docker and the browser are slow, and run the release's own pod runtime and console. */
-const SLOW_FIXTURES = /\b(?:startPodMachine|startPodFleet|startUserDocker|startDockerd|openBrowser)\(/
+/** Such a test is about the console, and runs the release's own. */
+const OPENS_BROWSER = /\bopenBrowser\(/
 /** The functions that run a command, in the test's process or from the build. */
 const RUNS_COMMAND = /\b(?:runCommand|startCommand|flotilla|startFlotilla)\(/
 /** A test that imports the internals of a daemon is about that daemon, and runs a command only in passing. */
@@ -18,7 +18,7 @@ export function selectCommandTests(sources: TestSources, filters: readonly strin
     const isCliTest = path.includes('/cli/')
     if (!isCliTest && !RUNS_COMMAND.test(text)) return false
     if (filters.length > 0) return filters.some((filter) => pathMatches(path, filter))
-    if (parseDirectives(text, GROUPS.integration).isExtended || SLOW_FIXTURES.test(text)) return false
+    if (OPENS_BROWSER.test(text)) return false
     return isCliTest || !listImports(path, sources).some((each) => DAEMON_MODULE.test(each))
   })
 }
