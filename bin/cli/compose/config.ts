@@ -14,10 +14,10 @@ const YAML_OPTIONS = { logLevel: 'error', prettyErrors: false } as const
 function runCompose(
   [program, ...args]: ComposeCommand,
   signal: AbortSignal,
-  { input = '', cwd = process.cwd() } = {},
+  { input = '', cwd = process.cwd(), env = process.env } = {},
 ): Promise<CommandResult> {
   return run(program, args, {
-    env: process.env,
+    env,
     cwd,
     timeoutMs: CONFIG_TIMEOUT_MS,
     maxOutputBytes: MAX_CONFIG_BYTES,
@@ -30,7 +30,7 @@ function runCompose(
 export async function runConfig(
   command: ComposeCommand,
   signal: AbortSignal,
-  options: { readonly input?: string; readonly cwd?: string } = {},
+  options: { readonly input?: string; readonly cwd?: string; readonly env?: NodeJS.ProcessEnv } = {},
 ): Promise<{ readonly config: ComposeConfig; readonly messages: readonly string[] }> {
   const { code, stdout, stderr } = await runCompose(command, signal, options)
   const messages = [...new Set(stderr.split('\n').map(parseLogLine))].filter((message) => message !== '')
@@ -62,10 +62,11 @@ export async function readVariables(
   command: ComposeCommand,
   names: readonly string[],
   signal: AbortSignal,
+  env = process.env,
 ): Promise<Map<string, string>> {
   if (names.length === 0) return new Map()
   const input = JSON.stringify({ services: { reader: { image: 'none', environment: [...new Set(names)] } } })
-  const { config } = await runConfig([...command, '-p', 'variables', '-f', '-', 'config'], signal, { input })
+  const { config } = await runConfig([...command, '-p', 'variables', '-f', '-', 'config'], signal, { input, env })
   const entries = Object.entries(config.services.reader?.environment ?? {})
   return new Map(entries.flatMap(([name, value]) => (value === null ? [] : [[name, value] as const])))
 }

@@ -27,6 +27,8 @@ export interface FoundFiles {
 }
 
 type Selection = Pick<FoundFiles, 'files' | 'notes'>
+/** Returns the entries of COMPOSE_FILE, from this environment or else from the project's `.env`. */
+type NameReader = (env: NodeJS.ProcessEnv) => Promise<string[]>
 
 /** Both lists are in Compose's order of preference. */
 const DEFAULT_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
@@ -54,10 +56,11 @@ export async function findFiles(
   const start = resolve(options.projectDirectory ?? workingDirectory)
   const envFilesIn = async (...directories: string[]): Promise<string[]> =>
     namedEnvFiles.length > 0 ? namedEnvFiles : await listDefaultEnvFiles(directories)
-  const names = await readFileVariable(compose, await envFilesIn(start), signal)
-  const listed = names.map((name) => resolve(workingDirectory, name))
+  const envFiles = await envFilesIn(start)
+  const readNames: NameReader = (env) => readFileVariable(compose, envFiles, env, signal)
   const [path] = given
-  const { files, notes } = path === undefined ? searchFrom(start, listed) : expand(path, workingDirectory, listed)
+  const { files, notes } =
+    path === undefined ? await searchFrom(start, readNames) : await expand(path, workingDirectory, readNames)
   const directory = directoryOf(files)
   return { files, directory, envFiles: await envFilesIn(directory, start), notes }
 }
@@ -88,19 +91,21 @@ async function listDefaultEnvFiles(directories: readonly string[]): Promise<stri
 async function readFileVariable(
   compose: ComposeCommand,
   envFiles: readonly string[],
+  env: NodeJS.ProcessEnv,
   signal: AbortSignal,
 ): Promise<string[]> {
   // Compose reports an unreadable file when it loads the project.
   const texts = await Promise.all(envFiles.map((file) => readFile(file, 'utf8').catch(() => '')))
   const isInFile = texts.some((text) => FILE_VARIABLES.some((name) => text.includes(name)))
   const command: ComposeCommand = [...compose, ...envFiles.flatMap((file) => ['--env-file', file])]
-  const variables = isInFile ? Object.fromEntries(await readVariables(command, FILE_VARIABLES, signal)) : process.env
+  const variables = isInFile ? Object.fromEntries(await readVariables(command, FILE_VARIABLES, signal, env)) : env
   return (variables.COMPOSE_FILE ?? '')
     .split(variables.COMPOSE_PATH_SEPARATOR || delimiter)
     .filter((name) => name !== '')
 }
 
-function searchFrom(start: string, listed: readonly string[]): Selection {
+async function searchFrom(start: string, readNames: NameReader): Promise<Selection> {
+  const listed = (await readNames(process.env)).map((name) => resolve(name))
   if (listed.length > 0) return { files: listed, notes: [] }
   for (let directory = start; ; directory = dirname(directory)) {
     const file = findFirst(directory, DEFAULT_FILES)
@@ -112,11 +117,28 @@ function searchFrom(start: string, listed: readonly string[]): Selection {
   }
 }
 
+/**
+ * The lists of files that COMPOSE_FILE may stand for in `directory`, in order of preference. The shell's value may be
+ * relative to the current directory, or be meant for another project, in which case the one in `.env` still applies.
+ */
+async function listCandidates(directory: string, readNames: NameReader): Promise<string[][]> {
+  const resolveAll = (base: string, names: readonly string[]): string[] => names.map((name) => resolve(base, name))
+  const { COMPOSE_FILE: exported, ...otherVariables } = process.env
+  const names = await readNames(process.env)
+  if (!exported) return [resolveAll(directory, names)]
+  const savedNames = await readNames(otherVariables)
+  const isRelativeToProject = resolveAll(directory, names).every((file) => existsSync(file))
+  const bases = isRelativeToProject ? [directory, '.'] : ['.', directory]
+  return [...bases.map((base) => resolveAll(base, names)), resolveAll(directory, savedNames)]
+}
+
 /** Finds the files that the argument of `-f` stands for. COMPOSE_FILE may add to that argument, but not replace it. */
-function expand(path: string, directory: string, listed: readonly string[]): Selection {
+async function expand(path: string, directory: string, readNames: NameReader): Promise<Selection> {
   const isDirectory = path === directory
-  const isListed = listed.some((file) => (isDirectory ? isWithin(file, directory) : isSameFile(file, path)))
-  if (isListed) {
+  const isNamed = (file: string): boolean => (isDirectory ? isWithin(file, directory) : isSameFile(file, path))
+  const candidates = await listCandidates(directory, readNames)
+  const listed = candidates.find((files) => files.some(isNamed))
+  if (listed !== undefined) {
     const shown = listed.map((file) => relative('', file)).join(', ')
     return { files: listed, notes: [`reading ${shown} from COMPOSE_FILE, as "docker compose up" does`] }
   }
@@ -125,7 +147,7 @@ function expand(path: string, directory: string, listed: readonly string[]): Sel
     throw new ProjectError(`${directory} has no compose.yaml; pass the Compose file to -f by itself`)
   const files = withOverride(main)
   const notes = files.slice(1).map((file) => `also reading ${relative('', file)}, as "docker compose up" does`)
-  if (listed.length > 0) {
+  if (candidates.flat().length > 0) {
     const cause = isDirectory ? `names no file in ${directory}` : `does not list ${relative('', path)}`
     notes.push(`COMPOSE_FILE is ignored, because it ${cause}; to read its files, pass each of them to -f`)
   }

@@ -1,6 +1,6 @@
 // deadline: 90 s
 /** Projects that real Compose loads, and whose objects a real API server validates. */
-import { chmodSync, mkdirSync, symlinkSync } from 'node:fs'
+import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { loadProject } from '../../../bin/cli/compose/project.ts'
@@ -135,12 +135,20 @@ test('COMPOSE_FILE may add to the file that apply or delete names, but never rep
     return `${Object.keys(services).join()}: ${notes.join()}`
   }
   assert.match(await describeSelection(), /^named: COMPOSE_FILE is ignored/)
+  const workingDirectory = process.cwd()
   try {
     process.env.COMPOSE_FILE = 'other.yaml'
     assert.match(await describeSelection(), /^named: COMPOSE_FILE is ignored/)
     process.env.COMPOSE_FILE = 'link/compose.yaml:other.yaml'
     assert.match(await describeSelection(), /^named,other: reading/)
+    process.chdir(join(directory, '..'))
+    process.env.COMPOSE_FILE = 'shop/compose.yaml:shop/other.yaml'
+    assert.match(await describeSelection(), /^named,other: reading/, 'relative to the current directory')
+    writeFileSync(join(directory, '.env'), 'COMPOSE_FILE=compose.yaml:other.yaml')
+    process.env.COMPOSE_FILE = '/srv/blog/compose.yaml'
+    assert.match(await describeSelection(), /^named,other: reading/, 'the value for another project hides no .env')
   } finally {
+    process.chdir(workingDirectory)
     delete process.env.COMPOSE_FILE
   }
 })
