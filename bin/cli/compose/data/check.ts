@@ -7,7 +7,7 @@ import { repositoryName, toServiceLabel } from '../deploy/ownership.ts'
 import type { ProjectPlan } from '../deploy/plan.ts'
 import { isServiceWorkload, podTemplate, serviceName } from '../deploy/state.ts'
 import { describeClaims } from '../fleet-facts.ts'
-import { describeLocation, findNewTarget } from './attachments.ts'
+import { describeLocation, findNewTarget, resolveTarget } from './attachments.ts'
 import { checkRecreatedClaims } from './deleted-claims.ts'
 import { type Comparison, describeDetachment, findDetachments } from './detachments.ts'
 import { groupAttachments, readDeployedAttachments } from './record.ts'
@@ -45,7 +45,9 @@ export function warnOfMovedMounts({ state, services }: ProjectPlan): string[] {
       const target = findNewTarget(mount, deployed, planned)
       if (target === undefined) return []
       const change = `the mount of ${describeLocation(mount)} moves from ${mount.target} to ${target}`
-      return `service ${service}: ${change}; check that the program uses the new path`
+      const successor = resolveTarget(planned, mount.target)
+      const replacement = successor ? `, and ${mount.target} becomes ${describeLocation(successor)}` : ''
+      return `service ${service}: ${change}${replacement}; check that the program uses the new path`
     })
   })
 }

@@ -32,6 +32,8 @@ export interface Detachment {
   readonly before: Attachment
   /** What the container would find at the same path. */
   readonly after: Attachment | undefined
+  /** `before` is a directory of a mount that stays, and may not exist. */
+  readonly isHidden: boolean
 }
 
 export function findDetachments(comparison: Comparison): Detachment[] {
@@ -47,12 +49,13 @@ function compareMounts(
   planned: readonly Attachment[],
   comparison: Comparison,
 ): Detachment[] {
-  const expected = deployed.flatMap((mount): Attachment[] => {
+  const expected = deployed.flatMap((mount) => {
     const target = findNewTarget(mount, deployed, planned) ?? mount.target
-    return [{ ...mount, target }, ...listHiddenParts(mount, target, deployed, planned)]
+    const hidden = listHiddenParts(mount, target, deployed, planned).map((before) => ({ before, isHidden: true }))
+    return [{ before: { ...mount, target }, isHidden: false }, ...hidden]
   })
   return expected
-    .map((before) => ({ service, before, after: resolveTarget(planned, before.target) }))
+    .map(({ before, isHidden }) => ({ service, before, isHidden, after: resolveTarget(planned, before.target) }))
     .filter(({ before, after }) => {
       const isReplaced = planned.some(({ target }) => target === before.target)
       const isNewUpload = after?.type === 'upload' && !after.isPlaceholder
@@ -126,6 +129,10 @@ export function describeDetachment(detachment: Detachment, { vacantPaths }: Comp
     const problem = `${vacantPath} is missing or empty here, so the files that were uploaded to ${before.target} would disappear`
     return `${subject}: ${problem}; copy them into this checkout. ${confirmation}`
   }
+  if (detachment.isHidden) {
+    const problem = `the mount at ${before.target} would hide any files below ${describeLocation(before)}`
+    return `${subject}: ${problem}; to keep them, leave out that mount. ${confirmation}`
+  }
   const outcome = after ? `would become ${describeLocation(after)}` : 'would no longer be mounted'
   const problem = `${before.target} has the data of ${describeLocation(before)}, and ${outcome}`
   return `${subject}: ${problem}; ${describeRemedy(detachment)}. ${confirmation}`
@@ -137,7 +144,8 @@ function describeRemedy({ before, after }: Detachment): string {
     return `to keep it, set "x-flotilla.machine: ${store}"`
   if (type === 'claim' && after?.store !== store) {
     const place = after === undefined ? 'the new target' : target
-    return `to keep it, restore the previous mount, or mount a volume with "name: ${store}" at ${place}`
+    const subpath = path === '/' ? '' : ` and "subpath: ${path.slice(1)}"`
+    return `to keep it, restore the previous mount, or mount a volume with "name: ${store}"${subpath} at ${place}`
   }
   const isImportable = type !== 'claim' && after?.type === 'claim'
   return `to keep it, restore the previous mount${isImportable ? ', or copy it first with "flotilla volume import"' : ''}`

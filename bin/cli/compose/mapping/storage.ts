@@ -43,6 +43,8 @@ export interface ResolvedMount {
   readonly owners?: Owners | undefined
 }
 
+/** The target that results from `a:/data`. */
+const DRIVE_LETTER = /^\/[a-z]:\//i
 const SIZE_FACTORS: Readonly<Record<string, number>> = { '': 1, k: 2 ** 10, m: 2 ** 20, g: 2 ** 30 }
 
 /** A refused mount is left out. */
@@ -76,6 +78,10 @@ function resolveMount(context: ServiceContext, mount: MountWithOwner, findings: 
       `the type ${type} is not supported; use a volume, bind or tmpfs mount at ${target}`,
     )
     return undefined
+  }
+  if (!source && DRIVE_LETTER.test(target)) {
+    const cause = `Compose reads "${target.slice(1)}" as a Windows path, so the volume is not mounted and its data is not kept`
+    context.report.warn('volumes', `${cause}; give the volume a name of at least two letters`)
   }
   const storage = source ? resolveNamedVolume(context, source, findings) : resolveAnonymousVolume(context, mount)
   const fillsFromImage = !mount.volume?.nocopy && (storage?.type === 'claim' || storage?.type === 'scratch')

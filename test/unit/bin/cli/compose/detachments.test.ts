@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Attachment } from '../../../../../bin/cli/compose/data/attachments.ts'
-import { findDetachments } from '../../../../../bin/cli/compose/data/detachments.ts'
+import { describeDetachment, findDetachments } from '../../../../../bin/cli/compose/data/detachments.ts'
 
 const test = suite('changes that detach a Compose service from its data')
 
@@ -14,16 +14,18 @@ const README: Attachment = { ...UPLOAD, isPlaceholder: true }
 
 type Case = readonly [name: string, before: Attachment[], after: Attachment[], newName?: string]
 
-function isRefused([, before, after, newName = 'db']: Case): boolean {
-  const detachments = findDetachments({
+function describeRefusal([, before, after, newName = 'db']: Case): string {
+  const comparison = {
     deployed: new Map([['db', before]]),
     planned: new Map([[newName, after]]),
     declaredServices: new Set([newName]),
     programs: new Map(Object.entries({ db: 'postgres', postgres: 'postgres', s3: 'minio' })),
     claims: new Map(['data', 'dir-absent'].map((name) => [name, { isBound: true }])),
     vacantPaths: new Map([['dir-absent', './absent']]),
-  })
-  return detachments.length > 0
+  }
+  return findDetachments(comparison)
+    .map((each) => describeDetachment(each, comparison))
+    .join()
 }
 
 const REFUSED: readonly Case[] = [
@@ -72,7 +74,13 @@ const ACCEPTED: readonly Case[] = [
   ['an unrelated new service', [DATA], [{ ...EMPTY, target: '/cache' }], 'cache'],
 ]
 
-for (const each of REFUSED) test(`${each[0]} is refused`, () => assert.ok(isRefused(each)))
-for (const each of ACCEPTED) test(`${each[0]} is accepted`, () => assert.not(isRefused(each)))
+for (const each of REFUSED) test(`${each[0]} is refused`, () => assert.ok(describeRefusal(each)))
+for (const each of ACCEPTED) test(`${each[0]} is accepted`, () => assert.not(describeRefusal(each)))
+
+test('a remedy never mounts a whole volume in place of one of its directories', () => {
+  const nested = describeRefusal(['', [DATA], [DATA, { ...EMPTY, target: '/data/wal' }]])
+  assert.match(nested, 'would hide any files below wal in pvc/data; to keep them, leave out that mount')
+  assert.match(describeRefusal(['', [{ ...DATA, path: '/db' }], [EMPTY]]), '"name: data" and "subpath: db" at /data')
+})
 
 test.run()

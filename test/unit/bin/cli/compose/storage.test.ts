@@ -114,6 +114,11 @@ test("an uploaded directory is read-only, and readable by the service's user", (
   assertMessages(mapped.warnings, /\.\/conf is uploaded, so the container cannot write to it/)
 })
 
+test('a volume that Compose takes for a Windows drive causes a warning', () => {
+  const mapped = map({ web: { volumes: [{ type: 'volume', target: 'a:/data' }] } })
+  assert.match(mapped.warnings.join(), 'reads "a:/data" as a Windows path')
+})
+
 test('secrets and configs are files, and one without a value is refused', () => {
   const services = { web: { secrets: [{ source: 'token' }], configs: [{ source: 'site', mode: '0440' }] } }
   const definitions = { secrets: { token: { environment: 'TOKEN' } }, configs: { site: { content: 'a$b' } } }
