@@ -30,7 +30,7 @@ import { type DataFinding, explainCopyProblem } from '../explain/data.ts'
 import { forEachYielding, type Indexer } from '../object-index.ts'
 import type { PartialObject, View } from '../view.ts'
 import { describeBackupState, readBackups } from './backup.ts'
-import { isOfKind, toObjectRef } from './result.ts'
+import { failed, type HealthResult, isOfKind, toObjectRef } from './result.ts'
 
 const SUSPECT = 'suspect'
 const MAX_RESCUE_COMMANDS = 10
@@ -149,7 +149,7 @@ function toCause(owner: PartialObject, { reason, message, remedies, since, copy 
 export async function explainData(object: PartialObject, assessment: Assessment, view: View): Promise<Assessment> {
   const because: string[] = []
   const next: string[] = []
-  for (const owner of await findDataOwners(object, assessment, view)) {
+  for (const owner of await findDataOwners(object, assessment.cause, view)) {
     const findings = await findDataFindings(owner, view)
     if (findings.length === 0) continue
     const prefix = owner === object ? '' : `${sourceKey(sourceFor(owner.metadata))}: `
@@ -166,8 +166,18 @@ export async function explainData(object: PartialObject, assessment: Assessment,
   }
 }
 
+/** Fails a Unit or a set whose state is lost. A running process does not show that, because it keeps its open files. */
+export async function checkLostState(unit: Readonly<Unit>, view: View): Promise<HealthResult | undefined> {
+  if (unit.spec.desiredState !== 'launched') return undefined
+  for (const owner of await findDataOwners(unit, undefined, view)) {
+    const loss = (await findDataFindings(owner, view)).find(({ kind }) => kind === 'Lost')
+    if (loss) return failed(owner, loss.reason, loss.message, { machine: loss.copy.spec.machineName })
+  }
+  return undefined
+}
+
 /** The object itself, the instances of a set, or the claims behind a pod or behind the cause of a failure. */
-async function findDataOwners(object: PartialObject, { cause }: Assessment, view: View): Promise<PartialObject[]> {
+async function findDataOwners(object: PartialObject, cause: Cause | undefined, view: View): Promise<PartialObject[]> {
   if (isOfKind(object, Unit) && isParent(object as Unit)) {
     const suspects = await listSuspectOwners(view)
     return suspects.filter(({ metadata }) => controllerOf(metadata)?.uid === object.metadata.uid)

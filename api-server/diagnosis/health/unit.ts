@@ -25,6 +25,7 @@ import { CRASH_LOOP_RESTARTS } from '../indexers.ts'
 import { findTopOwner, listOwnedCandidates } from '../owners.ts'
 import type { PartialObject, View } from '../view.ts'
 import { withReplicaAvailability } from './availability.ts'
+import { checkLostState } from './data.ts'
 import { checkBoundMachine, checkMachineFault } from './machine.ts'
 import { RECOVERY_MS, readinessGraceMs } from './pod.ts'
 import {
@@ -62,7 +63,9 @@ async function assessHealth(unit: Readonly<Unit>, view: View): Promise<Assessmen
   const diagnosis = isPending ? await diagnoseScheduling(unit, view) : undefined
   const explanation = explainUnit({ unit, machine, isMachineHidden, diagnosis, now: view.now })
   const operation = findUnfinishedRestart(unit) && restartOperation(unit)
-  const result = await checkUnit(unit, view)
+  const ownResult = await checkUnit(unit, view)
+  const loss = ownResult.health === 'healthy' ? await checkLostState(unit, view) : undefined
+  const result = loss ?? ownResult
   // Any error of the unit itself is then a consequence, and its remedy would mislead.
   if (name && result.cause?.reason === DISK_FAILURE) {
     const next = [`flotilla why machine/${name}`]

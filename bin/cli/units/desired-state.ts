@@ -11,7 +11,7 @@ import type { Api } from '../client/api.ts'
 import { readObject } from '../client/objects.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
-import { trackMissingState } from './missing-state.ts'
+import { trackMissingState, warnOfLostState } from './missing-state.ts'
 import { checkRestartResult, runUnitAction } from './unit-actions.ts'
 import { asUnit, instancesOf, unitNameOf } from './units.ts'
 
@@ -63,7 +63,13 @@ export async function setDesiredState(
     if (isConverged) await out.line(text)
     else out.note(`${text}\n  flotilla why ${name}`)
   }
+  await warnOfLostState(session, patched.filter(wasRunning))
   return results.every(({ isConverged }) => isConverged) ? 0 : 1
+}
+
+function wasRunning(patched: Readonly<Unit>): boolean {
+  const verdict = checkConvergence(patched, patched.metadata.generation ?? 0)
+  return patched.spec.desiredState === 'launched' && verdict?.isConverged === true
 }
 
 interface Result {

@@ -1,10 +1,14 @@
-/** Detects that a unit cannot start until an operator provides its state. */
+/** Reports a unit whose state is missing. */
 
+import { hasDurableState } from '../../../crds/backup/state-directories.ts'
 import type { Unit } from '../../../crds/unit/unit.ts'
 import { ACTIVE } from '../../../crds/unit/unit-conditions.ts'
 import { isParent } from '../../../crds/unit/unit-set.ts'
+import { UNITS } from '../../../lib/client/resources.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Api } from '../client/api.ts'
+import { assess } from '../client/diagnosis.ts'
+import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { instancesOf } from './units.ts'
 
@@ -28,6 +32,20 @@ export function trackMissingState(api: Api, signal: AbortSignal): MissingStateCh
     firstSeenMs = new Map(reports.map((report) => [report, firstSeenMs.get(report) ?? checkedMs]))
     const isConfirmed = [...firstSeenMs.values()].some((seenMs) => checkedMs - seenMs >= CONFIRM_MS)
     return isConfirmed ? reports.join('\n') : undefined
+  }
+}
+
+/** Takes running units. One whose directory was deleted keeps running, but what it writes is lost. */
+export async function warnOfLostState(session: Session, units: readonly Readonly<Unit>[]): Promise<void> {
+  const targets = units
+    .filter((unit) => isParent(unit) || hasDurableState(unit))
+    .map(({ metadata }) => ({ type: UNITS, namespace: undefined, name: metadata.name }))
+  // The start has succeeded, even if the server is too old for a diagnosis.
+  const assessments = await assess(session, targets).catch(() => [])
+  for (const { cause } of assessments) {
+    if (cause?.reason !== 'StateMissing') continue
+    const { name } = cause.object
+    session.out.warn(`${name}: ${printable(cause.message)}; run "flotilla why ${name}" before it stops`)
   }
 }
 

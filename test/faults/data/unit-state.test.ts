@@ -4,7 +4,7 @@ import * as assert from 'uvu/assert'
 import { DataCopy, type Unit } from '../../../crds/index.ts'
 import { activeReason, isActive } from '../../support/lab/lab-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
-import { until } from '../../support/until.ts'
+import { until, untilMatches } from '../../support/until.ts'
 import { type BackupLab, DATA_REQUIREMENTS, otherMachine, startBackupLab } from './lab.ts'
 
 const test = suiteOf('the state of Units', { needs: DATA_REQUIREMENTS })
@@ -130,6 +130,8 @@ test('a Unit whose directory was deleted is neither restarted nor moved, and sta
   await fleet.on(machine, 'rm -r /var/lib/erased')
   assert.is((await fleet.attempt('restart erased.service')).code, 1)
   assert.is((await fleet.attempt(`volume move unit/erased.service --to ${otherMachine(machine)}`)).code, 1)
+  const readWarning = async () => (await fleet.attempt('start erased')).stderr
+  await untilMatches(readWarning, /its state is missing/, { timeoutMs })
   await unload('erased')
   for (const verb of ['load', 'start', 'start'])
     await expectFailure(`${verb} erased`, 'volume reset unit/erased.service')
