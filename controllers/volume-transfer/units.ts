@@ -63,6 +63,7 @@ function planHeld(transfer: Transfer, observed: Observed): Step {
   const phase = transfer.status?.phase
   if (hasInstalledState(transfer)) return handOver(transfer, observed)
   if (transfer.metadata.deletionTimestamp && phase !== 'Switching') return fail(transfer, CANCELED)
+  if (isOutcomeUnknown(transfer, observed)) return WAIT
   const failure = findMachineFailure(transfer, observed) ?? findUnitFailure(transfer, observed)
   if (failure) return fail(transfer, failure)
   if (isAwaitingMachine(transfer)) return WAIT
@@ -85,6 +86,18 @@ function planHeld(transfer: Transfer, observed: Observed): Step {
   if (running === undefined) return report(transfer, { phase: 'Finishing' })
   if (phaseAgeMs(transfer, observed) < STOP_TIMEOUT_MS) return WAIT
   return fail(transfer, `unit/${running.metadata.name} did not stop on ${homeOfUnit(running)}`)
+}
+
+/**
+ * Whether the machine was lost while it replaced the units' current directories. A failure would start them on whichever
+ * state is in place, or on none, so the transfer waits until the machine returns or is removed, or the user deletes it.
+ */
+function isOutcomeUnknown(transfer: Transfer, observed: Observed): boolean {
+  const { phase, machineName } = transfer.status ?? {}
+  if (phase !== 'Switching' || !isAwaitingMachine(transfer) || transfer.metadata.deletionTimestamp) return false
+  const isLost = hasMachine(machineName, observed) && !hasReadyMachine(machineName, observed)
+  const isInPlace = listMovingUnits(transfer, observed).some(({ status }) => status?.state?.machineName === machineName)
+  return isLost && isInPlace
 }
 
 /**

@@ -194,6 +194,27 @@ async function restoreSharedState(operator: Operator): Promise<void> {
   }
 }
 
+/** A restore completes although its machine is lost between setting the state aside and putting the backup in place. */
+async function interruptRestore(operator: Operator): Promise<void> {
+  const workload = new UnitWorkload(operator)
+  await startOnFirstMachine(workload)
+  const backupName = await backUp(workload)
+  await writeLabel(workload, 'new')
+  const host = operator.fleet.host('m1')
+  const { onChange } = host.disk
+  host.disk.onChange = (description) => {
+    onChange?.(description)
+    if (description.startsWith(`rename /var/lib/${workload.stateDirectory} `)) host.powerOff()
+  }
+  const bootAfterLease = async (): Promise<void> => {
+    await waitForCurrentCopy(workload, 'Unreachable')
+    host.powerOn()
+  }
+  await Promise.all([transfer(workload, { backupName }), bootAfterLease()])
+  await expectRunning(workload, 'm1: old')
+  await expectStored(workload, 'm1: old', 'm1: new')
+}
+
 /** A workload continues on the target of a move that the server's backup lacks. */
 async function restoreServer(workload: Stateful): Promise<void> {
   const { fleet } = workload.operator
@@ -219,5 +240,6 @@ export const COPY_SCENARIOS: readonly Scenario[] = [
   ...forEachKind({ name: 'copies/discard' }, discardCopies),
   ...forEachKind({ name: 'copies/expiry' }, expireSource),
   { name: 'copies/shared-state', play: restoreSharedState },
+  { name: 'copies/interrupted-restore', play: interruptRestore },
   ...forEachKind({ name: 'copies/restored-server' }, restoreServer),
 ]
