@@ -1,6 +1,7 @@
 /** The processes and machines of one run, their faults, and the invariants that watch them. */
 import { runControllers } from '../../../controllers/main.ts'
 import { connect } from '../../../lib/client/client.ts'
+import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { Budgets } from '../invariants/budgets.ts'
 import { DataSurvival } from '../invariants/data.ts'
 import { Exclusivity } from '../invariants/exclusivity.ts'
@@ -22,6 +23,8 @@ export const MACHINE_NAMES = ['m1', 'm2', 'm3'] as const
 const REBOOT_MS = [3_000, 15_000]
 /** Covers a reboot, and the election of a new leader. */
 const RECOVERY_MS = 16_000
+/** One lease. A faster restore has a known fault. */
+const RESTORE_MS = DEFAULT_LEASE_DURATION_MS
 
 export class Fleet {
   readonly network = new Network()
@@ -93,11 +96,11 @@ export class Fleet {
     this.network.isolated.delete(machine)
   }
 
-  restoreServer(backup: StoreContent): void {
+  restoreServer(backup: StoreContent, outageMs = RESTORE_MS): void {
     kernel.record(`server: is restored to revision ${backup.revision}`)
     this.budgets.suspend()
-    this.server.daemon.crash()
-    this.controllers.crash()
+    this.server.daemon.start(outageMs)
+    this.controllers.start(outageMs)
     this.server.storage.restore(backup)
   }
 

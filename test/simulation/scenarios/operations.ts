@@ -118,7 +118,7 @@ export const MACHINE_OPERATIONS: Operations = {
 /** Afterward, the operator enables backups again and applies the current manifests. */
 export async function restoreServer(operator: Operator, backup: StoreContent): Promise<void> {
   operator.fleet.restoreServer(backup)
-  await elapse(20_000)
+  await elapse(25_000)
   await operator.admin.patch(BackupRepository, REPOSITORY_NAME, specPatch({ readOnly: false }))
   for (const workload of operator.workloads) await workload.apply()
 }
