@@ -88,7 +88,8 @@ test('systemd does not restart Units without their state, and they start when it
   await fleet.on('m1', 'mkdir /run/bare /var/lib/bare; touch /var/lib/bare/stale; mount --bind /run/bare /var/lib/bare')
   const cases = [
     { name: 'gone', lines: [], lose: 'mv gone gone.away', recover: 'mv -T gone.away gone' },
-    { name: 'bare', lines: [], lose: 'umount bare', recover: 'mount --bind /run/bare bare' },
+    // The agent may be reading the directory.
+    { name: 'bare', lines: [], lose: 'umount --lazy bare', recover: 'mount --bind /run/bare bare' },
     {
       name: 'hook',
       lines: ['ExecStopPost=/bin/true', 'DynamicUser=yes'],
@@ -117,7 +118,7 @@ test('a Unit waits for its disk, and starts when the disk is mounted', async () 
   await fleet.on('m1', 'mkdir -p /run/disk /var/lib/disk; mount --bind /run/disk /var/lib/disk')
   await start('disk', { ...PINNED, machineName: 'm1' })
   await unload('disk')
-  await fleet.on('m1', 'umount /var/lib/disk; touch /var/lib/disk/stale')
+  await fleet.on('m1', 'umount --lazy /var/lib/disk; touch /var/lib/disk/stale')
   await expectWait('disk')
   await fleet.on('m1', 'mount --bind /run/disk /var/lib/disk')
   await fleet.run('start disk')
