@@ -2,6 +2,7 @@
 import { existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { syncDirectory } from '../../../lib/os/durable-file.ts'
+import { sleep, systemClock } from '../../../lib/time/clock.ts'
 import { migratedStoreDirectory, storeDirectory } from '../../store/embedded/directories.ts'
 import { readEmbeddedStore } from '../../store/embedded/embedded.ts'
 import { acquireLock } from '../../store/embedded/owner-lock.ts'
@@ -61,6 +62,7 @@ export async function restoreBackup(request: RestoreRequest, options: RestoreOpt
     const { revision, keys } = await retireEmbeddedStore(request, () =>
       target.run(file, { ...options, transform, verified, onFiles }),
     )
+    await awaitLeaseExpiry(safeguards?.minimumOutageMs ?? 0, request, options)
     const access = collector?.summarize(dataDir ? storedFiles : [])
     const dnsNames = [...(safeguards?.dnsNames ?? [])]
     return { revision, keys, hadPki, isCaReplaced, access, dnsNames, repositoryUrl: safeguards?.repositoryUrl }
@@ -69,6 +71,17 @@ export async function restoreBackup(request: RestoreRequest, options: RestoreOpt
     if (dataDir && !hadPki && storedFiles.length === 0) rmSync(join(dataDir, 'pki'), { recursive: true, force: true })
     throw error
   }
+}
+
+/** The store is already restored, so an interruption only ends the wait. */
+async function awaitLeaseExpiry(
+  outageMs: number,
+  { onNotice }: RestoreRequest,
+  { signal }: RestoreOptions,
+): Promise<void> {
+  if (outageMs === 0) return
+  onNotice(`waiting ${outageMs / 1_000} s for the machines to stop their exclusive Units; start no server until then`)
+  await sleep(systemClock, outageMs, signal)
 }
 
 /** Whether the backup is the present content of the embedded store that etcd replaces. */

@@ -7,6 +7,7 @@ import { BackupRepository, REPOSITORY_SECRET } from '../../../crds/backup/backup
 import { isFinished as isBackupFinished, VolumeBackup } from '../../../crds/backup/volume-backup.ts'
 import { DNSName } from '../../../crds/dns/dns-name.ts'
 import { EndpointSlice, PersistentVolume, Secret } from '../../../crds/kubernetes/index.ts'
+import { Lease, NODE_LEASES } from '../../../crds/kubernetes/lease.ts'
 import { DataCopy } from '../../../crds/machine/data-copy.ts'
 import { withoutDrain } from '../../../crds/machine/drain.ts'
 import { activeRequest, isMovingVolumes } from '../../../crds/machine/drain-request.ts'
@@ -14,8 +15,11 @@ import { Machine } from '../../../crds/machine/machine.ts'
 import { RESTORED_FROM } from '../../../crds/machine/volume-directories.ts'
 import { isFinished as isTransferFinished, VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
 import { isServerSlice, SERVER_SLICES } from '../../../crds/subnet/server-slices.ts'
+import { Unit } from '../../../crds/unit/unit.ts'
 import { isFinished as isUpgradeFinished, Upgrade } from '../../../crds/upgrade/upgrade.ts'
+import { tryParseObject } from '../../../lib/encoding/json.ts'
 import { encodeCredentials, type Repository } from '../../../lib/restic/repository.ts'
+import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { kindPrefix, storeKey } from '../../registry/entry.ts'
 import { KEY_RECORD, readRecord, type SecretKey } from '../../store/encryption/record.ts'
 import { decrypt, encryptValue, parseEncryptedValue } from '../../store/encryption/value.ts'
@@ -29,6 +33,7 @@ type Backup = Pick<VerifiedSnapshot, 'revision' | 'storedFiles'>
 
 const SECRET_KEY = storeKey(Secret, REPOSITORY_SECRET.namespace, REPOSITORY_SECRET.name)
 const SERVER_SLICES_PREFIX = storeKey(EndpointSlice, 'default', SERVER_SLICES)
+const MACHINE_LEASES_PREFIX = storeKey(Lease, NODE_LEASES, '')
 const INTERRUPTED = 'the server was restored from a backup in which this was unfinished'
 
 export class Safeguards {
@@ -40,11 +45,21 @@ export class Safeguards {
   readonly #download: DownloadedBackup | undefined
   readonly #time: string
   #secretKeys: readonly SecretKey[] = []
+  #hasExclusiveUnit = false
+  #longestLeaseMs = DEFAULT_LEASE_DURATION_MS
 
   constructor(backup: Backup, download: DownloadedBackup | undefined, now: Date) {
     this.#backup = backup
     this.#download = download
     this.#time = now.toISOString()
+  }
+
+  /**
+   * How long the servers must stay stopped, once all items have passed `apply`. The backup may name an earlier holder of
+   * an exclusive Unit, which would start it before the lease of its present holder has expired.
+   */
+  get minimumOutageMs(): number {
+    return this.#hasExclusiveUnit ? this.#longestLeaseMs : 0
   }
 
   /** Must be given the items in their order, in which the keys of the Secrets precede the Secrets. */
@@ -65,7 +80,17 @@ export class Safeguards {
     if (item.key.startsWith(kindPrefix(Machine))) return edit(item, this.#cancelDrainRequest)
     if (item.key.startsWith(kindPrefix(DNSName))) return edit(item, this.#disownName)
     if (item.key.startsWith(SERVER_SLICES_PREFIX)) return edit(item, this.#forgetServers)
+    if (item.key.startsWith(kindPrefix(Unit))) this.#observeUnit(parse(item))
+    if (item.key.startsWith(MACHINE_LEASES_PREFIX)) this.#observeLease(parse(item))
     return item
+  }
+
+  #observeUnit({ spec }: Partial<Unit>): void {
+    if (spec?.failover === 'exclusive') this.#hasExclusiveUnit = true
+  }
+
+  #observeLease({ spec }: Partial<Lease>): void {
+    this.#longestLeaseMs = Math.max(this.#longestLeaseMs, (spec?.leaseDurationSeconds ?? 0) * 1_000)
   }
 
   /** Clients and controllers would fail over to the original fleet, which accepts their certificates. */
@@ -137,6 +162,11 @@ export class Safeguards {
     const { value } = edit({ ...item, value: plaintext }, replaceData)
     return { ...item, value: encryptValue(encrypted.name, key, value, item.key) }
   }
+}
+
+/** Reads an object that is restored unchanged. A damaged one must not prevent the restore. */
+function parse<T>(item: KeyValue): Partial<T> {
+  return (tryParseObject(Buffer.from(item.value).toString()) ?? {}) as Partial<T>
 }
 
 /** `change` modifies the object in place, because the registry relies on the order of the stored fields. */

@@ -1,7 +1,6 @@
 /** The processes and machines of one run, their faults, and the invariants that watch them. */
 import { runControllers } from '../../../controllers/main.ts'
 import { connect } from '../../../lib/client/client.ts'
-import { DEFAULT_LEASE_DURATION_MS } from '../../../lib/time/timeouts.ts'
 import { Budgets } from '../invariants/budgets.ts'
 import { DataSurvival } from '../invariants/data.ts'
 import { Exclusivity } from '../invariants/exclusivity.ts'
@@ -23,8 +22,8 @@ export const MACHINE_NAMES = ['m1', 'm2', 'm3'] as const
 const REBOOT_MS = [3_000, 15_000]
 /** Covers a reboot, and the election of a new leader. */
 const RECOVERY_MS = 16_000
-/** One lease. A faster restore has a known fault. */
-const RESTORE_MS = DEFAULT_LEASE_DURATION_MS
+/** A script starts the server as soon as the restore has finished. */
+const RESTORE_MS = 100
 
 export class Fleet {
   readonly network = new Network()
@@ -96,12 +95,12 @@ export class Fleet {
     this.network.isolated.delete(machine)
   }
 
-  restoreServer(backup: StoreContent, outageMs = RESTORE_MS): void {
+  restoreServer(backup: StoreContent): void {
     kernel.record(`server: is restored to revision ${backup.revision}`)
     this.budgets.suspend()
+    const outageMs = RESTORE_MS + this.server.storage.restore(backup)
     this.server.daemon.start(outageMs)
     this.controllers.start(outageMs)
-    this.server.storage.restore(backup)
   }
 
   #kill(victim: Victim): void {

@@ -42,11 +42,12 @@ export class Storage {
     return store
   }
 
-  /** The server must be stopped. */
-  restore(backup: StoreContent): void {
+  /** The server must be stopped. Returns how long `flotilla restore` then waits, in milliseconds. */
+  restore(backup: StoreContent): number {
     const safeguards = new Safeguards({ revision: backup.revision, storedFiles: [] }, undefined, new Date())
     const items = backup.items.map((item) => safeguards.apply(item))
     this.#store = openMemoryStore({ content: { revision: this.#store.revision + RESTORE_GAP, items } })
+    return safeguards.minimumOutageMs
   }
 }
 

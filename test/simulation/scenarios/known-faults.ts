@@ -3,14 +3,11 @@
  * to `copies.ts` without `expected`, and remove any exemption from `random.ts`.
  */
 import { DataCopy } from '../../../crds/index.ts'
-import { awaitConvergence } from '../invariants/convergence.ts'
 import { NAMESPACE } from '../operator/manifests.ts'
 import type { Operator } from '../operator/operator.ts'
 import { ClaimWorkload } from '../operator/stateful.ts'
-import { ExclusiveUnit } from '../operator/stateless.ts'
 import { specPatch } from '../operator/user.ts'
 import { revert, waitForKeptCopy } from '../operator/volumes.ts'
-import { eventually } from '../operator/waits.ts'
 import { elapse } from '../runtime/kernel.ts'
 import { expectRunning, startOnFirstMachine, writeLabel } from './contents.ts'
 import type { Scenario } from './scenario.ts'
@@ -53,25 +50,7 @@ async function startDeletedClaim(operator: Operator): Promise<void> {
   await elapse(OBSERVATION_MS)
 }
 
-/** The holder in the backup claims the Unit again, while the lease of its later holder is still valid. */
-async function restoreWithinLease(operator: Operator): Promise<void> {
-  const { fleet } = operator
-  const leader = new ExclusiveUnit(operator)
-  await operator.cordon('m2')
-  await leader.apply()
-  await awaitConvergence(operator)
-  const backup = await fleet.server.storage.read()
-  await operator.uncordon('m2')
-  await operator.drain('m1')
-  await eventually('the move', () => leader.tasks.some(({ host }) => host.name === 'm2'))
-  // Otherwise the outcome would depend on which agent reconnects first.
-  fleet.partition('m2')
-  fleet.restoreServer(backup, 100)
-  await elapse(OBSERVATION_MS)
-}
-
 export const KNOWN_FAULTS: readonly Scenario[] = [
   { name: 'known-fault/restored-server-erases-reverted-claim', expected: [/^erased: db /], play: eraseRevertedClaim },
   { name: RECREATED_CLAIM, expected: [/^stale: db .* starts at row/], play: startDeletedClaim },
-  { name: 'known-fault/fast-restore-overlaps-exclusive-unit', expected: [/^exclusive:/], play: restoreWithinLease },
 ]

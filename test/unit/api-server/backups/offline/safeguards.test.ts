@@ -3,8 +3,9 @@ import * as assert from 'uvu/assert'
 import { Safeguards } from '../../../../../api-server/backups/offline/safeguards.ts'
 import { storeKey } from '../../../../../api-server/registry/entry.ts'
 import { DNSName } from '../../../../../crds/dns/dns-name.ts'
-import { BackupRepository, Machine, Upgrade, VolumeBackup, VolumeTransfer } from '../../../../../crds/index.ts'
+import { BackupRepository, Machine, Unit, Upgrade, VolumeBackup, VolumeTransfer } from '../../../../../crds/index.ts'
 import type { Kind } from '../../../../../crds/kind/kind.ts'
+import { Lease, NODE_LEASES } from '../../../../../crds/kubernetes/lease.ts'
 
 const test = suite('safeguards of a restore')
 
@@ -18,6 +19,18 @@ function restore(kind: Kind, object: object, safeguards = createSafeguards()) {
 
 test('the repository becomes read-only', () => {
   assert.equal(restore(BackupRepository, { spec: { url: 'original' } }).spec, { url: 'original', readOnly: true })
+})
+
+test('the servers stay stopped for the longest lease of a machine, but only for an exclusive Unit', () => {
+  const safeguards = createSafeguards()
+  for (const [namespace, leaseDurationSeconds] of Object.entries({ [NODE_LEASES]: 30, tenant: 9_000 })) {
+    const value = Buffer.from(JSON.stringify({ spec: { leaseDurationSeconds } }))
+    safeguards.apply({ key: storeKey(Lease, namespace, 'm1'), value, created: 1n, modified: 1n })
+  }
+  restore(Unit, { spec: { failover: 'none' } }, safeguards)
+  assert.is(safeguards.minimumOutageMs, 0)
+  restore(Unit, { spec: { failover: 'exclusive' } }, safeguards)
+  assert.is(safeguards.minimumOutageMs, 30_000)
 })
 
 test('a DNS name belongs to the original fleet, and an earlier takeover is not repeated', () => {
