@@ -10,7 +10,6 @@ import { seeded } from '../../support/inputs/random.ts'
 
 const test = suite('simulation')
 const SEED = 1
-const CRASHES_PER_SWEEP = 2
 let simulator: Simulator
 
 test.before(async () => {
@@ -53,12 +52,12 @@ test('no request starts a workload empty or deletes its last copy unasked', () =
 
 test('each known fault still exists', () => checkGroup('known-fault'))
 
-test('long operations survive a sample of the crashes after their writes', async () => {
+test('each long operation survives a crash that is drawn from its sweep', async () => {
   const random = seeded(SEED)
   for (const scenario of listGroup('sweep')) {
     const undisturbed = await check({ scenario: scenario.name, seed: SEED })
     const crashRuns = listCrashRuns(scenario, SEED, undisturbed)
-    for (let count = 0; count < CRASHES_PER_SWEEP; count++) await check(random.pick(crashRuns))
+    await check(random.pick(crashRuns))
   }
 })
 

@@ -40,8 +40,6 @@ export class Fleet {
   readonly exclusivity = new Exclusivity(this)
   readonly budgets = new Budgets(this)
   readonly violations: Violation[] = []
-  /** By the name of a known fault whose preconditions hold, the violations that it explains. */
-  readonly exemptions = new Map<string, RegExp>()
 
   /** The place of each write since `planCrash`: `store`, or the name of a machine. */
   writes: string[] = []
@@ -66,10 +64,8 @@ export class Fleet {
   }
 
   report(violation: Violation): void {
-    const text = `${violation.invariant}: ${violation.message}`
-    const [knownFault] = [...this.exemptions].find(([, pattern]) => pattern.test(text)) ?? []
-    kernel.record(`VIOLATION ${text}`)
-    this.violations.push({ ...violation, knownFault })
+    kernel.record(`VIOLATION ${violation.invariant}: ${violation.message}`)
+    this.violations.push(violation)
   }
 
   /** Restarts the count of writes, and replaces the planned crash. */

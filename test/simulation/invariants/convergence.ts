@@ -14,7 +14,7 @@ function describeDeviation({ name, tasks, replicas, version }: Workload): string
   return [`${name} needs ${replicas} of version ${version}, and has ${found.join(', ') || 'none'}`]
 }
 
-export async function awaitConvergence({ fleet, workloads, admin }: Operator): Promise<void> {
+export async function awaitConvergence({ fleet, workloads, admin }: Operator, timeoutMs?: number): Promise<void> {
   let deviations: string[] = []
   let stableSinceMs = Date.now()
   const hasConverged = await poll(async () => {
@@ -27,7 +27,8 @@ export async function awaitConvergence({ fleet, workloads, admin }: Operator): P
       .filter((transfer) => !isFinished(transfer))
       .map(({ metadata }) => `${metadata.name} is unfinished`)
     return deviations.length === 0
-  })
+  }, timeoutMs)
   if (hasConverged) fleet.budgets.resume()
-  else fleet.report({ invariant: 'convergence', message: deviations.join('; ') || 'processes keep restarting' })
+  else if (deviations.length === 0) deviations = ['processes keep restarting']
+  for (const message of deviations) fleet.report({ invariant: 'convergence', message })
 }

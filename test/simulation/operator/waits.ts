@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { elapse } from '../runtime/kernel.ts'
 
 const POLL_MS = 500
-export const PATIENCE_MS = 240_000
+const PATIENCE_MS = 240_000
 
 type Probe<T> = () => T | false | undefined | Promise<T | false | undefined>
 

@@ -36,6 +36,7 @@ async function rollOutWithoutControllers(operator: Operator): Promise<void> {
   await awaitConvergence(operator)
   operator.fleet.controllers.stop()
   await web.rollOut()
+  await awaitConvergence(operator, 30_000)
 }
 
 export const CONTROLS: readonly Scenario[] = [

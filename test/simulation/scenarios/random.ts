@@ -7,7 +7,7 @@ import { ClaimWorkload, UnitWorkload } from '../operator/stateful.ts'
 import { ExclusiveUnit, UnitSet, WebDeployment } from '../operator/stateless.ts'
 import { type Crash, RANDOM_SCENARIO, type Victim } from '../protocol.ts'
 import { kernel } from '../runtime/kernel.ts'
-import { RECREATED_CLAIM } from './known-faults.ts'
+import { markKnownFaults } from './exemptions.ts'
 import {
   MACHINE_OPERATIONS,
   type Operations,
@@ -58,8 +58,9 @@ async function play(operator: Operator): Promise<void> {
     fleet.planCrash(random.chance(SHARES.crash) ? drawCrash() : undefined)
     if (backups.length > 0 && random.chance(SHARES.serverRestore)) {
       const { content, recreations } = random.pick(backups)
-      if (named.database.recreations > recreations) fleet.exemptions.set(RECREATED_CLAIM, /^stale: db .* starts at row/)
       await restoreServer(operator, content)
+      await awaitConvergence(operator)
+      await markKnownFaults(operator, named.database.recreations > recreations)
     } else {
       backups.push({ content: await fleet.server.storage.read(), recreations: named.database.recreations })
       const step = {
@@ -73,9 +74,8 @@ async function play(operator: Operator): Promise<void> {
         ? [WORKLOAD_OPERATIONS, MACHINE_OPERATIONS]
         : [WORKLOAD_OPERATIONS]
       await Promise.all(groups.map((operations) => playOneOf(operations, step)))
+      await awaitConvergence(operator)
     }
-    await awaitConvergence(operator)
-    fleet.exemptions.clear()
     for (const { name } of withData) fleet.data.historyOf(name).allowedRewinds = 0
   }
 }
