@@ -1,8 +1,8 @@
 /** Gives the substitutes access to the fleet, because the product calls them without it. */
-import type { Fleet } from './fleet.ts'
+import type { FleetView } from './model.ts'
 
-export let activeFleet: Fleet
+export let activeFleet: FleetView
 
-export function setActiveFleet(fleet: Fleet): void {
+export function setActiveFleet(fleet: FleetView): void {
   activeFleet = fleet
 }

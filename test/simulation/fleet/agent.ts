@@ -20,7 +20,7 @@ import { createVolumeReceiver } from '../../../node-agent/volume-transfers/index
 import packageFile from '../../../package.json' with { type: 'json' }
 import { kernel, rejectUnmodeled } from '../runtime/kernel.ts'
 import { createTraceLog } from '../runtime/log.ts'
-import type { Host } from './host.ts'
+import type { Host } from './model.ts'
 import { modelPods } from './pods.ts'
 import { openTransferStream } from './transfer-stream.ts'
 

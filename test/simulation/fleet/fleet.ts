@@ -12,10 +12,10 @@ import { Network } from '../runtime/network.ts'
 import { randomUUID } from '../substitutes/crypto.ts'
 import { setActiveFleet } from './active.ts'
 import { Daemon } from './daemon.ts'
-import { Host } from './host.ts'
+import { ModeledHost } from './host.ts'
+import type { Defect, FleetView, Host, SavedDirectory, Task } from './model.ts'
 import { Server } from './server.ts'
 import type { StoreContent } from './storage.ts'
-import type { Task } from './task.ts'
 
 export const MACHINE_NAMES = ['m1', 'm2', 'm3'] as const
 /** One is shorter than the lease, and one is longer. */
@@ -25,20 +25,20 @@ const RECOVERY_MS = 16_000
 /** A script starts the server as soon as the restore has finished. */
 const RESTORE_MS = 100
 
-export class Fleet {
+export class Fleet implements FleetView {
   readonly network = new Network()
   readonly server: Server
   readonly controllers = new Daemon('controllers', new Disk('controllers'), startControllers)
-  readonly hosts: readonly Host[] = MACHINE_NAMES.map((name) => new Host(this, name))
+  readonly hosts: readonly Host[] = MACHINE_NAMES.map((name) => new ModeledHost(this, name))
   /** The backup repository: the saved directories, by snapshot ID. */
-  readonly snapshots = new Map<string, readonly { readonly path: string; readonly files: Files }[]>()
+  readonly snapshots = new Map<string, readonly SavedDirectory[]>()
   readonly startedTasks: Task[] = []
   /** The protections that a control has removed. */
-  readonly defects = new Set<'no fence' | 'no final pass'>()
+  readonly defects = new Set<Defect>()
 
-  readonly data = new DataSurvival(this)
-  readonly exclusivity = new Exclusivity(this)
-  readonly budgets = new Budgets(this)
+  readonly data: DataSurvival = new DataSurvival(this)
+  readonly exclusivity: Exclusivity = new Exclusivity(this)
+  readonly budgets: Budgets = new Budgets(this)
   readonly violations: Violation[] = []
 
   /** The place of each write since `planCrash`: `store`, or the name of a machine. */

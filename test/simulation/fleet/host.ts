@@ -4,12 +4,11 @@ import { kernel } from '../runtime/kernel.ts'
 import { randomBytes, randomUUID } from '../substitutes/crypto.ts'
 import { runAgent } from './agent.ts'
 import { Daemon } from './daemon.ts'
-import type { Fleet } from './fleet.ts'
+import type { FleetView, Host, Task } from './model.ts'
 import { ModeledSystemd } from './systemd.ts'
-import type { Task } from './task.ts'
 
-export class Host {
-  readonly fleet: Fleet
+export class ModeledHost implements Host {
+  readonly fleet: FleetView
   readonly name: string
   readonly dataDir = '/var/lib/flotilla'
   readonly machineID = randomBytes(16).toString('hex')
@@ -19,10 +18,10 @@ export class Host {
   /** By the UID of the pod. */
   readonly containers = new Map<string, Task>()
   onContainerChange: (() => void) | undefined
-  systemd = new ModeledSystemd(this)
+  systemd: Host['systemd'] = new ModeledSystemd(this)
   bootID = ''
 
-  constructor(fleet: Fleet, name: string) {
+  constructor(fleet: FleetView, name: string) {
     this.fleet = fleet
     this.name = name
     this.disk = new Disk(name)

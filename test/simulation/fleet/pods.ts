@@ -8,8 +8,8 @@ import { fieldEquals } from '../../../lib/http/query.ts'
 import { uidOf } from '../../../node-agent/bound-objects.ts'
 import { watchClaimedVolumes } from '../../../node-agent/pods/volumes/claimed.ts'
 import { elapse, kernel } from '../runtime/kernel.ts'
-import type { Host } from './host.ts'
-import { Task } from './task.ts'
+import type { Host, Task } from './model.ts'
+import { ModeledTask } from './task.ts'
 
 type Options = Omit<Parameters<typeof watchClaimedVolumes>[0], 'onChange'>
 
@@ -45,7 +45,10 @@ export function modelPods(host: Host, options: Options): Runnable {
     const { name } = pod.metadata
     const [workload = '', version = ''] = pod.spec.containers[0]?.image?.split(':') ?? []
     const onChange = (): void => host.onContainerChange?.()
-    containers.set(uidOf(pod), new Task(host, { name, workload, version, dataPath, startupMs: STARTUP_MS, onChange }))
+    containers.set(
+      uidOf(pod),
+      new ModeledTask(host, { name, workload, version, dataPath, startupMs: STARTUP_MS, onChange }),
+    )
   }
 
   const reconcile: Reconcile = async ({ name: uid }) => {

@@ -7,8 +7,8 @@ import type { Outcome, UnitDriver, UnitFile } from '../../../node-agent/units/dr
 import { withSortedDropIns } from '../../../node-agent/units/unit-directory.ts'
 import { elapse, kernel, rejectUnmodeled } from '../runtime/kernel.ts'
 import { ModeledFence } from './fence.ts'
-import type { Host } from './host.ts'
-import { Task } from './task.ts'
+import type { Host, Task } from './model.ts'
+import { ModeledTask } from './task.ts'
 
 const STARTUP_MS = 200
 const STOP_POLL_MS = 50
@@ -119,7 +119,10 @@ export class ModeledSystemd implements UnitDriver {
       if (this.#startJobs.delete(name)) this.#start(name)
       this.#notify?.(name)
     }
-    this.#tasks.set(name, new Task(this.#host, { name, workload, version, dataPath, startupMs: STARTUP_MS, onChange }))
+    this.#tasks.set(
+      name,
+      new ModeledTask(this.#host, { name, workload, version, dataPath, startupMs: STARTUP_MS, onChange }),
+    )
   }
 
   #stop(name: string): void {

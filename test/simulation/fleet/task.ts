@@ -1,23 +1,12 @@
 /** A workload's process, in a container or a systemd service. With a data directory, it appends rows until it exits. */
 import type { Inode } from '../runtime/disk.ts'
 import { kernel, SimulatedProcess } from '../runtime/kernel.ts'
-import type { Host } from './host.ts'
-
-export interface TaskSpec {
-  /** The name of the pod or unit. */
-  readonly name: string
-  readonly workload: string
-  readonly version: string
-  readonly dataPath: string | undefined
-  readonly startupMs: number
-  /** Called when the task has become ready or has exited. */
-  readonly onChange: () => void
-}
+import type { Host, Task, TaskSpec } from './model.ts'
 
 const WRITE_EVERY_MS = 700
 const SHUTDOWN_MS = 600
 
-export class Task {
+export class ModeledTask implements Task {
   readonly host: Host
   readonly spec: TaskSpec
   /** It stays open if it is renamed or removed. */
@@ -25,7 +14,7 @@ export class Task {
   readonly startedMs = Date.now()
   readonly pid: number
   readonly #process: SimulatedProcess
-  state: 'starting' | 'ready' | 'stopping' | 'exited' = 'starting'
+  state: Task['state'] = 'starting'
 
   constructor(host: Host, spec: TaskSpec) {
     this.host = host

@@ -12,7 +12,7 @@ import { connectionError, END_OF_HEAD } from '../runtime/http-server.ts'
 import { kernel, type SimulatedProcess } from '../runtime/kernel.ts'
 import { Channel } from '../runtime/network.ts'
 import { activeFleet } from './active.ts'
-import type { Host } from './host.ts'
+import type { Host } from './model.ts'
 
 const TIMEOUT_MS = 5_000
 

@@ -1,14 +1,13 @@
 /** The fleet never stops a ready process that a disruption budget needs. */
-import type { Fleet } from '../fleet/fleet.ts'
-import type { Task } from '../fleet/task.ts'
+import type { FleetView, Task } from '../fleet/model.ts'
 
 export class Budgets {
-  readonly #fleet: Fleet
+  readonly #fleet: FleetView
   /** By workload. */
   readonly minAvailable = new Map<string, number>()
   #isSuspended = false
 
-  constructor(fleet: Fleet) {
+  constructor(fleet: FleetView) {
     this.#fleet = fleet
   }
 

@@ -1,13 +1,12 @@
 /** Once the faults have ended, exactly the requested processes run, and they keep running. */
 import { VolumeTransfer } from '../../../crds/index.ts'
 import { isFinished } from '../../../crds/machine/volume-transfer.ts'
-import type { Operator } from '../operator/operator.ts'
+import type { Application, Operator } from '../operator/operator.ts'
 import { poll } from '../operator/waits.ts'
-import type { Workload } from '../operator/workload.ts'
 
 const STABLE_MS = 3_000
 
-function describeDeviation({ name, tasks, replicas, version }: Workload): string[] {
+function describeDeviation({ name, tasks, replicas, version }: Application): string[] {
   const isCorrect = tasks.every(({ state, spec }) => state === 'ready' && spec.version === String(version))
   if (isCorrect && tasks.length === replicas) return []
   const found = tasks.map(({ host, state, spec }) => `version ${spec.version} ${state} on ${host.name}`)

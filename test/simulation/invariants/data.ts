@@ -2,9 +2,7 @@
  * The newest data survives. Every acknowledged row stays on a disk or in a backup until a request gives it up, and a
  * workload starts on its latest row unless a request has asked for other data.
  */
-import type { Fleet } from '../fleet/fleet.ts'
-import type { Host } from '../fleet/host.ts'
-import type { Task } from '../fleet/task.ts'
+import type { FleetView, Host, Task } from '../fleet/model.ts'
 import type { Inode } from '../runtime/disk.ts'
 
 export interface StoredCopy {
@@ -29,13 +27,13 @@ function readRows(workload: string, directory: Inode | undefined): string[] {
 }
 
 export class DataSurvival {
-  readonly #fleet: Fleet
+  readonly #fleet: FleetView
   readonly #histories = new Map<string, History>()
   /** A process may still write to one of these, and such rows cannot survive. */
   readonly #destroyed = new Set<Inode>()
   #rowCount = 0
 
-  constructor(fleet: Fleet) {
+  constructor(fleet: FleetView) {
     this.#fleet = fleet
   }
 

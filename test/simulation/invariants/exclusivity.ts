@@ -1,12 +1,11 @@
 /** An exclusive Unit never has two processes. */
-import type { Fleet } from '../fleet/fleet.ts'
-import type { Task } from '../fleet/task.ts'
+import type { FleetView, Task } from '../fleet/model.ts'
 
 export class Exclusivity {
-  readonly #fleet: Fleet
+  readonly #fleet: FleetView
   readonly workloads = new Set<string>()
 
-  constructor(fleet: Fleet) {
+  constructor(fleet: FleetView) {
     this.#fleet = fleet
   }
 

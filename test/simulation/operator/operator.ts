@@ -5,17 +5,28 @@ import { activeRequest, requestStatus } from '../../../crds/machine/drain-reques
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { keyHash } from '../../../lib/pki/certificates.ts'
 import type { Fleet } from '../fleet/fleet.ts'
+import type { Task } from '../fleet/model.ts'
 import { randomUUID } from '../substitutes/crypto.ts'
 import { connectUser, specPatch } from './user.ts'
 import { poll } from './waits.ts'
-import type { Workload } from './workload.ts'
+
+/** An application, and the state that its user has last requested. */
+export interface Application {
+  readonly name: string
+  readonly replicas: number
+  readonly version: number
+  readonly tasks: readonly Task[]
+  apply(): Promise<void>
+  delete(): Promise<void>
+  rollOut(): Promise<void>
+}
 
 export class Operator {
   readonly fleet: Fleet
   readonly admin = connectUser('admin')
   /** Has the role `edit` in the namespace of the pods. */
   readonly tenant = connectUser('tenant')
-  readonly workloads: Workload[] = []
+  readonly workloads: Application[] = []
 
   constructor(fleet: Fleet) {
     this.fleet = fleet

@@ -1,8 +1,8 @@
-/** An application, and the state that its user has last requested. */
-import type { Task } from '../fleet/task.ts'
-import type { Operator } from './operator.ts'
+/** The base class of the applications that a scenario deploys. */
+import type { Task } from '../fleet/model.ts'
+import type { Application, Operator } from './operator.ts'
 
-export abstract class Workload {
+export abstract class Workload implements Application {
   readonly operator: Operator
   readonly name: string
   replicas: number

@@ -1,5 +1,5 @@
 /** Labels a workload's data, and finds the labels on the machines, each as `MACHINE: LABEL` or `MACHINE: empty`. */
-import type { Task } from '../fleet/task.ts'
+import type { Task } from '../fleet/model.ts'
 import type { Stateful } from '../operator/stateful.ts'
 import { transfer } from '../operator/volumes.ts'
 import { eventually, eventuallyEqual } from '../operator/waits.ts'

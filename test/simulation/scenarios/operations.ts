@@ -6,20 +6,19 @@ import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { type Copy, isKept } from '../../../lib/data-copies/copies.ts'
 import { MACHINE_NAMES } from '../fleet/fleet.ts'
 import type { StoreContent } from '../fleet/storage.ts'
-import type { Operator } from '../operator/operator.ts'
+import type { Application, Operator } from '../operator/operator.ts'
 import type { ClaimWorkload, Stateful } from '../operator/stateful.ts'
 import { requestRestart, type UnitSet, type WebDeployment } from '../operator/stateless.ts'
 import { specPatch } from '../operator/user.ts'
 import { attemptTransfer, backUp, discard, expire, listRecords, startTransfer } from '../operator/volumes.ts'
 import { eventually } from '../operator/waits.ts'
-import type { Workload } from '../operator/workload.ts'
 import { elapse, kernel } from '../runtime/kernel.ts'
 
 /** The subjects that the seed has chosen for one step. */
 export interface Step {
   readonly operator: Operator
   readonly machine: string
-  readonly workload: Workload
+  readonly workload: Application
   readonly stateful: Stateful
   readonly database: ClaimWorkload
   readonly web: WebDeployment

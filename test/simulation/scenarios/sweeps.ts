@@ -1,7 +1,7 @@
 /** The long operations, each of which must survive a crash after any of its writes. */
 import assert from 'node:assert/strict'
 import { PersistentVolume, Unit } from '../../../crds/index.ts'
-import type { Task } from '../fleet/task.ts'
+import type { Task } from '../fleet/model.ts'
 import { awaitConvergence } from '../invariants/convergence.ts'
 import type { Operator } from '../operator/operator.ts'
 import { ClaimWorkload, type Stateful } from '../operator/stateful.ts'
