@@ -9,7 +9,8 @@ export function findNodeBinary(fleet: Pick<LabFleet, 'on'>): Promise<string> {
 
 /** A pod spec that runs one of the machine's programs once. */
 export function buildHostMountedPod(command: readonly string[], machine?: string): Pod['spec'] {
-  const directories = { usr: '/usr', lib: '/lib', lib64: '/lib64' }
+  // A Node.js that is not the system's is mounted below /opt.
+  const directories = { usr: '/usr', lib: '/lib', lib64: '/lib64', opt: '/opt' }
   const names = Object.entries(directories)
   return {
     ...(machine && { nodeName: machine }),
