@@ -7,20 +7,27 @@ const GATE_FILES: Readonly<Record<string, readonly string[]>> = {
   'the upgrade from the last release': ['faults/package-upgrade/tenant-fleet'],
   'OS updates': ['vm/page-bios', 'vm/update', 'faults/updates/trials'],
   'the Kubernetes API': ['faults/api/kubernetes-parity', 'faults/admission/helm', 'faults/aggregation/kube-apiserver'],
-  'legacy clients': ['faults/coreos/guide'],
   'the store': ['faults/store-failing-disk', 'faults/aging/defragmentation'],
   certificates: ['faults/authority-replacement'],
   'backups of the store': ['faults/backups/etcd', 'faults/recovery/three-servers', 'faults/data/restored-server'],
   'backups of volumes': ['faults/backups/freeze', 'faults/data/restores'],
   'copies and moves of data': ['faults/data/copies/operations', 'faults/data/unit-state', 'faults/volume-move'],
-  workloads: ['faults/workloads/verbs', 'faults/workloads/unit-restart', 'faults/availability/operations'],
+  workloads: ['faults/workloads/verbs', 'faults/workloads/unit-restart'],
   Compose: ['faults/compose/lifecycle', 'faults/compose/differential'],
   images: ['faults/loaded-images'],
   'the pod network': ['faults/wireguard', 'faults/nat', 'faults/traffic/cut-off-machine'],
   'traffic from outside': ['faults/ingress/ingress', 'faults/failover/floating-address'],
-  'power cuts and bad disks': ['faults/power/database'],
-  'diagnosis and monitoring': ['faults/diagnosis/fleet', 'faults/monitoring/prometheus', 'faults/history/night'],
+  'power cuts and bad disks': ['faults/power/etcd'],
+  'diagnosis and monitoring': ['faults/diagnosis/fleet', 'faults/monitoring/prometheus'],
   guides: ['faults/guides/web-application'],
+}
+
+/** The directories of fault tests that have no file above, with the step of the gate that covers their subject. */
+export const COVERED_ELSEWHERE: Readonly<Record<string, string>> = {
+  'test/faults/availability': 'soak-operations',
+  'test/faults/coreos': 'test/lab/fleet-engine.test.ts',
+  'test/faults/history': 'test/integration/store/timeline-servers.test.ts',
+  'test/faults/os': 'test/vm/page-bios.test.ts',
 }
 
 export const GATE_PATHS: readonly string[] = Object.values(GATE_FILES)

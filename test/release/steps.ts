@@ -99,8 +99,15 @@ const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
     },
     {
       suite: 'simulation',
-      name: 'simulation',
+      name: 'simulation-seeds',
       command: ['test/simulation/main.ts', '--seeds', '100'],
+      footprint: 'processes',
+      minutes: 5,
+    },
+    {
+      suite: 'simulation',
+      name: 'simulation-crashes',
+      command: ['test/simulation/main.ts', '--scenario', 'sweep', '--sweep', '--stride', '11'],
       footprint: 'processes',
       minutes: 3,
     },
@@ -129,10 +136,17 @@ const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
     },
     {
       suite: 'simulation',
-      name: 'simulation-long',
+      name: 'simulation-seeds-long',
       command: ['test/simulation/main.ts', '--seeds', '1000'],
       footprint: 'processes',
-      minutes: 30,
+      minutes: 45,
+    },
+    {
+      suite: 'simulation',
+      name: 'simulation-crashes-long',
+      command: ['test/simulation/main.ts', '--scenario', 'sweep', '--sweep'],
+      footprint: 'processes',
+      minutes: 25,
     },
   ],
 }

@@ -1,7 +1,7 @@
 import { dirname, resolve } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { GATE_PATHS } from '../../release/gate.ts'
+import { COVERED_ELSEWHERE, GATE_PATHS } from '../../release/gate.ts'
 import { selectShard } from '../../release/plan.ts'
 import { FILE_FOOTPRINTS, listSteps, programSteps, type Step, TIERS } from '../../release/steps.ts'
 
@@ -20,12 +20,13 @@ test('the files and programs in the tables exist', () => {
   )
 })
 
-test('the gate has a file from each directory of the fault tests', () => {
+test('the gate covers each directory of the fault tests', () => {
   const faultFiles = namesOf(listSteps(ROOT).filter((step) => step.suite === 'faults'))
   const covered = new Set(GATE_PATHS.map(dirname))
   const uncovered = [...new Set(faultFiles.map(dirname))].filter((directory) => !covered.has(directory))
-  // The gate builds the OS for its VM tests.
-  assert.equal(uncovered, ['test/faults/os'])
+  assert.equal(uncovered, Object.keys(COVERED_ELSEWHERE))
+  const gate = namesOf(listSteps(ROOT).filter((step) => step.tier === 'release'))
+  for (const name of Object.values(COVERED_ELSEWHERE)) assert.ok(gate.includes(name), name)
 })
 
 for (const count of [1, 2, 7])
