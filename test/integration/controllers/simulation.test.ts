@@ -50,6 +50,8 @@ test('each invariant fails without the protection that it checks', () => checkGr
 
 test('no request starts a workload empty or deletes its last copy unasked', () => checkGroup('copies'))
 
+test('an exclusive Unit runs once after a restore of the server', () => checkGroup('exclusive'))
+
 test('each known fault still exists', () => checkGroup('known-fault'))
 
 test('each long operation survives a crash that is drawn from its sweep', async () => {
