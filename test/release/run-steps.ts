@@ -1,4 +1,4 @@
-/** Runs steps and records their results. Further steps start while the running ones leave CPU time idle. */
+/** Runs steps and records their results. The small steps start while the others leave CPU time idle. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { closeSync, openSync, readFileSync } from 'node:fs'
@@ -104,7 +104,8 @@ export async function runSteps(steps: readonly StepState[], options: RunOptions)
     const hasFreeJob = running.size < options.jobs
     const next = hasFreeJob ? nextStep(pending, [...running.keys()], availableParallelism()) : undefined
     if (next === undefined) await Promise.race(running.values())
-    else if (running.size === 0 || (await hasIdleCpu(options.signal))) start(next)
+    else if (running.size === 0 || next.step.footprint !== 'processes' || (await hasIdleCpu(options.signal)))
+      start(next)
   }
   await Promise.all(running.values())
 }

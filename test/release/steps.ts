@@ -93,8 +93,7 @@ const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
       suite: 'compatibility',
       name: 'compatibility',
       command: ['test/compatibility/main.ts'],
-      // It runs as many files at a time as the cores allow.
-      footprint: 'host',
+      footprint: 'processes',
       minutes: 8,
     },
     {
