@@ -138,6 +138,20 @@ test('after a restore, revert refuses the removed machine, and its advice revert
   assert.not.match(stderr, 'to switch back')
 })
 
+test('revert does not choose between the newest copy and one that was left behind', async () => {
+  await setStatus(DataCopy, 'alive', { reason: 'LeftBehind', replacedBy: null })
+  await setStatus(DataCopy, 'dead', { role: 'Kept', reason: 'Replaced', state: 'Present' })
+  await recordCopy('restored', 'alive', { role: 'Current', generation: 3 })
+  const command = startCommand(['volume', 'revert', 'pvc/data'], fleet)
+  // A requested revert would never finish, because no controller runs.
+  const hasDecided = async () => command.stderr().includes('error') || (await listTransfers()).length > 1
+  await until(hasDecided, { what: 'a refusal or a revert' })
+  const { code, stderr } = await command.interrupt()
+  assert.is((await listTransfers()).length, 1, 'no revert is requested')
+  assert.is(code, 1)
+  assert.match(stderr, /several kept copies.*--copy dead.*--copy alive/s)
+})
+
 test('list shows each copy and why it is kept', async () => {
   for (const command of ['volume list', 'volume list pvc/data'])
     assert.match((await flotilla(command)).stdout, /^alive .* Kept +Present +it is the source of a move$/m)
