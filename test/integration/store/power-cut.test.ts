@@ -3,14 +3,19 @@
  * Shuts down a file system without a flush as soon as a write is acknowledged. Each write has its own cut, because a
  * later fsync would commit the whole journal, and hide a missing one.
  */
+import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import * as assert from 'uvu/assert'
 import { openEmbeddedStore } from '../../../api-server/store/embedded/embedded.ts'
 import { restoreSnapshot } from '../../../api-server/store/embedded/restore.ts'
 import { verifySnapshot, writeSnapshot } from '../../../api-server/store/snapshot/file.ts'
+import type { Session } from '../../../bin/cli/client/session.ts'
+import { openDestination } from '../../../bin/cli/volumes/archives/destination.ts'
 import { Namespace } from '../../../crds/kubernetes/index.ts'
+import { parseServerUrl, readServers, writeServers } from '../../../lib/client/server-addresses.ts'
 import { removeDurable, writeDurable } from '../../../lib/os/durable-file.ts'
 import { readTextOrEmpty } from '../../../lib/os/files.ts'
 import { openObjectCache } from '../../../node-agent/object-cache.ts'
@@ -77,6 +82,33 @@ test("keeps the agent's cached object, and does not bring back a removed one", a
   await cache.remove(['a1'])
   await disk.cutPower()
   assert.equal(await load(), [])
+})
+
+test("keeps a daemon's list of servers", async () => {
+  await using disk = await mountCuttableDisk()
+  const file = join(disk.directory, 'servers.json')
+  const servers = [parseServerUrl('https://127.0.0.1:6443')]
+  await writeServers(file, servers)
+  await disk.cutPower()
+  assert.equal(readServers(file), servers)
+})
+
+test('keeps an exported directory and archive', async () => {
+  await using disk = await mountCuttableDisk()
+  const source = tempDir()
+  await writeFile(join(source, 'file'), CONTENT)
+  const archive = execFileSync('tar', ['-c', '-C', source, 'file'])
+  const session = { io: { env: process.env }, out: { note: () => {} }, signal: new AbortController().signal }
+  async function exportAndCut(name: string): Promise<void> {
+    const destination = await openDestination(session as unknown as Session, join(disk.directory, name))
+    await destination.save(Readable.from(archive))
+    await disk.cutPower()
+  }
+  await exportAndCut('export')
+  assert.is(readTextOrEmpty(join(disk.directory, 'export/file')), CONTENT)
+
+  await exportAndCut('export.tar')
+  assert.ok(archive.equals(await readFile(join(disk.directory, 'export.tar'))))
 })
 
 test('keeps a write that the embedded store has acknowledged', async () => {
