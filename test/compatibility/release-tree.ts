@@ -11,6 +11,7 @@ const ADAPTER_DIRECTORY = join(import.meta.dirname, 'adapters')
 const ADAPTERS: Readonly<Record<string, string>> = {
   'bin/program.ts': 'program.ts',
   'api-server/main.ts': 'api-server.ts',
+  'bin/up/machines.ts': 'api-server.ts',
   'controllers/main.ts': 'controllers.ts',
   'node-agent/main.ts': 'agent.ts',
   'node-agent/units/process/driver.ts': 'agent.ts',

@@ -5,6 +5,8 @@ import { listImports, type TestSources } from './imports.ts'
 
 /** Such a test is about the console, and runs the release's own. */
 const OPENS_BROWSER = /\bopenBrowser\(/
+/** Such a test installs the release's own source, and this checkout has the same test for its source. */
+const INSTALLS_SOURCE = /\bgit\+file:/
 /** The functions that run a command, in the test's process or from the build. */
 const RUNS_COMMAND = /\b(?:runCommand|startCommand|flotilla|startFlotilla)\(/
 /** A test that imports the internals of a daemon is about that daemon, and runs a command only in passing. */
@@ -18,7 +20,7 @@ export function selectCommandTests(sources: TestSources, filters: readonly strin
     const isCliTest = path.includes('/cli/')
     if (!isCliTest && !RUNS_COMMAND.test(text)) return false
     if (filters.length > 0) return filters.some((filter) => pathMatches(path, filter))
-    if (OPENS_BROWSER.test(text)) return false
+    if (OPENS_BROWSER.test(text) || INSTALLS_SOURCE.test(text)) return false
     return isCliTest || !listImports(path, sources).some((each) => DAEMON_MODULE.test(each))
   })
 }
