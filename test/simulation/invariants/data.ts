@@ -18,12 +18,18 @@ export interface History {
   latestRows: readonly string[]
   /** The number of starts on other data that requests have allowed. */
   allowedRewinds: number
+  /** The first row of the data that each reset has left behind, until the workload starts on that data again. */
+  readonly resetOrigins: Set<string>
 }
 
 const rowsFile = (workload: string): string => `${workload}.rows`
 
 function readRows(workload: string, directory: Inode | undefined): string[] {
   return directory?.entries?.get(rowsFile(workload))?.content.split(' ') ?? []
+}
+
+function createHistory(): History {
+  return { protectedRows: new Set(), latestRows: [], allowedRewinds: 0, resetOrigins: new Set() }
 }
 
 export class DataSurvival {
@@ -38,7 +44,7 @@ export class DataSurvival {
   }
 
   historyOf(workload: string): History {
-    const history = this.#histories.get(workload) ?? { protectedRows: new Set(), latestRows: [], allowedRewinds: 0 }
+    const history = this.#histories.get(workload) ?? createHistory()
     this.#histories.set(workload, history)
     return history
   }
@@ -65,6 +71,7 @@ export class DataSurvival {
     const history = this.historyOf(workload)
     const latest = history.latestRows.at(-1)
     const rows = readRows(workload, directory)
+    if (rows[0] !== undefined) history.resetOrigins.delete(rows[0])
     if (latest === undefined || rows.includes(latest)) return
     if (history.allowedRewinds > 0) {
       history.allowedRewinds -= 1
@@ -75,10 +82,16 @@ export class DataSurvival {
     this.#fleet.report({ invariant: 'stale', message })
   }
 
-  /** A request has given up the rows of this directory that the workload no longer uses. */
-  releaseAbandonedRows(workload: string, directory: Inode): void {
-    const { protectedRows, latestRows } = this.historyOf(workload)
-    for (const row of readRows(workload, directory)) if (!latestRows.includes(row)) protectedRows.delete(row)
+  /**
+   * A request has given up the rows of this directory that the workload no longer uses. Only a forced request gives up
+   * the data from before a reset, which nothing has replaced.
+   */
+  releaseAbandonedRows(workload: string, directory: Inode, mode: 'IfSafe' | 'Force'): void {
+    const { protectedRows, latestRows, resetOrigins } = this.historyOf(workload)
+    const rows = readRows(workload, directory)
+    const precedesReset = rows[0] !== undefined && resetOrigins.has(rows[0])
+    if (precedesReset && mode === 'IfSafe') return
+    for (const row of rows) if (!latestRows.includes(row)) protectedRows.delete(row)
   }
 
   /** Deletes a directory as a fault. Its rows stay protected if they have another copy. */

@@ -34,12 +34,14 @@ export async function attemptTransfer(workload: Stateful, spec: TransferSpec): P
   const history = operator.fleet.data.historyOf(workload.name)
   const rewinds = transferOperation({ spec }) === 'Move' ? 0 : 1
   history.allowedRewinds += rewinds
+  const [origin] = history.latestRows
   const name = await startTransfer(workload, spec)
   const status = await eventually(`the end of ${name}`, async () => {
     const current = await user.get(VolumeTransfer, name, { namespace: owner.namespace })
     return isFinished(current) && current.status
   })
   if (status.phase === 'Failed') history.allowedRewinds -= rewinds
+  else if (spec.empty && origin !== undefined) history.resetOrigins.add(origin)
   if (history.allowedRewinds < 0) throw new Error(`${name} has failed, but ${workload.name} has started on other data`)
   return status
 }
@@ -77,7 +79,7 @@ export async function discard(
   const { name } = copy.metadata
   const [path] = copy.status?.report?.paths ?? []
   const directory = path && operator.fleet.host(copy.spec.machineName).disk.find(path)
-  if (directory) operator.fleet.data.releaseAbandonedRows(workload.name, directory)
+  if (directory) operator.fleet.data.releaseAbandonedRows(workload.name, directory, mode)
   try {
     await user.patch(DataCopy, name, specPatch({ discard: mode }, owner.namespace))
   } catch (error) {

@@ -157,6 +157,15 @@ async function discardCopies(workload: Stateful): Promise<void> {
   await expectStored(workload, 'm2: new')
 }
 
+/** The data from before a reset is deleted only by name. The invariant judges the first request. */
+async function discardAfterReset(workload: Stateful): Promise<void> {
+  await transfer(workload, { empty: true })
+  await expectRunning(workload, 'm1: empty')
+  await waitForCurrentCopy(workload, 'Present')
+  if ((await discardKept(workload, 'IfSafe')) === 'refused') await discardKept(workload, 'Force')
+  await expectStored(workload, 'm1: empty')
+}
+
 /** The source of a move expires only while the target has the data. */
 async function expireSource(workload: Stateful): Promise<void> {
   await moveAndWrite(workload)
@@ -238,6 +247,7 @@ export const COPY_SCENARIOS: readonly Scenario[] = [
   { name: 'copies/failover', play: failOver },
   ...forEachKind({ name: 'copies/lost-target' }, loseTarget),
   ...forEachKind({ name: 'copies/discard' }, discardCopies),
+  ...forEachKind({ name: 'copies/discard-after-reset' }, discardAfterReset),
   ...forEachKind({ name: 'copies/expiry' }, expireSource),
   { name: 'copies/shared-state', play: restoreSharedState },
   { name: 'copies/interrupted-restore', play: interruptRestore },
