@@ -7,7 +7,7 @@
  * is judged by its summary, its exit and what it left behind.
  */
 import { existsSync } from 'node:fs'
-import { resolve } from 'node:path'
+import { join, resolve } from 'node:path'
 import { findTestFiles, GROUPS, type Group, type GroupName, pathMatches, type TestFile } from './runner/groups.ts'
 import { closingLine, createReport, sumTotals } from './runner/report.ts'
 import { type GroupResult, runGroup } from './runner/run-group.ts'
@@ -113,6 +113,8 @@ async function main([name = '', ...filters]: readonly string[]): Promise<number>
     using bundled = await bundle(root, [WORKER_MAIN, ...files.map(({ path }) => path)])
     // `buildTestProgram` shares its builds there, so they are removed with the bundle.
     process.env.FLOTILLA_TEST_PROGRAMS = bundled.directory
+    // Node.js 22 and newer then compile each module once, for all the workers, daemons and commands that load it.
+    process.env.NODE_COMPILE_CACHE = join(bundled.directory, 'compile-cache')
     const result = await runGroup(group, files, { ...options, bundled })
     report.end(result)
     results.push(result)
