@@ -93,7 +93,8 @@ const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
       suite: 'compatibility',
       name: 'compatibility',
       command: ['test/compatibility/main.ts'],
-      footprint: 'processes',
+      // Its runner keeps every core busy.
+      footprint: 'host',
       minutes: 8,
     },
     {
