@@ -15,6 +15,7 @@ const ADAPTERS: Readonly<Record<string, string>> = {
   'controllers/main.ts': 'controllers.ts',
   'node-agent/main.ts': 'agent.ts',
   'node-agent/units/process/driver.ts': 'agent.ts',
+  'test/support/lab/host-sandbox.ts': 'host-sandbox.ts',
 }
 const RELEASED_CLIENT = 'lib/client/client.ts'
 const RELEASED_TIMEOUTS = 'lib/time/timeouts.ts'

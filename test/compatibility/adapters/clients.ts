@@ -6,23 +6,33 @@ import { type ApiClient, type ConnectOptions, connect } from '../../../lib/clien
 
 type Connect = (options: ConnectOptions) => object
 
-const optionsByClient = new WeakMap<object, ConnectOptions>()
+interface Connection {
+  readonly options: ConnectOptions
+  /** The client's methods, before a test can replace any. */
+  readonly methods: ReadonlySet<unknown>
+}
+
+const connections = new WeakMap<object, Connection>()
 
 /** Wraps the release's `connect`. */
 export function recordConnections(connectReleased: Connect): Connect {
   return (options) => {
     const client = connectReleased(options)
-    optionsByClient.set(client, options)
+    connections.set(client, { options, methods: new Set(Object.values(client)) })
     return client
   }
 }
 
-/** Calls `run` with a client that has the server and the credentials of `released`. */
+/**
+ * Calls `run` with a client that has the server and the credentials of `released`, and the methods that the test has
+ * replaced in order to observe the component.
+ */
 export async function withCurrentClient(released: object, run: (client: ApiClient) => Promise<void>): Promise<void> {
-  const options = optionsByClient.get(released)
-  if (options === undefined)
+  const connection = connections.get(released)
+  if (connection === undefined)
     throw new Error('the test passes a client that "connect" did not create; extend this adapter')
-  const client = connect(options)
+  const replaced = Object.entries(released).filter(([, method]) => !connection.methods.has(method))
+  const client: ApiClient = { ...connect(connection.options), ...Object.fromEntries(replaced) }
   try {
     await run(client)
   } finally {
