@@ -8,6 +8,7 @@ import { Unit } from '../../../crds/unit/unit.ts'
 import type { RunningProcess } from '../../support/processes/process.ts'
 import { type Product, startFlotilla, startProduct } from '../../support/processes/product.ts'
 import { tempDir } from '../../support/temp-dir.ts'
+import { isMachineReady } from '../../../lib/workloads/machine-state.ts'
 import { until } from '../../support/until.ts'
 
 const content = '[Service]\nExecStart=/bin/sleep infinity\nRestart=always\nRestartSec=100ms\n'
@@ -92,10 +93,10 @@ test('after the API server is killed, units keep running and the agent and contr
   assert.ok(isAlive(before))
   server = await startProduct(['server', '--listen', host], { dataDir: server.dataDir })
   await create('fourth.service')
+  // On a busy host, the restart outlasts the machine's lease, so it is not Ready until its next heartbeat.
+  const isReady = async () => isMachineReady(await server.admin.get(Machine, 'box'))
+  await until(isReady, { what: 'the machine to be Ready' })
   assert.is(await pidOf('first.service'), before)
-  const ready = async () =>
-    (await server.admin.get(Machine, 'box')).status?.conditions?.find(({ type }) => type === 'Ready')
-  assert.is((await ready())?.status, 'True')
 })
 
 test.run()
