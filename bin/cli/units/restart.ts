@@ -24,6 +24,7 @@ import { retryTransient } from '../client/retry.ts'
 import type { Session } from '../client/session.ts'
 import { printable } from '../terminal/output.ts'
 import { deadlineAfter } from '../workloads/wait.ts'
+import { trackMissingState } from './missing-state.ts'
 import { actOnEach, formatFailure, formatSuccess, listTargets } from './unit-actions.ts'
 import { instancesOf, readUnit } from './units.ts'
 
@@ -92,6 +93,7 @@ async function follow(
   const { name } = requested.metadata
   const stamp = requested.status?.restart?.requestedAt
   const reported = new Set<string>()
+  const findMissingState = trackMissingState(api, signal)
   let untilMs = deadlineAfter(timeoutMs)
   let isSuccess = true
   for (;;) {
@@ -117,6 +119,11 @@ async function follow(
     if (restart.phase === 'Complete') return isSuccess
     if (!isRestartAdvancing(set) || performance.now() >= untilMs) {
       out.note(describeIncomplete(set))
+      return false
+    }
+    const missingState = await retryTransient(signal, () => findMissingState(set), { untilMs })
+    if (missingState !== undefined) {
+      out.note(`error: ${missingState}\n${describeContinuation(set)}`)
       return false
     }
   }

@@ -313,12 +313,14 @@ export async function explainFailure(session: Session, { summary, unhealthy }: W
   return [`error: ${summary}`, ...lines].join('\n')
 }
 
-async function explain(session: Session, { assessment: { cause, because } }: Checked): Promise<readonly string[]> {
+async function explain(session: Session, { assessment }: Checked): Promise<readonly string[]> {
+  const { cause, because, next } = assessment
   if (cause === undefined) return because.map(printable)
   const describe = (signal: AbortSignal): Promise<string[]> => describeCause({ ...session, signal }, cause)
   const lines = await withDeadline(session.signal, EXPLAIN_MS, describe).catch(() => [printable(cause.message)])
   if (cause.reason === 'MachineNotReady')
     return [...lines, printable(suggestRecovery(cause.machine ?? cause.object.name))]
+  if (cause.reason === 'StateMissing') return [...lines, ...next.map(printable)]
   // A missed deadline alone does not say what the pods or instances are waiting for.
   const lacksDetails = cause.reason === 'ProgressDeadlineExceeded' && cause.logPath === undefined
   return lacksDetails ? [...lines, ...because.map(printable)] : lines

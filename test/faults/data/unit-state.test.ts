@@ -1,9 +1,12 @@
 // deadline: 400 s
 /** The agent starts a Unit only on its current copy, and each way out of a wait works. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { DataCopy, type Unit } from '../../../crds/index.ts'
 import { activeReason, isActive } from '../../support/lab/lab-fleet.ts'
 import { suiteOf } from '../../support/requirements.ts'
+import { tempDir } from '../../support/temp-dir.ts'
 import { until, untilMatches } from '../../support/until.ts'
 import { type BackupLab, DATA_REQUIREMENTS, otherMachine, startBackupLab } from './lab.ts'
 
@@ -51,6 +54,13 @@ async function expectFailure(command: string, remedy: string): Promise<void> {
   assert.is(code, 1, stderr)
   assert.match(stderr, remedy)
   assert.not.match(stderr, 'timed out')
+}
+
+/** Returns the path of a file that would leave the Unit unchanged. */
+async function saveManifest(name: string): Promise<string> {
+  const path = join(tempDir(), 'unit.yaml')
+  writeFileSync(path, await fleet.kubectl('apply', 'view-last-applied', `unit/${name}.service`))
+  return path
 }
 
 async function listCopies(name: string) {
@@ -133,6 +143,9 @@ test('a Unit whose directory was deleted is neither restarted nor moved, and sta
   assert.is((await fleet.attempt(`volume move unit/erased.service --to ${otherMachine(machine)}`)).code, 1)
   const readWarning = async () => (await fleet.attempt('start erased')).stderr
   await untilMatches(readWarning, /its state is missing/, { timeoutMs })
+  const applied = await fleet.attempt(`apply -f ${await saveManifest('erased')} --wait --timeout 2s`)
+  assert.is(applied.code, 1)
+  assert.match(applied.stderr, 'volume reset unit/erased.service')
   await unload('erased')
   for (const verb of ['load', 'start', 'start'])
     await expectFailure(`${verb} erased`, 'volume reset unit/erased.service')
@@ -142,7 +155,7 @@ test('a Unit whose directory was deleted is neither restarted nor moved, and sta
   assert.is(await readFiles('erased'), '')
 })
 
-test('the start of a set fails if the directory of a stopped instance was deleted', async () => {
+test('the start and the restart of a set fail if the directory of a stopped instance was deleted', async () => {
   const service = ['StateDirectory=shard-%i', 'ExecStart=/bin/sleep infinity']
   await fleet.apply({ 'shard@.service': { service, spec: { ...PINNED, replicas: 2 } } })
   await fleet.run('start shard@.service')
@@ -150,7 +163,8 @@ test('the start of a set fails if the directory of a stopped instance was delete
   await awaitGuard('shard@2', machine)
   await fleet.run('stop shard@.service')
   await fleet.on(machine, 'rm -r /var/lib/shard-2')
-  await expectFailure('start shard@.service', 'volume reset unit/shard@2.service')
+  for (const verb of ['start', 'restart'])
+    await expectFailure(`${verb} shard@.service`, 'volume reset unit/shard@2.service')
 })
 
 test('a recreated Unit returns to its state, also if it is bound to another machine', async () => {
