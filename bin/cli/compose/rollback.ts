@@ -45,9 +45,10 @@ async function prepareRollback(operation: Operation): Promise<ReviewedPlan> {
 
   requireOwnObjects(restored, state.namespace)
   const plan = planRollback(restored, state)
+  const source = { declaredServices: listServices(restored), vacantPaths: new Map(), isRollback: true }
   const problems = [
     ...checkSources(plan),
-    ...checkDetachments(operation, plan, { declaredServices: listServices(restored), vacantPaths: new Map() }),
+    ...checkDetachments(operation, plan, source),
     ...(await findProblems(transaction, plan)),
   ]
   if (problems.length > 0) throw new ProjectError(problems)

@@ -16,7 +16,7 @@ import { groupAttachments, readDeployedAttachments } from './record.ts'
 export function checkDetachments(
   { projectName, options }: Operation,
   plan: ProjectPlan,
-  source: Pick<Comparison, 'declaredServices' | 'vacantPaths'>,
+  source: Pick<Comparison, 'declaredServices' | 'vacantPaths' | 'isRollback'>,
 ): string[] {
   const { state, services } = plan
   const deployed = state.own.filter(isServiceWorkload).map(({ object }) => object)

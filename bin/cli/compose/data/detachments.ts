@@ -23,6 +23,8 @@ export interface Comparison {
   readonly claims: FleetFacts['claims']
   /** By the claim that takes its place: a path of the project that is absent or empty. */
   readonly vacantPaths: ReadonlyMap<string, string>
+  /** The planned mounts are those of an earlier apply, so the user cannot edit them. */
+  readonly isRollback?: boolean
 }
 
 export interface Detachment {
@@ -35,6 +37,8 @@ export interface Detachment {
   /** `before` is a directory of a mount that stays, and may not exist. */
   readonly isHidden: boolean
 }
+
+const ROLLBACK_REMEDY = 'to keep the data in use, apply the earlier files with the present mounts instead'
 
 export function findDetachments(comparison: Comparison): Detachment[] {
   return [...comparison.planned].flatMap(([service, planned]): Detachment[] => {
@@ -116,7 +120,7 @@ function losesData(before: Attachment, after: Attachment | undefined, { claims, 
   return !isImported
 }
 
-export function describeDetachment(detachment: Detachment, { vacantPaths }: Comparison): string {
+export function describeDetachment(detachment: Detachment, { vacantPaths, isRollback }: Comparison): string {
   const { service, formerName, before, after } = detachment
   const subject = formerName ? `service ${service}, which seems to replace ${formerName}` : `service ${service}`
   const confirmation = `To continue without that data, add --allow-detach ${service}`
@@ -131,11 +135,13 @@ export function describeDetachment(detachment: Detachment, { vacantPaths }: Comp
   }
   if (detachment.isHidden) {
     const problem = `the mount at ${before.target} would hide any files below ${describeLocation(before)}`
-    return `${subject}: ${problem}; to keep them, leave out that mount. ${confirmation}`
+    const remedy = isRollback ? ROLLBACK_REMEDY : 'to keep them, leave out that mount'
+    return `${subject}: ${problem}; ${remedy}. ${confirmation}`
   }
   const outcome = after ? `would become ${describeLocation(after)}` : 'would no longer be mounted'
   const problem = `${before.target} has the data of ${describeLocation(before)}, and ${outcome}`
-  return `${subject}: ${problem}; ${describeRemedy(detachment)}. ${confirmation}`
+  const remedy = isRollback ? ROLLBACK_REMEDY : describeRemedy(detachment)
+  return `${subject}: ${problem}; ${remedy}. ${confirmation}`
 }
 
 function describeRemedy({ before, after }: Detachment): string {

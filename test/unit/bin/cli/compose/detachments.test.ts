@@ -14,8 +14,9 @@ const README: Attachment = { ...UPLOAD, isPlaceholder: true }
 
 type Case = readonly [name: string, before: Attachment[], after: Attachment[], newName?: string]
 
-function describeRefusal([, before, after, newName = 'db']: Case): string {
+function describeRefusal([, before, after, newName = 'db']: Case, isRollback = false): string {
   const comparison = {
+    isRollback,
     deployed: new Map([['db', before]]),
     planned: new Map([[newName, after]]),
     declaredServices: new Set([newName]),
@@ -81,6 +82,11 @@ test('a remedy never mounts a whole volume in place of one of its directories', 
   const nested = describeRefusal(['', [DATA], [DATA, { ...EMPTY, target: '/data/wal' }]])
   assert.match(nested, 'would hide any files below wal in pvc/data; to keep them, leave out that mount')
   assert.match(describeRefusal(['', [{ ...DATA, path: '/db' }], [EMPTY]]), '"name: data" and "subpath: db" at /data')
+})
+
+test('a refused rollback does not suggest editing its mounts', () => {
+  for (const after of [[], [DATA, { ...EMPTY, target: '/data/wal' }]])
+    assert.match(describeRefusal(['', [DATA], after], true), /; to keep the data in use, apply the earlier files with/)
 })
 
 test.run()
