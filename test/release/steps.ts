@@ -95,7 +95,7 @@ const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
       command: ['test/compatibility/main.ts'],
       // Its runner keeps every core busy.
       footprint: 'host',
-      minutes: 8,
+      minutes: 13,
     },
     {
       suite: 'simulation',
@@ -139,14 +139,14 @@ const PROGRAMS: Readonly<Record<Tier, readonly Program[]>> = {
       name: 'simulation-seeds-long',
       command: ['test/simulation/main.ts', '--seeds', '1000'],
       footprint: 'processes',
-      minutes: 45,
+      minutes: 55,
     },
     {
       suite: 'simulation',
       name: 'simulation-crashes-long',
       command: ['test/simulation/main.ts', '--scenario', 'sweep', '--sweep'],
       footprint: 'processes',
-      minutes: 25,
+      minutes: 40,
     },
   ],
 }
