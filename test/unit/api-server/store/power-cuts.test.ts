@@ -95,7 +95,11 @@ async function openOnFragileDisk(onWrite: (left: Left, isTakingOver: boolean) =>
   }
   const checkpoint = new Checkpoint({ tables, lmdb, pending, wal, log: undefined })
   const writer = new Writer({ tables, reader, lmdb, pending, wal, checkpoint, hub: createWatchHub() })
-  return { paths, reader, writer, lmdb, checkpoint, close: () => tables.root.close() }
+  const close = async () => {
+    await file.close()
+    await tables.root.close()
+  }
+  return { paths, reader, writer, lmdb, checkpoint, close }
 }
 
 const test = suite('embedded store: power cuts')
