@@ -10,6 +10,7 @@ import { effectiveDesiredState, unitNameOf } from '../units/bound-units.ts'
 import { admit } from './admit.ts'
 import type { Inventory } from './inventory.ts'
 import type { DirectoryInUse } from './locate.ts'
+import { watchForRemoval } from './watch.ts'
 
 export interface GateInput {
   /** The Units that are bound to this machine. */
@@ -19,7 +20,7 @@ export interface GateInput {
   readonly installed: ReadonlySet<string>
   /** Whether systemd has skipped the last start of this systemd unit, perhaps because its state is gone. */
   readonly isSkipped: (unitName: string) => boolean
-  /** Called when a check ends that the gate had stopped waiting for. */
+  /** Called when a directory in use may be gone, or a check ends that the gate had stopped waiting for. */
   readonly wake: () => void
 }
 
@@ -64,6 +65,20 @@ export function createGate(inventory: Inventory, { onChange, onSynced, signal }:
   const { users } = inventory
   const verdicts = new WeakMap<Readonly<Unit>, Verdict>()
   const slowChecks = createSlowChecks()
+  const stopWatching = new Map<string, () => void>()
+
+  /** Call it only after a check, because a watch on a disk that does not respond would block the process. */
+  function expireOnRemoval(unit: Readonly<Unit>, verdict: Verdict, wake: () => void): void {
+    const { name } = unit.metadata
+    const stopPrevious = stopWatching.get(name)
+    const expire = (): void => {
+      verdicts.set(unit, { ...(verdicts.get(unit) ?? verdict), checkedMs: Number.NEGATIVE_INFINITY })
+      wake()
+    }
+    const paths = verdict.directories.map(({ path }) => path)
+    stopWatching.set(name, watchForRemoval(paths, expire))
+    stopPrevious?.()
+  }
 
   async function checkUnit(unit: Readonly<Unit>, online: boolean, isInstalled = true): Promise<Verdict> {
     const previous = verdicts.get(unit)
@@ -91,7 +106,12 @@ export function createGate(inventory: Inventory, { onChange, onSynced, signal }:
       const isRecent = verdict !== undefined && performance.now() - verdict.checkedMs < maxAgeMs
       const isReusable = isRecent && (verdict.obstacle !== undefined || !isSkipped(unitNameOf(unit)))
       if (isReusable && !slowChecks.has(name)) return verdict
-      return slowChecks.run(unit, () => checkUnit(unit, online, installed.has(name)), input.wake)
+      const checkAndWatch = async (): Promise<Verdict> => {
+        const current = await checkUnit(unit, online, installed.has(name))
+        expireOnRemoval(unit, current, input.wake)
+        return current
+      }
+      return slowChecks.run(unit, checkAndWatch, input.wake)
     }
     for (const unit of wanted) byUid.set(uidOf(unit), await judge(unit))
     await releaseRemoved(new Set(wanted.map(({ metadata }) => metadata.name)), input)
@@ -110,6 +130,8 @@ export function createGate(inventory: Inventory, { onChange, onSynced, signal }:
       // The unit may have created or replaced its directories since the last check.
       if (copyName || slowChecks.has(name)) await slowChecks.run(unit, () => checkUnit(unit, false), wake)
       if (slowChecks.has(name)) continue
+      stopWatching.get(name)?.()
+      stopWatching.delete(name)
       verdicts.delete(unit)
       users.delete(name)
       onChange(name)
