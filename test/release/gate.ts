@@ -10,7 +10,7 @@ const GATE_FILES: Readonly<Record<string, readonly string[]>> = {
   'the Kubernetes API': ['faults/api/kubernetes-parity', 'faults/admission/helm', 'faults/aggregation/kube-apiserver'],
   'the store': ['faults/store-failing-disk', 'faults/aging/defragmentation'],
   'backups of the store': ['faults/recovery/three-servers', 'faults/data/restored-server'],
-  'backups of volumes': ['faults/backups/freeze', 'faults/data/restores'],
+  'backups of volumes': ['faults/backups/freeze', 'faults/backups/locks', 'faults/data/restores'],
   'copies and moves of data': ['faults/data/copies/operations', 'faults/data/unit-state', 'faults/volume-move'],
   workloads: ['faults/workloads/unit-restart'],
   Compose: ['faults/compose/lifecycle'],

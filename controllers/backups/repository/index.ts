@@ -26,6 +26,7 @@ import { createImageBackups } from '../images/index.ts'
 import type { Catalog } from './catalog.ts'
 import type { RepositoryDeps, Session } from './context.ts'
 import { createKeptReasonWriter } from './kept-reasons.ts'
+import { createLockWait } from './lock-wait.ts'
 import { maintain } from './maintenance.ts'
 import { type Readers, watchReaders } from './readers.ts'
 import { measureImports, syncRecords } from './records.ts'
@@ -41,6 +42,7 @@ export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked()
   const { client, log, repositories } = deps
   const cache = createCache()
   const readers = watchReaders(deps)
+  const lockWait = createLockWait()
   let latestCatalog: Promise<Catalog> | undefined
   let isLocked = false
   const openSession = async (signal: AbortSignal): Promise<Session> => {
@@ -76,13 +78,15 @@ export function createMaintenance(deps: RepositoryDeps): Runnable & { isLocked()
     const object = repositories.get(REPOSITORY_NAME)
     if (object === undefined || latestCatalog === undefined) return DONE
     try {
-      await maintain({ ...(await openSession(signal)), latestCatalog, readers, tryLock, onSnapshotsChanged })
+      await maintain({ ...(await openSession(signal)), latestCatalog, readers, lockWait, tryLock, onSnapshotsChanged })
     } finally {
       isLocked = false
       deps.onUnlocked()
       imageBackups.onUnlocked()
     }
-    return { requeueAfterMs: nextRunMs(object.spec.verifySchedule, Date.now()) - Date.now() }
+    const nowMs = Date.now()
+    const untilVerificationMs = nextRunMs(object.spec.verifySchedule, nowMs) - nowMs
+    return { requeueAfterMs: Math.min(untilVerificationMs, lockWait.retryAfterMs(nowMs)) }
   }
   const catalog = createController({ name: 'backup-catalog', reconcile: reconcileCatalog, timeoutMs: HOUR_MS, log })
   const maintenance = createController({

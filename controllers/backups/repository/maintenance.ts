@@ -13,6 +13,7 @@ import { saveVerdict } from '../../../lib/restic/verdicts.ts'
 import { batches } from '../../../lib/util/batches.ts'
 import type { Catalog } from './catalog.ts'
 import { observe, patchRepositoryStatus, type Session } from './context.ts'
+import type { LockWait } from './lock-wait.ts'
 import type { Readers } from './readers.ts'
 import { type Deletion, observeRetention, planDeletions } from './retention.ts'
 import { verificationDueMs, verify } from './verification.ts'
@@ -21,6 +22,7 @@ export interface MaintenanceSession extends Session {
   /** The result of the latest listing. It only shows whether there is work; each write lists again. */
   readonly latestCatalog: Promise<Catalog>
   readonly readers: Readers
+  readonly lockWait: LockWait
   /** Holds up new backups until the session ends, because restic needs its exclusive lock. False if one is running. */
   readonly tryLock: () => boolean
   readonly onSnapshotsChanged: () => void
@@ -39,7 +41,7 @@ export async function maintain(session: MaintenanceSession): Promise<void> {
   const read = (): Promise<BackupRepository> => client.get(BackupRepository, REPOSITORY_NAME, { signal })
   const object = await read()
   if (isActive(object, session) && Date.now() >= verificationDueMs(object) && session.tryLock())
-    await verify(object, session)
+    await verify(object, session, (error) => postpones('verification', error, session))
   await applyRetention(await read(), session)
 }
 
@@ -74,18 +76,27 @@ async function applyRetention(object: Readonly<BackupRepository>, session: Maint
   })
 }
 
-/** Returns whether the task succeeded. An aborted task is not recorded, and remains due. */
+/** Returns whether the task succeeded. An aborted or postponed task is not recorded, and remains due. */
 function runTask(
   name: RepositoryTask,
   session: MaintenanceSession,
   work: (session: MaintenanceSession) => Promise<unknown>,
 ): Promise<boolean> {
-  return recordTask(
-    name,
-    session.signal,
-    () => work(session),
-    (body) => patchRepositoryStatus(session, body),
-  )
+  let failure: unknown
+  const attempt = (): Promise<unknown> =>
+    work(session).catch((error: unknown) => {
+      failure = error
+      throw error
+    })
+  return recordTask(name, session.signal, attempt, async (body) => {
+    if (!postpones(name, failure, session)) await patchRepositoryStatus(session, body)
+  })
+}
+
+function postpones(task: RepositoryTask, error: unknown, { lockWait, log }: MaintenanceSession): boolean {
+  const isPostponed = lockWait.postpones(task, error, Date.now())
+  if (isPostponed) log.info({ task }, 'the backup repository is locked; its maintenance is postponed')
+  return isPostponed
 }
 
 function pruneDueMs({ metadata, status }: Readonly<BackupRepository>): number {

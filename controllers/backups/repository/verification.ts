@@ -39,13 +39,18 @@ function hasMoved({ spec, status }: Readonly<BackupRepository>): boolean {
   return (status?.verification?.url ?? spec.url) !== spec.url
 }
 
-/** Stores the result. While there is damage, every run reads the part in which it was found. */
-export async function verify(object: Readonly<BackupRepository>, session: Session): Promise<void> {
+/** Stores the result, unless it is postponed. While there is damage, every run reads the part in which it was found. */
+export async function verify(
+  object: Readonly<BackupRepository>,
+  session: Session,
+  postpones: (error: unknown) => boolean,
+): Promise<void> {
   const known = findDamage(object)
   const lastSubset = object.status?.verification?.lastSubset
   const subset = known?.subset ?? nextSubset(object.spec.verifyDataPercent, lastSubset)
   const time = new Date().toISOString()
   const failure = await runCheck(subset, session)
+  if (postpones(failure?.error)) return
   const record = (result: object): Promise<void> =>
     patchRepositoryStatus(session, {
       status: { verification: { url: session.repository.url, lastAttemptTime: time, ...result } },
@@ -57,6 +62,7 @@ export async function verify(object: Readonly<BackupRepository>, session: Sessio
 }
 
 interface Failure {
+  readonly error: unknown
   readonly message: string
   readonly isDamage: boolean
 }
@@ -76,7 +82,7 @@ async function runCheck(
     return undefined
   } catch (error) {
     signal.throwIfAborted()
-    if (finding === undefined) return { message: errorMessage(error), isDamage: false }
-    return { message: redact(finding, repository).slice(0, MAX_MESSAGE_CHARS), isDamage: true }
+    if (finding === undefined) return { error, message: errorMessage(error), isDamage: false }
+    return { error, message: redact(finding, repository).slice(0, MAX_MESSAGE_CHARS), isDamage: true }
   }
 }
