@@ -19,8 +19,10 @@ const CONCURRENCY = 32
 export async function runHistoryRetention(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
   let sweptMs = performance.now()
   while (await sleep(systemClock, SIZE_CHECK_MS, signal)) {
-    const isFull = registry.feed.logs.totalBytes > EVICT_ABOVE * registry.history.limits.totalBytes
-    if (!isFull && performance.now() - sweptMs < SWEEP_MS) continue
+    const { totalBytes, evictionIntervalMs } = registry.history.limits
+    const isFull = registry.feed.logs.totalBytes > EVICT_ABOVE * totalBytes
+    const intervalMs = isFull ? evictionIntervalMs : SWEEP_MS
+    if (performance.now() - sweptMs < intervalMs) continue
     sweptMs = performance.now()
     await sweepHistory(registry, Date.now(), signal).catch((error: unknown) =>
       log.warn({ err: error }, 'failed to remove old object history, will retry'),
