@@ -3,7 +3,7 @@
  * word, on a new lab fleet. Each test has its own process and log.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { limiter } from '../../lib/async/limiter.ts'
 import { closingLine } from '../runner/report.ts'
@@ -78,10 +78,7 @@ async function runOnFleet(chosen: readonly string[], all: readonly string[]): Pr
 async function main(words: readonly string[]): Promise<number> {
   const unmet = requirement('lab') ?? requirement('docker') ?? requirement('nftables')
   if (unmet) throw new Error(`the conformance tests cannot run on this host: ${unmet}`)
-  if (!existsSync(REPOSITORIES)) {
-    console.log(`building the suite in ${HOME}, which takes about 4 minutes of CPU time`)
-    execFileSync('bash', [join(import.meta.dirname, 'build.sh'), HOME, REGISTRY], { stdio: 'inherit' })
-  }
+  execFileSync('bash', [join(import.meta.dirname, 'build.sh'), HOME, REGISTRY], { stdio: 'inherit' })
   mkdirSync(LOGS, { recursive: true })
   const all = await listTests()
   const matching = all.filter((name) => words.length === 0 || words.some((word) => name.includes(word)))
