@@ -1,5 +1,5 @@
 /** Reports a Compose service that has failed and that its restart policy leaves stopped. */
-import { isComposeObject, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
+import { isServiceObject, SERVICE_LABEL } from '../../../crds/kubernetes/compose-labels.ts'
 import { isFailure, listExits } from '../../../lib/workloads/exits.ts'
 import type { PartialObject } from '../view.ts'
 import { failed, type HealthResult } from './result.ts'
@@ -15,9 +15,10 @@ export function checkExits(workload: PartialObject, pods: readonly HealthResult[
   return withStartCommand(result, workload)
 }
 
+/** A one-off container gets no such advice, because `compose start` does not run it. */
 export function withStartCommand(result: HealthResult, workload: PartialObject): HealthResult {
   const { cause } = result
-  if (cause === undefined || !isComposeObject(workload)) return result
+  if (cause === undefined || !isServiceObject(workload)) return result
   const service = workload.metadata.labels?.[SERVICE_LABEL]
   const message = `${cause.message}; run "flotilla compose start ${service}" in the project's directory`
   return { ...result, cause: { ...cause, message } }

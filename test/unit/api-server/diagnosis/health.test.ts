@@ -4,6 +4,12 @@ import * as assert from 'uvu/assert'
 import { BACKUP_STATUS_ANNOTATION } from '../../../../api-server/backups/status.ts'
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
 import {
+  MANAGED_BY,
+  MANAGED_BY_LABEL,
+  ONE_OFF_LABEL,
+  SERVICE_LABEL,
+} from '../../../../crds/kubernetes/compose-labels.ts'
+import {
   deployment,
   jobSpec,
   manifest,
@@ -62,6 +68,12 @@ function cronJob(lastSuccessfulTime: string, script = 'run'): ApiObject[] {
   return [owner, stored(manifest('batch/v1', 'Job', 'c-1', { spec: jobSpec(podSpec('run')) }), status, ownedBy(owner))]
 }
 
+function failedComposeJob(label: string): ApiObject[] {
+  const status = { conditions: [condition('Failed', 'True', 60, 'BackoffLimitExceeded')] }
+  const labels = { [MANAGED_BY_LABEL]: MANAGED_BY, [label]: 'seed' }
+  return [stored(manifest('batch/v1', 'Job', 'seed', { spec: jobSpec(podSpec('run')) }), status, { labels })]
+}
+
 const settings = (lines: string) => ({ content: `[Service]\n${lines}\n` })
 const exited = (exitStatus: number, spec: object = {}) =>
   unit('Exited', { activeState: 'inactive', exitStatus }, 600, spec)
@@ -117,6 +129,8 @@ const CASES: readonly HealthCase[] = [
   ['a fix that the controller has not seen', 'progressing', rollout('new', { generation: 2 })],
   ['a partitioned rollout', 'healthy', [stored(workload('StatefulSet', 's', podSpec(), PARTITIONED), { replicas: 3, availableReplicas: 3, updatedReplicas: 1 })]],
   ['a failed run', 'BackoffLimitExceeded', cronJob(ago(7_200))],
+  ['a failed Compose task', 'BackoffLimitExceeded', failedComposeJob(SERVICE_LABEL), /run "flotilla compose start seed"/],
+  ['a failed one-off container', 'BackoffLimitExceeded', failedComposeJob(ONE_OFF_LABEL), /^(?!.*compose start)/s],
   ['a failed run before a successful one', 'healthy', cronJob(ago(60))],
   ['a failed run of an earlier command', 'healthy', cronJob(ago(7_200), 'fixed')],
   ['a Service that selects nothing', 'NoEndpoints', [stored(service('web'), {})]],
