@@ -4,12 +4,13 @@
  */
 import type { RequestOptions } from 'node:https'
 import { createSecureContext, type SecureContextOptions } from 'node:tls'
-import { type DispatcherOptions, HttpMethod, KubeConfig, RequestContext } from '@kubernetes/client-node'
+import { type DispatcherOptions, HttpMethod, type KubeConfig, RequestContext } from '@kubernetes/client-node'
 import { Agent, buildConnector, type Dispatcher } from 'undici'
 import { limiter } from '../async/limiter.ts'
 import { trimEnd } from '../encoding/trim.ts'
 import { scaledTimeout } from '../time/timeouts.ts'
 import { markConnectFailure } from './api-error.ts'
+import { loadKubeconfigFile } from './kubeconfig-file.ts'
 import { failOver, type ServerAddress, type ServerList } from './server-list.ts'
 
 export interface Access {
@@ -67,7 +68,7 @@ const KEEP_ALIVE_MS = 5_000
 const KEEPS_LAST_CREDENTIALS: ReadonlySet<unknown> = new Set(['EIO', 'ERR_OSSL_X509_KEY_VALUES_MISMATCH'])
 
 export function createCredentials(source: CredentialsSource): Credentials {
-  const kubeconfig = 'kubeconfig' in source ? source.kubeconfig : load(source.kubeconfigPath)
+  const kubeconfig = 'kubeconfig' in source ? source.kubeconfig : loadKubeconfigFile(source.kubeconfigPath).config
   const cluster = kubeconfig.getCurrentCluster()
   if (!cluster) throw new Error('the kubeconfig names no current cluster')
   const server = trimEnd(cluster.server, '/')
@@ -125,12 +126,6 @@ export function createCredentials(source: CredentialsSource): Credentials {
       await Promise.all([calls, leases, watches].map((pool) => pool.destroy()))
     },
   }
-}
-
-function load(path: string): KubeConfig {
-  const kubeconfig = new KubeConfig()
-  kubeconfig.loadFromFile(path)
-  return kubeconfig
 }
 
 async function readAccess(kubeconfig: KubeConfig, server: string): Promise<Access> {

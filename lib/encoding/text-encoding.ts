@@ -1,6 +1,6 @@
-/** Decodes manifests from UTF-8, or from UTF-16 as PowerShell and Notepad write it. Legacy code pages are rejected. */
+/** Decodes users' files from UTF-8, or from UTF-16 as PowerShell and Notepad write it. */
 
-/** Throws with the offending line and a suggested fix. */
+/** Rejects a legacy code page, with the offending line and a suggested fix. */
 export function decodeText(bytes: Uint8Array): string {
   const utf16 = utf16Of(bytes)
   if (utf16 !== undefined) return decodeUtf16(bytes, utf16)
@@ -8,6 +8,12 @@ export function decodeText(bytes: Uint8Array): string {
   const text = decodeUtf8(bytes)
   if (text === undefined) throw new Error(notUtf8(bytes))
   return text
+}
+
+/** Replaces invalid UTF-8 instead of rejecting it, for files in which only comments are likely to have any. */
+export function decodeTextLeniently(bytes: Buffer): string {
+  const utf16 = utf16Of(bytes)
+  return utf16 === undefined ? bytes.toString('utf8') : decodeUtf16(bytes, utf16)
 }
 
 /** Detects UTF-16 by its byte order mark, or by the zero byte next to the first character, which is ASCII. */

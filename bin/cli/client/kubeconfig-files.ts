@@ -1,29 +1,21 @@
 /** Reads and edits the files of a user's kubeconfig. */
-import { constants, readFileSync } from 'node:fs'
+import { constants } from 'node:fs'
 import { access, readFile, realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { KubeConfig } from '@kubernetes/client-node'
 import { waitFor } from '../../../lib/async/wait-for.ts'
+import { type KubeconfigFile, loadKubeconfigFile } from '../../../lib/client/kubeconfig-file.ts'
+import { decodeTextLeniently } from '../../../lib/encoding/text-encoding.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { errorMessage } from '../../../lib/util/errors.ts'
-
-export interface KubeconfigFile {
-  readonly path: string
-  readonly text: string
-  readonly config: KubeConfig
-}
 
 const LOCK_TIMEOUT_MS = 1_000
 const STALE_LOCK_MS = 60_000
 
-/** Reads the file only once, because it may be a pipe. Throws if it is unreadable. */
+/** Throws an error that names the file if it is unreadable. */
 export function readKubeconfigFile(path: string): KubeconfigFile {
   try {
-    const text = readFileSync(path, 'utf8')
-    const config = new KubeConfig()
-    config.loadFromString(text)
-    config.makePathsAbsolute(dirname(path))
-    return { path, text, config }
+    return loadKubeconfigFile(path)
   } catch (cause) {
     throw new Error(`cannot read the kubeconfig ${path}: ${errorMessage(cause)}`, { cause })
   }
@@ -54,17 +46,17 @@ export async function isEditable(path: string): Promise<boolean> {
   }
 }
 
-/** Replaces the content atomically, and keeps symbolic links, the mode and the owner. `edit` must be pure. */
+/** Replaces the content atomically, in UTF-8, and keeps symbolic links, the mode and the owner. `edit` must be pure. */
 export async function editFile(path: string, edit: (text: string) => string): Promise<void> {
   const target = await realpath(path)
-  const text = await readFile(target, 'utf8')
+  const text = decodeTextLeniently(await readFile(target))
   if (edit(text) === text) return
   // `kubectl config` takes the same lock.
   const lock = `${target}.lock`
   await waitFor(() => tryCreateLock(lock), { timeoutMs: LOCK_TIMEOUT_MS, what: `lock ${lock}` })
   try {
     const { mode, uid, gid } = await stat(target)
-    await writeDurable(target, edit(await readFile(target, 'utf8')), mode & 0o777, { uid, gid })
+    await writeDurable(target, edit(decodeTextLeniently(await readFile(target))), mode & 0o777, { uid, gid })
   } finally {
     await rm(lock, { force: true })
   }

@@ -4,11 +4,13 @@ import { X509Certificate } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { basename, delimiter, dirname, join } from 'node:path'
-import { KubeConfig } from '@kubernetes/client-node'
+import type { KubeConfig } from '@kubernetes/client-node'
 import { machineUser } from '../../../crds/access/identity.ts'
 import { REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
+import { loadKubeconfigFile } from '../../../lib/client/kubeconfig-file.ts'
 import { parseServerUrl, readServers, serverOf, serversFile } from '../../../lib/client/server-addresses.ts'
 import type { ServerAddress } from '../../../lib/client/server-list.ts'
+import { decodeTextLeniently } from '../../../lib/encoding/text-encoding.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { CONFIG_DIR, DATA_DIR, DEFAULT_DATA_DIR, isInstalled, SERVERS_COPY } from '../../../lib/os/installation.ts'
 import { checkClock } from '../../../lib/time/clock.ts'
@@ -96,9 +98,9 @@ const NEXT = "copy one from a server's data directory, or name another with --ku
 
 /** Loads a daemon's kubeconfig and checks that the files it references are readable. */
 export function loadKubeconfig(path: string): KubeConfig {
-  const config = new KubeConfig()
+  let config: KubeConfig
   try {
-    config.loadFromFile(path)
+    config = loadKubeconfigFile(path).config
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT')
       throw new Error(`there is no kubeconfig at ${path}: ${NEXT}`, { cause })
@@ -124,7 +126,7 @@ export async function updateKubeconfigCa(config: KubeConfig, path: string, ca: s
   if (cluster?.caFile) return writeDurable(cluster.caFile, ca, 0o644)
   if (!cluster?.caData) return
   const caData = Buffer.from(ca).toString('base64')
-  const text = await readFile(path, 'utf8')
+  const text = decodeTextLeniently(await readFile(path))
   await writeDurable(path, text.replaceAll(cluster.caData, caData), (await stat(path)).mode & 0o777)
   config.clusters = config.clusters.map((one) => (one === cluster ? { ...one, caData } : one))
 }

@@ -1,7 +1,7 @@
 // deadline: 90 s
 /** Users' kubeconfigs near and past their expiry. */
 import { X509Certificate } from 'node:crypto'
-import { chmodSync, readFileSync } from 'node:fs'
+import { chmodSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { newAuthority } from '../../../api-server/pki/authorities.ts'
@@ -76,6 +76,23 @@ test('a kubeconfig that only kubectl uses is a problem until flotilla renews it'
   assert.is(countDaysLeft(readKubeconfigFile(kubeconfig).config.getCurrentUser()?.certData), 365)
   assert.is(await readKubectlErrors(kubeconfig), '')
   assert.match(await diagnose(server), 'not about to expire')
+})
+
+test('a kubeconfig in UTF-16, or with a comment in a legacy code page, is read and renewed', async () => {
+  await using server = await startTestServer()
+  const encoders = [
+    (text: string) => Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le'),
+    (text: string) => Buffer.from(`# Zürich\n${text}`, 'latin1'),
+  ]
+  for (const encode of encoders) {
+    const kubeconfig = await issue(server, 345)
+    writeFileSync(kubeconfig, encode(readFileSync(kubeconfig, 'utf8')))
+    const { stdout, stderr } = await runCommand(['get', 'namespaces'], { kubeconfig })
+    assert.is(stderr, '')
+    assert.match(stdout, 'default')
+    assert.is(countDaysLeft(readKubeconfigFile(kubeconfig).config.getCurrentUser()?.certData), 365)
+    assert.is(await readKubectlErrors(kubeconfig), '')
+  }
 })
 
 test('an older certificate of the CA is replaced', async () => {
