@@ -164,24 +164,24 @@ export function redact(text: string, { credentials }: Repository): string {
 }
 
 /**
- * Runs `work`, and passes a merge patch with its outcome to `patchStatus`. Returns whether it succeeded. Rejects without
- * a patch if it was aborted or its leader was paused.
+ * Runs `work`, and passes a merge patch with its outcome, and the cause of a failure, to `patchStatus`. Returns whether
+ * it succeeded. Rejects without a patch if it was aborted or its leader was paused.
  */
 export async function recordTask(
   name: RepositoryTask,
   signal: AbortSignal,
   work: () => Promise<unknown>,
-  patchStatus: (body: object) => Promise<unknown>,
+  patchStatus: (body: object, cause: unknown) => Promise<unknown>,
 ): Promise<boolean> {
   const lastAttemptTime = new Date().toISOString()
-  const describeFailure = (cause: unknown): string => {
+  const toFailure = (cause: unknown): { message: string; cause: unknown } => {
     if (cause instanceof LeaderPausedError) throw cause
-    return errorMessage(cause)
+    return { message: errorMessage(cause), cause }
   }
-  const error = await work().then(() => null, describeFailure)
+  const failure = await work().then(() => undefined, toFailure)
   signal.throwIfAborted()
-  await patchStatus({
-    status: { [name]: { lastAttemptTime, error, ...(!error && { lastSuccessTime: lastAttemptTime }) } },
-  })
+  const error = failure?.message ?? null
+  const outcome = { lastAttemptTime, error, ...(!error && { lastSuccessTime: lastAttemptTime }) }
+  await patchStatus({ status: { [name]: outcome } }, failure?.cause)
   return !error
 }

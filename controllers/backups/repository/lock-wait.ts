@@ -1,12 +1,12 @@
 /**
  * Postpones the tasks that find the repository locked. A host that crashes while restic runs leaves a lock, which other
- * hosts may remove only after 30 minutes. That needs no person, so only a lock that lasts longer is a failure.
+ * hosts may remove only after 30 minutes. It expires by itself, so only a lock that lasts longer is a failure.
  */
 import type { RepositoryTask } from '../../../crds/backup/backup-repository.ts'
 import { ResticError } from '../../../lib/restic/run.ts'
 
 export interface LockWait {
-  /** Notes the outcome of an attempt, and returns whether the task stays due instead of having a result. */
+  /** Records the outcome of an attempt, and returns whether the task stays due instead of having a result. */
   postpones(task: RepositoryTask, error: unknown, nowMs: number): boolean
   /** The time until the next attempt, or Infinity if no task waits. */
   retryAfterMs(nowMs: number): number

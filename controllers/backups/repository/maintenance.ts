@@ -82,15 +82,10 @@ function runTask(
   session: MaintenanceSession,
   work: (session: MaintenanceSession) => Promise<unknown>,
 ): Promise<boolean> {
-  let failure: unknown
-  const attempt = (): Promise<unknown> =>
-    work(session).catch((error: unknown) => {
-      failure = error
-      throw error
-    })
-  return recordTask(name, session.signal, attempt, async (body) => {
-    if (!postpones(name, failure, session)) await patchRepositoryStatus(session, body)
-  })
+  const patchStatus = async (body: object, cause: unknown): Promise<void> => {
+    if (!postpones(name, cause, session)) await patchRepositoryStatus(session, body)
+  }
+  return recordTask(name, session.signal, () => work(session), patchStatus)
 }
 
 function postpones(task: RepositoryTask, error: unknown, { lockWait, log }: MaintenanceSession): boolean {

@@ -21,7 +21,7 @@ test('garbage is collected long before it reaches four times the live size', asy
 
 async function measureSemiSpace(...flags: readonly string[]): Promise<number> {
   const program = await buildTestProgram(join(import.meta.dirname, 'young-churn.ts'))
-  // While V8 13 marks incrementally, it lends the young generation extra pages, and more of them on a loaded host.
+  // During incremental marking, V8 13 temporarily enlarges the young generation, and more so on a loaded host.
   const argv = [process.execPath, '--no-incremental-marking', ...flags, program]
   const { stdout } = await runProcess(argv, { timeoutMs: WORK_LIMIT_MS })
   return Number(stdout)
