@@ -4,6 +4,9 @@ import { isErasedWithClaim } from './volume-directories.ts'
 
 type Volume = Readonly<PersistentVolume>
 
+/** How long a machine keeps a deleted directory, so that the deletion can be undone. */
+export const UNDO_PERIOD_MS = 7 * 86_400_000
+
 /** Volume annotation: the uid of its claim, which was deleted while in use. The binder acts on it at the release. */
 export const DELETED_IN_USE = 'flotilla.dev/deleted-in-use'
 /** Volume annotation: when the pods of that claim had stopped. Unlike the DataCopy, it outlives the namespace. */

@@ -1,12 +1,13 @@
 /** Prepares the directory that a claim is switched to. Every step can be repeated after a crash. */
 
-import { rename, rm } from 'node:fs/promises'
+import { rename } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { newVolumeName, type TransferProgress, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
+import { eraseDirectory } from '../data-copies/erase.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
 import { findMissingData } from '../pods/volumes/presence.ts'
 import { hasVolumeRecord } from '../pods/volumes/records.ts'
@@ -52,5 +53,5 @@ export async function removeUnusedCopy(name: string, options: ReceiverOptions, s
   const path = volumePath(options, name)
   if (!(await statIfExists(path)) || (await hasVolumeRecord(options.dataDir, name))) return
   const volume = await options.client.get(PersistentVolume, name, { signal }).catch(ignoreApiError(404))
-  if (volume === undefined) await rm(path, { recursive: true, force: true })
+  if (volume === undefined) await eraseDirectory(path, 'NeverUsed', options.log)
 }
