@@ -25,6 +25,8 @@ export interface InformerOptions<K extends Kind> {
   readonly labelSelector?: string
   /** The same as a first `subscribe`. */
   readonly onChange?: (key: string) => void
+  /** Called after each complete list, which follows a start, a long outage or a restore of the server. */
+  readonly onList?: () => void
   readonly clock?: Clock
   readonly backoff?: BackoffOptions
   /** Idle time, without even a bookmark, after which the watch is reopened. */
@@ -110,7 +112,7 @@ export interface ReflectorParts {
 /** The list-and-watch loop. Retries all errors until `signal` aborts. */
 export function createReflector(
   source: Source,
-  options: Pick<InformerOptions<Kind>, 'log' | 'backoff' | 'silenceMs'>,
+  options: Pick<InformerOptions<Kind>, 'log' | 'backoff' | 'silenceMs' | 'onList'>,
   { cache, contact, markReady, clock }: ReflectorParts,
 ) {
   const backoff = createBackoff(options.backoff ?? BACKOFF)
@@ -121,6 +123,7 @@ export function createReflector(
     contact()
     cache.replace(items)
     markReady()
+    options.onList?.()
     return metadata.resourceVersion
   }
   const onEvent = ({ type, object }: WatchEvent): void => {

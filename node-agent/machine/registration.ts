@@ -173,6 +173,10 @@ async function run(options: RegistrationOptions, state: RegistrationState, signa
       if (machine) onMachine?.(machine)
       loop.wake()
     },
+    // A restored server has an older version than the one that this agent has last written.
+    onList: () => {
+      state.known = informer.get(machineName)
+    },
   })
   const watching = informer.start(signal)
   const firstRenewal = Promise.race([state.renewed, sleep(systemClock, FIRST_RENEWAL_MS, signal)])

@@ -2,6 +2,7 @@
  * Claims and releases units through the API, outside the reconcile loop, so that a slow server never delays stopping
  * another unit. The loop skips a unit while it is `inFlight` with a request.
  */
+
 import type { Logger } from 'pino'
 import { isMirror } from '../../crds/machine/mirror.ts'
 import { Unit } from '../../crds/unit/unit.ts'
@@ -12,6 +13,8 @@ import { limiter } from '../../lib/async/limiter.ts'
 import { ignoreApiError, isApiError } from '../../lib/client/api-error.ts'
 import type { ApiClient } from '../../lib/client/client.ts'
 import { setCondition } from '../../lib/controller/conditions.ts'
+import { type Controller, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
+import { fieldEquals } from '../../lib/http/query.ts'
 import { setNotActive } from '../../lib/workloads/unit-state.ts'
 import { uidOf } from '../bound-objects.ts'
 import type { ObjectCache } from '../object-cache.ts'
@@ -31,6 +34,10 @@ interface ClaimsDeps {
   readonly wake: () => void
   readonly signal: AbortSignal
   readonly log: Logger
+}
+
+interface StaleClaimDeps extends Pick<ClaimsDeps, 'state' | 'wake' | 'log'> {
+  readonly client: Pick<ApiClient, 'list'>
 }
 
 export interface Claims {
@@ -97,6 +104,21 @@ export function createClaims(deps: ClaimsDeps): Claims {
       await Promise.all(running)
     },
   }
+}
+
+/**
+ * Finds the units that a restored server has as claimed by this machine, but has bound elsewhere before the machine saw
+ * them again. The next pass releases them. Its key is the machine's name.
+ */
+export function createStaleClaimSearch({ client, state, wake, log }: StaleClaimDeps): Controller {
+  const reconcile: Reconcile = async ({ name: machineName }, { signal }) => {
+    const { items } = await client.list(Unit, { fieldSelector: fieldEquals('status.machineName', machineName), signal })
+    const stale = items.filter((unit) => unit.spec.machineName !== machineName && !state.cachedUnits.has(uidOf(unit)))
+    for (const unit of stale) state.claimed.set(uidOf(unit), unit)
+    if (stale.length > 0) wake()
+    return DONE
+  }
+  return createController({ name: 'stale claims of units', reconcile, log })
 }
 
 function isPlainlyClaimable(unit: Readonly<Unit>): boolean {

@@ -17,7 +17,7 @@ import type { StaticObjectSource } from '../static/index.ts'
 import { reconcileMirrors } from '../static/mirrors.ts'
 import { type AgentState, createAgentState, openRecords, type RecordFile } from './agent-state.ts'
 import { createBoundUnits, unitNameOf } from './bound-units.ts'
-import { createClaims } from './claims.ts'
+import { createClaims, createStaleClaimSearch } from './claims.ts'
 import type { UnitDriver } from './driver.ts'
 import type { Exclusive } from './exclusive.ts'
 import type { ListenerTrackerOptions } from './listeners.ts'
@@ -75,6 +75,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
       units.invalidate()
       wake()
     },
+    onList: () => staleClaims.enqueue(machineName),
     log,
   })
   const units = createBoundUnits(machineName, informer, staticUnits)
@@ -91,6 +92,7 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
   })
   exclusive.onTerm(wake)
   const claims = createClaims({ client, machineName, units, state, objectCache, exclusive, wake, signal, log })
+  const staleClaims = createStaleClaimSearch({ client, state, wake, log })
   // A claimed unit cannot move until a pass releases it, so nothing is claimed while passes fail.
   let isDriverUp = false
   informer.subscribe((key) => {
@@ -132,7 +134,13 @@ async function run(options: UnitsOptions, signal: AbortSignal): Promise<void> {
     subscribe: staticUnits.subscribe,
   }
   const mirrors = reconcileMirrors({ client, kind: Unit, machineName, informer, staticObjects: mirrored, log }, signal)
-  await Promise.all([informer.start(signal), watchDriver(driver, state, wake, { log, signal }), rounds(), mirrors])
+  await Promise.all([
+    informer.start(signal),
+    staleClaims.start(signal),
+    watchDriver(driver, state, wake, { log, signal }),
+    rounds(),
+    mirrors,
+  ])
   unsubscribe()
 }
 
