@@ -5,6 +5,7 @@ import { DISK_FAILURE } from '../crds/machine/machine-faults.ts'
 import { withDeadline } from '../lib/time/deadline.ts'
 import packageFile from '../package.json' with { type: 'json' }
 import { cloudConfigWatch } from './cloud-config/record.ts'
+import type { EarlyErasures } from './data-copies/early-erasures.ts'
 import type { LoadedImages } from './images/index.ts'
 import { describeCrashes } from './machine/crashes.ts'
 import { readExpiryWarnings } from './machine/expiry-warnings.ts'
@@ -23,7 +24,7 @@ export function createMachineFactsReader(
   endpoint: AgentEndpoint | undefined,
   manager: SubsystemState,
   pressure: PressureMonitor,
-  loadedImages: LoadedImages,
+  { loadedImages, copies }: { readonly loadedImages: LoadedImages; readonly copies: EarlyErasures },
 ): () => Promise<MachineFacts> {
   const hasSystemd = driver.kind === 'system' || driver.kind === 'user'
   const checkCloudConfig = cloudConfigWatch(dataDir)
@@ -58,6 +59,7 @@ export function createMachineFactsReader(
       warnings: [
         pressure.diskWarning() ?? [],
         describeCrashes(manager.crashesMs ?? [], Date.now()) ?? [],
+        copies.describeEarlyErasures() ?? [],
         readExpiryWarnings(renewal, serve?.tls),
       ].flat(),
       manifests: manager.manifests,

@@ -80,9 +80,9 @@ export async function runAgent(options: AgentOptions): Promise<void> {
   const restartGuard = createRestartGuard()
   const loadedImages = openLoadedImages({ ...machineOptions, events, logArchive, restartGuard })
   const copies = createDataCopies(machineOptions)
-  const { informer: records, checkRollback } = copies
+  const { informer: records, checkRollback, noteEarlyErasure } = copies
   const { usage, load, traffic } = createMeters(options, manager, identities, copies)
-  const stateCopies = await openStateCopies({ ...machineOptions, records, checkRollback })
+  const stateCopies = await openStateCopies({ ...machineOptions, records, checkRollback, noteEarlyErasure })
   const serving = {
     driver,
     load,
@@ -101,7 +101,7 @@ export async function runAgent(options: AgentOptions): Promise<void> {
     ...(renewal && { onTlsRenewal: renewal.subscribe }),
   }
   const endpoint = options.serve && (await serveAgent({ ...options.serve, ...serving }))
-  const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure, loadedImages)
+  const readMachineFacts = createMachineFactsReader(options, endpoint, manager, pressure, { loadedImages, copies })
   const reboots = await openRebootReporter({ client, machineName: name, dataDir, events })
   const reporters = { readMachineFacts, reboots }
   const { register, updates } = await createRegistrationAndUpdates(options, manager, reporters, loadedImages)

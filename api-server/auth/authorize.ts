@@ -2,9 +2,10 @@
  * Authorizes requests by the fixed roles, with Kubernetes' attributes and messages. If a decision depends on the
  * object, it carries a condition, which the registry checks with `meetsCondition` inside its read-modify-write.
  */
+
 import { type Identity, machineOf } from '../../crds/access/identity.ts'
 import { changesOnlyTestResult } from '../../crds/backup/restore-test.ts'
-import { changesOnlyReport, isCheckRequest } from '../../crds/machine/data-copy.ts'
+import { changesOnlyReport, isCheckRequest, isMachineRecord } from '../../crds/machine/data-copy.ts'
 import { changesOnlyDirectoryState, DIRECTORY_MACHINE } from '../../crds/machine/volume-directories.ts'
 import { changesOnlyProgress } from '../../crds/machine/volume-transfer.ts'
 import { type Condition, type PathRule, type ResourceRule, rolesOf, SUPERUSER } from './fixed-roles.ts'
@@ -136,8 +137,7 @@ export function isTransitionAllowed(
 ): boolean {
   if (condition === 'holds-volume') return changesOnlyDirectoryState(current, next)
   if (condition === 'receives-transfer') return changesOnlyProgress(current, next)
-  // The controller creates the records of claims.
-  if (condition === 'stores-copy') return next === current ? !next.spec?.volumeName : changesOnlyReport(current, next)
+  if (condition === 'stores-copy') return next === current ? isMachineRecord(next) : changesOnlyReport(current, next)
   if (condition === 'requests-check') return isCheckRequest(current.status, next.status)
   if (condition === 'runs-test') return changesOnlyTestResult(current.status, next.status)
   if (condition === 'own-mirror') return isAllowedMirror(machineOf(identity) ?? '', next)

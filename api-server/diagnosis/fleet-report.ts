@@ -23,7 +23,7 @@ import type { Ingress } from '../../lib/ingress/class.ts'
 import { isMachineReady } from '../../lib/workloads/machine-state.ts'
 import { assess, CHECKED_KINDS } from './assess.ts'
 import { findPlainTextWarning } from './explain/pod-network.ts'
-import { findAdvanceWarnings, findCrashNotices } from './health/advance-warnings.ts'
+import { findAdvanceWarnings, findMachineNotices } from './health/advance-warnings.ts'
 import { checkBackups } from './health/backup.ts'
 import { assessControlPlane } from './health/control-plane.ts'
 import { withDataProblems } from './health/data.ts'
@@ -72,7 +72,7 @@ export async function reportFleet(view: View, viewer: Viewer): Promise<FleetRepo
     progressing: listProgressing(unhealthy, viewer.storeOutage ? [] : findSilentMachines(view)),
     notices: [
       ...[...controlPlane, ...notable].filter(({ tone }) => tone === 'warn').map(toNotice),
-      ...findCrashNotices(view),
+      ...findMachineNotices(view),
       ...findNotices(view),
       ...(await findReservedPortNotices(view)),
       ...findManualReboots(view),

@@ -1,10 +1,18 @@
-/** Marks the volume of a claim that is deleted while a pod uses it, so that the binder keeps it for a day. */
+/** Marks the volume of a claim that is deleted while a pod uses it, or that has only scratch data. */
 
-import { PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/index.ts'
+import { Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../crds/index.ts'
 import type { ApiObject, Kind } from '../../crds/kind/kind.ts'
+import { controllerOf } from '../../crds/kind/owners.ts'
 import { StatefulSet } from '../../crds/kubernetes/index.ts'
 import { volumeClaimName } from '../../crds/kubernetes/pod/sources.ts'
-import { DELETED_IN_USE, needsDeletionMark } from '../../crds/machine/deleted-claims.ts'
+import {
+  DELETED_IN_USE,
+  isDeletedInUse,
+  isScratchVolume,
+  needsDeletionMark,
+  SCRATCH,
+} from '../../crds/machine/deleted-claims.ts'
+import { isErasedWithClaim } from '../../crds/machine/volume-directories.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import type { ObjectLocation } from './entry.ts'
 import { type Entry, objectOf } from './entry.ts'
@@ -12,6 +20,7 @@ import { ignoreStatus } from './errors.ts'
 import type { Feed } from './feed.ts'
 
 type Claim = Readonly<PersistentVolumeClaim>
+type Volume = Readonly<PersistentVolume>
 
 /** The part of the registry that is needed here. The registry imports this module. */
 interface Registry {
@@ -22,18 +31,18 @@ interface Registry {
 }
 
 /** Precedes the deletion of an object. Does nothing unless it is a claim. */
-export async function markVolumeIfInUse(registry: Registry, kind: Kind, object: ApiObject): Promise<void> {
+export async function markClaimedVolume(registry: Registry, kind: Kind, object: ApiObject): Promise<void> {
   if (kind.key !== PersistentVolumeClaim.key) return
   await registry.cacheSync.ensure()
   const { name, namespace = '' } = object.metadata
-  if (listUsedClaims(registry, namespace).has(name)) await markVolume(registry, object as Claim)
+  await markVolume(registry, object as Claim, listUsedClaims(registry, namespace).has(name))
 }
 
 /** Precedes the deletion of a namespace's pods, which are gone before its claims are deleted. */
 export async function markVolumesInUse(registry: Registry, namespace: string): Promise<void> {
   for (const name of listUsedClaims(registry, namespace)) {
     const entry = registry.find({ kind: PersistentVolumeClaim as Kind, namespace, name })
-    if (entry) await markVolume(registry, objectOf(entry) as Claim)
+    if (entry) await markVolume(registry, objectOf(entry) as Claim, true)
   }
 }
 
@@ -55,13 +64,35 @@ function isDeletedWithSet(registry: Registry, { metadata }: Claim): boolean {
   return set?.uid !== owner.uid || set.deletionTimestamp !== undefined
 }
 
-async function markVolume(registry: Registry, claim: Claim): Promise<void> {
-  if (isDeletedWithSet(registry, claim)) return
+/** The claim's own annotation overrides that of its namespace. */
+function isScratch(registry: Registry, { metadata }: Claim): boolean {
+  const own = metadata.annotations?.[SCRATCH]
+  if (own !== undefined) return own === 'true'
+  if (isEphemeral(metadata)) return true
+  const namespace = registry.find({ kind: Namespace as Kind, namespace: undefined, name: metadata.namespace ?? '' })
+  return namespace !== undefined && objectOf(namespace).metadata.annotations?.[SCRATCH] === 'true'
+}
+
+/** A pod also owns the claim of a replica that its StatefulSet has removed, but that name begins with the template's. */
+function isEphemeral(metadata: Claim['metadata']): boolean {
+  const owner = controllerOf(metadata)
+  return owner?.kind === Pod.kind && metadata.name.startsWith(`${owner.name}-`)
+}
+
+function chooseMark(registry: Registry, claim: Claim, volume: Volume, isInUse: boolean): string | undefined {
+  if (volume.spec.claimRef?.uid !== claim.metadata.uid || !isErasedWithClaim(volume)) return undefined
+  if (isScratchVolume(volume) || isDeletedInUse(volume)) return undefined
+  if (isScratch(registry, claim)) return SCRATCH
+  return isInUse && !isDeletedWithSet(registry, claim) && needsDeletionMark(claim, volume) ? DELETED_IN_USE : undefined
+}
+
+async function markVolume(registry: Registry, claim: Claim, isInUse: boolean): Promise<void> {
   const location = { kind: PersistentVolume as Kind, namespace: undefined, name: claim.spec.volumeName ?? '' }
   const entry = registry.find(location)
-  if (entry === undefined || !needsDeletionMark(claim, objectOf(entry) as PersistentVolume)) return
+  const annotation = entry && chooseMark(registry, claim, objectOf(entry) as Volume, isInUse)
+  if (!annotation) return
   const mark = (volume: ApiObject): ApiObject => {
-    const annotations = { ...volume.metadata.annotations, [DELETED_IN_USE]: claim.metadata.uid ?? '' }
+    const annotations = { ...volume.metadata.annotations, [annotation]: claim.metadata.uid ?? '' }
     return { ...volume, metadata: { ...volume.metadata, annotations } }
   }
   await registry.update(location, mark, undefined).catch(ignoreStatus(404))

@@ -23,7 +23,7 @@ import {
   selectPlugins,
 } from './admission.ts'
 import { allocate, releaseAllocations } from './allocation.ts'
-import { markVolumeIfInUse } from './claims-in-use.ts'
+import { markClaimedVolume } from './claims-in-use.ts'
 import { commitTransaction } from './commit.ts'
 import { Conversion, contentVersion, isInStorageVersion, needsConversion } from './conversion.ts'
 import {
@@ -261,7 +261,7 @@ export class Registry {
       checkPreconditions(place.kind, object, options.preconditions)
       const admission = createAdmission(plugins, target, { previous: object })
       if (admission) await admission.run('validateDelete', object)
-      if (!options.dryRun) await markVolumeIfInUse(this, place.kind, object)
+      if (!options.dryRun) await markClaimedVolume(this, place.kind, object)
       const graceSeconds = resolveGracePeriod(place.kind, object, options.graceSeconds)
       let amended = options.amend?.(object) ?? object
       for (const plugin of plugins) amended = plugin.amendDeletion?.(amended) ?? amended

@@ -1,20 +1,24 @@
-/** Keeps the records of a claim in step with its PersistentVolumes. Pure. */
+/** Keeps the records of a claim in step with its PersistentVolumes, and with the directories that have none. Pure. */
 
+import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
-import { RELEASE_TIME } from '../../crds/machine/deleted-claims.ts'
+import { RELEASE_TIME, UNDO_PERIOD_MS } from '../../crds/machine/deleted-claims.ts'
 import { isReachableFrom, pinnedMachine } from '../../crds/machine/volume-affinity.ts'
 import {
   directoryMachine,
   directoryState,
+  isDirectoryName,
   isErasedWithClaim,
+  NEWER_COPY,
   REPLACED_BY,
+  restoredRevision,
 } from '../../crds/machine/volume-directories.ts'
 import { KEEP_UNTIL } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, findCurrent } from '../../lib/data-copies/copies.ts'
+import { type Copy, findCurrent, isAbandoned, isUnknownData } from '../../lib/data-copies/copies.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import { targetVolumeName } from '../volume-transfer/observed.ts'
-import { findLatest, findVolume, type Observed, type Volume } from './observed.ts'
+import { findLatest, findVolume, hasUndoPeriod, type Observed, type Volume } from './observed.ts'
 import { pinVolume } from './pinning.ts'
 import { promote, record, type Step } from './steps.ts'
 
@@ -25,16 +29,34 @@ export function planClaim(observed: Observed): Step | undefined {
     firstResult(volumes, (volume) => createRecord(volume, observed)) ??
     firstResult(copies, (copy) => promoteBound(copy, observed)) ??
     firstResult(copies, (copy) => recordReleased(copy, observed)) ??
+    firstResult(volumes, (volume) => markNewerCopy(volume, observed)) ??
     pinVolume(observed)
   )
 }
 
 function forgetOutdated(copy: Copy, observed: Observed): Step | undefined {
   const volume = findVolume(copy, observed)
-  if (volume === undefined || copy.metadata.namespace !== observed.namespace) return { do: 'forget', copy }
+  if (volume === undefined) return forgetErased(copy, observed) ?? relocate(copy, observed)
+  if (copy.metadata.namespace !== observed.namespace) return { do: 'forget', copy }
   // A path that is not pinned, such as one on a shared file system, follows its pods.
   const machines = listMachines(volume, observed)
   return machines.length > 0 && !machines.includes(copy.spec.machineName) ? { do: 'forget', copy } : undefined
+}
+
+/** A provisioned directory outlives its volume. If a removed machine joins again, its agent recreates the record. */
+function forgetErased(copy: Copy, observed: Observed): Step | undefined {
+  const { volumeName = '' } = copy.spec
+  const mayRemain = isDirectoryName(volumeName) && hasUndoPeriod(copy, observed)
+  const isGone = copy.status?.report?.state === 'Removed' || observed.isForeignVolume?.(volumeName)
+  return mayRemain && !isGone ? undefined : { do: 'forget', copy }
+}
+
+/** The new record comes first, so that a recreated claim never appears to have no data. */
+function relocate(copy: Copy, { namespace, copies }: Observed): Step | undefined {
+  const { name } = copy.metadata
+  if (copy.metadata.namespace === namespace) return undefined
+  const exists = copies.some(({ metadata }) => metadata.name === name && metadata.namespace === namespace)
+  return exists ? { do: 'forget', copy } : { do: 'create', name, spec: copy.spec }
 }
 
 function createRecord(volume: Volume, observed: Observed): Step | undefined {
@@ -80,22 +102,63 @@ function promoteBound(copy: Copy, observed: Observed): Step | undefined {
 
 function recordReleased(copy: Copy, observed: Observed): Step | undefined {
   const volume = findVolume(copy, observed)
-  if (volume === undefined || isClaimed(volume, observed)) return undefined
-  if (isErasedWithClaim(volume)) return record(copy, { role: 'Discarded' })
+  if (volume && isClaimed(volume, observed)) return undefined
+  const isDeleted = volume === undefined || isErasedWithClaim(volume)
+  if (isDeleted && !hasUndoPeriod(copy, observed)) return record(copy, { role: 'Discarded' })
+  if (isDeleted && copy.status?.role === 'Discarded') return undefined
 
+  const kept = isDeleted ? describeDeleted(copy, volume, observed) : describeRetained(copy, volume, observed)
+  if (kept === undefined) return undefined
+  const isUnknown = copy.status?.report?.volume?.state === 'Bound'
+  const status: CopyStatus = { ...kept, role: 'Kept', reason: isUnknown ? 'LeftBehind' : kept.reason }
+  if (isUnknown) return record(copy, { ...status, keepUntil: undefined, lastUsedTime: undefined })
+  // The reason is recorded first, because it decides whether the copy is a problem.
+  const isProblem = copy.status?.reason === status.reason && isAbandoned(copy, observed.copies)
+  return record(copy, isProblem ? { ...status, keepUntil: undefined } : status)
+}
+
+function describeRetained(copy: Copy, volume: Volume, observed: Observed): CopyStatus {
   const { role, lastUsedTime, replacedBy } = copy.status ?? {}
   const reason = findReason(volume)
   const transfer = observed.transfers.find(({ metadata }) => metadata.uid === volume.spec.claimRef?.uid)
   const storedTime = reason === 'DeletedInUse' ? volume.metadata.annotations?.[RELEASE_TIME] : undefined
   const releaseTime = storedTime ?? (role === 'Current' ? observed.now.toISOString() : undefined)
-  return record(copy, {
-    role: 'Kept',
+  return {
     reason,
     replacedBy: transfer?.metadata.name ?? replacedBy,
     lastUsedTime: lastUsedTime ?? transfer?.status?.phaseTime ?? releaseTime,
     keepUntil: volume.metadata.annotations?.[KEEP_UNTIL],
     isRetained: reason === 'OwnerDeleted' || directoryMachine(volume) === undefined || undefined,
-  })
+  }
+}
+
+/** For a copy whose volume is gone, or is about to be. Undefined until the machine has reported a new record. */
+function describeDeleted(copy: Copy, volume: Volume | undefined, { now }: Observed): CopyStatus | undefined {
+  const { role, reason, keepUntil, report } = copy.status ?? {}
+  const known = report?.volume
+  if (volume === undefined && known === undefined) {
+    if (role === undefined) return undefined
+    return role === 'Kept' ? { reason, keepUntil } : { reason: 'OwnerDeleted', lastUsedTime: now.toISOString() }
+  }
+  const lastUsedTime = copy.status?.lastUsedTime ?? known?.releaseTime ?? now.toISOString()
+  const common = { lastUsedTime, isRetained: undefined }
+  if (volume === undefined && known?.state !== 'Deleted')
+    return { ...common, reason: reason === 'Replaced' ? reason : 'OwnerDeleted', keepUntil: undefined }
+  // A deletion that the controller has begun is still subject to the rules for the copy's reason.
+  const isUnderWay = reason !== undefined && (keepUntil !== undefined || copy.spec.discard !== undefined)
+  if (isUnderWay) return { ...common, reason, keepUntil }
+  const expiry = new Date(Date.parse(lastUsedTime) + UNDO_PERIOD_MS).toISOString()
+  return { ...common, reason: 'OwnerDeleted', keepUntil: expiry }
+}
+
+/** The agent of a restored volume starts no pod on it while another directory may have newer data. */
+function markNewerCopy(volume: Volume, observed: Observed): Step | undefined {
+  const isRestored = isClaimed(volume, observed) && restoredRevision(volume) !== undefined
+  const newer = isRestored ? observed.copies.find(isUnknownData) : undefined
+  const name = newer?.metadata.name
+  if (name === volume.metadata.annotations?.[NEWER_COPY]) return undefined
+  const metadata = { annotations: { [NEWER_COPY]: name ?? null } }
+  return { do: 'patch', kind: PersistentVolume, object: volume, patch: { metadata } }
 }
 
 function findSuccessorName({ metadata }: Volume): string | undefined {

@@ -1,12 +1,19 @@
 /** Deletes the copies that have expired or were discarded, if `mayDelete` allows it. Pure. */
 import { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import { DataCopy } from '../../crds/machine/data-copy.ts'
-import { heldBy } from '../../crds/machine/volume-directories.ts'
+import { heldBy, isErasedWithClaim } from '../../crds/machine/volume-directories.ts'
 import { KEEP_UNTIL, VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import { type Copy, expiryTime, isAwaitingCheck, isKept, ownerKey } from '../../lib/data-copies/copies.ts'
 import { type DeletionRequest, isEmptyLeftover, mayDelete } from '../../lib/data-copies/deletion.ts'
 import { firstResult } from '../../lib/util/first-result.ts'
-import { findReplacingTransfer, findVolume, isBeingTransferred, type Observed, reportsCopies } from './observed.ts'
+import {
+  findReplacingTransfer,
+  findVolume,
+  hasUndoPeriod,
+  isBeingTransferred,
+  type Observed,
+  reportsCopies,
+} from './observed.ts'
 import { patchSpec, record, type Step } from './steps.ts'
 
 /** How long a machine's confirmation of the current copy is valid. */
@@ -22,7 +29,11 @@ export function planDeletion(observed: Observed): Step | undefined {
   const { copies } = observed
   const pending = firstResult(
     copies,
-    (copy) => syncExpiry(copy, observed) ?? withdrawRefused(copy, observed) ?? instructOlderAgent(copy, observed),
+    (copy) =>
+      resumeKeeping(copy, observed) ??
+      syncExpiry(copy, observed) ??
+      withdrawRefused(copy, observed) ??
+      instructOlderAgent(copy, observed),
   )
   // A transfer may be about to use a kept copy, or to replace the current one.
   if (pending || isBeingTransferred(observed)) return pending
@@ -36,6 +47,14 @@ export function planDeletion(observed: Observed): Step | undefined {
   if (reliesOn === undefined || !reportsCopies(reliesOn.spec.machineName, observed)) return deleteData(next, observed)
   // An upgraded agent that has not reported the current copy cannot confirm it.
   return reliesOn.spec.inferred ? undefined : deleteAfterCheck(next, reliesOn, observed)
+}
+
+/** The machine overrules a deletion that names no copy, as one by an older release or a restored server. */
+function resumeKeeping(copy: Copy, observed: Observed): Step | undefined {
+  const { role, report } = copy.status ?? {}
+  if (role !== 'Discarded' || copy.spec.discard || !hasUndoPeriod(copy, observed)) return undefined
+  const isRefused = Date.parse(report?.keepUntil ?? '') > observed.now.getTime() || report?.volume?.state === 'Bound'
+  return isRefused ? record(copy, { role: 'Kept' }) : undefined
 }
 
 /**
@@ -56,7 +75,8 @@ function syncExpiry(copy: Copy, observed: Observed): Step | undefined {
 function findRequest(copy: Copy, observed: Observed): DeletionRequest | undefined {
   if (copy.spec.discard) return copy.spec.discard
   if (findReplacingTransfer(copy, observed)?.spec.discardReplaced) return 'Transfer'
-  const hasExpired = Date.parse(expiryTime(copy) ?? '') <= observed.now.getTime()
+  const awaitsMachine = hasUndoPeriod(copy, observed) && copy.status?.report?.keepUntil === undefined
+  const hasExpired = !awaitsMachine && Date.parse(expiryTime(copy) ?? '') <= observed.now.getTime()
   return hasExpired || isEmptyLeftover(copy) ? 'Expiry' : undefined
 }
 
@@ -98,8 +118,10 @@ function deleteAfterCheck(deletion: Deletion, current: Copy, observed: Observed)
 
 function deleteData({ copy, request }: Deletion, observed: Observed): Step | undefined {
   const logMessage = `deleting the copy ${copy.metadata.name} of ${ownerKey(copy)} on ${copy.spec.machineName} (${request})`
+  // The machine reads from the record that a user has named the copy.
+  if (request === 'Transfer' && hasUndoPeriod(copy, observed)) return patchSpec(DataCopy, copy, { discard: 'Force' })
   const volume = findVolume(copy, observed)
-  if (volume === undefined)
+  if (volume === undefined || isErasedWithClaim(volume))
     return { do: 'patch', kind: DataCopy, object: copy, patch: { status: { role: 'Discarded' } }, logMessage }
   // An administrator may have reserved the volume for a claim, or bound it to one.
   const claimUid = volume.spec.claimRef?.uid

@@ -20,7 +20,7 @@ import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import { createInformer, distinctChanges, type Informer } from '../../lib/client/informer.ts'
 import { type ControllerDeps, createController, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
-import { copiesOf, expiryTime, machineOfCopy, ownerKey } from '../../lib/data-copies/copies.ts'
+import { type Copy, copiesOf, expiryTime, machineOfCopy, ownerKey } from '../../lib/data-copies/copies.ts'
 import { fieldEquals } from '../../lib/http/query.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { isMachineReadable, isMachineReady, isMachineWritable } from '../../lib/workloads/machine-state.ts'
@@ -47,6 +47,9 @@ export interface DataCopiesOptions extends ControllerDeps {
 interface Sources extends DataCopiesOptions {
   readonly namespaces: Informer<Namespace>
 }
+
+/** A claim that is recreated often has many released volumes. */
+const MAX_SINGLE_READS = 20
 
 type Enqueue = (ownerKey: string) => void
 
@@ -92,7 +95,10 @@ function followChanges(sources: Sources, enqueue: Enqueue): (() => void)[] {
     follow(claims, ({ metadata }) => [`pvc/${metadata.namespace}/${metadata.name}`]),
     follow(volumes, ownersOfVolume),
     follow(pods, (pod) => claimKeysOf(pod).map((key) => `pvc/${key}`)),
-    follow(namespaces, ({ metadata }) => volumes.inGroup(claimNamespaceOf, metadata.name).flatMap(ownersOfVolume)),
+    follow(namespaces, ({ metadata }) => [
+      ...volumes.inGroup(claimNamespaceOf, metadata.name).flatMap(ownersOfVolume),
+      ...copies.inGroup(ownerNamespaceOf, metadata.name).map(ownerKey),
+    ]),
     machineChanges.subscribe((name) => {
       for (const copy of copies.inGroup(machineOfCopy, name)) enqueue(ownerKey(copy))
     }),
@@ -106,6 +112,10 @@ function ownersOfTransfer(transfer: Transfer): string[] {
 
 function ownersOfVolume(volume: Volume): string[] {
   return volume.spec.claimRef ? [`pvc/${claimKeyOf(volume)}`] : []
+}
+
+function ownerNamespaceOf({ spec }: Copy): string {
+  return spec.owner.namespace
 }
 
 function claimNamespaceOf({ spec }: Volume): string {
@@ -145,6 +155,10 @@ function observeCaches(owner: BackupSource, sources: Sources): Observed {
     listSets: () => sources.statefulSets.list(),
     claim: claims.get(key),
     volumes: volumes.inGroup(claimGroupOf, key),
+    isForeignVolume: (name) => {
+      const volume = volumes.get(name)
+      return volume !== undefined && claimKeyOf(volume) !== key
+    },
     pods: pods.inGroup(claimKeysOf, key),
   }
 }
@@ -182,11 +196,14 @@ async function readClaim(
   const readVolume = (volumeName: string): Promise<Volume | undefined> =>
     client.get(PersistentVolume, volumeName, { signal }).catch(ignoreApiError(404))
   const names = cachedVolumes.map(({ metadata }) => metadata.name)
-  const found = await Promise.all(names.map(readVolume))
+  const found: (Volume | undefined)[] =
+    names.length > MAX_SINGLE_READS
+      ? [...(await client.list(PersistentVolume, { signal })).items]
+      : await Promise.all(names.map(readVolume))
   // A switchover rebinds the claim before it releases the old volume, so the claim is read after the volumes.
   const claim = await client.get(PersistentVolumeClaim, name, { namespace, signal }).catch(ignoreApiError(404))
   const boundName = claim?.spec.volumeName
-  if (boundName && !names.includes(boundName)) found.push(await readVolume(boundName))
+  if (boundName && !found.some((volume) => volume?.metadata.name === boundName)) found.push(await readVolume(boundName))
   const existing = found.filter((volume) => volume !== undefined)
   return { claim, volumes: existing.filter((volume) => claimKeyOf(volume) === `${namespace}/${name}`) }
 }

@@ -1,7 +1,7 @@
 /** The state from which the copies of one claim or Unit are planned, and queries on it. Pure. */
 import type { BackupSource } from '../../crds/backup/volume-backup.ts'
 import type { Lease, PersistentVolume, PersistentVolumeClaim, Pod, StatefulSet } from '../../crds/kubernetes/index.ts'
-import { DATA_COPY_REPORTS, hasAgentFeature } from '../../crds/machine/agent-features.ts'
+import { DATA_COPY_REPORTS, hasAgentFeature, UNDO_PERIODS } from '../../crds/machine/agent-features.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isFinished, type VolumeTransfer } from '../../crds/machine/volume-transfer.ts'
 import type { Unit } from '../../crds/unit/unit.ts'
@@ -25,6 +25,8 @@ export interface Observed {
   readonly claim?: Readonly<PersistentVolumeClaim> | undefined
   /** The volumes whose claimRef names the claim. */
   readonly volumes: readonly Volume[]
+  /** Whether a volume exists that does not name the claim. */
+  readonly isForeignVolume?: (name: string) => boolean
   /** The pods that use the claim. */
   readonly pods: readonly Readonly<Pod>[]
   readonly now: Date
@@ -38,6 +40,12 @@ export function findMachine(name: string | undefined, { machines }: Observed): R
 export function reportsCopies(machineName: string | undefined, observed: Observed): boolean {
   const machine = findMachine(machineName, observed)
   return machine !== undefined && hasAgentFeature(machine, DATA_COPY_REPORTS)
+}
+
+/** Whether the copy's machine keeps deleted data for an undo period. An older agent erases it at once. */
+export function hasUndoPeriod({ spec }: Copy, observed: Observed): boolean {
+  const machine = findMachine(spec.machineName, observed)
+  return !spec.inferred && machine !== undefined && hasAgentFeature(machine, UNDO_PERIODS)
 }
 
 export function findVolume({ spec }: Copy, { volumes }: Observed): Volume | undefined {

@@ -7,8 +7,10 @@ import {
   expiryTime,
   findCurrent,
   hasLateWrites,
+  isDeletedUnused,
   isKept,
   isLost,
+  isUnknownData,
   mayBeNewerThan,
 } from '../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../lib/data-copies/deletion.ts'
@@ -92,7 +94,7 @@ function explain(copy: Copy, { copies }: Observed): string | undefined {
   const { role, reason, newerThanBackup, isRetained, report } = copy.status ?? {}
   if (role === 'Discarded') return report?.message ?? `waiting for ${copy.spec.machineName} to delete it`
   if (role !== 'Kept' || reason === undefined) return report?.message
-  const cause = hasLateWrites(copy) ? 'it was replaced, but written to while unreachable' : REASON_TEXTS[reason]
+  const cause = describeCause(copy, reason)
   if (isRetained) return `${cause}; kept until an administrator deletes its volume and files`
   if (isLost(copy)) return `${cause}; its files are unavailable, and it stays listed in case they return`
   const expiry = expiryTime(copy)
@@ -102,4 +104,10 @@ function explain(copy: Copy, { copies }: Observed): string | undefined {
   }
   const verdict = mayDelete(copy, copies, 'Expiry')
   return verdict.isAllowed ? `${cause}; kept until ${expiry}` : `${cause}, and does not expire: ${verdict.refusal}`
+}
+
+function describeCause(copy: Copy, reason: keyof typeof REASON_TEXTS): string {
+  if (hasLateWrites(copy)) return 'it was replaced, but written to while unreachable'
+  if (isUnknownData(copy)) return 'it was in use later than the server knows'
+  return isDeletedUnused(copy) ? 'its claim was deleted' : REASON_TEXTS[reason]
 }

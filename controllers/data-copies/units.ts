@@ -1,7 +1,9 @@
 /** Gives each copy of a Unit's state its role, and shows the current one in the Unit's status. Pure. */
+
 import { hasDurableState, stateDirectories } from '../../crds/backup/state-directories.ts'
 import type { CopyStatus } from '../../crds/machine/data-copy.ts'
-import { replacedStateSuffix, SOURCE_RETENTION_MS, transferOperation } from '../../crds/machine/volume-transfer.ts'
+import { UNDO_PERIOD_MS } from '../../crds/machine/deleted-claims.ts'
+import { replacedStateSuffix, transferOperation } from '../../crds/machine/volume-transfer.ts'
 import { Unit } from '../../crds/unit/unit.ts'
 import {
   type Copy,
@@ -73,7 +75,7 @@ function describeSuccession(previous: Copy, current: Copy): CopyStatus {
 }
 
 function findExpiry(moveTime: string): string {
-  return new Date(Date.parse(moveTime) + SOURCE_RETENTION_MS).toISOString()
+  return new Date(Date.parse(moveTime) + UNDO_PERIOD_MS).toISOString()
 }
 
 function inferReplaced(transfer: Transfer, observed: Observed): Step | undefined {

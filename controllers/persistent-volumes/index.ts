@@ -5,6 +5,7 @@
 
 import type { Logger } from 'pino'
 import { PersistentVolume, PersistentVolumeClaim, type Pod, StorageClass } from '../../crds/kubernetes/index.ts'
+import type { DataCopy } from '../../crds/machine/data-copy.ts'
 import { DELETED_IN_USE } from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { DIRECTORY_PROVISIONER, directoryMachine, supersededBy } from '../../crds/machine/volume-directories.ts'
@@ -14,6 +15,7 @@ import { createInformer, distinctChanges, type Informer, keyOf } from '../../lib
 import { createController, createTrigger, DONE, type Reconcile } from '../../lib/controller/controller.ts'
 import type { EventRecorder } from '../../lib/controller/events.ts'
 import { group, type Runnable } from '../../lib/controller/runnable.ts'
+import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { claimKeysOf } from '../scheduler/volume-claims.ts'
 import { createEphemeralClaims, hasEphemeralVolume } from './ephemeral.ts'
@@ -35,6 +37,7 @@ export interface PersistentVolumesOptions {
   readonly claims: Informer<PersistentVolumeClaim>
   readonly volumes: Informer<PersistentVolume>
   readonly pods: Informer<Pod>
+  readonly copies?: Informer<DataCopy>
   readonly machines: Pick<Informer<Machine>, 'get' | 'subscribe'>
   readonly events: Pick<EventRecorder, 'record'>
   readonly log: Logger
@@ -54,7 +57,7 @@ const OUTDATED_CACHE_RETRY_MS = 1_000
 
 /** Must be started by the leader. */
 export function createPersistentVolumes(options: PersistentVolumesOptions): Runnable {
-  const { client, claims, volumes, pods, machines, events, log } = options
+  const { client, claims, volumes, pods, copies, machines, events, log } = options
   const users: Users = (claim) => pods.inGroup(claimKeysOf, claim)
   const classes = createInformer({ client, kind: StorageClass, log, onChange: () => pending() })
   const ofClaims = createController({
@@ -104,6 +107,11 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
     if (previous && machines.get(name)) return
     for (const { metadata } of volumes.inGroup(directoryMachine, name)) ofVolumes.enqueue(metadata.name)
   }
+  const onCopy = (key: string, previous?: Copy): void => {
+    const owner = (copies?.get(key) ?? previous)?.spec.owner
+    const claim = owner && claims.get(`${owner.namespace}/${owner.name}`)
+    if (claim && !claim.spec.volumeName) ofClaims.enqueue(keyOf(claim))
+  }
   const following: Runnable = {
     name: 'claims, volumes, pods and machines',
     start: async (signal) => {
@@ -111,13 +119,14 @@ export function createPersistentVolumes(options: PersistentVolumesOptions): Runn
         claims.subscribe(onClaim),
         volumes.subscribe(onVolume),
         pods.subscribe(onPod),
+        copies?.subscribe(onCopy),
         distinctChanges(machines, ({ metadata }) => metadata.labels ?? {}).subscribe(onMachine),
       ]
       for (const pod of pods.list()) onPod(keyOf(pod))
       for (const volume of volumes.list()) onVolume(volume.metadata.name)
       for (const claim of claims.list()) ofClaims.enqueue(keyOf(claim))
       await aborted(signal)
-      for (const unsubscribe of unsubscribes) unsubscribe()
+      for (const unsubscribe of unsubscribes) unsubscribe?.()
     },
   }
   const controllers = [ofClaims, ofVolumes, superseded, ephemeral]
@@ -146,7 +155,7 @@ const keepOwnClass =
   }
 
 export function claimRounds(
-  { client, claims, volumes, machines, events }: PersistentVolumesOptions,
+  { client, claims, volumes, copies, machines, events }: PersistentVolumesOptions,
   classes: Pick<Informer<StorageClass>, 'list'>,
   users: Users,
 ): Reconcile {
@@ -174,6 +183,7 @@ export function claimRounds(
       classes: classes.list(),
       pods: users(key),
       consumers,
+      listCopies: () => copies?.inGroup(ownerKey, `pvc/${key}`) ?? [],
       now: new Date(),
     })
     if (step === undefined) return DONE
@@ -249,7 +259,7 @@ function volumeRounds({ client, claims, volumes, machines }: PersistentVolumesOp
     if (volume === undefined) return DONE
     const { name: claimName = '', namespace = '', uid } = volume.spec.claimRef ?? {}
     const cached = claims.get(`${namespace}/${claimName}`)
-    // The claim informer may lag, and releasing a volume deletes its data, so the server confirms that the claim is gone.
+    // The claim informer may lag, and releasing a volume deletes it, so the server confirms that the claim is gone.
     const isReleasing = uid && cached?.metadata.uid !== uid && volume.status?.phase !== 'Released'
     const claim = isReleasing
       ? await client.get(PersistentVolumeClaim, claimName, { namespace, signal }).catch(ignoreApiError(404))

@@ -1,7 +1,13 @@
 /** Decides how a PersistentVolumeClaim gets its volume, and what happens to a volume without a claim. Pure. */
 
 import type { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
-import { DELETED_IN_USE, isDeletedInUse, needsDeletionMark, RELEASE_TIME } from '../../crds/machine/deleted-claims.ts'
+import {
+  DELETED_IN_USE,
+  isDeletedInUse,
+  needsDeletionMark,
+  RELEASE_TIME,
+  UNDO_PERIOD_MS,
+} from '../../crds/machine/deleted-claims.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import {
@@ -18,10 +24,12 @@ import {
   REPLACED_BY,
   USED_BYTES,
 } from '../../crds/machine/volume-directories.ts'
-import { KEEP_UNTIL, PREVIOUS_RECLAIM_POLICY, SOURCE_RETENTION_MS } from '../../crds/machine/volume-transfer.ts'
+import { KEEP_UNTIL, PREVIOUS_RECLAIM_POLICY } from '../../crds/machine/volume-transfer.ts'
 import type { Draft } from '../../lib/client/client.ts'
 import { keyOf } from '../../lib/client/informer.ts'
 import type { EventDetails } from '../../lib/controller/events.ts'
+import { type Copy, mayBeUnknownData } from '../../lib/data-copies/copies.ts'
+import { describeUnknownData } from '../../lib/data-copies/messages.ts'
 import { isTerminal } from '../../lib/workloads/pod-state.ts'
 import {
   assignVolumes,
@@ -56,6 +64,8 @@ export interface ObservedClaim {
   readonly pods: readonly Readonly<Pod>[]
   /** All claims that compete for volumes with delayed binding, this one included, in a stable order. */
   readonly consumers: () => readonly Consumer[]
+  /** The copies of the claim's data. They are read only while it is unbound. */
+  readonly listCopies?: () => readonly Copy[]
   readonly now: Date
 }
 
@@ -126,7 +136,7 @@ function planDeletion({ claim, volumes, pods, now }: ObservedClaim): ClaimStep |
   if (firstMachine(pods) !== undefined) return markEarlierDeletion(claim, volumes)
   if (!finalizers.includes(PROTECTION)) return undefined
   const bound = volumes.find(({ spec }) => spec.claimRef?.uid === claim.metadata.uid)
-  const retention = bound && keepForADay(bound, now)
+  const retention = bound && keepForUndo(bound, now)
   if (retention) return retention
   return { do: 'change', body: { metadata: { finalizers: without(finalizers, PROTECTION) } } }
 }
@@ -203,6 +213,8 @@ function find(observed: ObservedClaim): ClaimStep | undefined {
   if (taken) return { do: 'change', body: { metadata: {}, spec: { volumeName: taken.metadata.name } } }
   const volume = own.find((each) => isReservedFor(each, claim)) ?? choose(observed)
   if (volume) return { do: 'take', volume }
+  const newer = observed.listCopies?.().find(mayBeUnknownData)
+  if (newer) return wait(warning('NewerDataFound', describeUnknownData(newer)))
   const machine = firstMachine(pods)
   const { storageClassName = '' } = claim.spec
   const storageClass = observed.classes.find(({ metadata }) => metadata.name === storageClassName)
@@ -303,7 +315,7 @@ export function planVolume({ volume, claim, hasMachine, now }: ObservedVolume): 
   const { uid } = spec.claimRef ?? {}
   const phase = !uid ? 'Available' : claim?.metadata.uid === uid ? 'Bound' : 'Released'
   // The claim's finalizer may have been removed by hand.
-  const retention = phase === 'Released' ? keepForADay(volume, now) : cancelExpiry(volume, claim)
+  const retention = phase === 'Released' ? keepForUndo(volume, now) : cancelExpiry(volume, claim)
   if (retention) return retention
   const machine = directoryMachine(volume)
   const isStranded = machine !== undefined && !hasMachine(machine)
@@ -316,12 +328,12 @@ export function planVolume({ volume, claim, hasMachine, now }: ObservedVolume): 
   return { do: 'finalize', finalizers: without(finalizers, VOLUME_PROTECTION) }
 }
 
-/** Precedes the phase Released, in which the agent would erase the directory. Deleting the volume too overrides it. */
-function keepForADay(volume: Volume, now: Date): RetainStep | undefined {
+/** Precedes the phase Released, in which the agent would delete the volume. Deleting the volume too overrides it. */
+function keepForUndo(volume: Volume, now: Date): RetainStep | undefined {
   const { metadata, status } = volume
   if (status?.phase === 'Released' || metadata.deletionTimestamp) return undefined
   if (!isDeletedInUse(volume) || !isErasedWithClaim(volume)) return undefined
-  const expiry = new Date(now.getTime() + SOURCE_RETENTION_MS).toISOString()
+  const expiry = new Date(now.getTime() + UNDO_PERIOD_MS).toISOString()
   const annotations = {
     [DELETED_IN_USE]: null,
     [RELEASE_TIME]: now.toISOString(),

@@ -2,11 +2,14 @@
  * Rebinds a claim whose volume was replaced after the backup from which the server was restored. The volume's machine
  * reports the successor. If that one was replaced too, its machine reports the next.
  */
+
 import { controllerOf } from '../../crds/kind/owners.ts'
 import { PersistentVolume, PersistentVolumeClaim, type Pod } from '../../crds/kubernetes/index.ts'
 import {
   directoryMachine,
+  directoryState,
   heldBy,
+  isDirectoryName,
   REPLACED_BY,
   REPLACED_VOLUME,
   RESTORED_FROM,
@@ -14,6 +17,7 @@ import {
   type Successor,
   supersededBy,
 } from '../../crds/machine/volume-directories.ts'
+import { KEEP_UNTIL } from '../../crds/machine/volume-transfer.ts'
 import { ignoreApiError, writeUnlessChanged } from '../../lib/client/api-error.ts'
 import type { ApiWriter, Draft } from '../../lib/client/client.ts'
 import { type Informer, keyOf } from '../../lib/client/informer.ts'
@@ -72,7 +76,7 @@ export function planRebinding(observed: Observed): Step | undefined {
 }
 
 function planCreation({ volume, successor: { name, machine }, claim }: Observed): Step | undefined {
-  if (machine === undefined || !/^pvc-[0-9a-f-]+$/.test(name)) return undefined
+  if (machine === undefined || !isDirectoryName(name)) return undefined
   const reclaimPolicy = volume.spec.persistentVolumeReclaimPolicy
   const draft = directoryFor(claim, { name, machine, reclaimPolicy, state: 'Created' })
   const annotations = {
@@ -84,11 +88,16 @@ function planCreation({ volume, successor: { name, machine }, claim }: Observed)
 
 function planBinding(next: Volume, { volume, claim }: Observed): Step | undefined {
   if (!belongsTo(next, claim)) {
-    const isEarlierVolume = claimKeyOf(next) === keyOf(claim) && next.metadata.annotations?.[REPLACED_BY] !== undefined
-    if (!isEarlierVolume) return undefined
+    // A volume that its machine is about to delete is created again afterward.
+    if (claimKeyOf(next) !== keyOf(claim) || next.status?.phase !== 'Released' || directoryState(next) === 'Removed')
+      return undefined
     // Its phase is still Released, so its machine would act on a policy of Delete.
     const spec = { claimRef: { uid: claim.metadata.uid }, persistentVolumeReclaimPolicy: 'Retain' }
-    return { do: 'change volume', volume: next, change: { annotations: { [REPLACED_BY]: null }, spec } }
+    return {
+      do: 'change volume',
+      volume: next,
+      change: { annotations: { [REPLACED_BY]: null, [KEEP_UNTIL]: null }, spec },
+    }
   }
   if (next.status?.phase !== 'Bound') return undefined
   const { persistentVolumeReclaimPolicy } = volume.spec

@@ -1,4 +1,5 @@
 /** Carries out the steps of VolumeTransfers. */
+
 import { VolumeBackup } from '../../crds/backup/volume-backup.ts'
 import { PersistentVolume, PersistentVolumeClaim, Pod, StorageClass } from '../../crds/kubernetes/index.ts'
 import { DATA_REPLACED_AT, HELD_BY } from '../../crds/machine/volume-directories.ts'
@@ -13,6 +14,7 @@ import type { ApiReader, ApiWriter } from '../../lib/client/client.ts'
 import type { ControllerDeps } from '../../lib/controller/controller.ts'
 import { deleteDisruptedPod } from '../disruption/delete-pod.ts'
 import { DEFAULT_CLASS, directoryFor } from '../persistent-volumes/plan.ts'
+import { findKeptVolume } from './kept-volumes.ts'
 import { boundVolume, type Observed, type Transfer, targetVolumeName } from './observed.ts'
 import type { Step } from './steps.ts'
 import { isAbandoned } from './stop-pods.ts'
@@ -117,7 +119,7 @@ function failIfRefused(leader: Transfer, context: Context): (error: unknown) => 
 
 async function chooseTemplate(transfer: Transfer, context: Context): Promise<ClaimTemplate> {
   if (transfer.spec.import) return await buildImportTemplate(transfer, context)
-  const kept = context.observed.getVolume(transfer.status?.targetVolume)
+  const kept = findKeptVolume(transfer.status?.targetVolume, context.observed)
   if (kept === undefined) return await readBackupTemplate(transfer, context)
   const { capacity, accessModes, storageClassName = '' } = kept.spec
   return { storage: String(capacity?.storage), storageClassName, ...(accessModes && { accessModes }) }

@@ -5,7 +5,7 @@ import { completedBackups, sourceKey } from '../../crds/backup/volume-backup.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { findApplication } from './application.ts'
-import { findContemporaries, findRevertedVolume } from './kept-volumes.ts'
+import { findContemporaries, findKeptVolume, findRevertedVolume } from './kept-volumes.ts'
 import { SEPARATION } from './member-transfers.ts'
 import {
   boundVolume,
@@ -58,7 +58,7 @@ function planReverts(revert: Transfer, observed: Observed): Companion[] {
   return findContemporaries(reverted, observed)
     .filter(({ claimName, volumeName }) => boundVolume(claimName, observed)?.metadata.name !== volumeName)
     .map(({ claimName, volumeName }) => {
-      const volume = observed.getVolume(volumeName)
+      const volume = findKeptVolume(volumeName, observed)
       // Naming the transfer also works for an NFS volume, which has no DataCopy, and with the agents of release 0.4.0.
       const replacer = findTransfer(volume?.spec.claimRef?.uid, observed)
       const canNameTransfer = replacer?.status?.hasReplacedData && observed.getClaim(claimName)

@@ -1,9 +1,12 @@
 /** Finds the volumes that the revert of a claim binds again. Pure. */
+
 import { sourceKey } from '../../crds/backup/volume-backup.ts'
+import type { PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { type ClaimVolume, listSwitchedTogether, transferTarget } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, isKept, newestFirst, ownerKey } from '../../lib/data-copies/copies.ts'
+import { type Copy, isKept, lastUsedMs, newestFirst, ownerKey } from '../../lib/data-copies/copies.ts'
+import { directoryFor } from '../persistent-volumes/plan.ts'
 import { findApplication } from './application.ts'
 import {
   boundVolume,
@@ -25,13 +28,31 @@ const RELEASE_WINDOW_MS = 60_000
 export function findRevertedVolume(revert: Transfer, observed: Observed): Volume | undefined {
   const { copyName, claimName } = revert.spec
   if (copyName === undefined) return keptVolume(findReverted(revert, observed), observed)
-  const volume = observed.getVolume(findNamedCopy(revert, observed)?.spec.volumeName)
+  const volume = findKeptVolume(findNamedCopy(revert, observed)?.spec.volumeName, observed)
   if (volume === undefined || volume.metadata.deletionTimestamp) return undefined
   // The record can lag behind an administrator who has given the volume to another claim.
   const { claimRef, persistentVolumeReclaimPolicy } = volume.spec
   const isOwn = claimRef?.name === claimName && claimRef?.namespace === revert.metadata.namespace
   const isReleased = volume !== boundVolume(claimName, observed)
   return isOwn && isReleased && persistentVolumeReclaimPolicy === 'Retain' ? volume : undefined
+}
+
+/** A directory whose volume is gone is described as a retained volume, which the switchover then creates. */
+export function findKeptVolume(name: string | undefined, observed: Observed): Volume | undefined {
+  const existing = observed.getVolume(name)
+  if (existing || name === undefined) return existing
+  const copy = observed.listCopies().find(({ spec }) => spec.volumeName === name)
+  const known = copy?.status?.report?.volume
+  if (copy === undefined || known === undefined) return undefined
+  const { owner, machineName: machine } = copy.spec
+  const { storage = '1Gi', accessModes = ['ReadWriteOnce'], storageClassName } = known
+  const claim = {
+    apiVersion: 'v1',
+    kind: 'PersistentVolumeClaim',
+    metadata: { name: owner.name, namespace: owner.namespace, uid: copy.metadata.uid },
+    spec: { accessModes, storageClassName, resources: { requests: { storage } } },
+  } as PersistentVolumeClaim
+  return directoryFor(claim, { name, machine, state: 'Created', reclaimPolicy: 'Retain' }) as Volume
 }
 
 function findNamedCopy(revert: Transfer, observed: Observed): Copy | undefined {
@@ -93,7 +114,6 @@ function listReplacedVolumes(transfer: Transfer, observed: Observed): ClaimVolum
 function listReleasedWith(copy: Copy, observed: Observed): ClaimVolume[] {
   const { owner } = copy.spec
   // The retained volumes of a recreated namespace have no time, and count as released together.
-  const lastUsedMs = ({ status }: Copy): number => Date.parse(status?.lastUsedTime ?? '') || 0
   const distanceMs = (other: Copy): number => Math.abs(lastUsedMs(other) - lastUsedMs(copy))
   const released = observed
     .listCopies()

@@ -105,7 +105,8 @@ function bringsSameData(existing: Transfer, companion: Companion, observed: Obse
   // Every operation takes the claim to the new machine. A restore whose backup is missing also names no data.
   if (operation === 'Move') return companion.obstacle === undefined
   if (operation !== transferOperation(existing) || companion.spec.backupName !== existing.spec.backupName) return false
-  return findRevertedVolume(existing, observed) === findRevertedVolume({ ...existing, spec: companion.spec }, observed)
+  const findVolumeName = (revert: Transfer): string | undefined => findRevertedVolume(revert, observed)?.metadata.name
+  return findVolumeName(existing) === findVolumeName({ ...existing, spec: companion.spec })
 }
 
 /** A group may choose the data of each claim, but must not leave one at its present data while others go back. */

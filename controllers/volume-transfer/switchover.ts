@@ -4,6 +4,7 @@
  */
 
 import { PersistentVolume, PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
+import { UNDO_PERIOD_MS } from '../../crds/machine/deleted-claims.ts'
 import {
   DATA_REPLACED_AT,
   HELD_BY,
@@ -14,7 +15,6 @@ import {
 import {
   KEEP_UNTIL,
   PREVIOUS_RECLAIM_POLICY,
-  SOURCE_RETENTION_MS,
   SWITCHED_TOGETHER,
   transferOperation,
 } from '../../crds/machine/volume-transfer.ts'
@@ -63,7 +63,7 @@ function releaseReplaced(transfer: Transfer, observed: Observed): Step | undefin
   const claim = observed.getClaim(transfer.spec.claimName)
   const volume = observed.getVolume(transfer.status?.sourceVolume)
   if (volume === undefined || volume.spec.claimRef?.uid !== claim?.metadata.uid) return undefined
-  const expiry = new Date(observed.now.getTime() + SOURCE_RETENTION_MS)
+  const expiry = new Date(observed.now.getTime() + UNDO_PERIOD_MS)
   const annotations = {
     [HELD_BY]: null,
     [REPLACED_BY]: targetVolumeName(transfer),
@@ -97,7 +97,7 @@ export function reportSwitched(transfer: Transfer, observed: Observed): Step {
   const hasReplacedData = kept !== undefined
   const parts = [`the data is on ${machineName}`]
   if (progress?.note) parts.push(progress.note)
-  const retention = transfer.spec.discardReplaced ? 'will be deleted' : 'is kept for a day'
+  const retention = transfer.spec.discardReplaced ? 'will be deleted' : 'is kept for seven days'
   if (hasReplacedData && sourceMachine) parts.push(`the source on ${sourceMachine} ${retention}`)
   else if (kept && isLost(kept, observed))
     parts.push(`it replaces persistentvolume/${sourceVolume}, whose data is unavailable`)

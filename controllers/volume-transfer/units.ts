@@ -169,7 +169,7 @@ function handOver(transfer: Transfer, observed: Observed): Step {
 function describeSource(transfer: Transfer): string {
   const { sourceMachine, progress } = transfer.status ?? {}
   if (progress?.replacedState !== 'Kept') return `nothing was set aside or deleted on ${sourceMachine}`
-  const duration = readsFromSource(transfer) ? ' for a day' : ''
+  const duration = readsFromSource(transfer) ? ' for seven days' : ''
   return `the state on ${sourceMachine} is kept${duration}, with the suffix ${replacedStateSuffix(transfer)}`
 }
 

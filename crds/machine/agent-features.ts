@@ -37,6 +37,9 @@ export const NAMESPACE_IMAGES = 'NamespaceImages'
 /** Honors the annotation `RESTART_POLICY`, and tells a container's own exit from an interruption. */
 export const RESTART_POLICIES = 'RestartPolicies'
 
+/** Keeps deleted directories for an undo period, and reports them also without their PersistentVolume. */
+export const UNDO_PERIODS = 'UndoPeriods'
+
 /** The features of this release's agent. */
 export const AGENT_FEATURES: readonly string[] = [
   DOCKER_ANNOTATIONS,
@@ -51,6 +54,7 @@ export const AGENT_FEATURES: readonly string[] = [
   SECRET_ARGUMENTS,
   NAMESPACE_IMAGES,
   DATA_COPY_REPORTS,
+  UNDO_PERIODS,
 ]
 
 export const AgentFeatures = z.strictObject({

@@ -1,9 +1,11 @@
 /** DataCopy: the record of one copy of a claim's data or a Unit's state, on one machine. */
+
 import { isDeepStrictEqual } from 'node:util'
 import * as z from 'zod'
 import { UNIT_BACKUP_NAMESPACE } from '../backup/volume-backup.ts'
 import { FLOTILLA } from '../group.ts'
 import { type ApiObject, defineKind, type ObjectOf, type Violation } from '../kind/kind.ts'
+import { isDirectoryName } from './volume-directories.ts'
 
 const text = (description: string) => z.string().min(1).max(4096).optional().describe(description)
 const flag = (description: string) => z.boolean().optional().describe(description)
@@ -23,9 +25,21 @@ const Spec = z.strictObject({
     .enum(['IfSafe', 'Force'])
     .optional()
     .describe('Deletes a kept copy. IfSafe is refused if the copy may have data that no other copy has.'),
-  keepUntil: z.iso.datetime({ offset: true }).optional().describe('Overrides status.keepUntil of a copy that expires.'),
+  keepUntil: z.iso.datetime({ offset: true }).optional().describe('Keeps a copy that expires for longer.'),
   acceptedRollback: text('The status.report.rollback.detectionTime that the user has accepted.'),
 })
+
+/** What a machine has last seen of a PersistentVolume. */
+export const LastKnownVolume = z.strictObject({
+  state: z
+    .enum(['Bound', 'Released', 'Deleted'])
+    .describe('Whether the volume was in use, was retained, or was deleted with its claim or by expiry.'),
+  releaseTime: text('When the machine saw that the volume was no longer in use.'),
+  storage: text('Capacity of the volume.'),
+  accessModes: z.array(z.string().max(64)).max(8).optional().describe('Access modes of the volume.'),
+  storageClassName: text('StorageClass of the volume.'),
+})
+export type LastKnownVolume = z.infer<typeof LastKnownVolume>
 
 const Report = z.strictObject({
   state: z.enum(['Present', 'Missing', 'Removed']).optional().describe('Whether the data is on the machine.'),
@@ -45,6 +59,8 @@ const Report = z.strictObject({
   generation: z.int().min(0).optional().describe("Generation that the machine has stored for a Unit's copy."),
   isSuperseded: flag('Whether the machine has stored that another copy replaced that generation.'),
   isLeftBehind: flag('Whether the machine has stored that the Unit left that generation behind.'),
+  volume: LastKnownVolume.optional().describe("Set if the server lacks a claim's volume, or has an outdated one."),
+  keepUntil: text('Until when the machine keeps a copy that expires. It is earlier while the disk is filling up.'),
   checkID: text('The status.checkID that this report answers.'),
   lateWriteTime: text('Time of a write to a replaced copy that followed status.unreachableTime.'),
   sequence: z.int().min(0).optional().describe("Counter that is also stored on the copy's disk, to detect a rollback."),
@@ -101,7 +117,7 @@ const Status = z.strictObject({
     .optional()
     .describe('Machine-readable form of rebuildMessage.'),
   rebuildMessage: text('What the rebuild of a replica whose machine was removed is waiting for.'),
-  keepUntil: text('When the copy expires. If unset, it is kept until it is discarded.'),
+  keepUntil: text('When the copy expires, unless report.keepUntil differs. If unset, the copy does not expire.'),
   newerThanBackup: text('Time of a restored backup that lacks the last writes to this copy.'),
   precedesLoss: flag('Whether later data was lost, or the history is unknown, so that this copy may be the best one.'),
   isRetained: flag('Whether only an administrator can delete the data, because of the type or policy of its volume.'),
@@ -149,6 +165,17 @@ function checkCopy(object: ApiObject, previous: ApiObject | undefined): Violatio
   // The copies of a deleted namespace are listed in the system namespace.
   const isListedCorrectly = [owner.namespace, UNIT_BACKUP_NAMESPACE].includes(object.metadata.namespace ?? '')
   return isListedCorrectly ? [] : invalid("the record must be in its owner's namespace")
+}
+
+interface NamedRecord {
+  readonly metadata?: { readonly name?: string | undefined } | undefined
+  readonly spec?: { readonly volumeName?: unknown } | undefined
+}
+
+/** A machine may record a Unit's state, and a directory that Flotilla has provisioned for a claim. */
+export function isMachineRecord({ metadata, spec }: NamedRecord): boolean {
+  if (spec?.volumeName === undefined) return true
+  return spec.volumeName === metadata?.name && isDirectoryName(metadata?.name ?? '')
 }
 
 /** The report is all that a machine may change in a record. */

@@ -1,4 +1,4 @@
-/** The rule for claims whose data is kept for a day, because they were deleted while a pod used them. */
+/** What a volume records about the deletion of its claim, which decides how its data is kept. */
 import type { PersistentVolume, PersistentVolumeClaim } from '../kubernetes/index.ts'
 import { isErasedWithClaim } from './volume-directories.ts'
 
@@ -12,6 +12,17 @@ export const DELETED_IN_USE = 'flotilla.dev/deleted-in-use'
 /** Volume annotation: when the pods of that claim had stopped. Unlike the DataCopy, it outlives the namespace. */
 export const RELEASE_TIME = 'flotilla.dev/release-time'
 
+/**
+ * Annotation of a claim or its namespace. With the value `true`, the data is erased with the claim. The API server then
+ * gives the volume the same annotation, with the claim's uid.
+ */
+export const SCRATCH = 'flotilla.dev/scratch'
+
+export function isScratchVolume({ metadata, spec }: Volume): boolean {
+  const uid = spec.claimRef?.uid
+  return uid !== undefined && metadata.annotations?.[SCRATCH] === uid
+}
+
 export function isDeletedInUse({ metadata, spec }: Volume): boolean {
   const uid = spec.claimRef?.uid
   return uid !== undefined && metadata.annotations?.[DELETED_IN_USE] === uid
@@ -23,5 +34,6 @@ export function isDeletedInUse({ metadata, spec }: Volume): boolean {
  */
 export function needsDeletionMark({ metadata }: Readonly<PersistentVolumeClaim>, volume: Volume): boolean {
   if (metadata.ownerReferences?.some(({ kind }) => kind === 'Pod')) return false
-  return volume.spec.claimRef?.uid === metadata.uid && isErasedWithClaim(volume) && !isDeletedInUse(volume)
+  const isMarked = isDeletedInUse(volume) || isScratchVolume(volume)
+  return volume.spec.claimRef?.uid === metadata.uid && isErasedWithClaim(volume) && !isMarked
 }

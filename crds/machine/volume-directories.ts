@@ -26,6 +26,8 @@ export const SAME_MACHINE_AS = 'flotilla.dev/same-machine-as'
 export const RESTORED_FROM = 'flotilla.dev/restored-from'
 /** Volume annotation, `VOLUME@MACHINE`: the volume that replaced it after that backup was taken. */
 export const SUPERSEDED_BY = 'flotilla.dev/superseded-by'
+/** Volume annotation: a copy of its claim that was in use after that backup was taken. Pods wait for a decision on it. */
+export const NEWER_COPY = 'flotilla.dev/newer-copy'
 
 export interface Successor {
   readonly name: string
@@ -33,6 +35,7 @@ export interface Successor {
   readonly machine?: string | undefined
 }
 
+/** `Removed`: the machine no longer needs the volume. It keeps the directory for the undo period. */
 export type DirectoryState = 'Pending' | 'Created' | 'Missing' | 'Removed'
 
 /** The fields of a PersistentVolume that are read here. Importing its type would be a cycle: its schema uses this file. */
@@ -50,6 +53,11 @@ export function directoryMachine({ metadata, spec }: Volume): string | undefined
   return spec.csi?.driver === DIRECTORY_PROVISIONER ? metadata.annotations?.[DIRECTORY_MACHINE] : undefined
 }
 
+/** A provisioned volume and its directory are named after the uid of a claim or a transfer. */
+export function isDirectoryName(name: string): boolean {
+  return /^pvc-[0-9a-f-]+$/.test(name)
+}
+
 export function directoryState({ metadata }: Volume): DirectoryState | undefined {
   return metadata.annotations?.[DIRECTORY_STATE] as DirectoryState | undefined
 }
@@ -61,6 +69,11 @@ export function heldBy({ metadata }: Annotated): string | undefined {
 export function restoredRevision({ metadata }: Annotated): bigint | undefined {
   const digits = /^\d{1,20}/.exec(metadata?.annotations?.[RESTORED_FROM] ?? '')?.[0]
   return digits === undefined ? undefined : BigInt(digits)
+}
+
+/** Undefined unless the volume comes from a restored backup. */
+export function restoreTime({ metadata }: Annotated): string | undefined {
+  return metadata?.annotations?.[RESTORED_FROM]?.split('@')[1]
 }
 
 /** Only a volume of a restored server can be superseded. */
@@ -85,7 +98,7 @@ export function formatRetainCommand(volumeName: string): string {
   return `kubectl patch pv ${volumeName} -p '${JSON.stringify({ spec: { persistentVolumeReclaimPolicy: 'Retain' } })}'`
 }
 
-/** Whether the directory is erased with its claim. */
+/** Whether the volume is deleted with its claim, which begins the undo period of its directory. */
 export function isErasedWithClaim(volume: Volume): boolean {
   return directoryMachine(volume) !== undefined && volume.spec.persistentVolumeReclaimPolicy === 'Delete'
 }

@@ -16,8 +16,6 @@ export const DATA_SOURCES = ['backupName', 'revertTransferName', 'copyName', 'im
 export const TRANSFER_VERSION = 4
 /** The first `progress.version` that supports each operation. From 2 on, an agent compares its copies. */
 export const REQUIRED_VERSIONS = { Restore: 0, Move: 2, Revert: 2, Import: 3, Reset: 4 } as const
-/** How long a move keeps its source. */
-export const SOURCE_RETENTION_MS = 86_400_000
 /** Volume annotation: the time at which the source of a move is deleted. */
 export const KEEP_UNTIL = 'flotilla.dev/keep-until'
 /** Volume annotation: the reclaim policy that a replaced volume gets back in a revert. */

@@ -1,7 +1,7 @@
 /** Queries on the recorded copies of data, shared by the controllers, the diagnosis and the clients. Pure. */
 import { sourceKey } from '../../crds/backup/source-key.ts'
 import type { BackupSource } from '../../crds/backup/volume-backup.ts'
-import type { DataCopy } from '../../crds/machine/data-copy.ts'
+import type { CopyStatus, DataCopy } from '../../crds/machine/data-copy.ts'
 
 export type Copy = Readonly<DataCopy>
 
@@ -20,9 +20,13 @@ export function generationOf({ status }: Copy): number {
   return status?.generation ?? 0
 }
 
+/** 0 if it is unknown. */
+export function lastUsedMs({ status }: Copy): number {
+  return Date.parse(status?.lastUsedTime ?? '') || 0
+}
+
 /** Sorts the most recently current copy first. */
 export function newestFirst(a: Copy, b: Copy): number {
-  const lastUsedMs = ({ status }: Copy): number => Date.parse(status?.lastUsedTime ?? '') || 0
   const byAge = generationOf(b) - generationOf(a) || lastUsedMs(b) - lastUsedMs(a)
   return byAge || a.metadata.name.localeCompare(b.metadata.name)
 }
@@ -41,9 +45,36 @@ export function isKept({ status }: Copy): boolean {
   return status?.role === 'Kept'
 }
 
-/** Undefined for a copy that is kept until it is discarded. */
+/** Undefined for a copy that does not expire. The machine's date applies, unless the user keeps the copy longer. */
 export function expiryTime({ spec, status }: Copy): string | undefined {
-  return status?.keepUntil && (spec.keepUntil ?? status.keepUntil)
+  if (!status?.keepUntil) return undefined
+  const reported = status.report?.keepUntil
+  if (reported === undefined) return spec.keepUntil ?? status.keepUntil
+  return Date.parse(spec.keepUntil ?? '') > Date.parse(reported) ? spec.keepUntil : reported
+}
+
+/** Whether the copy is kept only so that the deletion of its claim can be undone, and is no problem. */
+export function isDeleted({ status }: Copy): boolean {
+  const wasDeleted = status?.reason === 'OwnerDeleted' || status?.reason === 'DeletedInUse'
+  return status?.role === 'Kept' && wasDeleted && status.keepUntil !== undefined
+}
+
+/** Whether the user has deleted the copy's claim while no pod used it, so that nothing needs to mention the copy. */
+export function isDeletedUnused(copy: Copy): boolean {
+  return isDeleted(copy) && copy.status?.reason === 'OwnerDeleted'
+}
+
+/** Whether the machine has used the copy later than the server knows, as after a restore of the server. */
+export function isUnknownData(copy: Copy): boolean {
+  const { reason, report } = copy.status ?? {}
+  if (!isKept(copy) || copy.spec.discard === 'Force') return false
+  if (copy.spec.owner.kind !== 'Unit') return reason === 'LeftBehind'
+  return reason === 'OwnerDeleted' && (report?.generation ?? 0) > generationOf(copy)
+}
+
+/** Includes a record that has no role yet. */
+export function mayBeUnknownData(copy: Copy): boolean {
+  return copy.status?.role === undefined || isUnknownData(copy)
 }
 
 /** Whether a ready machine has the data. */
@@ -79,10 +110,22 @@ export function isRolledBack({ spec, status }: Copy): boolean {
   return rollback !== undefined && rollback.detectionTime !== spec.acceptedRollback
 }
 
-/** Whether the owner has continued without this copy although no transfer has replaced it. */
+/**
+ * Whether the owner has continued, or would start, without this copy although no transfer has replaced it. Of a claim
+ * that is recreated again and again, only the first and the latest loss count, so that the others can expire.
+ */
 export function isAbandoned(copy: Copy, copies: readonly Copy[]): boolean {
-  if (!isKept(copy) || copy.spec.discard === 'Force' || findCurrent(copies) === undefined) return false
-  return copy.status?.reason === 'LeftBehind' || copy.status?.reason === 'DeletedInUse'
+  if (isUnknownData(copy)) return true
+  if (!isUnresolved(copy, 'LeftBehind') && !isUnresolved(copy, 'DeletedInUse')) return false
+  if (!copies.some(({ status }) => status?.role === 'Current')) return false
+  if (copy.status?.reason === 'LeftBehind') return true
+  const compare = (other: Copy): number =>
+    isUnresolved(other, 'DeletedInUse') ? lastUsedMs(other) - lastUsedMs(copy) : 0
+  return !copies.some((other) => compare(other) < 0) || !copies.some((other) => compare(other) > 0)
+}
+
+function isUnresolved(copy: Copy, reason: CopyStatus['reason']): boolean {
+  return isKept(copy) && copy.status?.reason === reason && copy.spec.discard !== 'Force'
 }
 
 /** Whether a transfer has replaced the copy without being able to stop its workload. */

@@ -1,5 +1,15 @@
 /** Decides whether a copy of data may be deleted. Admission, the controller and the clients all use it. Pure. */
-import { type Copy, findCurrent, hasLateWrites, isAvailable, isDisowned, isKept, isRolledBack } from './copies.ts'
+import {
+  type Copy,
+  findCurrent,
+  hasLateWrites,
+  isAbandoned,
+  isAvailable,
+  isDeleted,
+  isDisowned,
+  isKept,
+  isRolledBack,
+} from './copies.ts'
 
 /**
  * - `Expiry`: the copy's time is up.
@@ -20,7 +30,7 @@ export function mayDelete(copy: Copy, copies: readonly Copy[], request: Deletion
   if (obstacle) return { isAllowed: false, refusal: obstacle, canForce: false }
   const { reason, state } = copy.status ?? {}
   // Deleting a claim names its data, and the data on a removed machine is out of reach.
-  const isNamed = request === 'Force' || (request === 'Expiry' && reason === 'DeletedInUse')
+  const isNamed = request === 'Force' || (request === 'Expiry' && isDeleted(copy) && !isAbandoned(copy, copies))
   if (isNamed || isEmptyLeftover(copy) || (state === 'MachineRemoved' && reason !== 'LeftBehind'))
     return { isAllowed: true }
 

@@ -7,6 +7,7 @@ import {
   findCurrent,
   formatDiscardCommand,
   formatRevertCommand,
+  isDeletedUnused,
   isDiskAbsent,
   isKept,
   isLost,
@@ -55,6 +56,7 @@ function isStored(copy: Copy): boolean {
 /** Losing a kept copy with its machine is as safe as deleting it, except that no reclaim policy prevents it. */
 function hasUniqueData(copy: Copy, siblings: readonly Copy[], request: DeletionRequest): boolean {
   if (!isKept(copy) || copy.spec.discard === 'Force' || copy.status?.report?.isEmpty) return false
+  if (isDeletedUnused(copy)) return false
   const unprotected: Copy = { ...copy, status: { ...copy.status, isRetained: false } }
   return !mayDelete(unprotected, siblings, request).isAllowed
 }

@@ -139,7 +139,7 @@ function claimNote(claim: ApiObject): string {
   const { volumeName } = specOf(claim)
   if (volumeName === undefined) return 'Volume data is not restored.'
   return isProvisioned(claim)
-    ? `Volume data is not restored: the claim gets an empty volume. If volume ${volumeName} was retained, it still has the data. If the claim was deleted while in use, "flotilla volume revert" can bring the data back within a day.`
+    ? `Volume data is not restored: the claim gets an empty volume. If volume ${volumeName} was retained, it still has the data. "flotilla volume revert" can bring the data back within seven days of the deletion.`
     : `Volume data is not restored. If volume ${volumeName} was retained, remove its spec.claimRef so that the claim can bind it. If the claim was deleted while in use, "flotilla volume revert" does that.`
 }
 

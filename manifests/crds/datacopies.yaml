@@ -113,7 +113,7 @@ spec:
                     - IfSafe
                     - Force
                 keepUntil:
-                  description: Overrides status.keepUntil of a copy that expires.
+                  description: Keeps a copy that expires for longer.
                   type: string
                   format: date-time
                   pattern: ^(?:(?:\d\d[2468][048]|\d\d[13579][26]|\d\d0[48]|[02468][048]00|[13579][26]00)-02-29|\d{4}-(?:(?:0[13578]|1[02])-(?:0[1-9]|[12]\d|3[01])|(?:0[469]|11)-(?:0[1-9]|[12]\d|30)|(?:02)-(?:0[1-9]|1\d|2[0-8])))T(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?(?:Z|([+-](?:[01]\d|2[0-3]):[0-5]\d)))$
@@ -256,7 +256,7 @@ spec:
                   minLength: 1
                   maxLength: 4096
                 keepUntil:
-                  description: When the copy expires. If unset, it is kept until it is discarded.
+                  description: When the copy expires, unless report.keepUntil differs. If unset, the copy does not expire.
                   type: string
                   minLength: 1
                   maxLength: 4096
@@ -342,6 +342,46 @@ spec:
                     isLeftBehind:
                       description: Whether the machine has stored that the Unit left that generation behind.
                       type: boolean
+                    volume:
+                      description: Set if the server lacks a claim's volume, or has an outdated one.
+                      type: object
+                      properties:
+                        state:
+                          type: string
+                          enum:
+                            - Bound
+                            - Released
+                            - Deleted
+                          description: Whether the volume was in use, was retained, or was deleted with its claim or by expiry.
+                        releaseTime:
+                          description: When the machine saw that the volume was no longer in use.
+                          type: string
+                          minLength: 1
+                          maxLength: 4096
+                        storage:
+                          description: Capacity of the volume.
+                          type: string
+                          minLength: 1
+                          maxLength: 4096
+                        accessModes:
+                          description: Access modes of the volume.
+                          maxItems: 8
+                          type: array
+                          items:
+                            type: string
+                            maxLength: 64
+                        storageClassName:
+                          description: StorageClass of the volume.
+                          type: string
+                          minLength: 1
+                          maxLength: 4096
+                      required:
+                        - state
+                    keepUntil:
+                      description: Until when the machine keeps a copy that expires. It is earlier while the disk is filling up.
+                      type: string
+                      minLength: 1
+                      maxLength: 4096
                     checkID:
                       description: The status.checkID that this report answers.
                       type: string

@@ -1,6 +1,5 @@
 /** Reports whether the data of each claim's copy is on this machine. */
 
-import { isDeepStrictEqual } from 'node:util'
 import type { PersistentVolume } from '../../crds/kubernetes/index.ts'
 import type { CopyReport } from '../../crds/machine/data-copy.ts'
 import { directoryState, isToBeRemoved } from '../../crds/machine/volume-directories.ts'
@@ -14,7 +13,7 @@ import type { VolumeRecords } from '../pods/volumes/records.ts'
 import { isLocalPath } from '../pods/volumes/user-paths.ts'
 import { findUnmountedDisk } from './disks.ts'
 import type { DataCopies, DataCopiesOptions } from './index.ts'
-import { patchReport } from './report.ts'
+import { diffReport, patchReport } from './report.ts'
 
 type Volume = Readonly<PersistentVolume>
 
@@ -64,26 +63,20 @@ async function reportCopy(copy: Copy, volume: Volume, options: Options, signal: 
   if (observed === undefined) return
   const { state, message, isDiskAbsent, isLocal = previous.isLocal } = observed
   if (state === 'Present') await copies.checkRollback(copy, signal)
-  const fields = Object.entries({
-    state,
-    message,
-    isDiskAbsent,
-    isLocal,
-    checkID,
-    paths: [volumePath(volume, dataDir)],
-  })
-  if (fields.every(([field, value]) => isDeepStrictEqual(previous[field as keyof CopyReport], value))) return
-  const report = Object.fromEntries(fields.map(([field, value]) => [field, value ?? null]))
+  const outdating = await options.records.sync(name)
+  const known = outdating?.volume?.state === 'Bound' ? outdating.volume : undefined
+  const paths = [volumePath(volume, dataDir)]
+  const report = diffReport(copy, { state, message, isDiskAbsent, isLocal, checkID, paths, volume: known })
+  if (report === undefined) return
   // After a conflict, the changed record triggers another check.
   await patchReport(client, copy, report, signal).catch(ignoreApiError(404, 409))
   if (state !== previous.state) options.onStateChange(name)
 }
 
-/** Undefined while the directory is being created or removed. */
+/** Undefined while the directory is being created, or its volume is being deleted. */
 async function observe(volume: Volume, options: Options): Promise<CopyReport | undefined> {
   const state = directoryState(volume)
-  if (state === 'Pending') return undefined
-  if (state === 'Removed') return { state }
+  if (state === 'Pending' || state === 'Removed') return undefined
   if (state !== undefined && isToBeRemoved(volume)) {
     const message = await findUnmountedDisk(volumePath(volume, options.dataDir), options)
     return message === undefined ? undefined : { state: 'Missing', message, isDiskAbsent: true }

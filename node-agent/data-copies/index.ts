@@ -14,6 +14,8 @@ import { fieldEquals } from '../../lib/http/query.ts'
 import { findMountPoint, listMountPoints } from '../../lib/os/mount-points.ts'
 import { withDeadline } from '../../lib/time/deadline.ts'
 import { removeCounter } from './counters.ts'
+import { createEarlyErasures, type EarlyErasures } from './early-erasures.ts'
+import { createExpiry } from './expiry.ts'
 import { createLateWriteChecks } from './late-writes.ts'
 import { advanceCounter, checkCounter, hasCounter } from './rollback.ts'
 
@@ -21,10 +23,11 @@ export interface DataCopiesOptions {
   readonly client: ApiClient
   readonly machineName: string
   readonly dataDir: string
+  readonly evictionHard?: string | undefined
   readonly log: Logger
 }
 
-export interface DataCopies extends Runnable {
+export interface DataCopies extends Runnable, EarlyErasures {
   /** Started by this runnable. It never becomes ready if the server is too old to have DataCopies. */
   readonly informer: Informer<DataCopy>
   /** Reports a rollback of the copy's disk now. Call it before answering a `checkID`. */
@@ -54,6 +57,7 @@ export function createDataCopies(options: DataCopiesOptions): DataCopies {
   const informer = createInformer({ client, kind: DataCopy, fieldSelector, log })
   informer.subscribe(onChange)
   const lateWrites = createLateWriteChecks(informer, client, log)
+  const expiry = createExpiry(informer, options)
 
   const exclusively = keyedLimiter()
   // Each operation on a hung disk would block another thread.
@@ -87,6 +91,7 @@ export function createDataCopies(options: DataCopiesOptions): DataCopies {
   return {
     name: 'data copies',
     informer,
+    ...createEarlyErasures(),
     checkRollback: (copy, signal) => perform(checkCounter, copy, signal),
     advance: (owners) => {
       const copies = owners.flatMap((owner) => informer.inGroup(ownerKey, owner))
@@ -94,7 +99,7 @@ export function createDataCopies(options: DataCopiesOptions): DataCopies {
     },
     // It has no `ready`, because the agent must start without the API server.
     start: async (signal) => {
-      await group('data copies', [controller, lateWrites, informer]).start(signal)
+      await group('data copies', [controller, lateWrites, expiry, informer]).start(signal)
       await advanceAll(informer.list(), STOP_TIMEOUT_MS)
     },
   }

@@ -19,21 +19,30 @@ function recordPath(dataDir: string, name: string): string {
   return join(dataDir, 'agent', 'undo-periods', name)
 }
 
-/** Begins the period unless it has begun, and resolves with its end. On a full disk, it begins with a later call. */
+/** The starts that a full disk has kept from being stored, by the path of their record. */
+const unstored = new Map<string, Date>()
+
+/** Begins the period unless it has begun, and resolves with its end. */
 export async function ensureUndoPeriod(dataDir: string, name: string): Promise<number> {
   const path = recordPath(dataDir, name)
   const storedMs = Date.parse((await readTextIfExists(path)) ?? '')
   if (Number.isFinite(storedMs)) return storedMs + UNDO_PERIOD_MS
-  const start = new Date()
-  await mkdir(dirname(path), { recursive: true })
-    .then(() => writeDurable(path, start.toISOString(), 0o600))
-    .catch(ignoreErrno('ENOSPC', 'EDQUOT'))
+  const start = unstored.get(path) ?? new Date()
+  unstored.set(path, start)
+  const store = async (): Promise<void> => {
+    await mkdir(dirname(path), { recursive: true })
+    await writeDurable(path, start.toISOString(), 0o600)
+    unstored.delete(path)
+  }
+  await store().catch(ignoreErrno('ENOSPC', 'EDQUOT'))
   return start.getTime() + UNDO_PERIOD_MS
 }
 
 /** For data that is needed again, or has been erased. */
 export function endUndoPeriod(dataDir: string, name: string): Promise<void> {
-  return removeDurable(recordPath(dataDir, name))
+  const path = recordPath(dataDir, name)
+  unstored.delete(path)
+  return removeDurable(path)
 }
 
 /** Whether deleted data must give way. This begins just before the warning `DiskSpaceLow`, and so before evictions. */

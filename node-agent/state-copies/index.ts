@@ -13,6 +13,7 @@ import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
 import { writeDurable } from '../../lib/os/durable-file.ts'
 import { aborted } from '../../lib/time/clock.ts'
 import { errorMessage } from '../../lib/util/errors.ts'
+import { findErasureCause } from '../data-copies/expiry.ts'
 import type { DataCopies } from '../data-copies/index.ts'
 import { REMOVAL_TIMEOUT_MS } from '../volume-transfers/state-paths.ts'
 import { createGate, type StateGate } from './gate.ts'
@@ -29,6 +30,7 @@ interface Options extends Pick<Inventory, 'client' | 'machineName' | 'log'> {
   /** The DataCopies of this machine. */
   readonly records: Informer<DataCopy>
   readonly checkRollback?: DataCopies['checkRollback']
+  readonly noteEarlyErasure?: (copy: Copy) => void
   readonly signal: AbortSignal
 }
 
@@ -50,7 +52,7 @@ export async function openStateCopies(options: Options): Promise<StateCopies> {
   const reports = createController({ name: 'unit state', reconcile: report(options, inventory), workers: 4, log })
   const removals = createController({
     name: 'discarded unit state',
-    reconcile: remove(records, inventory),
+    reconcile: remove(options, inventory),
     timeoutMs: REMOVAL_TIMEOUT_MS,
     // The DataCopy reports the failures.
     isHandled: () => true,
@@ -120,16 +122,20 @@ function report({ records, checkRollback }: Options, inventory: Inventory): Reco
   }
 }
 
-function remove(records: Informer<DataCopy>, inventory: Inventory): Reconcile {
+function remove({ records, dataDir, noteEarlyErasure }: Options, inventory: Inventory): Reconcile {
   return async ({ name: key }, { signal }) => {
     const record = records.get(key)
     if (record?.status?.role !== 'Discarded' || record.spec.inferred) return DONE
+    if (record.status.report?.state === 'Removed') return DONE
+    const cause = await findErasureCause(record, dataDir)
+    if (cause === undefined) return { requeueAfterMs: CHECK_MS }
     try {
-      await removeCopy(record, inventory)
+      await removeCopy(record, cause, inventory)
     } catch (error) {
       await writeReport(record, { message: `cannot delete it: ${errorMessage(error)}` }, inventory, signal)
       throw error
     }
+    if (cause === 'DiskLow') noteEarlyErasure?.(record)
     await writeReport(record, { state: 'Removed', message: undefined }, inventory, signal)
     return DONE
   }

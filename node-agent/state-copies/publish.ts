@@ -2,8 +2,7 @@
 import { sourceFor, UNIT_BACKUP_NAMESPACE } from '../../crds/backup/volume-backup.ts'
 import { type CopyReport, DataCopy } from '../../crds/machine/data-copy.ts'
 import type { Copy } from '../../lib/data-copies/copies.ts'
-import { sameJson } from '../../lib/encoding/same-json.ts'
-import { patchReport } from '../data-copies/report.ts'
+import { diffReport, patchReport } from '../data-copies/report.ts'
 import { hasOwnFiles, type Inventory } from './inventory.ts'
 import { locate } from './locate.ts'
 import { buildReport, isInPlace, learnRole, UNKNOWN_COPY } from './plan.ts'
@@ -48,8 +47,6 @@ export async function writeReport(
   { client }: Inventory,
   signal: AbortSignal,
 ): Promise<void> {
-  const fields = Object.keys(report) as (keyof CopyReport)[]
-  if (fields.every((field) => sameJson(report[field], record.status?.report?.[field]))) return
-  const change = Object.fromEntries(fields.map((field) => [field, report[field] ?? null]))
-  await patchReport(client, record, change, signal)
+  const change = diffReport(record, report)
+  if (change) await patchReport(client, record, change, signal)
 }

@@ -1,13 +1,13 @@
 /** Deletes the directories of a copy that the controller has marked as discarded. Every step can be repeated. */
-import { readdir, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+
 import { overlaps, stateDirectories } from '../../crds/backup/state-directories.ts'
 import { REPLACED_STATE_PREFIX } from '../../crds/machine/volume-transfer.ts'
 import { settlesWithin } from '../../lib/async/settles-within.ts'
 import { type Copy, generationOf } from '../../lib/data-copies/copies.ts'
-import { removeDurable, syncDirectory } from '../../lib/os/durable-file.ts'
+import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { listMountPoints } from '../../lib/os/mount-points.ts'
 import { scaledTimeout } from '../../lib/time/timeouts.ts'
+import { type ErasureCause, eraseDirectory } from '../data-copies/erase.ts'
 import { renameAll } from '../volume-transfers/state-paths.ts'
 import { hasOwnFiles, type Inventory, listUsedPaths, locateCopiesOf, resolveDirectories } from './inventory.ts'
 import type { Directory, Entry } from './ledger.ts'
@@ -16,21 +16,19 @@ import { isInPlace, mayShare } from './plan.ts'
 
 /** Directories are renamed first, so that a unit or a revert never finds a part of them. */
 const DISCARDED = `${REPLACED_STATE_PREFIX}discarded`
-const RECURSIVE = { recursive: true, force: true } as const
 const INSPECTION_TIMEOUT_MS = 10_000
 
 /** A copy that has been used since the controller's decision stays in the ledger, and so gets a new record. */
-export async function removeCopy(record: Copy, inventory: Inventory): Promise<void> {
+export async function removeCopy(record: Copy, cause: ErasureCause, inventory: Inventory): Promise<void> {
   const { ledger, exclusively, log } = inventory
   const { name } = record.metadata
   const owners = [record.spec.owner.name]
   const hungUnits = await findHungUnits(record, inventory)
   if (hungUnits.includes(record.spec.owner.name)) throw new Error("the unit's state does not respond: check its disk")
-  const detached = await exclusively(owners, () => detach(record, hungUnits, inventory))
+  const detached = await exclusively(owners, () => detach(record, cause, hungUnits, inventory))
   if (detached === undefined) return
-  for (const path of detached) await removeDurable(path)
+  for (const path of detached) await eraseDirectory(path, cause, log)
   await exclusively(owners, () => ledger.remove(name))
-  log.info({ copy: name, paths: detached }, 'removed a discarded copy of unit state')
 }
 
 /** `detach` excludes all Units while it reads their directories, so it must not touch one that hangs. */
@@ -52,7 +50,12 @@ async function findHungUnits(record: Copy, inventory: Inventory): Promise<string
 }
 
 /** Resolves with the paths that remain to be deleted, or with undefined if there is nothing more to do. */
-async function detach(record: Copy, hungUnits: readonly string[], inventory: Inventory): Promise<string[] | undefined> {
+async function detach(
+  record: Copy,
+  cause: ErasureCause,
+  hungUnits: readonly string[],
+  inventory: Inventory,
+): Promise<string[] | undefined> {
   const { ledger, users } = inventory
   const entry = ledger.get(record.metadata.name)
   if (entry === undefined || users.get(entry.unitName)?.copyName === entry.name) return undefined
@@ -79,7 +82,7 @@ async function detach(record: Copy, hungUnits: readonly string[], inventory: Inv
   if (nested) throw new Error(`a file system is mounted at ${nested}; unmount it, and the deletion continues`)
   const detached: string[] = []
   for (const path of own) {
-    if (mountPoints.includes(path)) await emptyDirectory(path)
+    if (mountPoints.includes(path)) await eraseDirectory(path, cause, inventory.log)
     else detached.push(await markDiscarded(path))
   }
   return detached
@@ -107,9 +110,4 @@ async function markDiscarded(path: string): Promise<string> {
   if (path.endsWith(DISCARDED) || isInSetAsideParent) return path
   await renameAll([{ from: path, to: path + DISCARDED }])
   return path + DISCARDED
-}
-
-async function emptyDirectory(path: string): Promise<void> {
-  for (const name of await readdir(path)) if (name !== 'lost+found') await rm(join(path, name), RECURSIVE)
-  await syncDirectory(path)
 }

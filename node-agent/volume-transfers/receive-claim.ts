@@ -9,7 +9,7 @@ import { ignoreApiError } from '../../lib/client/api-error.ts'
 import { syncDirectory } from '../../lib/os/durable-file.ts'
 import { eraseDirectory } from '../data-copies/erase.ts'
 import { statIfExists } from '../pods/volumes/host-path.ts'
-import { findMissingData } from '../pods/volumes/presence.ts'
+import { findMissingData, hasDirectory } from '../pods/volumes/presence.ts'
 import { hasVolumeRecord } from '../pods/volumes/records.ts'
 import { pullImages } from './pull-images.ts'
 import { fillStaging, stagedData } from './staging.ts'
@@ -38,7 +38,11 @@ export async function receiveClaim(work: Work): Promise<TransferProgress> {
 async function checkKeptVolume(work: Work): Promise<TransferProgress> {
   const { client, transfer, signal } = work
   const name = transfer.status?.targetVolume ?? ''
-  const volume = await retryStep(work, () => client.get(PersistentVolume, name, { signal }))
+  const volume = await retryStep(work, () => client.get(PersistentVolume, name, { signal }).catch(ignoreApiError(404)))
+  if (volume === undefined) {
+    if (await hasDirectory(name, work.dataDir)) return {}
+    throw new Error(`the directory ${volumePath(work, name)} is missing on machine ${work.machineName}`)
+  }
   const isOnMachine = directoryMachine(volume) ?? volume.spec.local ?? volume.spec.hostPath
   const problem = isOnMachine && (await findMissingData(volume, work))
   if (problem) throw new Error(problem)

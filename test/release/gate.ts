@@ -11,7 +11,12 @@ const GATE_FILES: Readonly<Record<string, readonly string[]>> = {
   'the store': ['faults/store-failing-disk', 'faults/aging/defragmentation'],
   'backups of the store': ['faults/recovery/three-servers', 'faults/data/restored-server'],
   'backups of volumes': ['faults/backups/freeze', 'faults/backups/locks', 'faults/data/restores'],
-  'copies and moves of data': ['faults/data/copies/operations', 'faults/data/unit-state', 'faults/volume-move'],
+  'copies and moves of data': [
+    'faults/data/copies/operations',
+    'faults/data/deletions',
+    'faults/data/unit-state',
+    'faults/volume-move',
+  ],
   workloads: ['faults/workloads/unit-restart'],
   Compose: ['faults/compose/lifecycle'],
   images: ['faults/loaded-images'],

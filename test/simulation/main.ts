@@ -22,8 +22,6 @@ async function runScenarios(
     if (options.trace) console.log(result.trace.join('\n'))
     const failure = describeFailure(request, result, expected)
     if (failure) console.log(`FAIL ${failure}`)
-    for (const { knownFault } of result.violations)
-      if (knownFault) console.log(`seed ${request.seed} meets ${knownFault}`)
     counts[failure ? 'failed' : 'passed'] += 1
     return result
   }

@@ -19,8 +19,6 @@ export interface Violation {
   /** `scenario` is a failed expectation, or an exception in any process. */
   readonly invariant: 'erased' | 'stale' | 'exclusive' | 'budget' | 'convergence' | 'scenario'
   readonly message: string
-  /** The name of the scenario that pins its cause. */
-  readonly knownFault?: string | undefined
 }
 
 export interface RunResult {
@@ -34,7 +32,7 @@ export interface ScenarioInfo {
   readonly name: string
   /** The processes that a sweep kills. */
   readonly victims?: readonly Victim[]
-  /** For a control or a known fault: the run passes only if it has exactly these violations. */
+  /** For a control: the run passes only if it has exactly these violations. */
   readonly expected?: readonly RegExp[]
 }
 

@@ -20,8 +20,7 @@ export function describeFailure(
   { violations }: RunResult,
   expected: readonly RegExp[] = [],
 ): string | undefined {
-  const unexplained = violations.filter(({ knownFault }) => knownFault === undefined)
-  const found = unexplained.map(({ invariant, message }) => `${invariant}: ${message}`)
+  const found = violations.map(({ invariant, message }) => `${invariant}: ${message}`)
   const unexpected = found.filter((text) => !expected.some((pattern) => pattern.test(text)))
   const absent = expected.filter((pattern) => !found.some((text) => pattern.test(text)))
   const problems = [...unexpected, ...absent.map((pattern) => `the expected violation ${pattern} did not occur`)]

@@ -7,13 +7,13 @@ import { formatRestoreCommand } from '../../../lib/backups/health.ts'
 import {
   type Copy,
   type CopyProblem,
-  expiryTime,
   findCurrent,
   findNewerCopy,
   formatDiscardCommand,
   formatRevertCommand,
   isDiskAbsent,
   isLost,
+  isUnknownData,
   ownerKey,
 } from '../../../lib/data-copies/copies.ts'
 import { describePeers, hasHealthyReplica, type Peers } from '../../../lib/data-copies/redundancy.ts'
@@ -134,6 +134,7 @@ function explainAbandoned(problem: CopyProblem, data: OwnerData): DataFinding {
     remedies.push(`to bring it back${condition}: ${formatRevertCommand(copy)}`)
   if (isLost(copy) || isUnreachable) remedies.push(...suggestReplacements(copy, data))
   remedies.push(`to give it up: ${formatDiscardCommand(copy)}`)
+  if (isUnknownData(copy)) return explainUnknown(problem, remedies)
   const isUnit = copy.spec.owner.kind === 'Unit'
   return {
     ...problem,
@@ -142,6 +143,21 @@ function explainAbandoned(problem: CopyProblem, data: OwnerData): DataFinding {
     message: isUnit ? describeLeftState(copy, data) : describeDeletedClaim(copy),
     since: copy.status?.lastUsedTime,
     remedies,
+  }
+}
+
+/** A Unit takes over the state of its name by itself. */
+function explainUnknown(problem: CopyProblem, remedies: readonly string[]): DataFinding {
+  const { copy } = problem
+  const cause = 'was in use later than the server knows, as after a restore of the server'
+  const unitRemedies = ['to use it, create the unit again', `to give it up: ${formatDiscardCommand(copy)}`]
+  return {
+    ...problem,
+    reason: 'NewerDataFound',
+    summary: 'has data that it does not use',
+    message: `a copy of its data that ${describeLocation(copy)} ${cause}`,
+    since: copy.metadata.creationTimestamp ?? undefined,
+    remedies: copy.spec.owner.kind === 'Unit' ? unitRemedies : remedies,
   }
 }
 
@@ -167,9 +183,7 @@ function listUnnamedPaths(copy: Copy, copies: readonly Copy[]): readonly string[
 }
 
 function describeDeletedClaim(copy: Copy): string {
-  const keepUntil = expiryTime(copy)
-  const limit = keepUntil && !isLost(copy) ? ` until ${keepUntil}` : ''
-  return `it was deleted while in use and has a new volume; its previous data ${describeLocation(copy)}${limit}`
+  return `it was deleted while in use and has a new volume; its previous data ${describeLocation(copy)}`
 }
 
 function describeLocation({ spec, status }: Copy): string {

@@ -10,7 +10,7 @@ import { Machine, Namespace, PersistentVolumeClaim, Pod, Secret, UpdatePolicy } 
 import type { ApiObject } from '../../../crds/kind/kind.ts'
 import * as network from '../../../crds/kubernetes/network.ts'
 import { UNCLEAN_SHUTDOWN } from '../../../crds/machine/host-crash.ts'
-import { isMachineWarning } from '../../../crds/machine/machine-warnings.ts'
+import { EARLY_ERASURE, isMachineWarning } from '../../../crds/machine/machine-warnings.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
 import type { Assessment, Notice, Problem } from '../../../lib/diagnosis/report.ts'
 import type { Ingress } from '../../../lib/ingress/class.ts'
@@ -25,6 +25,8 @@ import { describeExcess } from './volume.ts'
 
 /** The servers cannot tell whether a kubeconfig was updated, so its problem must end by itself. */
 const EXPIRED_KUBECONFIG_REPORT_MS = 7 * 86_400_000
+/** These warnings are about the past, and need no action. */
+const NOTICE_REASONS: readonly string[] = [UNCLEAN_SHUTDOWN, EARLY_ERASURE]
 const CA_LIFETIME_MS = CA_DAYS * 86_400_000
 
 export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
@@ -37,15 +39,15 @@ export async function findAdvanceWarnings(view: View): Promise<Problem[]> {
     ...listUserTokens(view),
   ]
   const found = objects.flatMap((object) => checkObject(object, view).map((warning) => toProblem(object, warning)))
-  return found.filter(({ cause }) => cause.reason !== UNCLEAN_SHUTDOWN)
+  return found.filter(({ cause }) => !NOTICE_REASONS.includes(cause.reason))
 }
 
-/** A host that has recovered from an occasional crash needs no action. */
-export function findCrashNotices(view: View): Notice[] {
-  return view.list<Machine>(Machine).flatMap((machine) => {
-    const crash = checkMachine(machine).find(({ reason }) => reason === UNCLEAN_SHUTDOWN)
-    return crash ? { object: toObjectRef(machine), message: crash.message } : []
-  })
+export function findMachineNotices(view: View): Notice[] {
+  return view.list<Machine>(Machine).flatMap((machine) =>
+    checkMachine(machine)
+      .filter(({ reason }) => NOTICE_REASONS.includes(reason))
+      .map(({ message }) => ({ object: toObjectRef(machine), message })),
+  )
 }
 
 export function explainAdvanceWarnings(object: PartialObject, assessment: Assessment, view: View): Assessment {

@@ -22,6 +22,7 @@ import {
   findCopyProblems,
   findCurrent,
   isKept,
+  isUnknownData,
   ownerKey,
 } from '../../../lib/data-copies/copies.ts'
 import { findPeers, type RedundancySources } from '../../../lib/data-copies/redundancy.ts'
@@ -38,7 +39,7 @@ const MAX_RESCUE_COMMANDS = 10
 /** Groups the copies by their owner, and those that may have a problem also as `SUSPECT`. */
 const byOwner: Indexer = (handle, source) => {
   const copy = source.read(handle) as DataCopy
-  const isSuspect = isKept(copy) || findProblems([copy]).length > 0
+  const isSuspect = (isKept(copy) && copy.status?.reason !== 'OwnerDeleted') || findProblems([copy]).length > 0
   return isSuspect ? [ownerKey(copy), SUSPECT] : [ownerKey(copy)]
 }
 
@@ -55,10 +56,22 @@ export function listSuspectOwners(view: View): Promise<PartialObject[]> {
   return view.memoize('suspect data owners', async () => {
     const keys = new Set((await view.listGroup<Copy>(DataCopy, byOwner, SUSPECT)).map(ownerKey))
     const sources = [...keys].sort().flatMap((key) => parseSourceKey(key) ?? [])
-    return sources.flatMap(({ kind, namespace, name }) => {
-      const owner = kind === 'Unit' ? view.get(Unit, undefined, name) : view.get(PersistentVolumeClaim, namespace, name)
-      return owner ?? []
-    })
+    return sources.flatMap((source) => findOwner(source, view) ?? [])
+  })
+}
+
+function findOwner({ kind, namespace, name }: BackupSource, view: View): PartialObject | undefined {
+  return kind === 'Unit' ? view.get(Unit, undefined, name) : view.get(PersistentVolumeClaim, namespace, name)
+}
+
+/** The data of claims and Units that a restored server does not have. Each problem belongs to the record. */
+async function findOwnerlessProblems(view: View): Promise<Problem[]> {
+  const suspects = await view.listGroup<Copy>(DataCopy, byOwner, SUSPECT)
+  const ownerless = suspects.filter((copy) => isUnknownData(copy) && !findOwner(copy.spec.owner, view.unrestricted()))
+  return ownerless.map((copy) => {
+    const finding = explainCopyProblem({ kind: 'Abandoned', copy }, { copies: [copy], backups: [] })
+    const summary = `has the data of ${ownerKey(copy)}, which does not exist`
+    return { object: toObjectRef(copy), summary, cause: toCause(copy, finding), affected: 1 }
   })
 }
 
@@ -130,7 +143,7 @@ export async function withDataProblems(failures: readonly Problem[], view: View)
         problems.push({ object, summary: finding.summary, cause, affected: 1 })
     }
   })
-  return problems
+  return [...problems, ...(await findOwnerlessProblems(view))]
 }
 
 function toCause(owner: PartialObject, { reason, message, remedies, since, copy }: DataFinding): Cause {

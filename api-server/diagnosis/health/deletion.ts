@@ -4,7 +4,7 @@ import { claimNames } from '../../../controllers/scheduler/volume-claims.ts'
 import { Namespace, PersistentVolume, PersistentVolumeClaim, Pod } from '../../../crds/index.ts'
 import { qualifiedResource } from '../../../crds/kind/kind.ts'
 import { CustomResourceDefinition } from '../../../crds/kubernetes/index.ts'
-import { isDeletedInUse } from '../../../crds/machine/deleted-claims.ts'
+import { isScratchVolume } from '../../../crds/machine/deleted-claims.ts'
 import { formatRetainCommand, isErasedWithClaim } from '../../../crds/machine/volume-directories.ts'
 import { type Assessment, formatRef } from '../../../lib/diagnosis/report.ts'
 import { isTerminal } from '../../../lib/workloads/pod-state.ts'
@@ -71,8 +71,8 @@ export async function assessDeletion(object: PartialObject, view: View): Promise
   const volume = await findVolumeToBeErased(object, view)
   if (volume === undefined)
     return toAssessment(object, { verdict: 'is being deleted', tone: 'warn', because, next }, result)
-  const isKept = isDeletedInUse(volume) && !volume.metadata.deletionTimestamp
-  const verdict = `is being deleted, and its data is erased ${isKept ? 'a day after' : 'when'} its pods stop`
+  const isKept = !isScratchVolume(volume)
+  const verdict = `is being deleted, and its data is erased ${isKept ? 'seven days after' : 'when'} its pods stop`
   const rescue = isKept
     ? `to get it back after they have stopped: flotilla volume revert pvc/${object.metadata.namespace}/${object.metadata.name}`
     : `to keep the data: ${formatRetainCommand(volume.metadata.name)}`

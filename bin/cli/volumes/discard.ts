@@ -2,7 +2,15 @@
 import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import { isApiError } from '../../../lib/client/api-error.ts'
-import { type Copy, copiesOf, formatDiscardCommand, isKept, ownerKey } from '../../../lib/data-copies/copies.ts'
+import {
+  type Copy,
+  copiesOf,
+  expiryTime,
+  formatDiscardCommand,
+  isDeletedUnused,
+  isKept,
+  ownerKey,
+} from '../../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../../lib/data-copies/deletion.ts'
 import { noteIfInterrupted } from '../client/continuation.ts'
 import type { Session } from '../client/session.ts'
@@ -35,9 +43,17 @@ export async function discard(session: Session, word: string, options: Options):
   }
 
   const named = options.copy?.map((name) => getNamedCopy(copies, target, name))
+  const deleted = copies.filter(isDeletedUnused)
+  const replaced = copies.filter((copy) => (isKept(copy) || isDiscarded(copy)) && !deleted.includes(copy))
   // Oldest first, because a later copy can be the reason why an earlier one is safe to delete.
-  const chosen = named ?? copies.filter((copy) => isKept(copy) || isDiscarded(copy)).toReversed()
+  const chosen = named ?? replaced.toReversed()
   if (chosen.length === 0) await out.line(`${sourceKey(target)} has no replaced data`)
+  for (const copy of named ? [] : deleted)
+    out.note(
+      printable(
+        `the data of a deleted claim stays until ${expiryTime(copy)}; to erase it now: ${formatDiscardCommand(copy)}`,
+      ),
+    )
   const request = named ? 'Force' : 'IfSafe'
   let exitCode = 0
   for (const copy of new Set(chosen)) {

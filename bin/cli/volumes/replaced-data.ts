@@ -13,6 +13,7 @@ import {
   findCurrent,
   formatDiscardCommand,
   formatRevertCommand,
+  isDeletedUnused,
   isKept,
   ownerKey,
   wasReplacedUnreachable,
@@ -117,7 +118,8 @@ function suggestRevert(copy: Copy, copies: readonly Copy[]): string {
 function suggestDiscard(copy: Copy, copies: readonly Copy[]): string | undefined {
   // Its machine has yet to check it for later writes.
   if (wasReplacedUnreachable(copy) && copy.status?.state === 'Unreachable') return undefined
-  const areAllSafe = copies.filter(isKept).every((kept) => mayDelete(kept, copies, 'IfSafe').isAllowed)
+  const replaced = copies.filter((other) => isKept(other) && !isDeletedUnused(other))
+  const areAllSafe = replaced.every((kept) => mayDelete(kept, copies, 'IfSafe').isAllowed)
   if (areAllSafe) return `flotilla volume discard ${ownerKey(copy)}`
   return mayDelete(copy, copies, 'Force').isAllowed ? formatDiscardCommand(copy) : undefined
 }

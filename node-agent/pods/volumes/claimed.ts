@@ -97,7 +97,12 @@ export function watchClaimedVolumes(options: Options): ClaimedVolumes {
       await withDeadline(signal, SERVER_MS, () => volumes.ready).catch(() => undefined) // reported as unbound
       const { volumeName = '', accessModes = [] } = claim.spec
       const volume = volumes.get(volumeName)
-      if (volume === undefined || volume.spec.claimRef?.uid !== claim.metadata.uid) {
+      // After a restore of the server, the claim can be back while the cache still has its volume as released.
+      if (
+        volume === undefined ||
+        volume.spec.claimRef?.uid !== claim.metadata.uid ||
+        volume.status?.phase === 'Released'
+      ) {
         const message =
           claim.status?.phase === 'Lost'
             ? `persistentvolumeclaim "${name}" has lost its volume ${volumeName}; recreate the volume, or restore a backup: flotilla volume restore pvc/${claim.metadata.namespace}/${name}`

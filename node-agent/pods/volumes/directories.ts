@@ -1,14 +1,15 @@
 /**
  * The directories of persistent volumes on this machine. A directory is created once, and that is recorded on the
- * PersistentVolume before any container uses it, so that a lost directory is never replaced by an empty one. It is
- * removed only when the server reports its volume as released; a directory without a volume is reported and kept.
+ * PersistentVolume before any container uses it, so that a lost directory is never replaced by an empty one. It
+ * outlives its volume, and then belongs to `kept-directories.ts`.
  */
 
 import { existsSync } from 'node:fs'
-import { chmod, mkdir, readdir, readFile, realpath, rename, rm, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, readdir, realpath, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { PersistentVolume } from '../../../crds/kubernetes/index.ts'
+import { isScratchVolume } from '../../../crds/machine/deleted-claims.ts'
 import { Machine } from '../../../crds/machine/machine.ts'
 import {
   DIRECTORY_STATE,
@@ -18,7 +19,7 @@ import {
   formatSuccessor,
   isToBeRemoved,
   mayContainData,
-  RESTORED_FROM,
+  REPLACED_BY,
   SUPERSEDED_BY,
   type Successor,
   supersededBy,
@@ -26,26 +27,37 @@ import {
   usedBytes,
 } from '../../../crds/machine/volume-directories.ts'
 import { limiter } from '../../../lib/async/limiter.ts'
-import { settlesWithin } from '../../../lib/async/settles-within.ts'
 import { isApiError, writeUnlessChanged } from '../../../lib/client/api-error.ts'
 import type { ApiClient } from '../../../lib/client/client.ts'
 import type { Informer } from '../../../lib/client/informer.ts'
 import { createController, DONE, type Reconcile } from '../../../lib/controller/controller.ts'
 import type { EventDetails, EventRecorder } from '../../../lib/controller/events.ts'
 import { group, type Runnable } from '../../../lib/controller/runnable.ts'
-import { removeDurable, syncDirectory } from '../../../lib/os/durable-file.ts'
+import { ownerKey } from '../../../lib/data-copies/copies.ts'
+import { syncDirectory } from '../../../lib/os/durable-file.ts'
 import { aborted } from '../../../lib/time/clock.ts'
 import { withDeadline } from '../../../lib/time/deadline.ts'
 import { abbreviateList } from '../../../lib/util/text.ts'
-import { createClaimReports } from '../../data-copies/claim-reports.ts'
-import { findUnmountedDisk, forgetPath } from '../../data-copies/disks.ts'
+import { createClaimReports, volumeOfCopy } from '../../data-copies/claim-reports.ts'
+import { hasEntries } from '../../data-copies/contents.ts'
+import { findUnmountedDisk } from '../../data-copies/disks.ts'
+import type { ErasureCause } from '../../data-copies/erase.ts'
 import type { DataCopies } from '../../data-copies/index.ts'
 import { directoryBytes } from '../pressure/usage.ts'
 import { ContainerError } from '../start-failure.ts'
-import { fillStateDirectory } from './fill.ts'
 import { ensureHostPath, statIfExists } from './host-path.ts'
+import { createKeptDirectories, createVolumeEraser, DISK_POLL_MS, type EraseVolume } from './kept-directories.ts'
 import { inspectVolume, volumePath, volumesRoot } from './presence.ts'
-import { createVolumeRecords, readVolumeRecord, type VolumeRecord, type VolumeRecords } from './records.ts'
+import {
+  claimKeyOf,
+  createVolumeRecords,
+  readClaimKey,
+  readVolumeRecord,
+  recordClaim,
+  type VolumeRecord,
+  type VolumeRecords,
+} from './records.ts'
+import { createRestoredVolumes } from './restored-volumes.ts'
 import { userPathRecordsDirectory } from './user-paths.ts'
 import type { RequireData } from './waits.ts'
 
@@ -75,9 +87,9 @@ export interface Directories extends Runnable {
 }
 
 const CHECK_MS = 60_000
-const DISK_POLL_MS = 5_000
 /** Events expire after an hour. */
 const REPORT_MS = 1_800_000
+const SWEEP_DELAY_MS = 1_000
 const WRITE_MS = 30_000
 const MAX_NAMES = 10
 const FIRST_MEASURE_MS = 10_000
@@ -87,8 +99,6 @@ const MEASURE_SHARE = 0.01
 
 const rootOf = ({ dataDir }: DirectoriesOptions) => volumesRoot(dataDir)
 const usedOf = ({ dataDir }: DirectoriesOptions) => userPathRecordsDirectory(dataDir)
-/** One file per directory with the name of its claim, for `apt purge`, which runs without the server. */
-const claimsOf = ({ dataDir }: DirectoriesOptions) => join(dataDir, 'agent', 'volume-claims')
 
 export function createDirectories(
   volumes: Informer<PersistentVolume>,
@@ -98,29 +108,45 @@ export function createDirectories(
   const { log, machineName, dataDir, copies } = options
   const root = rootOf(options)
   const records = createVolumeRecords(volumes, dataDir, log)
+  const restored = createRestoredVolumes(volumes, records, requireData)
+  const erase = createVolumeEraser(records, options)
+  const kept = copies && createKeptDirectories({ ...options, copies, volumes, records, erase })
   const checks = createController({
     name: 'volume directories',
-    reconcile: checkVolume(volumes, records, options),
+    reconcile: checkVolume(volumes, records, erase, options),
     log,
   })
-  const sweeps = createController({ name: 'orphaned directories', reconcile: sweep(volumes, options), log })
+  const sweeps = createController({
+    name: 'orphaned directories',
+    reconcile: sweep(volumes, kept?.enqueue, options),
+    log,
+  })
   const sizes = createController({
     name: 'volume sizes',
     reconcile: measure(volumes, options),
     timeoutMs: MEASURE_TIMEOUT_MS,
     log,
   })
+  /** Their records name the volume with which the claim has continued. */
+  const checkEarlierDirectories = (volume: Volume): void => {
+    for (const { spec } of copies?.informer.inGroup(ownerKey, `pvc/${claimKeyOf(volume)}`) ?? [])
+      if (spec.volumeName) checks.enqueue(spec.volumeName)
+  }
+  const onChange = (name: string, previous?: Volume): void => {
+    const volume = volumes.get(name)
+    if (volume === undefined) {
+      if (existsSync(join(root, name))) sweeps.enqueueAfter('all', SWEEP_DELAY_MS)
+      return
+    }
+    restored.observe(volume)
+    if (hasBegunUse(volume, previous)) checkEarlierDirectories(volume)
+    const machine = directoryMachine(volume)
+    if (machine === undefined || machine === machineName) checks.enqueue(name)
+    if (machine === machineName && previous === undefined) sizes.enqueueAfter(name, FIRST_MEASURE_MS)
+  }
   const following: Runnable = {
     name: 'volume changes',
     start: async (signal) => {
-      const onChange = (name: string, previous?: Volume) => {
-        const volume = volumes.get(name)
-        if (volume === undefined && existsSync(join(root, name))) sweeps.enqueue('all')
-        else if (volume && directoryMachine(volume) === machineName) {
-          checks.enqueue(name)
-          if (previous === undefined) sizes.enqueueAfter(name, FIRST_MEASURE_MS)
-        } else if (volume && directoryMachine(volume) === undefined) checks.enqueue(name)
-      }
       const unsubscribe = volumes.subscribe(onChange)
       for (const { metadata } of volumes.list()) onChange(metadata.name)
       sweeps.enqueue('all')
@@ -137,15 +163,17 @@ export function createDirectories(
   }
   const serialize = limiter(1)
   return {
-    ...group('volume directories', [checks, sweeps, sizes, ...(reports ? [reports] : []), following]),
+    ...group('volume directories', [checks, sweeps, sizes, ...(reports && kept ? [reports, kept] : []), following]),
     exist: () => existsSync(root),
     findSuccessor: async (volume) => (await records.sync(volume.metadata.name))?.successor ?? supersededBy(volume),
     pathOf: async (volume, isNew) => {
+      await restored.admit(volume)
       const { name } = volume.metadata
       const mayCreate = isNew && (await readVolumeRecord(dataDir, name))?.birthTime === undefined
       if (mayCreate) {
         await requireData(root, () => findUnmountedDisk(root, options))
         await serialize(() => create(root, name))
+        await recordClaim(volume, dataDir)
       }
       await requireVolume(volume).catch(async (error: unknown) => {
         if (error instanceof ContainerError)
@@ -156,18 +184,26 @@ export function createDirectories(
       })
       // An existing directory is usable while the server is unreachable; `checkVolume` records it later.
       if (isNew) await record(volume, 'Created', options)
+      await restored.recordUse(volume)
       return join(root, name)
     },
     userPathOf: async (volume) => {
+      await restored.admit(volume)
       await requireVolume(volume)
       if (volume.spec.hostPath) {
         await ensureHostPath(volume.spec.hostPath)
         // Records and reports a path that was just created.
         await requireVolume(volume)
       }
+      await restored.recordUse(volume)
       return realpath(volumePath(volume, dataDir))
     },
   }
+}
+
+function hasBegunUse(volume: Volume, previous: Volume | undefined): boolean {
+  const isUsed = (version: Volume | undefined): boolean => version?.status?.phase === 'Bound' && mayContainData(version)
+  return isUsed(volume) && !isUsed(previous)
 }
 
 /** Writable for any container user; only root can enter the parent. It appears with its final mode or not at all. */
@@ -195,75 +231,66 @@ async function annotate(volume: Volume, annotations: object, { client, signal }:
   })
 }
 
-async function noteClaim({ metadata, spec: { claimRef } }: Volume, options: DirectoriesOptions): Promise<void> {
-  const file = join(claimsOf(options), metadata.name)
-  const claim = claimRef ? `${claimRef.namespace}/${claimRef.name}` : ''
-  if ((await readFile(file, 'utf8').catch(() => undefined)) === claim) return
-  await mkdir(claimsOf(options), { recursive: true })
-  await writeFile(file, claim)
-}
-
-/** Reports a volume that was moved, restored or reverted after the backup from which the server was restored. */
+/** Reports a volume that was replaced after the backup from which the server was restored. */
 async function reportOutdated(volume: Volume, { successor }: VolumeRecord, options: DirectoriesOptions): Promise<void> {
-  const { metadata, status } = volume
-  if (successor && status?.phase === 'Bound' && !supersededBy(volume))
+  const isKnown = supersededBy(volume) !== undefined || volume.metadata.annotations?.[REPLACED_BY] !== undefined
+  if (successor && volume.status?.phase === 'Bound' && !isKnown)
     await annotate(volume, { [SUPERSEDED_BY]: formatSuccessor(successor) }, options)
-  if (!isToBeRemoved(volume)) return
-  const message =
-    "the directory is kept, because it was in use after the server's backup was taken. " +
-    `To delete it, run: kubectl annotate pv ${metadata.name} ${RESTORED_FROM}-`
-  const subject = { apiVersion: 'v1', kind: 'PersistentVolume', metadata }
-  options.events.record(subject, { type: 'Warning', reason: 'VolumeFailedDelete', message })
 }
 
-/** A large tree takes longer than a reconciliation may. The function returns false while its removal continues. */
-function createRemover(): (path: string) => Promise<boolean> {
-  const removals = new Map<string, Promise<void>>()
-  return async (path) => {
-    const removal = removals.get(path) ?? removeDurable(path)
-    removals.set(path, removal)
-    if (!(await settlesWithin(removal, DISK_POLL_MS))) return false
-    removals.delete(path)
-    await removal
-    return true
-  }
+/** Why the directory of a deleted volume gets no undo period. */
+async function findImmediateCause(volume: Volume, options: DirectoriesOptions): Promise<ErasureCause | undefined> {
+  const { name } = volume.metadata
+  if (isScratchVolume(volume)) return 'Scratch'
+  // A server of release 0.5.0 deletes the record together with the volume.
+  if (options.copies?.informer.inGroup(volumeOfCopy, name).some(({ spec }) => spec.discard)) return 'Named'
+  const path = join(rootOf(options), name)
+  return (await statIfExists(path)) && (await hasEntries(path)) ? undefined : 'Empty'
+}
+
+/** Resolves with false while it waits for the disk. `isOutdated` is whether the request precedes the last use. */
+async function deleteVolume(
+  volume: Volume,
+  isOutdated: boolean,
+  erase: EraseVolume,
+  options: DirectoriesOptions,
+): Promise<boolean> {
+  const { client, dataDir, signal } = options
+  const { name, uid = '' } = volume.metadata
+  if (await findUnmountedDisk(join(rootOf(options), name), options)) return false
+  const cause = isOutdated ? undefined : await findImmediateCause(volume, options)
+  if (cause === undefined) await recordClaim(volume, dataDir)
+  else if (!(await erase(name, cause))) return false
+  await record(volume, 'Removed', options)
+  await writeUnlessChanged(() => client.delete(PersistentVolume, name, { uid, signal }))
+  return true
 }
 
 function checkVolume(
   volumes: Informer<PersistentVolume>,
   records: VolumeRecords,
+  erase: EraseVolume,
   options: DirectoriesOptions,
 ): Reconcile {
-  const { client, machineName, events, log } = options
-  const remove = createRemover()
+  const { machineName, dataDir, events } = options
   return async ({ name }, { signal }) => {
     const volume = volumes.get(name)
     const newerRecord = await records.sync(name)
     // A change during the wait has queued another check.
     if (volume !== volumes.get(name)) return DONE
     if (volume === undefined || directoryMachine(volume) !== machineName) return DONE
+    if (isToBeRemoved(volume)) {
+      const isDone = await deleteVolume(volume, newerRecord !== undefined, erase, { ...options, signal })
+      return isDone ? DONE : { requeueAfterMs: DISK_POLL_MS }
+    }
     if (newerRecord) {
       await reportOutdated(volume, newerRecord, options)
       return { requeueAfterMs: CHECK_MS }
     }
-    const path = join(rootOf(options), name)
-    if (isToBeRemoved(volume)) {
-      if (await findUnmountedDisk(path, options)) return { requeueAfterMs: DISK_POLL_MS }
-      await rm(fillStateDirectory(path), { recursive: true, force: true })
-      if (!(await remove(path))) return { requeueAfterMs: DISK_POLL_MS }
-      await rm(join(claimsOf(options), name), { force: true })
-      await records.forget(name)
-      await forgetPath(path, options)
-      await record(volume, 'Removed', options)
-      const { uid = '' } = volume.metadata
-      await writeUnlessChanged(() => client.delete(PersistentVolume, name, { uid, signal }))
-      log.info({ volume: name }, 'removed the directory of a released volume')
-      return DONE
-    }
     const message = (await inspectVolume(volume, records, options))?.message
     if (message === undefined) {
       await record(volume, 'Created', options)
-      await noteClaim(volume, options)
+      await recordClaim(volume, dataDir)
     } else if (mayContainData(volume)) {
       await record(volume, 'Missing', options)
       const event: EventDetails = { type: 'Warning', reason: 'DirectoryMissing', message }
@@ -287,18 +314,29 @@ function measure(volumes: Informer<PersistentVolume>, options: DirectoriesOption
   }
 }
 
-/** Reports directories that no volume refers to, and forgets `local` and `hostPath` volumes that were deleted. */
-function sweep(volumes: Informer<PersistentVolume>, options: DirectoriesOptions): Reconcile {
+/** Reports the directories of which not even the claim is known, and forgets deleted `local` and `hostPath` volumes. */
+function sweep(
+  volumes: Informer<PersistentVolume>,
+  onKept: ((name: string) => void) | undefined,
+  options: DirectoriesOptions,
+): Reconcile {
   const { client, machineName, events, log } = options
   const root = rootOf(options)
   const namesIn = async (path: string) => ((await statIfExists(path)) ? readdir(path) : [])
+  let kept = new Set<string>()
   return async (_, { signal }) => {
     const [used, stored] = [await namesIn(usedOf(options)), await namesIn(root)]
     const uids = new Set(volumes.list().map(({ metadata }) => metadata.uid))
     // The temporary file of a record that is being written has a dot in its name.
     for (const uid of used)
       if (!uids.has(uid) && !uid.includes('.')) await rm(join(usedOf(options), uid), { force: true })
-    const orphans = stored.filter((name) => !name.startsWith('.') && name !== 'lost+found' && !volumes.get(name))
+    const unbound = stored.filter((name) => !name.startsWith('.') && name !== 'lost+found' && !volumes.get(name))
+    const orphans: string[] = []
+    for (const name of unbound.filter((each) => !kept.has(each))) {
+      if (onKept && (await readClaimKey(options.dataDir, name))) onKept(name)
+      else orphans.push(name)
+    }
+    kept = new Set(unbound.filter((name) => !orphans.includes(name)))
     if (orphans.length > 0) {
       const message =
         `no PersistentVolume refers to these directories in ${root}: ${abbreviateList(orphans, MAX_NAMES)}. ` +

@@ -1,9 +1,11 @@
 // deadline: 600 s
 /** Groups of claims, moves of Units, and reverts. */
+
 import * as assert from 'uvu/assert'
 import { DataCopy, PersistentVolume, PersistentVolumeClaim, VolumeTransfer } from '../../../crds/index.ts'
-import { isFinished, KEEP_UNTIL } from '../../../crds/machine/volume-transfer.ts'
+import { isFinished } from '../../../crds/machine/volume-transfer.ts'
 import { buildClaimPod, claimWorkloads, IDLE } from '../../support/lab/claim-workloads.ts'
+import { expireCopy } from '../../support/lab/undo-periods.ts'
 import { suiteOf } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { type BackupLab, DATA_REQUIREMENTS, otherMachine, SLOW, startBackupLab } from './lab.ts'
@@ -53,13 +55,13 @@ test('separate transfers move the claims of a pod with one restart, and the sour
   const app = await fleet.startApplication('apart', CLAIMS, `echo start >>/data/starts; ${IDLE}`)
   const source = await app.locate('data')
   const outcomes = await Promise.all(CLAIMS.map((claimName) => transfer('apart', claimName, { claimName })))
-  for (const outcome of outcomes) assert.match(outcome, /^Succeeded: .* kept for a day/)
+  for (const outcome of outcomes) assert.match(outcome, /^Succeeded: .* kept for seven days/)
   await app.readyPod('app-0', otherMachine(app.machine))
   assert.is(await app.exec('cat /data/starts'), 'start\nstart')
 
   await fleet.kubectl('delete', 'volumetransfers', '--all', '-n', 'apart')
   assert.is(await fleet.on(source.machine, `cat ${source.path}/starts`), 'start')
-  await fleet.kubectl('annotate', '--overwrite', 'pv', source.volumeName, `${KEEP_UNTIL}=2020-01-01T00:00:00Z`)
+  await expireCopy(await fleet.admin.get(DataCopy, source.volumeName, { namespace: 'apart' }), fleet.admin, fleet.on)
   await untilTrue(source.machine, `test ! -e ${source.path}`)
 })
 
@@ -165,8 +167,7 @@ test('a service moves with its timer, and its source expires without the transfe
   await fleet.kubectl('delete', 'volumetransfer/report', '-n', 'kube-system')
   const fieldSelector = `spec.owner.name=report.service,spec.machineName=${source}`
   const [kept] = (await fleet.admin.list(DataCopy, { fieldSelector })).items
-  const body = { spec: { keepUntil: '2020-01-01T00:00:00Z' } }
-  await fleet.admin.patch(DataCopy, kept?.metadata.name ?? '', { namespace: 'kube-system', type: 'merge', body })
+  await expireCopy(kept, fleet.admin, fleet.on)
   await untilTrue(source, '! ls /var/lib | grep -q ^report')
 })
 

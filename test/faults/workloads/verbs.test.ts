@@ -124,7 +124,7 @@ test('a claim that is deleted while in use is kept, and the manual rescues its d
 
   const rescue = commandsBelow('applications/volumes.md', 'A claim that was deleted by mistake')
   const why = async (): Promise<string> => (await flotilla(0, 'why pvc/data')).stdout.replace(/\s+/g, ' ')
-  await untilMatches(why, /a day after its pods stop.*flotilla volume revert pvc\/default\/data/, SLOW)
+  await untilMatches(why, /seven days after its pods stop.*flotilla volume revert pvc\/default\/data/, SLOW)
   for (const { text: command } of rescue) {
     const [program, ...args] = command.replaceAll("'", '').split(' ')
     await (program === 'kubectl' ? fleet.kubectl(...args) : flotilla(0, args.join(' ')))

@@ -10,7 +10,7 @@ import { type ControlPlane, startControlPlane } from '../../support/api/control-
 import { until } from '../../support/until.ts'
 
 const test = suite('deleted claims')
-const KEPT = { policy: 'Retain', hoursLeft: 24 }
+const KEPT = { policy: 'Retain', hoursLeft: 7 * 24 }
 let fleet: ControlPlane
 
 test.before(async () => {
@@ -54,7 +54,7 @@ async function deploy(namespace: string) {
   }
 }
 
-test('the volume is kept for a day, and no longer expires once an administrator reuses it', async () => {
+test('the volume is kept for seven days, and no longer expires once an administrator reuses it', async () => {
   const app = await deploy('mistake')
   await app.deleteClaimInUse()
   await app.deletePod()
@@ -94,7 +94,7 @@ test('the volume is kept if the pod is gone before the binder sees the deletion'
   assert.equal(await app.retentionIn('Released'), KEPT)
 })
 
-test('the volume of an unused claim is not kept', async () => {
+test('the volume of an unused claim is not retained', async () => {
   const namespace = 'unused'
   const app = await deploy(namespace)
   // A binder whose cache still has the pod would keep the volume, to be safe.

@@ -52,7 +52,9 @@ test('no request starts a workload empty or deletes its last copy unasked', () =
 
 test('an exclusive Unit runs once after a restore of the server', () => checkGroup('exclusive'))
 
-test('each known fault still exists', () => checkGroup('known-fault'))
+test('deleted data stays for seven days, and while it is reported', () => checkGroup('deletions'))
+
+test('the disks outrank a restored server', () => checkGroup('restored-server'))
 
 test('each long operation survives a crash that is drawn from its sweep', async () => {
   const random = seeded(SEED)

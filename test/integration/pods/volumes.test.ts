@@ -156,7 +156,7 @@ test('a ReadWriteOncePod volume serves one pod at a time, outlives it, and is de
   assert.is(await inside('second', 'cat /d/file; stat -c "%a %g" /d /d/file'), 'kept\n2777 3000\n660 3000')
   await remove('second')
   await gone(PersistentVolume, volume)
-  assert.not.ok(existsSync(directoryOf(volume)))
+  assert.is(readFileSync(join(directoryOf(volume), 'file'), 'utf8'), 'kept\n', 'the data stays for the undo period')
 })
 
 test('a directory that has vanished is reported and not recreated, and is used again once restored', async () => {

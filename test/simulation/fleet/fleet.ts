@@ -6,7 +6,7 @@ import { DataSurvival } from '../invariants/data.ts'
 import { Exclusivity } from '../invariants/exclusivity.ts'
 import type { Crash, Victim, Violation } from '../protocol.ts'
 import { Disk, type Files } from '../runtime/disk.ts'
-import { kernel } from '../runtime/kernel.ts'
+import { elapse, kernel } from '../runtime/kernel.ts'
 import { createTraceLog } from '../runtime/log.ts'
 import { Network } from '../runtime/network.ts'
 import { randomUUID } from '../substitutes/crypto.ts'
@@ -24,6 +24,7 @@ const REBOOT_MS = [3_000, 15_000]
 const RECOVERY_MS = 16_000
 /** A script starts the server as soon as the restore has finished. */
 const RESTORE_MS = 100
+const DAY_MS = 86_400_000
 
 export class Fleet implements FleetView {
   readonly network = new Network()
@@ -97,6 +98,18 @@ export class Fleet implements FleetView {
     const outageMs = RESTORE_MS + this.server.storage.restore(backup)
     this.server.daemon.start(outageMs)
     this.controllers.start(outageMs)
+  }
+
+  /** Lets the time pass with everything switched off, which costs no work. A timer is limited to 24 days. */
+  async skipDays(days: number): Promise<void> {
+    const running = this.hosts.filter(({ agent }) => agent.process)
+    for (const host of running) host.powerOff()
+    this.controllers.stop()
+    this.server.daemon.stop()
+    await elapse(days * DAY_MS)
+    this.server.daemon.start()
+    this.controllers.start()
+    for (const host of running) host.powerOn()
   }
 
   #kill(victim: Victim): void {

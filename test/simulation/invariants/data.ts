@@ -94,6 +94,12 @@ export class DataSurvival {
     for (const row of rows) if (!latestRows.includes(row)) protectedRows.delete(row)
   }
 
+  /** For a workload whose owner has declared its data to be scratch. */
+  ignore(workload: string): void {
+    for (const { directory } of this.listCopies(workload)) this.#destroyed.add(directory)
+    this.historyOf(workload).protectedRows.clear()
+  }
+
   /** Deletes a directory as a fault. Its rows stay protected if they have another copy. */
   destroy(workload: string, { host, path, directory }: StoredCopy): void {
     this.#destroyed.add(directory)

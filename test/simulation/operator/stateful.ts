@@ -12,7 +12,6 @@ export type Stateful = ClaimWorkload | UnitWorkload
 export class ClaimWorkload extends Workload {
   readonly owner: BackupSource
   readonly user: User
-  recreations = 0
 
   constructor(operator: Operator, name = 'db') {
     super(operator, name, 1)
@@ -38,7 +37,6 @@ export class ClaimWorkload extends Workload {
   async recreateClaim(): Promise<void> {
     await this.deleteClaim()
     await this.delete()
-    this.recreations += 1
     this.operator.fleet.data.historyOf(this.name).allowedRewinds += 1
     await this.apply()
   }

@@ -20,6 +20,11 @@ export function waitForKeptCopy(workload: Stateful): Promise<Copy> {
   return eventually(`a kept copy of ${workload.name}`, async () => (await listRecords(workload)).find(isKept))
 }
 
+export function waitForUndoPeriod(workload: Stateful): Promise<Copy> {
+  const isHeld = ({ status }: Copy): boolean => status?.report?.keepUntil !== undefined
+  return eventually(`an undo period of ${workload.name}`, async () => (await listRecords(workload)).find(isHeld))
+}
+
 /** Resolves with the name of the transfer. */
 export async function startTransfer({ user, owner }: Stateful, operation: TransferSpec): Promise<string> {
   const metadata = { name: `transfer-${randomUUID().slice(0, 8)}`, namespace: owner.namespace }

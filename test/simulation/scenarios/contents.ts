@@ -16,8 +16,12 @@ export async function writeLabel(workload: Stateful, label: string): Promise<voi
   if (directory) host.disk.writeIn(directory, LABEL_FILE, label)
 }
 
+export function describeProcesses({ tasks }: Stateful): string[] {
+  return tasks.map(describe).sort()
+}
+
 export function expectRunning(workload: Stateful, ...expected: string[]): Promise<void> {
-  const read = (): string[] => workload.tasks.map(describe).sort()
+  const read = (): string[] => describeProcesses(workload)
   return eventuallyEqual(`the processes of ${workload.name}`, read, expected.sort())
 }
 

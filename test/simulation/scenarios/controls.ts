@@ -5,7 +5,7 @@ import { NAMESPACE } from '../operator/manifests.ts'
 import type { Operator } from '../operator/operator.ts'
 import type { Stateful } from '../operator/stateful.ts'
 import { WebDeployment } from '../operator/stateless.ts'
-import { expire, waitForKeptCopy } from '../operator/volumes.ts'
+import { waitForUndoPeriod } from '../operator/volumes.ts'
 import { expectStored, moveAndWrite } from './contents.ts'
 import { forEachKind, type Scenario } from './scenario.ts'
 import { failOverExclusiveUnit } from './sweeps.ts'
@@ -13,7 +13,8 @@ import { failOverExclusiveUnit } from './sweeps.ts'
 async function moveWithoutFinalPass(workload: Stateful): Promise<void> {
   workload.operator.fleet.defects.add('no final pass')
   await moveAndWrite(workload)
-  await expire(workload, await waitForKeptCopy(workload))
+  await waitForUndoPeriod(workload)
+  await workload.operator.fleet.skipDays(8)
   await expectStored(workload, 'm2: new')
 }
 

@@ -6,7 +6,16 @@ import assert from 'node:assert/strict'
 import { findCurrent } from '../../../lib/data-copies/copies.ts'
 import type { Operator } from '../operator/operator.ts'
 import { ClaimWorkload, type Stateful, UnitWorkload } from '../operator/stateful.ts'
-import { backUp, discard, expire, listRecords, revert, transfer, waitForKeptCopy } from '../operator/volumes.ts'
+import {
+  backUp,
+  discard,
+  expire,
+  listRecords,
+  revert,
+  transfer,
+  waitForKeptCopy,
+  waitForUndoPeriod,
+} from '../operator/volumes.ts'
 import { eventually } from '../operator/waits.ts'
 import { elapse } from '../runtime/kernel.ts'
 import {
@@ -168,16 +177,22 @@ async function discardAfterReset(workload: Stateful): Promise<void> {
 
 /** The source of a move expires only while the target has the data. */
 async function expireSource(workload: Stateful): Promise<void> {
+  const { fleet } = workload.operator
   await moveAndWrite(workload)
-  await expire(workload, await waitForKeptCopy(workload))
+  await expire(workload, await waitForUndoPeriod(workload))
+  await fleet.skipDays(6.9)
+  await elapse(90_000)
+  await expectStored(workload, 'm1: old', 'm2: new')
+  await fleet.skipDays(0.2)
   await expectStored(workload, 'm2: new')
   await eventually('one record', async () => (await listRecords(workload)).length === 1)
 
   await transfer(workload, { machineName: 'm1' })
   await expectRunning(workload, 'm1: new')
   await waitForCurrentCopy(workload, 'Present')
+  await waitForUndoPeriod(workload)
   loseDirectory(workload)
-  await expire(workload, await waitForKeptCopy(workload))
+  await fleet.skipDays(8)
   await waitForCurrentCopy(workload, 'Missing')
   await expectProblem(workload)
   await revert(workload)

@@ -1,17 +1,18 @@
 /** The operations from which a random run draws. Each ends its own faults, and may be refused by the product. */
+
 import { REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { completedBackups } from '../../../crds/backup/volume-backup.ts'
-import { BackupRepository, Machine, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
+import { BackupRepository, Machine, PersistentVolumeClaim, VolumeBackup, VolumeTransfer } from '../../../crds/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
-import { type Copy, isKept } from '../../../lib/data-copies/copies.ts'
+import { type Copy, isKept, isUnknownData } from '../../../lib/data-copies/copies.ts'
+import { findRevertObstacle } from '../../../lib/data-copies/revert.ts'
 import { MACHINE_NAMES } from '../fleet/fleet.ts'
-import type { StoreContent } from '../fleet/storage.ts'
 import type { Application, Operator } from '../operator/operator.ts'
 import type { ClaimWorkload, Stateful } from '../operator/stateful.ts'
 import { requestRestart, type UnitSet, type WebDeployment } from '../operator/stateless.ts'
 import { specPatch } from '../operator/user.ts'
 import { attemptTransfer, backUp, discard, expire, listRecords, startTransfer } from '../operator/volumes.ts'
-import { eventually } from '../operator/waits.ts'
+import { eventually, poll } from '../operator/waits.ts'
 import { elapse, kernel } from '../runtime/kernel.ts'
 
 /** The subjects that the seed has chosen for one step. */
@@ -41,6 +42,19 @@ async function withKeptCopy(stateful: Stateful, use: (copy: Copy) => Promise<unk
   if (kept.length > 0) await use(kernel.random.pick(kept)).catch(ignoreApiError(404))
 }
 
+/** Resolves with the name of its volume. */
+async function deleteStoppedClaim(database: ClaimWorkload): Promise<string> {
+  const { user, name, owner } = database
+  const read = () => user.get(PersistentVolumeClaim, name, { namespace: owner.namespace }).catch(ignoreApiError(404))
+  await database.scale(0)
+  await eventually(`the end of ${name}`, () => database.tasks.length === 0)
+  await pause(3_000)
+  const claim = await read()
+  await database.deleteClaim()
+  await eventually(`the deletion of ${name}`, async () => (await read())?.metadata.uid !== claim?.metadata.uid)
+  return claim?.spec.volumeName ?? 'none'
+}
+
 function pickTarget({ tasks }: Stateful): string {
   return kernel.random.pick(MACHINE_NAMES.filter((name) => name !== tasks[0]?.host.name))
 }
@@ -60,6 +74,20 @@ export const WORKLOAD_OPERATIONS: Operations = {
     await stateful.scale(1)
   },
   'recreate a claim in use': ({ database }) => database.recreateClaim(),
+  async 'recreate a stopped claim'({ database }) {
+    await deleteStoppedClaim(database)
+    database.operator.fleet.data.historyOf(database.name).allowedRewinds += 1
+    await database.scale(1)
+  },
+  async 'delete a stopped claim and revert'({ database }) {
+    const volumeName = await deleteStoppedClaim(database)
+    const isRevertible = (copy: Copy): boolean => copy.metadata.name === volumeName && !findRevertObstacle(copy)
+    await poll(async () => (await listRecords(database)).some(isRevertible), DRAIN_TIMEOUT_MS)
+    await pause(3_000)
+    const { phase } = await attemptTransfer(database, { copyName: volumeName })
+    if (phase === 'Failed') database.operator.fleet.data.historyOf(database.name).allowedRewinds += 1
+    await database.scale(1)
+  },
   move: ({ stateful }) => attemptTransfer(stateful, { machineName: pickTarget(stateful) }),
   async 'cancel a move'({ stateful }) {
     const name = await startTransfer(stateful, { machineName: pickTarget(stateful) })
@@ -76,8 +104,8 @@ export const WORKLOAD_OPERATIONS: Operations = {
   revert: ({ stateful }) =>
     withKeptCopy(stateful, (copy) => attemptTransfer(stateful, { copyName: copy.metadata.name })),
   discard: ({ stateful }) => withKeptCopy(stateful, (copy) => discard(stateful, copy, 'IfSafe')),
-  'expire the source of a move': ({ stateful }) =>
-    withKeptCopy(stateful, async (copy) => copy.status?.reason === 'Moved' && (await expire(stateful, copy))),
+  'expire a copy': ({ stateful }) =>
+    withKeptCopy(stateful, (copy) => expire(stateful, copy).catch(ignoreApiError(403))),
 }
 
 export const MACHINE_OPERATIONS: Operations = {
@@ -114,10 +142,21 @@ export const MACHINE_OPERATIONS: Operations = {
   },
 }
 
-/** Afterward, the operator enables backups again and applies the current manifests. */
-export async function restoreServer(operator: Operator, backup: StoreContent): Promise<void> {
-  operator.fleet.restoreServer(backup)
+/** After a restore of the server, the operator enables backups again and applies the current manifests. */
+export async function recover(operator: Operator, database: ClaimWorkload): Promise<void> {
   await elapse(25_000)
+  // The backup may have been taken while a machine was removed or drained.
+  for (const name of MACHINE_NAMES) {
+    await operator.join(name)
+    await operator.uncordon(name)
+  }
+  const { name, owner, user } = database
+  const claim = await user.get(PersistentVolumeClaim, name, { namespace: owner.namespace }).catch(ignoreApiError(404))
+  if (claim?.metadata.deletionTimestamp) await database.recreateClaim()
   await operator.admin.patch(BackupRepository, REPOSITORY_NAME, specPatch({ readOnly: false }))
   for (const workload of operator.workloads) await workload.apply()
+  await elapse(30_000)
+  // A claim that waits is reverted as its problem advises. That must not rewind it.
+  const unknown = (await listRecords(database)).find(isUnknownData)
+  if (unknown && database.tasks.length === 0) await startTransfer(database, { copyName: unknown.metadata.name })
 }

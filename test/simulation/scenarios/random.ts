@@ -7,25 +7,15 @@ import { ClaimWorkload, UnitWorkload } from '../operator/stateful.ts'
 import { ExclusiveUnit, UnitSet, WebDeployment } from '../operator/stateless.ts'
 import { type Crash, RANDOM_SCENARIO, type Victim } from '../protocol.ts'
 import { kernel } from '../runtime/kernel.ts'
-import { markKnownFaults } from './exemptions.ts'
-import {
-  MACHINE_OPERATIONS,
-  type Operations,
-  pause,
-  restoreServer,
-  type Step,
-  WORKLOAD_OPERATIONS,
-} from './operations.ts'
+import { MACHINE_OPERATIONS, type Operations, pause, recover, type Step, WORKLOAD_OPERATIONS } from './operations.ts'
 import type { Scenario } from './scenario.ts'
 
-interface ServerBackup {
-  readonly content: StoreContent
-  /** How often the claim had been recreated. */
-  readonly recreations: number
-}
-
 const STEPS = 6
-const SHARES = { crash: 0.7, machineOperation: 0.5, serverRestore: 0.15 }
+/** Just below the undo period, which the steps have begun minutes earlier. */
+const DAYS_WITHOUT_ERASURE = 6.9
+const SHARES = { crash: 0.7, machineOperation: 0.5, serverRestore: 0.15, interruption: 0.5 }
+/** About the duration of one operation. */
+const OPERATION_MS = 10_000
 /** About the number of writes of one operation. */
 const CRASH_WITHIN_WRITES = 40
 
@@ -52,32 +42,48 @@ async function play(operator: Operator): Promise<void> {
   for (const workload of workloads) await workload.apply()
   await awaitConvergence(operator)
 
-  const backups: ServerBackup[] = []
+  const backups: StoreContent[] = []
+  const drawStep = (): Step => ({
+    ...named,
+    operator,
+    machine: random.pick(MACHINE_NAMES),
+    workload: random.pick(workloads),
+    stateful: random.pick(withData),
+  })
+  const operate = (): Promise<unknown> => {
+    const step = drawStep()
+    const groups = random.chance(SHARES.machineOperation)
+      ? [WORKLOAD_OPERATIONS, MACHINE_OPERATIONS]
+      : [WORKLOAD_OPERATIONS]
+    return Promise.all(groups.map((operations) => playOneOf(operations, step)))
+  }
+  const backUpServer = async (): Promise<void> => {
+    await pause(OPERATION_MS)
+    backups.push(await fleet.server.storage.read())
+  }
+  const restoreServer = async (): Promise<void> => {
+    // An operation fails if the restore takes its objects away.
+    const interrupted = random.chance(SHARES.interruption)
+      ? playOneOf(WORKLOAD_OPERATIONS, drawStep()).catch(() => {})
+      : undefined
+    await pause(OPERATION_MS)
+    fleet.restoreServer(random.pick(backups))
+    await interrupted
+    for (const workload of withData) workload.replicas = 1
+    await recover(operator, named.database)
+  }
   for (let number = 1; number <= STEPS && fleet.violations.length === 0; number++) {
     kernel.record(`step ${number}`)
     fleet.planCrash(random.chance(SHARES.crash) ? drawCrash() : undefined)
-    if (backups.length > 0 && random.chance(SHARES.serverRestore)) {
-      const { content, recreations } = random.pick(backups)
-      await restoreServer(operator, content)
-      await awaitConvergence(operator)
-      await markKnownFaults(operator, named.database.recreations > recreations)
-    } else {
-      backups.push({ content: await fleet.server.storage.read(), recreations: named.database.recreations })
-      const step = {
-        ...named,
-        operator,
-        machine: random.pick(MACHINE_NAMES),
-        workload: random.pick(workloads),
-        stateful: random.pick(withData),
-      }
-      const groups = random.chance(SHARES.machineOperation)
-        ? [WORKLOAD_OPERATIONS, MACHINE_OPERATIONS]
-        : [WORKLOAD_OPERATIONS]
-      await Promise.all(groups.map((operations) => playOneOf(operations, step)))
-      await awaitConvergence(operator)
-    }
+    if (backups.length > 0 && random.chance(SHARES.serverRestore)) await restoreServer()
+    else await Promise.all([operate(), backUpServer()])
+    await awaitConvergence(operator)
     for (const { name } of withData) fleet.data.historyOf(name).allowedRewinds = 0
   }
+  if (fleet.violations.length > 0) return
+  fleet.planCrash(undefined)
+  await fleet.skipDays(DAYS_WITHOUT_ERASURE)
+  await awaitConvergence(operator)
 }
 
 export const RANDOM: Scenario = { name: RANDOM_SCENARIO, machineCount: MACHINE_NAMES.length, play }

@@ -1,8 +1,9 @@
 /** Waits for the server's reports about a workload. */
+import { sourceKey } from '../../../crds/backup/volume-backup.ts'
 import { Pod, Unit } from '../../../crds/index.ts'
 import { ignoreApiError } from '../../../lib/client/api-error.ts'
 import { findCondition } from '../../../lib/controller/conditions.ts'
-import { type Copy, findCurrent } from '../../../lib/data-copies/copies.ts'
+import { type Copy, findCurrent, isUnknownData } from '../../../lib/data-copies/copies.ts'
 import { DIAGNOSIS_PATH, type FleetReport } from '../../../lib/diagnosis/report.ts'
 import type { Stateful } from '../operator/stateful.ts'
 import { listRecords } from '../operator/volumes.ts'
@@ -17,11 +18,16 @@ export function waitForCurrentCopy(workload: Stateful, state: string): Promise<C
 
 async function hasProblem({ user, owner }: Stateful): Promise<boolean> {
   const { problems } = await user.request<FleetReport>('GET', DIAGNOSIS_PATH)
-  return problems.some(({ object }) => object.name === owner.name)
+  return problems.some(({ object, summary }) => object.name === owner.name || summary.includes(sourceKey(owner)))
 }
 
 export async function expectProblem(workload: Stateful): Promise<void> {
   await eventually(`a problem of ${workload.name}`, () => hasProblem(workload))
+}
+
+export async function expectUnknownData(workload: Stateful): Promise<void> {
+  await eventually(`unknown data of ${workload.name}`, async () => (await listRecords(workload)).some(isUnknownData))
+  await expectProblem(workload)
 }
 
 export async function expectNoProblem(workload: Stateful): Promise<void> {

@@ -36,7 +36,7 @@ test('a discard forgets an unconfirmed directory, and deletes a confirmed one', 
     await inventory.ledger.put(entry)
     assert.equal(buildReport(await locate(entry), false, true).unconfirmedPaths, isUnconfirmed ? [path] : undefined)
     const record = { metadata: { name: entry.name }, spec: { owner: { name: 'db' }, discard: 'Force' } } as Copy
-    await removeCopy(record, inventory)
+    await removeCopy(record, 'Named', inventory)
     assert.equal(inventory.ledger.list(), [])
     assert.is(existsSync(join(path, 'rows')), isUnconfirmed)
   }

@@ -15,7 +15,7 @@ import { KINDS, pageKind } from '../kinds.ts'
 import { IngressSummary } from './ingress.tsx'
 import { Conditions, Metadata } from './metadata.tsx'
 import { MissingObject, ObjectPage } from './object-page.tsx'
-import { CLAIM_RETENTION, DATA_LOSS, remove } from './remove.ts'
+import { DATA_LOSS, remove } from './remove.ts'
 import { restoreActions } from './restore-backup.tsx'
 import { isSecret } from './secrets.ts'
 import { UsedBy } from './used-by.tsx'
@@ -33,7 +33,7 @@ const SUMMARIES = new Map<ResourceType | undefined, ComponentType<{ readonly obj
 const EXPLAINED = new Set<ResourceType | undefined>([KINDS.ingress, KINDS.claim, KINDS.volume])
 
 const DELETION_EFFECTS: Readonly<Record<string, string>> = {
-  PersistentVolumeClaim: `The claim is deleted once no pod uses it. ${DATA_LOSS} ${CLAIM_RETENTION}`,
+  PersistentVolumeClaim: `The claim is deleted once no pod uses it. ${DATA_LOSS}`,
   PersistentVolume: `The volume is deleted once no claim is bound to it. ${DATA_LOSS}`,
   Namespace: 'The namespace is deleted with all its objects and their history. Undo cannot bring them back.',
   CustomResourceDefinition: 'The kind is deleted with all its objects. Undo cannot bring those objects back.',

@@ -6,9 +6,8 @@ import { DryRunResult } from '../components/dry-run-result.tsx'
 import { call } from '../data/api.ts'
 
 export const DATA_LOSS =
-  'Unless the reclaim policy is Retain, the data is deleted too. Undo cannot bring the data back.'
-export const CLAIM_RETENTION =
-  'If a pod is using the claim, its data is kept for a day, and "flotilla volume revert" brings it back.'
+  'Unless the reclaim policy is Retain, the data is erased after seven days, or at once if it is marked as scratch. ' +
+  'Until then, "flotilla volume revert" brings it back; Undo does not.'
 
 /** The page stays open, so that it offers to undo the deletion. */
 export function remove(type: ResourceType, { metadata }: Pick<ApiObject, 'metadata'>, effect: string): Action {

@@ -3,13 +3,15 @@
  * {claim, Unit} × the commands that could start a workload empty or delete its last copy. Each test is a row, whose
  * workloads begin on m1 with the data `old`. `test/simulation/scenarios/copies.ts` has the same rows as API requests.
  */
+
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { DataCopy, Machine, PersistentVolumeClaim, Pod, Unit } from '../../../../crds/index.ts'
+import { Machine, PersistentVolumeClaim, Pod, Unit } from '../../../../crds/index.ts'
 import { findCondition } from '../../../../lib/controller/conditions.ts'
 import { type Copy, findCurrent } from '../../../../lib/data-copies/copies.ts'
 import type { FleetReport } from '../../../../lib/diagnosis/report.ts'
 import { runCommand } from '../../../support/clients/cli.ts'
+import { expireCopy } from '../../../support/lab/undo-periods.ts'
 import { suiteOf } from '../../../support/requirements.ts'
 import { tempDir } from '../../../support/temp-dir.ts'
 import { DATA_REQUIREMENTS } from '../lab.ts'
@@ -68,9 +70,7 @@ async function moveAndWrite({ move, workload }: Cell): Promise<void> {
 }
 
 async function expireKeptCopy({ user, workload }: Cell): Promise<void> {
-  const { name } = (await waitForKeptCopy(user, workload)).metadata
-  const { namespace } = workload.owner
-  await user.api.patch(DataCopy, name, { namespace, ...specPatch({ keepUntil: '2020-01-01T00:00:00Z' }) })
+  await expireCopy(await waitForKeptCopy(user, workload), user.api, table.faults.inside)
 }
 
 async function runPrintedCommand({ user, workload }: Cell, verb: 'revert' | 'discard'): Promise<void> {

@@ -176,7 +176,7 @@ test('a claim that was deleted in use is a problem once it has a new volume', as
   const objects = [CLAIM, recordedCopy('old', { role: 'Kept', reason: 'DeletedInUse', keepUntil: 'tomorrow' })]
   assert.equal(await findProblems(objects), [])
   const recreated = [...objects, recordedCopy('new')]
-  await assertOneProblem(recreated, 'StateLost', /on m1 until tomorrow; .*--copy old/, HIDDEN_FROM_TENANTS)
+  await assertOneProblem(recreated, 'StateLost', /on m1; .*--copy old/, HIDDEN_FROM_TENANTS)
   assert.equal(await findProblems(recreated, ['DataCopy']), [])
 })
 

@@ -4,7 +4,7 @@
  */
 import { plan as schedule } from '../../../../controllers/scheduler/plan.ts'
 import { DataCopy, Machine, Unit, VolumeTransfer } from '../../../../crds/index.ts'
-import { AGENT_FEATURES } from '../../../../crds/machine/agent-features.ts'
+import { AGENT_FEATURES, UNDO_PERIODS } from '../../../../crds/machine/agent-features.ts'
 import { heldBy } from '../../../../crds/machine/volume-directories.ts'
 import {
   hasInstalledState,
@@ -48,7 +48,9 @@ export class Model extends Simulation {
   constructor(subject: Subject) {
     super()
     this.subject = subject
-    const status = { agentVersion: '1', agentFeatures: { version: '1', names: AGENT_FEATURES } }
+    // The modeled agent erases at once, as that of release 0.5.0 does. The simulation runs the real one.
+    const names = AGENT_FEATURES.filter((feature) => feature !== UNDO_PERIODS)
+    const status = { agentVersion: '1', agentFeatures: { version: '1', names } }
     for (const name of MACHINES) this.put(Machine, name, { status })
     if (subject === 'claim') {
       this.addClaim('data')

@@ -19,20 +19,20 @@ test('an extended expiry outlives the record, and does not apply after a revert'
   const fleet = await start('claim')
   await fleet.transfer('move', { claimName: 'data', machineName: 'm2' })
   const extend = async () => {
-    fleet.put(DataCopy, 'old-data', { spec: { keepUntil: new Date(fleet.nowMs + 3 * DAY_MS).toISOString() } })
+    fleet.put(DataCopy, 'old-data', { spec: { keepUntil: new Date(fleet.nowMs + 9 * DAY_MS).toISOString() } })
     await fleet.run()
   }
   await extend()
   fleet.delete(DataCopy, 'old-data')
-  await fleet.advance(2 * DAY_MS)
+  await fleet.advance(8 * DAY_MS)
   assert.ok(fleet.directories.has('old-data'))
 
   await extend()
   await fleet.transfer('revert', { claimName: 'data', copyName: 'old-data' })
-  await fleet.advance(4 * DAY_MS)
+  await fleet.advance(10 * DAY_MS)
   await fleet.transfer('again', { claimName: 'data', machineName: 'm2' })
   assert.ok(fleet.directories.has('old-data'))
-  await fleet.advance(DAY_MS)
+  await fleet.advance(7 * DAY_MS)
   assert.not.ok(fleet.directories.has('old-data'))
 })
 

@@ -133,7 +133,7 @@ const OPERATIONS: Record<string, (scenario: Scenario, choice: number) => unknown
     scenario.fleet.put(DataCopy, name, { spec: { discard: 'Force' } })
   },
   'wait a day': ({ fleet }) => {
-    fleet.nowMs += DAY_MS
+    fleet.nowMs += 7 * DAY_MS
   },
   'lose the directory': (scenario, choice) =>
     Object.assign(scenario.findCurrentDirectory() ?? {}, { isErased: true, isUnnoticed: choice % 2 === 0 }),

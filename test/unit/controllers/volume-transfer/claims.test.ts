@@ -120,11 +120,11 @@ test('a restore stops a pod that has got an empty volume meanwhile, and reports 
   assert.match(fleet.status('t').message ?? '', '2 files are missing')
 })
 
-test('the source of a deleted move is kept for a day, and for as long as the copy is lost', async () => {
+test('the source of a deleted move is kept for seven days, and for as long as the copy is lost', async () => {
   const fleet = new Simulation().addApplication(['data'])
   assert.is((await fleet.transfer('t', MOVE)).hasReplacedData, true)
   fleet.delete(VolumeTransfer, 't')
-  await fleet.advance(DAY_MS - 1)
+  await fleet.advance(7 * DAY_MS - 1)
   assert.not(fleet.get(VolumeTransfer, 't'))
   fleet.setReady('m2', false)
   await fleet.advance(1)
@@ -149,7 +149,7 @@ test('a reverted move does not expire, has its reclaim policy back, and can be r
   await fleet.transfer('move', MOVE)
   await fleet.transfer('back', { claimName: 'data', revertTransferName: 'move' })
   assert.is(fleet.status('move').hasReplacedData, false)
-  await fleet.advance(2 * DAY_MS)
+  await fleet.advance(8 * DAY_MS)
   assert.is(fleet.get(PersistentVolume, 'old-data')?.spec.persistentVolumeReclaimPolicy, 'Delete')
   await fleet.transfer('again', { claimName: 'data', revertTransferName: 'back' })
   assert.is(fleet.mountable('data'), 'pvc-move')
@@ -175,7 +175,7 @@ test('the source of a move outlives a restore of its lost copy, and can still be
   await fleet.transfer('move', MOVE)
   fleet.delete(Machine, 'm2')
   await fleet.transfer('restore', RESTORE)
-  await fleet.advance(2 * DAY_MS)
+  await fleet.advance(8 * DAY_MS)
   const { message } = await fleet.transfer('refused', { claimName: 'data', revertTransferName: 'restore' })
   assert.match(message ?? '', 'was on m2, which has been removed')
   await fleet.transfer('back', { claimName: 'data', revertTransferName: 'move' })
@@ -187,7 +187,7 @@ test('the source of a move expires if its copy has moved on before that machine 
   await fleet.transfer('move', MOVE)
   await fleet.transfer('onward', { claimName: 'data', machineName: 'm3' })
   fleet.delete(Machine, 'm2')
-  await fleet.advance(DAY_MS)
+  await fleet.advance(7 * DAY_MS)
   assert.not(fleet.get(PersistentVolume, 'old-data'))
 })
 

@@ -76,7 +76,7 @@ test('the location of the state outlives the transfer', async () => {
   addUnit(fleet, 'db.service', 'db')
   await fleet.run()
   const listAfterTwoDays = async () => {
-    fleet.nowMs += 2 * DAY_MS
+    fleet.nowMs += 8 * DAY_MS
     await fleet.run()
     return fleet.list(VolumeTransfer).map(({ metadata }) => metadata.name)
   }

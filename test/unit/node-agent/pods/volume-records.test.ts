@@ -17,7 +17,7 @@ const RESTORED = { [RESTORED_FROM]: '10@2026-03-01T00:00:00Z' }
 
 function createMachine() {
   let volume: PersistentVolume
-  const records = createVolumeRecords({ get: () => volume }, tempDir(), pino({ level: 'silent' }))
+  const records = createVolumeRecords({ get: () => volume, inGroup: () => [] }, tempDir(), pino({ level: 'silent' }))
   const observe = (revision: number, annotations: Record<string, string>) => {
     volume = {
       metadata: { resourceVersion: String(revision), annotations: { [DIRECTORY_MACHINE]: 'm1', ...annotations } },

@@ -1,0 +1,28 @@
+/** Tells the operator, for a day, which deleted data has had to give way to free disk space. */
+import { EARLY_ERASURE, type MachineWarning } from '../../crds/machine/machine-warnings.ts'
+import { type Copy, ownerKey } from '../../lib/data-copies/copies.ts'
+
+export interface EarlyErasures {
+  /** Records that the copy was erased before the end of its undo period. */
+  noteEarlyErasure(copy: Copy): void
+  describeEarlyErasures(): MachineWarning | undefined
+}
+
+const REPORT_MS = 86_400_000
+const MAX_NAMED = 5
+
+export function createEarlyErasures(): EarlyErasures {
+  let latest: { readonly owner: string; readonly timeMs: number }[] = []
+  return {
+    noteEarlyErasure: (copy) => {
+      latest = [{ owner: ownerKey(copy), timeMs: Date.now() }, ...latest].slice(0, MAX_NAMED)
+    },
+    describeEarlyErasures: () => {
+      const owners = latest.filter(({ timeMs }) => Date.now() - timeMs < REPORT_MS).map(({ owner }) => owner)
+      if (owners.length === 0) return undefined
+      const names = [...new Set(owners)].join(', ')
+      const message = `to free disk space, deleted data was erased before its seven days had passed, most recently that of ${names}`
+      return { type: EARLY_ERASURE, reason: EARLY_ERASURE, message }
+    },
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * Holds back the first container on each volume of a restored server, because another machine may have newer data of its
+ * claim. A volume that has been used since the restore is not held back again: its own data is the newest by then.
+ */
+import type { PersistentVolume } from '../../../crds/kubernetes/index.ts'
+import { NEWER_COPY, RESTORED_FROM, restoreTime } from '../../../crds/machine/volume-directories.ts'
+import type { Informer } from '../../../lib/client/informer.ts'
+import { claimKeyOf, type VolumeRecords } from './records.ts'
+import type { RequireData } from './waits.ts'
+
+type Volume = Readonly<PersistentVolume>
+
+export interface RestoredVolumes {
+  /** Takes each version of each volume. */
+  observe(volume: Volume): void
+  /** Rejects while no container may start on the volume. */
+  admit(volume: Volume): Promise<void>
+  recordUse(volume: Volume): Promise<void>
+}
+
+/** Covers the election of the controllers, and the reports of the machines that are running. */
+const REPORTS_MS = 20_000
+/** After that, every machine that runs has reported. */
+const RECENT_RESTORE_MS = 86_400_000
+
+export function createRestoredVolumes(
+  volumes: Pick<Informer<PersistentVolume>, 'get'>,
+  records: VolumeRecords,
+  requireData: RequireData,
+): RestoredVolumes {
+  /** When this agent first saw each restore, by its time. */
+  const firstSeenMs = new Map<string, number>()
+  const observe = (volume: Volume): void => {
+    const time = restoreTime(volume)
+    if (time && !firstSeenMs.has(time)) firstSeenMs.set(time, performance.now())
+  }
+
+  async function findObstacle(volume: Volume): Promise<string | undefined> {
+    const { name, annotations = {} } = volume.metadata
+    const time = restoreTime(volume)
+    if (time === undefined || (await records.read(name))?.usedAfter === annotations[RESTORED_FROM]) return undefined
+    const newerCopy = annotations[NEWER_COPY]
+    const remedy = `for the next steps, run: flotilla why pvc/${claimKeyOf(volume)}`
+    if (newerCopy) return `the copy ${newerCopy} has newer data than the restored server knows; ${remedy}`
+    observe(volume)
+    const isRecent = Date.now() - Date.parse(time) < RECENT_RESTORE_MS
+    const awaitsReports = isRecent && performance.now() - (firstSeenMs.get(time) ?? 0) < REPORTS_MS
+    return awaitsReports ? 'the server was just restored; waiting for the machines to report newer data' : undefined
+  }
+
+  return {
+    observe,
+    admit: (volume) => {
+      const { name } = volume.metadata
+      return requireData(`restore of ${name}`, () => findObstacle(volumes.get(name) ?? volume))
+    },
+    recordUse: async ({ metadata }) => {
+      const usedAfter = metadata.annotations?.[RESTORED_FROM]
+      if (usedAfter) await records.amend(metadata.name, { usedAfter })
+    },
+  }
+}
