@@ -2,10 +2,12 @@
  * `npm run check`: static checks that do not run the product. All checks run concurrently; each prints a summary line
  * and its problems.
  */
+
 import { join, resolve } from 'node:path'
 import type { Check, Outcome } from './checks/check.ts'
 import { commandOutcome } from './checks/command.ts'
 import { importEveryDependency } from './checks/dependencies.ts'
+import { erasureRules } from './checks/erasures.ts'
 import { guideLength } from './checks/guide-length.ts'
 import { importRules } from './checks/imports.ts'
 import { namedFiles } from './checks/named-files.ts'
@@ -36,6 +38,7 @@ const checks: readonly Check[] = [
   { name: 'generated CRDs', run: generated('crds/gen.ts') },
   { name: 'generated reference', run: generated('bin/scripts/reference.ts') },
   { name: 'imports', run: async () => importRules(await sources) },
+  { name: 'erasures', run: async () => erasureRules(await sources) },
   { name: 'text', run: async () => textRules(await sources) },
   { name: 'regular expressions', run: async () => linearRegexes(await sources) },
   { name: 'docs', run: async () => namedFiles(await sources) },
