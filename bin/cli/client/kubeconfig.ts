@@ -2,7 +2,6 @@
 
 import { X509Certificate } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
-import { readFile, stat } from 'node:fs/promises'
 import { basename, delimiter, dirname, join } from 'node:path'
 import type { KubeConfig } from '@kubernetes/client-node'
 import { machineUser } from '../../../crds/access/identity.ts'
@@ -10,11 +9,11 @@ import { REJOIN_HINT } from '../../../crds/machine/machine-removal.ts'
 import { loadKubeconfigFile } from '../../../lib/client/kubeconfig-file.ts'
 import { parseServerUrl, readServers, serverOf, serversFile } from '../../../lib/client/server-addresses.ts'
 import type { ServerAddress } from '../../../lib/client/server-list.ts'
-import { decodeTextLeniently } from '../../../lib/encoding/text-encoding.ts'
 import { writeDurable } from '../../../lib/os/durable-file.ts'
 import { CONFIG_DIR, DATA_DIR, DEFAULT_DATA_DIR, isInstalled, SERVERS_COPY } from '../../../lib/os/installation.ts'
 import { checkClock } from '../../../lib/time/clock.ts'
 import { describeFileError } from '../terminal/failure.ts'
+import { editFile } from './kubeconfig-files.ts'
 
 export interface KubeconfigChoice {
   readonly kubeconfig?: string
@@ -124,10 +123,10 @@ function readNamed(file: string, by: string): Buffer {
 export async function updateKubeconfigCa(config: KubeConfig, path: string, ca: string): Promise<void> {
   const cluster = config.getCurrentCluster()
   if (cluster?.caFile) return writeDurable(cluster.caFile, ca, 0o644)
-  if (!cluster?.caData) return
+  const previous = cluster?.caData
+  if (!previous) return
   const caData = Buffer.from(ca).toString('base64')
-  const text = decodeTextLeniently(await readFile(path))
-  await writeDurable(path, text.replaceAll(cluster.caData, caData), (await stat(path)).mode & 0o777)
+  await editFile(path, (text) => text.replaceAll(previous, caData))
   config.clusters = config.clusters.map((one) => (one === cluster ? { ...one, caData } : one))
 }
 
