@@ -130,7 +130,7 @@ export interface StoredFile {
   readonly content: Uint8Array
 }
 
-/** The identity and format control of a store that several servers share. */
+/** The identity, format and space of a store that several servers share. */
 export interface SharedStore {
   /** Random. Creating or restoring the store assigns a new one. */
   readonly storeID: string
@@ -138,6 +138,8 @@ export interface SharedStore {
   readonly allowsOlderReleases: boolean
   /** Locks out those releases. Any that are running exit. */
   lockOutOlderReleases(): Promise<void>
+  /** Whether the store is low on space, and still holds the values that were deleted at `revision`. */
+  needsCompaction(revision: Revision): Promise<boolean>
 }
 
 export interface Store extends Reads, Writes, Watches, AsyncDisposable {

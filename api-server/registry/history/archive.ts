@@ -10,8 +10,6 @@ export interface HistoryLimits {
   readonly totalBytes: number
   /** How long a deleted object is kept. */
   readonly deletedMs: number
-  /** The least time between two evictions at the total limit. */
-  readonly evictionIntervalMs: number
 }
 
 export const HISTORY_LIMITS: HistoryLimits = {
@@ -19,21 +17,13 @@ export const HISTORY_LIMITS: HistoryLimits = {
   objectBytes: 4 * 1024 * 1024,
   totalBytes: 256 * 1024 * 1024,
   deletedMs: 7 * 24 * 3_600_000,
-  evictionIntervalMs: 0,
 }
 
 const MAX_QUOTA_SHARE = 1 / 8
-/** When etcd is low on space, it is compacted within this time. */
-const COMPACTION_DELAY_MS = 30_000
 
-/**
- * A deletion copies the object into the history, so without a bound, making room would fill a small store. Evicted
- * history occupies etcd until the next compaction, so it must not be replaced faster than that.
- */
+/** A deletion copies the object into the history, so without a bound, making room would fill a small store. */
 export function fitHistoryToQuota(quotaBytes = Number.POSITIVE_INFINITY): HistoryLimits {
-  const totalBytes = quotaBytes * MAX_QUOTA_SHARE
-  if (totalBytes >= HISTORY_LIMITS.totalBytes) return HISTORY_LIMITS
-  return { ...HISTORY_LIMITS, totalBytes, evictionIntervalMs: COMPACTION_DELAY_MS }
+  return { ...HISTORY_LIMITS, totalBytes: Math.min(HISTORY_LIMITS.totalBytes, quotaBytes * MAX_QUOTA_SHARE) }
 }
 
 /** The revision that a write replaces. */

@@ -55,6 +55,12 @@ export function sizeOfLog({ revisions }: LogValue): number {
 export class LogCache {
   readonly #logs = new Map<string, Log>()
   #totalBytes = 0
+  #lastRemoval = 0n
+
+  /** The store revision at which any server last removed a log; 0 if none has since the cache was loaded. */
+  get lastRemoval(): bigint {
+    return this.#lastRemoval
+  }
 
   get totalBytes(): number {
     return this.#totalBytes
@@ -75,6 +81,7 @@ export class LogCache {
     if (before) this.#totalBytes -= sizeOfLog(before)
     if (value.length === 0) {
       this.#logs.delete(objectKey)
+      this.#lastRemoval = modified
       return
     }
     const log = { objectKey, modified, ...parseLog(value) }

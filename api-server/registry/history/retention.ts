@@ -19,10 +19,8 @@ const CONCURRENCY = 32
 export async function runHistoryRetention(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
   let sweptMs = performance.now()
   while (await sleep(systemClock, SIZE_CHECK_MS, signal)) {
-    const { totalBytes, evictionIntervalMs } = registry.history.limits
-    const isFull = registry.feed.logs.totalBytes > EVICT_ABOVE * totalBytes
-    const intervalMs = isFull ? evictionIntervalMs : SWEEP_MS
-    if (performance.now() - sweptMs < intervalMs) continue
+    const isFull = registry.feed.logs.totalBytes > EVICT_ABOVE * registry.history.limits.totalBytes
+    if (!isFull && performance.now() - sweptMs < SWEEP_MS) continue
     sweptMs = performance.now()
     await sweepHistory(registry, Date.now(), signal).catch((error: unknown) =>
       log.warn({ err: error }, 'failed to remove old object history, will retry'),
@@ -31,7 +29,9 @@ export async function runHistoryRetention(registry: Registry, log: Logger, signa
 }
 
 export async function sweepHistory(registry: Registry, nowMs: number, signal?: AbortSignal): Promise<void> {
-  const { feed, history } = registry
+  const { store, feed, history } = registry
+  // Removed history occupies the store until it is compacted, and new history would be written in addition to it.
+  if (await store.shared?.needsCompaction(feed.logs.lastRemoval)) return
   const { deletedMs, totalBytes } = history.limits
   const isObsolete = ({ objectKey, scope, changedMs }: Log) =>
     !history.isInScope(objectKey, scope) || (nowMs - changedMs > deletedMs && !feed.has(objectKey))

@@ -100,6 +100,11 @@ export class Compaction {
     log?.info({ before, target }, 'history compacted')
   }
 
+  /** A revision for which this is true is compacted by one of the next rounds. */
+  async isNeededFor(revision: Revision): Promise<boolean> {
+    return revision > this.#compacted && (await this.#isHalfFull())
+  }
+
   /** Returns false if etcd is unreachable; the next round checks again. */
   async #isHalfFull(): Promise<boolean> {
     const { endpoints, quotaBytes } = this.#deps

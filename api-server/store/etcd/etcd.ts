@@ -147,7 +147,7 @@ function createStore(
   }
   return {
     clusterName,
-    shared: createSharedControl({ endpoints, layout, metadata, now }),
+    shared: createSharedControl({ endpoints, layout, metadata, compaction, now }),
     get revision() {
       return live.revision
     },
@@ -180,14 +180,16 @@ function createSharedControl({
   endpoints,
   layout,
   metadata,
+  compaction,
   now,
-}: Pick<Parts, 'endpoints' | 'layout' | 'metadata' | 'now'>): SharedStore {
+}: Pick<Parts, 'endpoints' | 'layout' | 'metadata' | 'compaction' | 'now'>): SharedStore {
   let { format } = metadata
   return {
     storeID: metadata.clusterName,
     get allowsOlderReleases() {
       return format < FORMAT
     },
+    needsCompaction: (revision) => compaction.isNeededFor(revision),
     async lockOutOlderReleases() {
       if (format < FORMAT) await raiseFormat(endpoints, layout, metadata, now())
       format = FORMAT

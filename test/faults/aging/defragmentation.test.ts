@@ -1,7 +1,7 @@
 // deadline: 400 s
 /** Managed etcd members near their quota, while clients write. */
 import * as assert from 'uvu/assert'
-import { ConfigMap, Secret } from '../../../crds/index.ts'
+import { ConfigMap } from '../../../crds/index.ts'
 import { runCommand } from '../../support/clients/cli.ts'
 import { recentKubectl } from '../../support/clients/kubectl.ts'
 import { joinArguments, restartFromDataDir, startFirst, startWriters } from '../../support/etcd/managed-etcd.ts'
@@ -35,9 +35,8 @@ test('a filling store is announced, and is defragmented one member at a time onc
   await using third = await startProduct([...joinArguments(first.kubeconfig), ...FLAGS])
   await receiver.addTo(first, 'owner', '--after', '1s')
   const names = Array.from({ length: 230 }, (_, index) => `big-${index}`)
-  // Helm's records have no history, whose copies would leave no room for the member that has to catch up.
-  const record = { type: 'helm.sh/release.v1', data: { release: 'x'.repeat(100_000) } }
-  for (const name of names) await first.admin.create(Secret, { metadata: { name }, ...record }, IN)
+  for (const name of names)
+    await first.admin.create(ConfigMap, { metadata: { name }, data: { text: 'x'.repeat(100_000) } }, IN)
   const isAnnounced = () => receiver.messages().some(({ text }) => text.includes('of its quota of 32 MiB'))
   await until(isAnnounced, { what: 'the warning', ...PATIENCE })
 
@@ -45,7 +44,7 @@ test('a filling store is announced, and is defragmented one member at a time onc
   await until(() => [first, second, third].some(hasCompacted), { what: 'a compaction', ...PATIENCE })
 
   await third.stop()
-  for (const name of names) await first.admin.delete(Secret, name, IN)
+  for (const name of names) await first.admin.delete(ConfigMap, name, IN)
   const deletedMs = Date.now()
   const hasPausedSince = (server: Product) => listPauses(server).some(({ startMs }) => startMs > deletedMs)
   for (const { process } of [first, second])

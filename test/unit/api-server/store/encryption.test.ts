@@ -178,6 +178,7 @@ function shared(backend: Store, allowsOlderReleases: boolean): Store {
     get allowsOlderReleases() {
       return admits
     },
+    needsCompaction: async () => false,
     async lockOutOlderReleases() {
       admits = false
     },
