@@ -2,6 +2,7 @@
 
 import type { ApiObject } from '../../crds/kind/kind.ts'
 import { LAST_APPLIED } from '../../crds/kubernetes/well-known-keys.ts'
+import { SHARED_PATH } from '../../crds/machine/volume-affinity.ts'
 import { sameJson } from '../encoding/same-json.ts'
 
 /** Annotations that hold a controller's state or a one-time request. An old value must never be written again. */
@@ -41,6 +42,15 @@ export const STATE_ANNOTATIONS: ReadonlySet<string> = new Set([
   'volume.kubernetes.io/storage-provisioner',
 ])
 
+/**
+ * Whether the system maintains the annotation, so that an undo keeps its current value. Those of a PersistentVolume
+ * say where its data is and protect it, so all of them count, except for the one that is a setting.
+ */
+export function isSystemAnnotation(object: ApiObject, key: string): boolean {
+  if (STATE_ANNOTATIONS.has(key)) return true
+  return typeKeyOf(object) === 'v1 PersistentVolume' && key.startsWith('flotilla.dev/') && key !== SHARED_PATH
+}
+
 /** The fields of `spec` that are normally assigned after creation. */
 const ASSIGNED_FIELDS: ReadonlyMap<string, readonly string[]> = new Map([
   ['flotilla.dev/v1 Machine', ['desiredUpdate', 'drain']],
@@ -73,7 +83,10 @@ export function filterKeys<T>(
 export function editableContent(object: ApiObject): ApiObject {
   const { status: _status, metadata, ...body } = object
   const { name, namespace, labels } = metadata
-  const annotations = filterKeys(metadata.annotations, (key) => key !== LAST_APPLIED && !STATE_ANNOTATIONS.has(key))
+  const annotations = filterKeys(
+    metadata.annotations,
+    (key) => key !== LAST_APPLIED && !isSystemAnnotation(object, key),
+  )
   const assigned = assignedFields(object)
   return {
     ...body,

@@ -3,7 +3,15 @@ import type { ApiObject, Metadata } from '../../crds/kind/kind.ts'
 import { drainTaint, withoutDrain } from '../../crds/machine/drain.ts'
 import type { Machine } from '../../crds/machine/machine.ts'
 import { sameJson } from '../encoding/same-json.ts'
-import { assignedFields, editableContent, filterKeys, STATE_ANNOTATIONS, specOf, typeKeyOf } from './content.ts'
+import {
+  assignedFields,
+  editableContent,
+  filterKeys,
+  isSystemAnnotation,
+  STATE_ANNOTATIONS,
+  specOf,
+  typeKeyOf,
+} from './content.ts'
 
 export { editableContent, hasSameContent } from './content.ts'
 
@@ -14,21 +22,30 @@ export { editableContent, hasSameContent } from './content.ts'
 export function restoredObject(earlier: ApiObject, current: ApiObject | undefined): ApiObject {
   const content = editableContent(earlier)
   // last-applied-configuration is restored too, so that the next `kubectl apply` merges against the right base.
-  const annotations = {
-    ...filterKeys(earlier.metadata.annotations, (key) => !STATE_ANNOTATIONS.has(key)),
-    ...filterKeys(current?.metadata.annotations, (key) => STATE_ANNOTATIONS.has(key)),
-  }
+  const annotations = current
+    ? withSystemAnnotations(earlier, current).metadata.annotations
+    : filterKeys(earlier.metadata.annotations, (key) => !STATE_ANNOTATIONS.has(key))
   const { labels: _labels, annotations: _annotations, managedFields: _fields, ...kept } = current?.metadata ?? {}
   const metadata: Metadata = {
     ...kept,
     ...content.metadata,
-    ...(Object.keys(annotations).length > 0 && { annotations }),
+    ...(annotations && { annotations }),
   }
   const restored = { ...content, metadata }
   if (current === undefined) return RECREATE.get(typeKeyOf(earlier))?.(restored, earlier) ?? restored
   const assigned = filterKeys(specOf(current), (field) => assignedFields(current).includes(field))
   const merged = [earlier, current].some(isDrainedForUpdate) ? withDrainOf(current, restored) : restored
   return { ...withSpec(merged, assigned), ...(current.status !== undefined && { status: current.status }) }
+}
+
+/** `earlier`, with the annotations that the system maintains taken from `later`. */
+export function withSystemAnnotations(earlier: ApiObject, later: ApiObject): ApiObject {
+  const { annotations: own, ...metadata } = earlier.metadata
+  const annotations = {
+    ...filterKeys(own, (key) => !isSystemAnnotation(earlier, key)),
+    ...filterKeys(later.metadata.annotations, (key) => isSystemAnnotation(later, key)),
+  }
+  return { ...earlier, metadata: { ...metadata, ...(Object.keys(annotations).length > 0 && { annotations }) } }
 }
 
 /** The update controller has drained this Machine or Node, and only it ends that drain. */
@@ -112,7 +129,7 @@ const RECREATION_NOTES: ReadonlyMap<string, string> = new Map([
   ['batch/v1 Job', 'The Job runs again from the start.'],
   ['flotilla.dev/v1 Machine', 'Its credentials are not restored; join the machine again.'],
   ['flotilla.dev/v1 Unit', 'The unit is scheduled again, and its files on the previous machine do not move with it.'],
-  ['v1 Namespace', 'The objects in the namespace and their history are not restored; only a backup has them.'],
+  ['v1 Namespace', 'Except for Secrets, its objects and their history are not restored; only a backup has them.'],
   ['v1 Node', 'Its credentials are not restored; join the machine again.'],
   ['v1 PersistentVolume', 'Volume data is not restored if it was erased with the volume.'],
   ['v1 Pod', 'The pod is scheduled again. Its logs, container files and emptyDir volumes are not restored.'],

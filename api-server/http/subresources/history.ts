@@ -1,13 +1,14 @@
 /** The `revisions` and `undo` subresources. They take the permissions of the object itself, not their own. */
 import * as z from 'zod'
-import { Secret } from '../../../crds/index.ts'
+import { Namespace, Secret } from '../../../crds/index.ts'
 import { toJson } from '../../../lib/encoding/json.ts'
-import { REVISIONS, UNDO } from '../../../lib/history/api.ts'
+import { REVISIONS, UNDO, type UndoRequest } from '../../../lib/history/api.ts'
 import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
 import { badRequest, methodNotAllowed } from '../../registry/errors.ts'
 import { describeHistory } from '../../registry/history/describe.ts'
+import { recoverSecrets } from '../../registry/history/namespace-secrets.ts'
 import { openTimeline } from '../../registry/history/timeline.ts'
-import { revisionNotKept, undo } from '../../registry/history/undo.ts'
+import { revisionNotKept, type UndoOutcome, undo } from '../../registry/history/undo.ts'
 import { updatedBy } from '../../registry/managed-fields/ownership.ts'
 import { createRelatedLookup } from '../../registry/related-objects.ts'
 import { type Call, objectRefOf } from '../call.ts'
@@ -32,7 +33,7 @@ const NO_STORE = { 'cache-control': 'no-store' }
 export async function getRevisions(call: Call): Promise<void> {
   const place = objectRefOf(call)
   const [limit, revision] = [positiveInteger(call.query, 'limit'), positiveInteger(call.query, 'revision')]
-  const timeline = await openTimeline(call.registry, place)
+  const timeline = await openTimeline(call.registry, place, readsAllSecrets(call))
   const stamps = timeline.stamps.filter((stamp) => revision === undefined || stamp.revision === revision)
   if (revision !== undefined && stamps.length === 0) throw revisionNotKept(place, timeline, revision)
   const selected = stamps.slice(-(limit ?? 0))
@@ -49,6 +50,11 @@ function secretLookupOf(call: Call): FindSecret | undefined {
   return (name) => related.find(Secret, name)
 }
 
+/** A role in one namespace is not enough, because it may be that of a later tenant of the same name. */
+function readsAllSecrets({ access, request }: Call): boolean {
+  return permissionsOf(access.caller(request.raw).identity, access).canRead(Secret)
+}
+
 function positiveInteger(query: URLSearchParams, name: string): number | undefined {
   const text = query.get(name)
   if (text !== null && !/^[1-9]\d{0,14}$/.test(text)) throw badRequest(`${name} must be a positive integer`)
@@ -62,12 +68,28 @@ const UndoBody = z.strictObject({
 })
 
 export async function postUndo(call: Call): Promise<void> {
-  const { registry, access, request, target, query } = call
+  const { registry, request, target, query } = call
   const hasBody = Buffer.isBuffer(request.body) && request.body.length > 0
   const body = UndoBody.safeParse(hasBody ? (await bodyOf(call, 'UndoRequest')).value : {})
   if (!body.success)
     throw badRequest('the body may contain only the revision numbers "to" and "from", and the boolean "keepLater"')
   const dryRun = parseDryRun(query.getAll('dryRun'), 'UpdateOptions')
+  const { result, written, formerUid } = await undoAsCaller(call, body.data, dryRun)
+  if (written) recordWrite(call, written)
+  const notes = [...result.notes]
+  if (target.kind.key === Namespace.key && formerUid !== undefined) {
+    const { name: namespace } = objectRefOf(call)
+    const undoDeletion = async (name: string): Promise<void> => {
+      await undoAsCaller({ ...call, target: { ...target, kind: Secret, namespace, name } }, {}, false)
+    }
+    const recovery = { namespace, formerUid, readsAllSecrets: readsAllSecrets(call), isDryRun: dryRun, undoDeletion }
+    notes.push(...(await recoverSecrets(registry, recovery)))
+  }
+  sendBytes(call.reply, 200, toJson({ ...result, notes }), NO_STORE)
+}
+
+function undoAsCaller(call: Call, body: UndoRequest, dryRun: boolean): Promise<UndoOutcome> {
+  const { registry, access, request, target } = call
   const authorize = (verb: 'create' | 'update') => {
     // As in a POST to the collection, a rule with resourceNames does not allow a create.
     const name = verb === 'create' ? undefined : target.name
@@ -76,7 +98,6 @@ export async function postUndo(call: Call): Promise<void> {
     return { ...requesterOf(call), guard, dryRun, ownership: updatedBy({ manager: 'flotilla-undo' }) }
   }
   const place = objectRefOf(call)
-  const { result, written } = await undo(registry, { ...body.data, place, authorize, findSecret: secretLookupOf(call) })
-  if (written) recordWrite(call, written)
-  sendBytes(call.reply, 200, toJson(result), NO_STORE)
+  const secrets = { findSecret: secretLookupOf(call), readsAllSecrets: readsAllSecrets(call) }
+  return undo(registry, { ...body, place, authorize, ...secrets })
 }

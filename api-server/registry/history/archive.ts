@@ -27,7 +27,7 @@ export function fitHistoryToQuota(quotaBytes = Number.POSITIVE_INFINITY): Histor
 }
 
 /** The revision that a write replaces. */
-export interface ReplacedRevision extends Pick<LogValue, 'scope' | 'changedMs'> {
+export interface ReplacedRevision extends Pick<LogValue, 'scope' | 'changedMs' | 'outlivesNamespace'> {
   readonly objectKey: string
   readonly stamp: Stamp
   readonly content: Buffer
@@ -43,7 +43,7 @@ export interface Archive extends Transaction {
 /** `isInline`: the transaction has room for the content. `log` may belong to an earlier namespace of the same name. */
 export function planArchive(
   log: Log | undefined,
-  { objectKey, scope, changedMs, stamp, content, deletion }: ReplacedRevision,
+  { objectKey, scope, changedMs, stamp, content, deletion, outlivesNamespace }: ReplacedRevision,
   isInline: boolean,
   limits: HistoryLimits,
 ): Archive {
@@ -54,7 +54,7 @@ export function planArchive(
   const put: Operation = { do: 'put', key: contentKey(objectKey, stamp.revision), value: content }
   const hasPut = bytes > 0 && isInline
   const dropped = (log?.revisions ?? []).filter((one) => !revisions.includes(one))
-  const value: LogValue = { scope, changedMs, revisions }
+  const value: LogValue = { scope, changedMs, revisions, outlivesNamespace }
   return {
     compare: [{ key: logKey(objectKey), modified: log?.modified ?? 0n }],
     operations: [

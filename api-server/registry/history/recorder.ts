@@ -3,7 +3,7 @@
  * replaced revision into the object's log, in the same transaction. All other writes keep the stamp as it is.
  */
 
-import { Namespace } from '../../../crds/index.ts'
+import { Namespace, Secret } from '../../../crds/index.ts'
 import type { ApiObject, Kind } from '../../../crds/kind/kind.ts'
 import { controllerOf } from '../../../crds/kind/owners.ts'
 import { hasSameContent } from '../../../lib/history/content.ts'
@@ -81,7 +81,9 @@ export class HistoryRecorder {
   /** A deletion is recorded when it is requested, not when the last finalizer is removed. */
   deleted(place: ObjectLocation, entry: Entry, before: ApiObject, origin: Origin): Recording {
     const isAutomatic = this.#isAutomatic(origin, before)
-    if (!isRecorded(place.kind, entry, before, isAutomatic)) return { stamp: entry.stamp }
+    // A controller cannot generate the same key again, so its Secrets are kept too.
+    const needsStamp = isAutomatic && !this.#outlivesNamespace(place)
+    if (!isRecorded(place.kind, entry, before, needsStamp)) return { stamp: entry.stamp }
     const stamp = this.current(place, entry)
     const deletion = newStamp(stamp.revision + 1, 'Deleted', origin, isAutomatic)
     return { stamp: entry.stamp, replaced: this.#replaced(place, entry, stamp, deletion) }
@@ -93,9 +95,15 @@ export class HistoryRecorder {
     return log && this.isInScope(log.objectKey, log.scope) ? log.revisions : []
   }
 
+  /** The revisions of a Secret that was deleted with an earlier namespace of the same name. */
+  formerRevisions(place: ObjectLocation): readonly StoredRevision[] {
+    const log = this.#feed.logs.get(storeKey(place.kind, place.namespace, place.name))
+    return log?.outlivesNamespace && !this.isInScope(log.objectKey, log.scope) ? log.revisions : []
+  }
+
   /** The revision of a stored object. It has no stamp if a controller created it or an earlier release wrote it. */
-  current(place: ObjectLocation, entry: Entry): Stamp {
-    const last = this.storedRevisions(place).at(-1)
+  current(place: ObjectLocation, entry: Entry, earlier = this.storedRevisions(place)): Stamp {
+    const last = earlier.at(-1)
     const stamp = entry.stamp === undefined ? inferStamp(entry, last) : (JSON.parse(entry.stamp) as Stamp)
     const next = (last?.revision ?? 0) + 1
     return stamp.revision >= next ? stamp : { ...stamp, revision: next }
@@ -166,10 +174,20 @@ export class HistoryRecorder {
   ): ReplacedRevision | undefined {
     const objectKey = storeKey(place.kind, place.namespace, place.name)
     const namespace = this.#namespaceOf(objectKey)
-    if (place.namespace !== undefined && (namespace === undefined || isDeleting(namespace))) return undefined
+    const isScopeEnding = place.namespace !== undefined && (namespace === undefined || isDeleting(namespace))
+    const outlivesNamespace = (deletion !== undefined && this.#outlivesNamespace(place)) || undefined
+    if (isScopeEnding && !outlivesNamespace) return undefined
     if (!this.#hasRoom(entry.bytes.length)) return undefined
     const scope = namespace === undefined ? '' : uidOf(namespace)
-    return { objectKey, scope, changedMs: Date.now(), stamp, deletion, content: storedForm(place.kind, entry) }
+    const content = storedForm(place.kind, entry)
+    return { objectKey, scope, changedMs: Date.now(), stamp, deletion, content, outlivesNamespace }
+  }
+
+  /** Whether the object is a Secret of a namespace that is being deleted. It may be the only key to retained data. */
+  #outlivesNamespace({ kind, namespace: name }: ObjectLocation): boolean {
+    if (kind.key !== Secret.key) return false
+    const namespace = this.#feed.cache(Namespace).entries.get(`-/${name}`)
+    return namespace !== undefined && isDeleting(namespace)
   }
 
   /** The Namespace that contains the object, or that is the object. */
@@ -196,9 +214,9 @@ function isExternalAutoscaler({ author, viaSubresource, client = '' }: Origin): 
   )
 }
 
-/** Controllers' writes are recorded only for an object that a user has written. */
-function isRecorded(kind: Kind, entry: Entry, before: ApiObject, isAutomatic: boolean): boolean {
-  if (isAutomatic && entry.stamp === undefined) return false
+/** `needsStamp`: the write is recorded only for an object that a user has written, as is the rule for controllers. */
+function isRecorded(kind: Kind, entry: Entry, before: ApiObject, needsStamp: boolean): boolean {
+  if (needsStamp && entry.stamp === undefined) return false
   return before.metadata.deletionTimestamp === undefined && untrackedReason(kind, before) === undefined
 }
 

@@ -15,6 +15,7 @@ const SWEEP_MS = 60_000
 const EVICT_ABOVE = 0.875
 const EVICT_TO = 0.75
 const CONCURRENCY = 32
+const DELETED_NAMESPACES = 'deleted'
 
 export async function runHistoryRetention(registry: Registry, log: Logger, signal: AbortSignal): Promise<void> {
   let sweptMs = performance.now()
@@ -33,11 +34,16 @@ export async function sweepHistory(registry: Registry, nowMs: number, signal?: A
   // Removed history occupies the store until it is compacted, and new history would be written in addition to it.
   if (await store.shared?.needsCompaction(feed.logs.lastRemoval)) return
   const { deletedMs, totalBytes } = history.limits
-  const isObsolete = ({ objectKey, scope, changedMs }: Log) =>
-    !history.isInScope(objectKey, scope) || (nowMs - changedMs > deletedMs && !feed.has(objectKey))
+  const isInScope = ({ objectKey, scope }: Log): boolean => history.isInScope(objectKey, scope)
+  const isObsolete = (log: Log): boolean => {
+    const isOld = nowMs - log.changedMs > deletedMs
+    return isInScope(log) ? isOld && !feed.has(log.objectKey) : isOld || !log.outlivesNamespace
+  }
   await removeLogs(registry, [...feed.logs.values()].filter(isObsolete), signal)
   if (feed.logs.totalBytes <= EVICT_ABOVE * totalBytes) return
-  await removeLogs(registry, chooseEvictions(feed.logs.values(), feed.logs.totalBytes - EVICT_TO * totalBytes), signal)
+  // Deleted namespaces count as one, so that many short-lived ones do not displace the history of the others.
+  const logs = [...feed.logs.values()].map((log) => (isInScope(log) ? log : { ...log, scope: DELETED_NAMESPACES }))
+  await removeLogs(registry, chooseEvictions(logs, feed.logs.totalBytes - EVICT_TO * totalBytes), signal)
 }
 
 /**

@@ -16,6 +16,8 @@ export interface Timeline {
   readonly live: Entry | undefined
   /** The number of the revision that `live` is. */
   readonly current: number | undefined
+  /** Whether the earlier revisions belong to a deleted namespace of the same name. */
+  readonly isOfFormerNamespace: boolean
   /** The object as of a revision, in the requested version. Undefined if its content is not kept. */
   read(revision: number): Promise<Entry | undefined>
 }
@@ -23,22 +25,31 @@ export interface Timeline {
 /** `deployments.apps "shop"` */
 export const subjectOf = ({ kind, name }: ObjectLocation): string => `${qualifiedResource(kind)} "${name}"`
 
-/** Throws 404 if there is neither an object nor a log, and 405 for an object that never has a history. */
-export async function openTimeline(registry: Registry, place: ObjectLocation): Promise<Timeline> {
+/**
+ * Throws 404 if there is neither an object nor a log, and 405 for an object that never has a history. Only a caller who
+ * `readsAllSecrets`, in every namespace, finds those that were deleted with a namespace.
+ */
+export async function openTimeline(
+  registry: Registry,
+  place: ObjectLocation,
+  readsAllSecrets = false,
+): Promise<Timeline> {
   const { kind, namespace, name } = place
   await registry.cacheSync.ensure()
   const cached = registry.find(place)
   const untracked = untrackedReason(kind, cached && objectOf(cached))
   if (untracked !== undefined)
     throw new StatusError(405, 'MethodNotAllowed', `${subjectOf(place)} has no history: ${untracked}`, {})
-  const earlier = registry.history.storedRevisions(place)
+  const former = readsAllSecrets ? registry.history.formerRevisions(place) : []
+  const isOfFormerNamespace = former.length > 0
+  const earlier = isOfFormerNamespace ? former : registry.history.storedRevisions(place)
   if (cached === undefined && earlier.length === 0) {
     const details = { name, ...(kind.group !== '' && { group: kind.group }), kind: kind.plural }
     throw new StatusError(404, 'NotFound', `${subjectOf(place)} not found, and no history of it is kept`, details)
   }
   const state = cached === undefined ? 'Deleted' : isDeleting(cached) ? 'Terminating' : 'Present'
-  const isLogged = state === 'Terminating' && earlier.at(-1)?.action === 'Deleted'
-  const current = cached && !isLogged ? registry.history.current(place, cached) : undefined
+  const isLogged = state === 'Terminating' && !isOfFormerNamespace && earlier.at(-1)?.action === 'Deleted'
+  const current = cached && !isLogged ? registry.history.current(place, cached, earlier) : undefined
   const live = cached && (await registry.conversion.entry(kind, cached))
   const readEarlier = async (revision: number) => {
     if (!earlier.some((one) => one.revision === revision && one.bytes > 0)) return undefined
@@ -50,6 +61,7 @@ export async function openTimeline(registry: Registry, place: ObjectLocation): P
   return {
     state,
     live,
+    isOfFormerNamespace,
     current: current?.revision,
     stamps: [...earlier.map(({ bytes: _bytes, ...stamp }) => stamp), ...(current ? [current] : [])],
     read: (revision) => {
@@ -61,7 +73,9 @@ export async function openTimeline(registry: Registry, place: ObjectLocation): P
 }
 
 /** The revision before the last change by a user, or the last one of a deleted object. */
-export function defaultTarget({ state, stamps }: Pick<Timeline, 'state' | 'stamps'>): number | undefined {
+export function defaultTarget({ state, stamps, isOfFormerNamespace }: Timeline): number | undefined {
+  // The namespace may have another tenant now, whose Secret gets the earlier values only if their revision is named.
+  if (isOfFormerNamespace && state !== 'Deleted') return undefined
   const undone = state === 'Present' ? stamps.findLastIndex(({ automatic }) => !automatic) : stamps.length
   return stamps.slice(0, Math.max(undone, 0)).findLast(({ action }) => action !== 'Deleted')?.revision
 }

@@ -6,7 +6,7 @@ import type { UndoRequest, UndoResult } from '../../../lib/history/api.ts'
 import { deletesClaims } from '../../../lib/history/claim-retention.ts'
 import type { FindSecret } from '../../../lib/history/compose-inputs.ts'
 import { specOf, typeKeyOf } from '../../../lib/history/content.ts'
-import { hasSameContent, restoredObject, restoreNotes } from '../../../lib/history/restore.ts'
+import { hasSameContent, restoredObject, restoreNotes, withSystemAnnotations } from '../../../lib/history/restore.ts'
 import { revertFields } from '../../../lib/history/revert-fields.ts'
 import { type Entry, managedFieldsOf, type ObjectLocation, objectOf } from '../entry.ts'
 import { conflict, StatusError } from '../errors.ts'
@@ -23,12 +23,16 @@ export interface UndoTarget extends UndoRequest {
   /** Throws unless the caller may use the verb. */
   readonly authorize: (verb: 'create' | 'update') => WriteOptions
   readonly findSecret: FindSecret | undefined
+  /** Whether the caller may list the Secrets of all namespaces. */
+  readonly readsAllSecrets: boolean
 }
 
 export interface UndoOutcome {
   readonly result: UndoResult
   /** Undefined if the object already had the content. */
   readonly written?: WriteResult
+  /** The UID of the deleted object, if it was recreated. */
+  readonly formerUid?: string | undefined
 }
 
 /** Writes the restored object after passing it through `edit`. */
@@ -37,12 +41,12 @@ type Write = (edit: (object: ApiObject) => ApiObject) => Promise<WriteResult>
 /** Throws 404 for a revision that is not kept, 409 if the object changes meanwhile, and the errors of the write. */
 export async function undo(registry: Registry, request: UndoTarget): Promise<UndoOutcome> {
   const { place } = request
-  const timeline = await openTimeline(registry, place)
+  const timeline = await openTimeline(registry, place, request.readsAllSecrets)
   const live = timeline.live && objectOf(timeline.live)
   const allowed = request.authorize(live ? 'update' : 'create')
   const { to, entry } = await chooseRevision(timeline, request)
   const merged = live && (await keepLaterChanges(timeline, request, entry, live))
-  const earlier = merged?.object ?? objectOf(entry)
+  const earlier = merged?.object ?? (live ? objectOf(entry) : await withFinalState(timeline, objectOf(entry)))
   if (live && hasSameContent(live, earlier))
     return { result: { action: 'Unchanged', to, ...NO_CHANGES, notes: merged?.notes ?? [] } }
   const ownership = earlierOwnership(entry, merged ? ['status', 'scale'] : ['status'])
@@ -62,10 +66,19 @@ export async function undo(registry: Registry, request: UndoTarget): Promise<Und
   const written = await (typeKeyOf(earlier) === 'v1 Service' ? writeService(write, notes) : write((object) => object))
   if (live && !merged && timeline.stamps.at(-1)?.automatic)
     notes.push('A controller, such as an autoscaler, made the last change and may make it again.')
+  if (timeline.isOfFormerNamespace) notes.push('Its values are those of a deleted namespace of the same name.')
   const changes = live ? await describeChanges(place.kind, live, objectOf(written)) : NO_CHANGES
   const action = live ? 'Updated' : 'Recreated'
   const composeSummary = live && summarizeService(live, objectOf(written), request.findSecret, 'changes')
-  return { written, result: { action, to, ...changes, composeSummary, notes: [...notes, ...written.warnings] } }
+  const result: UndoResult = { action, to, ...changes, composeSummary, notes: [...notes, ...written.warnings] }
+  return { written, result, formerUid: live ? undefined : earlier.metadata.uid }
+}
+
+/** A revision of a deleted object, with the system's annotations as of the deletion. */
+async function withFinalState(timeline: Timeline, earlier: ApiObject): Promise<ApiObject> {
+  const last = defaultTarget(timeline)
+  const entry = last === undefined ? undefined : await timeline.read(last)
+  return entry ? withSystemAnnotations(earlier, objectOf(entry)) : earlier
 }
 
 /** The state without one change: by default, the last by a user. Undefined if `target` is to be restored exactly. */

@@ -44,6 +44,10 @@ test('history survives a restart and a restore, and Secret values are encrypted 
     await api.create(SECRETS, { metadata: { name: 'db' }, stringData: { password: 'first-password' } })
     await api.patch(secret, { stringData: { password: 'second-password' } })
     await api.remove(await api.create(CONFIG_MAPS, { metadata: { name: 'gone' }, data: { a: 'plain-value' } }))
+    const namespace = await api.create(NAMESPACES, { metadata: { name: 'gone' } })
+    await api.create(`${namespace}/secrets`, { metadata: { name: 'key' }, stringData: { password: 'first-password' } })
+    await api.remove(namespace)
+    await until(async () => (await api.request('GET', namespace)).code === 404, { what: 'the namespace is gone' })
   }
   {
     await using api = await start({ store: 'embedded', dataDir })
@@ -57,6 +61,8 @@ test('history survives a restart and a restore, and Secret values are encrypted 
   await until(async () => !(await api.get(KEYS)).isRotating, { what: 'the keys from the backup are replaced' })
   await api.undo(secret)
   await api.undo(map)
+  await api.undo(`${NAMESPACES}/gone`)
+  assert.is((await api.get(`${NAMESPACES}/gone/secrets/key`)).data.password, base64('first-password'))
   assert.is((await api.get(secret)).data.password, base64('first-password'))
   assert.is((await api.get(map)).data.a, 'plain-value')
 })
@@ -87,19 +93,20 @@ test('an object keeps at most 20 earlier revisions and 4 MiB', async () => {
   assert.ok((await api.get(path)).data.n === 'b'.repeat(1_000_000))
 })
 
-test('deleted objects expire, and the logs of a deleted namespace are removed', async () => {
+test('deleted objects expire, and the logs of a deleted namespace are removed, except for its Secrets', async () => {
   await using api = await start()
   const namespace = await api.create(NAMESPACES, { metadata: { name: 'tenant' } })
   for (const collection of [CONFIG_MAPS, `${namespace}/configmaps`])
     await api.patch(await api.create(collection, { metadata: { name: 'edited' } }), { data: { a: '1' } })
   await api.remove(await api.create(CONFIG_MAPS, { metadata: { name: 'deleted' } }))
+  await api.create(`${namespace}/secrets`, { metadata: { name: 'key' } })
   await api.remove(namespace)
   await until(async () => (await api.request('GET', namespace)).code === 404, { what: 'the namespace is gone' })
   const keptAt = async (nowMs: number) => {
     await sweepHistory(api.registry, nowMs)
     return (await contents(api)).map(({ key }) => key.split('/').slice(-3, -1).join('/'))
   }
-  assert.equal(await keptAt(Date.now()), ['default/deleted', 'default/edited', '-/tenant'])
+  assert.equal(await keptAt(Date.now()), ['default/deleted', 'default/edited', '-/tenant', 'tenant/key'])
   assert.equal(await keptAt(Date.now() + HISTORY_LIMITS.deletedMs + 1), ['default/edited'])
 })
 

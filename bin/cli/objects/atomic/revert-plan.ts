@@ -6,7 +6,7 @@ import { deletesClaims, RETENTION } from '../../../../lib/history/claim-retentio
 import {
   assignedFields,
   hasSameContent,
-  STATE_ANNOTATIONS,
+  isSystemAnnotation,
   specOf,
   typeKeyOf,
 } from '../../../../lib/history/content.ts'
@@ -48,7 +48,9 @@ export function planRestore(versions: Versions, autoscaling: Autoscaling): Rever
 function isSystemField(object: ApiObject, [section, field = '', key = '']: readonly string[]): boolean {
   if (section === 'spec') return assignedFields(object).includes(field)
   if (section === 'rules') return object.aggregationRule !== undefined
-  return section === 'metadata' && (field === 'finalizers' || (field === 'annotations' && STATE_ANNOTATIONS.has(key)))
+  return (
+    section === 'metadata' && (field === 'finalizers' || (field === 'annotations' && isSystemAnnotation(object, key)))
+  )
 }
 
 function withSpec(object: ApiObject, fields: Readonly<Record<string, unknown>>): ApiObject {

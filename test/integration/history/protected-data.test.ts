@@ -1,0 +1,94 @@
+/** What undo brings back or keeps so that data stays usable: a namespace's Secrets, and a volume's annotations. */
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { sweepHistory } from '../../../api-server/registry/history/retention.ts'
+import { startTestServer, type TestServer } from '../../support/api/api-server.ts'
+import { type Json, NAMESPACES, RBAC } from '../../support/api/raw-api.ts'
+import { runCommand } from '../../support/clients/cli.ts'
+import { until } from '../../support/until.ts'
+import { base64, historyClient } from './client.ts'
+
+const test = suite('undo and data')
+let api: TestServer
+const admin = historyClient(() => api)
+const headers = { 'impersonate-user': 'flotilla:controllers', 'impersonate-group': 'system:masters' }
+const controllers = historyClient(() => api, { headers })
+const as = (user: string) => ({ headers: { 'impersonate-user': user } })
+const flotilla = (...args: string[]) => runCommand(args, { kubeconfig: api.kubeconfigPath })
+
+test.before(async () => {
+  api = await startTestServer()
+})
+test.after(async () => api[Symbol.asyncDispose]())
+
+async function deleteNamespace(path: string): Promise<void> {
+  await admin.remove(path)
+  await until(async () => (await api.request('GET', path)).code === 404, { what: 'the namespace is gone' })
+}
+
+const secret = (name: string, key: string) => ({ metadata: { name }, stringData: { key } })
+
+test('undo of a namespace brings back the Secrets that were deleted with it', async () => {
+  const namespace = await admin.create(NAMESPACES, { metadata: { name: 'keys' } })
+  const secrets = `${namespace}/secrets`
+  await admin.patch(await admin.create(secrets, secret('chart', 'first')), { stringData: { key: 'second' } })
+  await controllers.create(secrets, secret('operator', 'generated'))
+  await admin.remove(await admin.create(secrets, secret('leaked', 'known')))
+  await admin.create(secrets, { ...secret('release', 'record'), type: 'helm.sh/release.v1' })
+  const readKeys = async () => (await admin.get(secrets)).items.map(({ data }: Json) => data.key)
+  for (const _round of [1, 2]) {
+    await deleteNamespace(namespace)
+    await sweepHistory(api.registry, Date.now())
+    assert.match((await flotilla('undo', 'namespace/keys', '--dry-run')).stdout, 'would be restored: chart, operator.')
+    assert.match((await flotilla('undo', 'namespace/keys')).stdout, 'Secrets are restored: chart, operator.')
+    assert.equal(await readKeys(), [base64('second'), base64('generated')])
+  }
+})
+
+test("only a reader of all Secrets finds those of a deleted namespace, and not the name's next tenant", async () => {
+  const namespace = await admin.create(NAMESPACES, { metadata: { name: 'reused' } })
+  const [old, regenerated] = [`${namespace}/secrets/old`, `${namespace}/secrets/regenerated`]
+  for (const name of ['old', 'regenerated']) await admin.create(`${namespace}/secrets`, secret(name, 'earlier'))
+  await deleteNamespace(namespace)
+  const subjects = [{ kind: 'User', name: 'next' }]
+  const rules = [
+    { apiGroups: [''], resources: ['namespaces', 'secrets'], verbs: ['create'] },
+    { apiGroups: [''], resources: ['namespaces'], verbs: ['get'] },
+  ]
+  await admin.create(`${RBAC}/clusterroles`, { metadata: { name: 'creator' }, rules })
+  const bind = (collection: string, name: string) =>
+    admin.create(collection, { metadata: { name }, subjects, roleRef: { kind: 'ClusterRole', name } })
+  await bind(`${RBAC}/clusterrolebindings`, 'creator')
+  const next = historyClient(() => api, as('next'))
+  assert.match((await next.undo(namespace)).notes.join(), 'Its Secrets are not restored')
+  await bind(`${RBAC}/namespaces/reused/rolebindings`, 'admin')
+  assert.equal((await next.get(`${namespace}/secrets`)).items, [])
+  await next.create(`${namespace}/secrets`, secret('regenerated', 'later'))
+  assert.equal(await next.rows(regenerated), ['1 Created next'])
+  assert.is((await api.request('GET', `${old}/revisions`, as('next'))).code, 404)
+  for (const path of [old, regenerated]) await api.request('POST', `${path}/undo`, { ...as('next'), body: { to: 1 } })
+  const readKeys = async () => (await next.get(`${namespace}/secrets`)).items.map(({ data }: Json) => data.key)
+  assert.equal(await readKeys(), [base64('later')])
+
+  assert.is((await api.request('POST', `${regenerated}/undo`)).code, 404)
+  await admin.undo(regenerated, { to: 1 })
+  await admin.undo(old)
+  assert.equal(await readKeys(), [base64('earlier'), base64('earlier')])
+})
+
+test("undo keeps the system's annotations of a volume, also unknown ones, and restores its setting", async () => {
+  const spec = { accessModes: ['ReadWriteOnce'], capacity: { storage: '1Gi' }, hostPath: { path: '/srv/data' } }
+  const metadata = { name: 'annotated', annotations: { 'flotilla.dev/pinned-to': 'm1' } }
+  const path = await admin.create('/api/v1/persistentvolumes', { metadata, spec })
+  await admin.patch(path, { metadata: { annotations: { 'flotilla.dev/shared-path': 'true' } } })
+  const annotations = { 'flotilla.dev/pinned-to': 'm2', 'flotilla.dev/restored-from': '7@now', 'flotilla.dev/new': '1' }
+  await controllers.patch(path, { metadata: { annotations } })
+  await admin.undo(path, { to: 1 })
+  assert.equal((await admin.get(path)).metadata.annotations, annotations)
+  await controllers.patch(path, { metadata: { finalizers: null } })
+  await admin.remove(path)
+  await admin.undo(path, { to: 1 })
+  assert.equal((await admin.get(path)).metadata.annotations, annotations)
+})
+
+test.run()
