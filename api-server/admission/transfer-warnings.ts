@@ -2,9 +2,18 @@
 
 import { findSetMember, setSources } from '../../crds/backup/backup-set.ts'
 import { type BackupSource, completedBackups, sourceKey, sourceOf } from '../../crds/backup/volume-backup.ts'
-import { DataCopy, Pod, StatefulSet, Unit, VolumeBackup, VolumeTransfer } from '../../crds/index.ts'
+import {
+  DataCopy,
+  PersistentVolumeClaim,
+  Pod,
+  StatefulSet,
+  Unit,
+  VolumeBackup,
+  VolumeTransfer,
+} from '../../crds/index.ts'
 import { transferOperation, transferTarget } from '../../crds/machine/volume-transfer.ts'
 import { describeMissingData, listCaptureRisks } from '../../lib/backups/restore-risks.ts'
+import { describeRestoredToo, listBoundNames } from '../../lib/backups/unnamed-claims.ts'
 import { type Copy, copiesOf, findNewerCopy, formatRevertCommand, ownerKey } from '../../lib/data-copies/copies.ts'
 import { describeSecondWriter, findUnfencedCopy } from '../../lib/data-copies/second-writer.ts'
 import { listClaimReplicas, listUnitReplicas, type Replica } from '../../lib/workloads/volume-replicas.ts'
@@ -52,6 +61,10 @@ function describeRestore(transfer: VolumeTransfer, listVisible: ListVisible, reg
   const owners = restoresSet ? setSources(target, backup) : [target]
   const newerCopies = owners.flatMap((owner) => findNewerCopy(copiesOf(copies, owner), backupTime) ?? [])
   const warnings = newerCopies.map((copy) => describeNewerCopy(copy, backupTime, visibleCopies !== undefined))
+  const unnamed = owners.slice(1).map(({ name }) => name)
+  const claims = listStored<PersistentVolumeClaim>(registry, PersistentVolumeClaim, target.namespace)
+  const rewound = listBoundNames(unnamed, claims)
+  if (rewound.length > 0) warnings.push(describeRestoredToo(rewound, backupTime))
 
   const others = owners.slice(1).flatMap((owner) => findSetMember(completedBackups(backups, owner), backup) ?? [])
   const risks = [backup, ...others].flatMap((member) => listRisks(member, backups, copies))

@@ -5,7 +5,8 @@ import type { PersistentVolumeClaim } from '../../crds/kubernetes/index.ts'
 import { isReachableFrom } from '../../crds/machine/volume-affinity.ts'
 import { directoryMachine } from '../../crds/machine/volume-directories.ts'
 import { type ClaimVolume, listSwitchedTogether, transferTarget } from '../../crds/machine/volume-transfer.ts'
-import { type Copy, isKept, lastUsedMs, newestFirst, ownerKey } from '../../lib/data-copies/copies.ts'
+import { listReleasedCopies } from '../../lib/data-copies/contemporaries.ts'
+import { type Copy, isKept, ownerKey } from '../../lib/data-copies/copies.ts'
 import { directoryFor } from '../persistent-volumes/plan.ts'
 import { findApplication } from './application.ts'
 import {
@@ -20,9 +21,6 @@ import {
   type Transfer,
   type Volume,
 } from './observed.ts'
-
-/** The deleted claims of a pod are released one after the other when it stops. */
-const RELEASE_WINDOW_MS = 60_000
 
 /** Undefined for another operation, and if the volume has been discarded or bound again. */
 export function findRevertedVolume(revert: Transfer, observed: Observed): Volume | undefined {
@@ -112,17 +110,8 @@ function listReplacedVolumes(transfer: Transfer, observed: Observed): ClaimVolum
 
 /** No transfer ties together the volumes of claims that were deleted. */
 function listReleasedWith(copy: Copy, observed: Observed): ClaimVolume[] {
-  const { owner } = copy.spec
-  // The retained volumes of a recreated namespace have no time, and count as released together.
-  const distanceMs = (other: Copy): number => Math.abs(lastUsedMs(other) - lastUsedMs(copy))
-  const released = observed
-    .listCopies()
-    .filter((other) => isKept(other) && other.status?.reason === copy.status?.reason)
-    .filter((other) => distanceMs(other) < RELEASE_WINDOW_MS)
-    .sort((a, b) => distanceMs(a) - distanceMs(b) || newestFirst(a, b))
-  return findApplication([owner.name], observed).claimNames.flatMap((claimName) => {
-    const key = sourceKey({ ...owner, name: claimName })
-    const volumeName = released.find((other) => ownerKey(other) === key)?.spec.volumeName
-    return volumeName ? { claimName, volumeName } : []
-  })
+  const { claimNames } = findApplication([copy.spec.owner.name], observed)
+  return listReleasedCopies(copy, observed.listCopies(), claimNames).flatMap(({ spec: { owner, volumeName } }) =>
+    volumeName ? { claimName: owner.name, volumeName } : [],
+  )
 }

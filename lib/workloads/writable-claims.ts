@@ -3,7 +3,11 @@ import type { ApiObject } from '../../crds/kind/kind.ts'
 import { recordAt, recordsAt } from '../../crds/kind/record.ts'
 
 export function listWritableClaims(workload: ApiObject): string[] {
-  const spec = recordAt(recordAt(workload.spec, 'template'), 'spec')
+  return listClaimsWrittenBy(recordAt(recordAt(workload.spec, 'template'), 'spec'))
+}
+
+/** Takes the spec of a pod. */
+export function listClaimsWrittenBy(spec: unknown): string[] {
   const mounts = recordsAt(spec, 'containers').flatMap((container) => recordsAt(container, 'volumeMounts'))
   return recordsAt(spec, 'volumes')
     .filter((volume) => mounts.some(({ name, readOnly }) => name === volume.name && !readOnly))

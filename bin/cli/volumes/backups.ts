@@ -72,6 +72,10 @@ export async function resolveSource(session: Session, word: string, namespace?: 
   return sourceFor({ namespace: reference.namespace, name })
 }
 
+export function namesStatefulSet({ api }: Session, word: string): boolean {
+  return word.includes('/') && parseReference(word, api.namespace)?.type === STATEFUL_SETS
+}
+
 /** For the commands that do not support Units. `participle` completes "can be …". */
 export function parseClaim(word: string, namespace: string, participle: string): BackupSource {
   const reference = word.includes('/') ? parseReference(word, namespace) : undefined

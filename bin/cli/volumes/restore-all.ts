@@ -2,7 +2,7 @@
 
 import { type BackupRepository, REPOSITORY_NAME } from '../../../crds/backup/backup-repository.ts'
 import { isReplicaBackup, listCoveredNames } from '../../../crds/backup/replica-backups.ts'
-import { sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
+import { type BackupSource, sourceKey, sourceOf, UNIT_BACKUP_NAMESPACE } from '../../../crds/backup/volume-backup.ts'
 import { parseTimeoutMs } from '../../../crds/kind/duration.ts'
 import type { Machine } from '../../../crds/machine/machine.ts'
 import { transferTarget, type VolumeTransfer } from '../../../crds/machine/volume-transfer.ts'
@@ -31,6 +31,7 @@ import { planRecovery } from './lost-volumes.ts'
 import { transferPermissions } from './permissions.ts'
 import type { Decision, Inventory } from './recovery-types.ts'
 import { type RestoreOptions, restoreSet } from './restore.ts'
+import { confirmRestore, NotConfirmedError } from './unnamed-claims.ts'
 
 type Outcome = 'restored' | 'unchanged' | 'failed'
 
@@ -46,7 +47,7 @@ export async function restoreAll(session: Session, options: RestoreOptions): Pro
   const restarted: VolumeTransfer[][] = []
   for (const [key, decision] of decisions) {
     if (decision.do !== 'restore' || outcomes.has(key)) continue
-    const { keys, outcome, transfers } = await restoreApplication(session, decision, inventory, options)
+    const { keys, outcome, transfers } = await restoreApplication(session, decision, { ...inventory, targets }, options)
     for (const member of keys) outcomes.set(member, outcome)
     if (transfers && !options.dryRun) restarted.push(transfers)
   }
@@ -78,18 +79,24 @@ async function printOmission(
 async function restoreApplication(
   session: Session,
   { backup, target }: Extract<Decision, { do: 'restore' }>,
-  inventory: Inventory,
+  inventory: Inventory & { readonly targets: readonly BackupSource[] },
   options: RestoreOptions,
 ): Promise<{ keys: string[]; outcome: Outcome; transfers?: VolumeTransfer[] | undefined }> {
   try {
     const set = findSet(inventory.backups, backup)
+    if (target.kind !== 'Unit') {
+      const { namespace } = target
+      const lost = inventory.targets.filter((other) => other.kind === target.kind && other.namespace === namespace)
+      await confirmRestore(session, backup, { namespace, named: lost.map(({ name }) => name) }, options)
+    }
     const transfers = await restoreSet(session, set, target, options)
     const covered = listCoveredNames(backup).map((name) => ({ ...sourceOf(backup), name }))
     const replicas = isReplicaBackup(backup) ? [target, ...(transfers ?? []).map(transferTarget)] : []
     const keys = [...covered, ...replicas].map(sourceKey)
     return { keys, outcome: transfers ? 'restored' : 'failed', transfers }
   } catch (error) {
-    if (!(error instanceof BackupNotFoundError || isApiError(error, 400))) throw error
+    if (!(error instanceof BackupNotFoundError || error instanceof NotConfirmedError || isApiError(error, 400)))
+      throw error
     const key = sourceKey(isReplicaBackup(backup) ? target : sourceOf(backup))
     session.out.note(printable(`error: ${key} was not restored: ${error.message}`))
     return { keys: [key], outcome: 'failed' }

@@ -32,22 +32,22 @@ import { hasPermission, permissionFor, requirePermissions } from '../client/perm
 import type { Session } from '../client/session.ts'
 import { parseSinceMs } from '../journal/since.ts'
 import { printable } from '../terminal/output.ts'
-import { CONTROLLER_WAIT_MS, list, listBackups, resolveSource } from './backups.ts'
+import { CONTROLLER_WAIT_MS, list, listBackups, namesStatefulSet, resolveSource } from './backups.ts'
 import { BackupNotFoundError, chooseBackup, findSet } from './choose-backup.ts'
 import { readCopiesIfAllowed } from './copies.ts'
 import { findGlobalInstances } from './lost-volumes.ts'
 import { finishReplacement } from './replaced-data.ts'
 import { describeSharedMachines } from './shared-machines.ts'
 import { createTransfer, haveSucceeded, runTransfers, type TransferRequest } from './transfers.ts'
+import { type ConsentOptions, confirmRestore } from './unnamed-claims.ts'
 
-export interface RestoreOptions {
+export interface RestoreOptions extends ConsentOptions {
   readonly namespace?: string
   readonly to?: string
   readonly at?: string
   readonly snapshot?: string
   readonly as?: string
   readonly allowPartial?: boolean
-  readonly dryRun?: boolean
   readonly timeout: string
 }
 
@@ -72,6 +72,10 @@ export async function restore(session: Session, word: string, options: RestoreOp
   const target = isUnitState
     ? await findTargetUnit(session, backup, options)
     : await findTargetClaim(session, source, backup, options)
+  if (!isUnitState && options.as === undefined) {
+    const named = namesStatefulSet(session, word) ? listCoveredNames(backup) : [target.name]
+    await confirmRestore(session, backup, { namespace: target.namespace, named }, options)
+  }
   const transfers = await restoreSet(session, set, target, options)
   if (transfers === undefined) return 1
   if (options.dryRun) return 0

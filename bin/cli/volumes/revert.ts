@@ -18,9 +18,10 @@ import { printable } from '../terminal/output.ts'
 import { listBackups, resolveSource } from './backups.ts'
 import { getNamedCopy, readCopiesIfAllowed, requireCopies } from './copies.ts'
 import { replaceData } from './replaced-data.ts'
+import { type ConsentOptions, confirmRevert, listRevertedWith } from './unnamed-claims.ts'
 import { prepareRevertByTransfer } from './without-records.ts'
 
-interface Options {
+interface Options extends ConsentOptions {
   readonly namespace?: string
   readonly copy?: string
   readonly transfer?: string
@@ -33,8 +34,12 @@ export async function revert(session: Session, word: string, options: Options): 
   const target = await resolveSource(session, word, options.namespace)
   const key = sourceKey(target)
   const copies = await (options.copy === undefined ? readCopiesIfAllowed : requireCopies)(session, target)
-  if (copies === undefined)
-    return await replaceData(session, await prepareRevertByTransfer(session, target, options.transfer), timeoutMs)
+  if (copies === undefined) {
+    const requests = await prepareRevertByTransfer(session, target, options.transfer)
+    const others = requests.map((request) => request.target.name).filter((name) => name !== target.name)
+    await confirmRevert(session, target, others, options)
+    return await replaceData(session, requests, timeoutMs)
+  }
 
   const copy = chooseCopy(copies, target, options)
   const { name } = copy.metadata
@@ -49,6 +54,7 @@ export async function revert(session: Session, word: string, options: Options): 
     throw new Error(`the copy ${name} ${obstacle}; "flotilla volume list ${key}" shows the copies and backups`)
   }
 
+  await confirmRevert(session, target, await listRevertedWith(session, copy), options)
   const lastUse = copy.status?.lastUsedTime ? `, ${nameLastEvent(copy)} at ${copy.status.lastUsedTime}` : ''
   await out.line(printable(`${key}: switching back to the copy ${name} on ${copy.spec.machineName}${lastUse}`))
   return await replaceData(session, [{ target, spec: buildRevertSpec(copy) }], timeoutMs)

@@ -10,6 +10,10 @@ export function applicationTimeoutOption(): Option {
   return new Option('--timeout <duration>', description).default('5m')
 }
 
+function yesOption(): Option {
+  return new Option('-y, --yes', "also rewind the application's other claims without asking")
+}
+
 function addCommand(volume: Command, name: string, description: string, examples: readonly string[]): Command {
   const command = withExamples(withKubeconfig(volume.command(name).description(description)), examples)
   return command.option('-n, --namespace <name>', 'namespace of the claim')
@@ -50,6 +54,7 @@ export function addTransferCommands(volume: Command, io: Io): void {
     )
     .option('--allow-partial', 'if the backup is damaged, restore the files that can be read')
     .option('--dry-run', 'only print the backups that would be restored')
+    .addOption(yesOption())
     .addOption(applicationTimeoutOption())
     .action((word, options) => runClient(io, options, (session) => runRestore(session, word, options)))
   addCopyCommands(volume, io)
@@ -79,6 +84,7 @@ function addCopyCommands(volume: Command, io: Io): void {
     .argument('<volume>', 'pvc/NAME or unit/NAME')
     .option('--copy <name>', 'use this copy, as "volume list" names it (default: the newest kept copy)')
     .addOption(new Option('--transfer <name>', 'use the copy that this VolumeTransfer has replaced').conflicts('copy'))
+    .addOption(yesOption())
     .addOption(applicationTimeoutOption())
     .action((word, options) =>
       runClient(io, options, async (session) => (await import('./revert.ts')).revert(session, word, options)),

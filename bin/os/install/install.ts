@@ -1,8 +1,8 @@
 /** `flotilla os install`: writes an image to a disk. */
 import { mkdtemp, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline/promises'
 import type { CommandContext } from '../../cli/client/session.ts'
+import { askToContinue } from '../../cli/terminal/confirm.ts'
 import { describeFileError } from '../../cli/terminal/failure.ts'
 import type { Io } from '../../cli/terminal/io.ts'
 import { step } from '../../cli/terminal/progress.ts'
@@ -112,17 +112,11 @@ async function inspectSource(path: string, name: string, context: ToolContext): 
   return { path, size, bootStart: find(LABELS.boot).start, ranges }
 }
 
-async function confirm({ path, size, contents }: Target, { stdin, stderr }: Io, { note, signal }: CommandContext) {
-  if (!stdin.isTTY) throw new Error(`this erases ${path}: run it in a terminal to confirm, or add --yes`)
+async function confirm({ path, size, contents }: Target, io: Io, { note, signal }: CommandContext) {
+  if (!io.stdin.isTTY) throw new Error(`this erases ${path}: run it in a terminal to confirm, or add --yes`)
   if (contents !== '') note(contents)
-  // Without line editing, the terminal itself turns Ctrl-C into a signal.
-  const prompt = createInterface({ input: stdin, output: stderr, terminal: false })
-  const ended = new Promise<string>((resolve) => prompt.once('close', () => resolve('')))
-  const question = prompt.question(`Erase everything on ${path} (${formatSize(size)})? Type "yes" to continue: `, {
-    signal,
-  })
-  const answer = await Promise.race([question, ended]).finally(() => prompt.close())
-  if (answer.trim().toLowerCase() !== 'yes') throw new Error(`canceled; ${path} is unchanged`)
+  const isConfirmed = await askToContinue(io, `Erase everything on ${path} (${formatSize(size)})?`, signal)
+  if (!isConfirmed) throw new Error(`canceled; ${path} is unchanged`)
 }
 
 /** The partition table is erased first and written last, so that an interrupted installation does not boot. */

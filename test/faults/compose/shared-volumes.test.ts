@@ -78,7 +78,7 @@ step('a drain moves all services with their volumes, and the next apply changes 
 step('a restore brings back the files of a backup', async () => {
   await tenant.run('volume backup pvc/cache -n shop')
   await inPod('early-0', 'echo second >/cache/file')
-  await tenant.run('volume restore pvc/cache -n shop')
+  await tenant.run('volume restore pvc/cache -n shop --yes')
   await expectPodsOn('m1')
   assert.is((await inPod('web-0', 'cat /data/PG_VERSION /cache/file')).trim(), '17first')
 })

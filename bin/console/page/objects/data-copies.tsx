@@ -1,6 +1,8 @@
 /** The copies of a claim's data or a Unit's state, with the actions for the kept ones. */
 import type { ApiObject } from '../../../../crds/kind/kind.ts'
+import type { VolumeTransfer } from '../../../../crds/machine/volume-transfer.ts'
 import { collectionPath, DATA_COPIES, objectPath, TRANSFERS, UNITS } from '../../../../lib/client/resources.ts'
+import { listSwitchedWith } from '../../../../lib/data-copies/contemporaries.ts'
 import { type Copy, copiesOf, isRolledBack } from '../../../../lib/data-copies/copies.ts'
 import { mayDelete } from '../../../../lib/data-copies/deletion.ts'
 import { buildRevertSpec, findRevertObstacle } from '../../../../lib/data-copies/revert.ts'
@@ -15,6 +17,7 @@ import { toSource } from './volume-backups.tsx'
 export function CopiesPanel({ object: { metadata } }: { readonly object: ApiObject }) {
   const owner = toSource(metadata)
   const { items = [] } = useObjects<Copy>(collectionPath(DATA_COPIES, owner.namespace))
+  const { items: transfers = [] } = useObjects<VolumeTransfer>(collectionPath(TRANSFERS, owner.namespace))
   const copies = copiesOf(items, owner)
   if (copies.length === 0) return null
   // The server also requires the permission to edit a Unit whose state is changed.
@@ -28,7 +31,7 @@ export function CopiesPanel({ object: { metadata } }: { readonly object: ApiObje
     copy.status?.state,
     describeCopy(copy),
     <div key={copy.metadata.name} class="bar">
-      <Actions actions={mayChange ? [...revertActions(copy), ...discardActions(copy, copies)] : []} />
+      <Actions actions={mayChange ? [...revertActions(copy, transfers), ...discardActions(copy, copies)] : []} />
     </div>,
   ])
   return (
@@ -47,16 +50,18 @@ function describeCopy(copy: Copy): string {
   return details.filter(Boolean).join('; ')
 }
 
-function revertActions(copy: Copy): Action[] {
+function revertActions(copy: Copy, transfers: readonly VolumeTransfer[]): Action[] {
   if (findRevertObstacle(copy)) return []
   const { kind, namespace, name } = copy.spec.owner
   const spec = { [kind === 'Unit' ? 'unitName' : 'claimName']: name, ...buildRevertSpec(copy) }
   const body = { apiVersion: copy.apiVersion, kind: TRANSFERS.kind, metadata: { generateName: 'revert-' }, spec }
+  const others = listSwitchedWith(copy, transfers) ?? []
+  const named = others.length > 0 ? `, which rewinds ${others.join(', ')} too` : ''
   const action: Action = {
     title: 'Revert',
     targetName: name,
     isDangerous: true,
-    effect: `The application restarts on ${copy.spec.machineName} with the copy ${copy.metadata.name}, and with the copies that were replaced together with it. The current data is kept until you discard it.`,
+    effect: `The application restarts on ${copy.spec.machineName} with the copy ${copy.metadata.name}, and with the copies that were replaced together with it${named}. The current data is kept until you discard it.`,
     permission: { verb: 'create', group: TRANSFERS.group, resource: TRANSFERS.plural, namespace },
     run: () => call('POST', collectionPath(TRANSFERS, namespace), { body }),
   }
